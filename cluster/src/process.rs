@@ -205,9 +205,7 @@ impl Process {
 
     /// Sends a signal to one run of the process, and to no later one.
     async fn signal_to(&self, run: &mpsc::Sender<Order>, signal: Signal) -> Result<(), ClusterError> {
-        let (done, answer) = oneshot::channel();
-        run.send(Order { signal, done }).await.map_err(|_| self.not_running())?;
-        let answer = answer.await.map_err(|_| self.not_running())?;
+        let answer = order(run, signal).await.ok_or_else(|| self.not_running())?;
         answer.map_err(|error| ClusterError::Signal { name: self.spec.name.clone(), error })
     }
 
@@ -265,6 +263,18 @@ impl Process {
             run.closed().await;
         }
         Ok(())
+    }
+}
+
+/// Has one run of a process sent a signal. None: it has ended.
+async fn order(run: &mpsc::Sender<Order>, signal: Signal) -> Option<io::Result<()>> {
+    let (done, answer) = oneshot::channel();
+    run.send(Order { signal, done }).await.ok()?;
+    tokio::select! {
+        biased;
+        answer = answer => answer.ok(),
+        // An order that is sent just as the receiver goes is neither taken nor dropped for as long as there is a sender.
+        () = run.closed() => None,
     }
 }
 
@@ -379,5 +389,21 @@ impl Exit {
     /// Whether a process that was told to stop did so: by itself, or by the signal, if that came before it listened.
     pub fn is_in_good_order(self) -> bool {
         self == Exit::Code(0) || self == Exit::Signal(Signal::SIGTERM as i32)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn nobody_waits_for_an_order_that_is_left_in_the_queue_of_a_run_that_has_ended() {
+        let (run, mut orders) = mpsc::channel(1);
+        let mut ordered = Box::pin(order(&run, Signal::SIGCONT));
+        assert!((&mut ordered).now_or_never().is_none());
+        orders.close();
+        assert!(matches!(ordered.now_or_never(), Some(None)));
     }
 }
