@@ -198,6 +198,8 @@ async fn nonsense_from_a_peer(address: SocketAddr, hello: raft::RaftRequest) {
         None,
         whole_snapshot(&elsewhere, "", 0),
         whole_snapshot(&there, "no records", 1_475_999_662),
+        // One record, with the key 0x7f and the value 1, which no product database has.
+        whole_snapshot(&there, "\x06\x0a\x01\x7f\x12\x01\x01", 547_694_225),
         Some(Body::Hello(raft::Hello::default())),
         Some(Body::Append(raft::AppendEntries::default())),
         Some(Body::Append(raft::AppendEntries { vote: Some(impossible), ..Default::default() })),

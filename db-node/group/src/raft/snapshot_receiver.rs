@@ -15,6 +15,7 @@ use super::state_machine;
 use super::types::{Raft, ReceivedFile, Snapshot, SnapshotData, SnapshotMeta, SnapshotRecords};
 use super::view::Listening;
 use super::wire;
+use crate::machine::MachineKind;
 use crate::room::Room;
 use crate::runtime;
 
@@ -25,6 +26,7 @@ const NO_ROOM_REST: Duration = Duration::from_secs(5);
 /// Receives one snapshot at a time: the first piece of another one takes the place of what was there.
 #[derive(Debug)]
 pub(crate) struct SnapshotReceiver {
+    kind: MachineKind,
     room: Room,
     log: LogStore,
     incoming: Arc<Mutex<Option<Incoming>>>,
@@ -50,10 +52,10 @@ enum Taken {
 }
 
 impl SnapshotReceiver {
-    /// Collects in files of this directory.
-    pub(crate) fn new(scratch: PathBuf, log: LogStore) -> SnapshotReceiver {
+    /// Collects snapshots of such a state machine in files of this directory.
+    pub(crate) fn new(kind: MachineKind, scratch: PathBuf, log: LogStore) -> SnapshotReceiver {
         let room = Room::new(scratch);
-        SnapshotReceiver { room, log, incoming: Arc::default(), installing: Arc::default() }
+        SnapshotReceiver { kind, room, log, incoming: Arc::default(), installing: Arc::default() }
     }
 
     /// Takes a piece; with the last one the snapshot is installed. As long as that takes, its sender is listened to.
@@ -84,8 +86,9 @@ impl SnapshotReceiver {
                 tracing::info!(snapshot = %meta, "installing a snapshot");
                 let records = SnapshotRecords::File(received);
                 let snapshot = SnapshotData { position: last.position.to_vec(), records };
+                let kind = self.kind;
                 let checked = runtime::blocking(move || {
-                    state_machine::check(&meta, &snapshot)
+                    state_machine::check(kind, &meta, &snapshot)
                         .map(|()| Snapshot { meta, snapshot: Box::new(snapshot) })
                 });
                 let snapshot = checked.await.map_err(|error| error.to_string())??;

@@ -411,7 +411,7 @@ pub(crate) async fn start_with(
     background.spawn(seats::follow(view.clone(), keep_links, members));
     background.spawn(membership::run(view.clone(), roster.clone()));
     background.spawn(status::run(view.clone(), log.clone(), applied.clone(), publish_status));
-    let snapshots = SnapshotReceiver::new(scratch, log.clone());
+    let snapshots = SnapshotReceiver::new(replica.kind(), scratch, log.clone());
     background.spawn(upkeep::run(view.clone(), log, replica.clone(), proposer.clone()));
     let leaving = Leaving { view: view.clone(), election: election.clone(), proposer: proposer.clone() };
     let callers = TaskTracker::new();

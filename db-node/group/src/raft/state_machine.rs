@@ -27,7 +27,7 @@ use super::types::{
     SnapshotRecords, StorageError, StoredMembership, TypeConfig,
 };
 use super::wire;
-use crate::machine::Nothing;
+use crate::machine::{MachineKind, Nothing};
 use crate::replica::{Replica, ReplicaError};
 use crate::runtime;
 
@@ -279,13 +279,19 @@ impl RaftStateMachine<TypeConfig> for StateMachineStore {
     }
 }
 
-/// Makes sure that what came from a peer is a snapshot. Once openraft has begun to install one, an error ends this node.
-pub(crate) fn check(meta: &SnapshotMeta, data: &SnapshotData) -> Result<(), String> {
+/// Makes sure that what came from a peer is a snapshot of such a state machine, by loading it on trial. Once openraft has begun to
+/// install one, an error ends this node.
+pub(crate) fn check(kind: MachineKind, meta: &SnapshotMeta, data: &SnapshotData) -> Result<(), String> {
     Progress::of(meta, data)?;
     match &data.records {
         SnapshotRecords::Machine(_) => Ok(()),
         SnapshotRecords::File(received) => {
-            snapshot_file::open(received)?.try_for_each(|record| record.map(drop))
+            let mut unreadable = Ok(());
+            let records = snapshot_file::open(received)?;
+            let loaded = (kind.load)(
+                &mut records.map_while(|record| record.map_err(|why| unreadable = Err(why)).ok()),
+            );
+            unreadable.and(loaded.map(drop).map_err(|corrupt| corrupt.to_string()))
         }
     }
 }
