@@ -11,7 +11,9 @@ use crate::sync::{sync_all, sync_data};
 
 /// How far ahead.
 const AHEAD_BYTES: u64 = 1 << 20;
-static ZEROS: [u8; AHEAD_BYTES as usize] = [0; AHEAD_BYTES as usize];
+/// So many are written at a time. Linux keeps what one call wrote as one piece of its cache, and walks through all of that piece at
+/// each later write into it, and at each sync.
+static ZEROS: [u8; 32 << 10] = [0; 32 << 10];
 
 #[derive(Debug)]
 pub(super) struct Segment {
@@ -72,7 +74,9 @@ impl Segment {
         let allocated = self.allocated();
         if end > allocated {
             let from = allocated.max(end);
-            self.file.write_all_at(&ZEROS, from)?;
+            for at in (from..from + AHEAD_BYTES).step_by(ZEROS.len()) {
+                self.file.write_all_at(&ZEROS, at)?;
+            }
             self.allocated.store(from + AHEAD_BYTES, Ordering::Relaxed);
         }
         self.file.write_all_at(bytes, offset)
