@@ -128,11 +128,19 @@ fn a_load_tells_what_each_call_costs_and_how_long_a_kill_held_it_up() {
     assert!(killed["name"].as_str().unwrap().starts_with("product-"), "{report}");
     assert!((0.5..4.0).contains(&killed["at_s"].as_f64().unwrap()), "{report}");
     assert!(killed["recovered_us"].as_u64().unwrap() > 0, "{report}");
+    assert!(
+        (1..=report["max_us"].as_u64().unwrap()).contains(&killed["slowest_us"].as_u64().unwrap()),
+        "{report}"
+    );
     let used = |part: &str, what: &str| {
         let parts = report["resources"].as_array().unwrap();
         parts.iter().find(|used| used["part"] == part).unwrap()[what].as_f64().unwrap()
     };
-    assert_eq!((used("customer nodes", "processes"), used("product nodes", "processes")), (5.0, 4.0));
+    assert_eq!(
+        (used("customer nodes", "processes"), used("product nodes", "processes")),
+        (5.0, 5.0),
+        "the dead one too"
+    );
     for part in ["customer nodes", "product nodes", "buyer frontends", "load generator"] {
         assert!(used(part, "cpu_us_per_op") > 0.0 && used(part, "memory_bytes") > 1e6, "{part}: {report}");
     }
@@ -210,11 +218,10 @@ fn an_overload_tells_its_curve_and_whether_the_promise_is_kept() {
 fn in_each_scenario_every_call_is_made_and_no_client_sees_an_error() {
     let folder = tempfile::tempdir().unwrap();
     let report = folder.path().to_str().unwrap();
-    let short = ["scenarios", "--scenarios", "2", "4", "--clients", "1", "--runs", "1", "--calls", "40"];
-    let told = bench(&[&short[..], &["--report", report]].concat());
+    let told = bench(&["scenarios", "--clients", "1", "--runs", "1", "--calls", "40", "--report", report]);
     let runs = told["runs"].as_array().unwrap();
-    let died = |run: usize| runs[run]["died"].as_array().unwrap().len();
-    assert_eq!((runs.len(), died(0), died(1)), (2, 2, 1), "{told}");
+    let died: Vec<_> = runs.iter().map(|run| run["died"].as_array().unwrap().len()).collect();
+    assert_eq!(died, [0, 2, 1, 1, 1, 4, 0, 0], "{told}");
     let sellers = "create_seller login_seller logout_seller get_seller_rating add_item remove_item change_price \
                    update_units all_items_by_seller";
     let buyers = "create_buyer login_buyer logout_buyer display_cart add_to_cart remove_cart save_cart clear_cart \
@@ -284,6 +291,32 @@ fn two_reports_of_whomever_are_compared() {
     assert_eq!((&calls["verdict"], &calls["pairs"]), (&"no_difference_shown".into(), &2.into()));
     assert_eq!(add_item["verdict"], "better");
     assert!((add_item["ratio"].as_f64().unwrap() - 0.5).abs() < 1e-9, "{add_item}");
+}
+
+#[test]
+fn a_load_takes_turns_with_that_of_another_build_and_both_are_compared() {
+    let folder = tempfile::tempdir().unwrap();
+    let files = ["other.json", "own.json"].map(|name| folder.path().join(name));
+    let mut command = Command::new(PROGRAM);
+    command.args([
+        "bench",
+        "load",
+        "--target",
+        "product",
+        "--op",
+        "listing",
+        "--value-bytes",
+        "128",
+        "--clients",
+        "2",
+    ]);
+    command.args(["--rate", "50", "--warmup", "0", "--seconds", "1", "--runs", "2", "--against", PROGRAM]);
+    let output = command.arg("--against-json").arg(&files[0]).arg("--json").arg(&files[1]).output().unwrap();
+    let told = text(&output.stdout);
+    assert!(output.status.success() && told.contains("95 % interval"), "{told}\n{}", text(&output.stderr));
+    let again = text(&Command::new(PROGRAM).args(["bench", "compare"]).args(&files).output().unwrap().stdout);
+    // Nothing follows the table: the runs took turns, and no call failed.
+    assert!(again.contains("product listing") && told.ends_with(&again), "{told}\n{again}");
 }
 
 #[test]

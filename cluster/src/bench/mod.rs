@@ -6,9 +6,11 @@
 //! - `load`: one kind of call, as many as will go.
 //! - `overload`: more calls than can be done.
 //! - `scenarios`: every call of sellers and buyers, while processes die.
+//! - `compare`: two results of `load` or of `scenarios` side by side.
 //! - `failover`: how long nothing succeeds when the member that matters dies.
 //! - `soak`: memory and disk at full load while a node is down.
 
+pub(crate) mod compare;
 pub(crate) mod draw;
 pub(crate) mod failover;
 pub(crate) mod latency;

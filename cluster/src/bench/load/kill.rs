@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
-use super::{Successes, Target};
+use super::{Snapshot, Successes, Target};
 use crate::bench::site::Site;
 use crate::names::Alias;
 
@@ -40,6 +40,8 @@ pub(crate) struct Killed {
     pub at_s: f64,
     /// Until the first success of a call that began after it; none if there was none.
     pub recovered_us: Option<u64>,
+    /// The longest that a call took which was under way then, or began in the next second.
+    pub slowest_us: u64,
 }
 
 impl Kill {
@@ -56,18 +58,19 @@ impl Kill {
         }
     }
 
-    /// Kills when it is time. None if the measurement was stopped before.
+    /// Kills when it is time, and tells what all processes had used until then. None if the measurement was stopped before.
     pub async fn carry_out(
         &self,
         site: &Site,
         target: Target,
         (start, successes): (tokio::time::Instant, &Successes),
         stop: &CancellationToken,
-    ) -> anyhow::Result<Option<Killed>> {
+    ) -> anyhow::Result<Option<(Killed, Snapshot)>> {
         tokio::select! {
             () = tokio::time::sleep_until(start + self.at) => {}
             () = stop.cancelled() => return Ok(None),
         }
+        let used = Snapshot::take(site).await?;
         let mut at = Duration::ZERO;
         let dies = |now: Instant| {
             at = now.saturating_duration_since(start.into_std());
@@ -78,7 +81,7 @@ impl Kill {
             Err(_) if stop.is_cancelled() => return Ok(None),
             killed => killed?,
         };
-        Ok(Some(Killed { name, at_s: at.as_secs_f64(), recovered_us: None }))
+        Ok(Some((Killed { name, at_s: at.as_secs_f64(), recovered_us: None, slowest_us: 0 }, used)))
     }
 }
 

@@ -17,7 +17,6 @@ use std::time::Duration;
 use agora_db_client::CallError;
 use clap::ValueEnum;
 use rand::Rng;
-use uuid::Uuid;
 
 pub(crate) use kill::{Kill, Killed};
 pub(crate) use market::Market;
@@ -153,22 +152,27 @@ pub(crate) struct Wares {
 }
 
 impl Wares {
-    /// Names may be of so many bytes.
-    pub const NAME_BYTES_MAX: usize = 32;
+    /// Names have so many bytes unless told otherwise: as many characters as they may have.
+    pub const NAME_BYTES: usize = 32;
+    /// With four bytes for each character.
+    pub const NAME_BYTES_MAX: usize = 4 * Self::NAME_BYTES;
 
+    /// A new name. What does not fit into characters of one byte takes wider ones: Latin with marks, Chinese, Chinese that is rare.
     fn name(&self) -> String {
-        Uuid::new_v4()
-            .simple()
-            .to_string()
-            .chars()
-            .take(self.name_bytes.clamp(1, Self::NAME_BYTES_MAX))
-            .collect()
+        const FIRST_OF_WIDTH: [char; 4] = ['a', 'à', '一', '𠀀'];
+        let bytes = self.name_bytes.clamp(1, Self::NAME_BYTES_MAX);
+        let (characters, mut random) = (bytes.min(Self::NAME_BYTES), rand::rng());
+        let character = |place| {
+            let first = FIRST_OF_WIDTH[(bytes + place) / characters - 1];
+            (first..).nth(random.random_range(0..16)).unwrap_or(first)
+        };
+        (0..characters).map(character).collect()
     }
 }
 
 impl Default for Wares {
     fn default() -> Self {
-        Wares { name_bytes: Self::NAME_BYTES_MAX, market: None }
+        Wares { name_bytes: Self::NAME_BYTES, market: None }
     }
 }
 
@@ -270,4 +274,17 @@ pub(crate) async fn prepare(
             rest::prepare(&site.endpoints(), clients).await?.into_iter().map(Client::Rest).collect()
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_has_as_many_bytes_as_asked_for_in_no_more_characters_than_it_may() {
+        for name_bytes in 1..=Wares::NAME_BYTES_MAX {
+            let name = Wares { name_bytes, market: None }.name();
+            assert_eq!((name.len(), name.chars().count()), (name_bytes, name_bytes.min(32)), "{name}");
+        }
+    }
 }

@@ -83,6 +83,9 @@ pub(crate) struct Report {
     pub resources: Vec<Use>,
     /// Bytes that the machine's disks wrote for each operation, whoever wrote them.
     pub disk_bytes_per_op: Option<f64>,
+    /// The same in all runs of two builds that took turns.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub twin: Option<String>,
 }
 
 impl Report {
@@ -114,14 +117,17 @@ impl Report {
             killed,
             resources: uses,
             disk_bytes_per_op,
+            twin: None,
         }
     }
 
-    /// The figures in a line, for people.
+    /// The figures in a line, for people, and one more for each kind of error.
     pub fn line(&self) -> String {
         let ms = |us: u64| format!("{:.2} ms", us as f64 / 1000.0);
+        let kinds: String =
+            self.error_kinds.iter().map(|(kind, count)| format!("\n  {count} × {kind}")).collect();
         format!(
-            "{} {}{}, {} clients{}, {:.1} s: {:.0} /s   p50 {}   p99 {}   p99.9 {}   max {}   longest gap {}   errors {}",
+            "{} {}{}, {} clients{}, {:.1} s: {:.0} /s   p50 {}   p99 {}   p99.9 {}   max {}   longest gap {}   errors {}{kinds}",
             self.target,
             self.op,
             self.conditions.text(),
@@ -138,12 +144,15 @@ impl Report {
         )
     }
 
-    /// The medians of several runs in a line, for people.
+    /// The medians of several runs in a line, for people, and what calls cost in the run of the middle rate.
     pub fn medians(runs: &[Report]) -> String {
         let median = |of: fn(&Report) -> f64| Data::new(runs.iter().map(of).collect::<Vec<_>>()).median();
         let ms = |of| format!("{:.2} ms", median(of) / 1000.0);
+        let mut by_rate: Vec<&Report> = runs.iter().collect();
+        by_rate.sort_by(|a, b| a.ops_per_s.total_cmp(&b.ops_per_s));
+        let costs = by_rate.get(runs.len() / 2).map(|run| run.costs()).unwrap_or_default();
         format!(
-            "  medians of {} runs: {:.0} /s   p50 {}   p99 {}   max {}",
+            "  medians of {} runs: {:.0} /s   p50 {}   p99 {}   max {}{costs}",
             runs.len(),
             median(|run| run.ops_per_s),
             ms(|run| run.p50_us as f64),
@@ -156,18 +165,25 @@ impl Report {
     pub fn text(&self) -> String {
         let ms = |us: u64| format!("{:.2} ms", us as f64 / 1000.0);
         let mut text = self.line();
-        for (kind, count) in &self.error_kinds {
-            text.push_str(&format!("\n  {count} × {kind}"));
-        }
-        if let Some(Killed { name, at_s, recovered_us }) = &self.killed {
+        if let Some(Killed { name, at_s, recovered_us, slowest_us }) = &self.killed {
             let recovered = recovered_us.map_or("nothing succeeded after that".into(), |us| {
-                format!("the next success of a call made after that came {} later", ms(us))
+                format!(
+                    "the next success of a call made after that came {} later; the slowest call then took {}",
+                    ms(us),
+                    ms(*slowest_us)
+                )
             });
             text.push_str(&format!("\n  {name} was killed at {at_s:.2} s; {recovered}"));
         }
+        text + &self.costs()
+    }
+
+    /// What each call cost, in lines that follow another one.
+    fn costs(&self) -> String {
+        let mut text = String::new();
         if !self.resources.is_empty() {
             text.push('\n');
-            text.push_str(&costs(&self.resources).to_string());
+            text.push_str(&table(&self.resources).to_string());
         }
         if let Some(bytes) = self.disk_bytes_per_op {
             text.push_str(&format!(
@@ -180,7 +196,7 @@ impl Report {
 }
 
 /// What each operation costs.
-fn costs(resources: &[Use]) -> comfy_table::Table {
+fn table(resources: &[Use]) -> comfy_table::Table {
     let mut table = out::table();
     table.set_header(["", "processes", "µs of CPU / op", "memory", "fsyncs / op"]);
     for used in resources {
@@ -223,7 +239,8 @@ mod tests {
             max_gap: Duration::from_millis(7),
             measured: Duration::from_secs(2),
         };
-        let killed = Killed { name: "customer-3".into(), at_s: 1.0, recovered_us: Some(70_000) };
+        let killed =
+            Killed { name: "customer-3".into(), at_s: 1.0, recovered_us: Some(70_000), slowest_us: 80_000 };
         let used = Use {
             part: "customer nodes".into(),
             processes: 5,
@@ -245,7 +262,9 @@ mod tests {
         let report = Report::new(measured);
         let run = |ops_per_s, p50_us| Report { ops_per_s, p50_us, ..report.clone() };
         let medians = Report::medians(&[run(10.0, 700), run(30.0, 900), run(20.0, 5000)]);
-        assert_eq!(medians, "  medians of 3 runs: 20 /s   p50 0.90 ms   p99 0.80 ms   max 0.80 ms");
+        let (line, costs) = medians.split_once('\n').unwrap();
+        assert_eq!(line, "  medians of 3 runs: 20 /s   p50 0.90 ms   p99 0.80 ms   max 0.80 ms");
+        assert!(costs.contains("customer nodes"), "{costs}");
         let medians = Report::medians(&[run(10.0, 700), run(30.0, 900)]);
         assert!(medians.starts_with("  medians of 2 runs: 20 /s   p50 0.80 ms"), "{medians}");
         let text = report.text();
@@ -269,7 +288,10 @@ mod tests {
             ("max_us", serde_json::json!(800)),
             ("errors", serde_json::json!(3)),
             ("max_gap_us", serde_json::json!(7000)),
-            ("killed", serde_json::json!({"name": "customer-3", "at_s": 1.0, "recovered_us": 70_000})),
+            (
+                "killed",
+                serde_json::json!({"name": "customer-3", "at_s": 1.0, "recovered_us": 70_000, "slowest_us": 80_000}),
+            ),
         ] {
             assert_eq!(json[field], value, "{field}");
         }

@@ -29,7 +29,7 @@ struct Used {
     syncs: u64,
 }
 
-/// What all processes of a kind used together between two moments; processes that ended in between are left out.
+/// What all processes of a kind used together between two moments; processes that are not known at both are left out.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct Use {
     /// The role, or the load generator.
@@ -70,6 +70,13 @@ impl Snapshot {
         });
         let stats = std::fs::read_to_string("/proc/diskstats").ok();
         Snapshot { processes: used.collect(), disk_bytes: stats.map(|stats| disk_bytes(&stats)) }
+    }
+
+    /// Takes in what those that are gone had used at an earlier moment, just before their end.
+    pub fn add_ended(&mut self, earlier: Snapshot) {
+        for (pid, used) in earlier.processes {
+            self.processes.entry(pid).or_insert(Used { memory_bytes: 0, ..used });
+        }
     }
 
     /// Bytes that the disks of the machine have written since an earlier moment, for each of so many operations; whoever wrote
@@ -160,6 +167,13 @@ mod tests {
             Use { part: "a".into(), processes: 2, cpu_us_per_op: 500.0, memory_bytes: 20, syncs_per_op: 0.1 };
         assert_eq!(after.since(&before, 10), [expected]);
         assert_eq!(after.since(&before, 0)[0].cpu_us_per_op, 0.0);
+        let mut after = after;
+        after.add_ended(Snapshot {
+            processes: [(1, used("a", 6, 7)), (3, used("b", 2, 0))].into(),
+            disk_bytes: None,
+        });
+        let figures = |used: Use| (used.cpu_us_per_op, used.memory_bytes);
+        assert!(after.since(&before, 10).into_iter().map(figures).eq([(500.0, 20), (200.0, 0)]));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Runs the clients, and measures what is answered between the warm-up and the end.
+//! Runs the clients, and measures the calls that begin between the warm-up and the end.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -92,7 +92,7 @@ pub(crate) struct Outcome {
     pub errors: BTreeMap<String, u64>,
     /// The longest time without any success.
     pub max_gap: Duration,
-    /// How long was measured: less than planned if it was interrupted, more if calls that were due by then were answered later.
+    /// How long was measured: less than planned if it was interrupted, more if calls of an open loop that were due by then were answered later.
     pub measured: Duration,
 }
 
@@ -116,7 +116,12 @@ pub(crate) struct Successes {
     lost_us: AtomicU64,
     /// When the first call that began after that was answered; 0 if none was.
     recovered_us: AtomicU64,
+    /// The longest that a call took which was under way then, or within [`AFTERMATH_US`].
+    slowest_us: AtomicU64,
 }
+
+/// Calls that begin within this time after a kill are put down to it.
+const AFTERMATH_US: u64 = 1_000_000;
 
 impl Successes {
     /// A success: when its call began, and when it was answered, since the start.
@@ -124,6 +129,9 @@ impl Successes {
         self.count.fetch_add(1, Ordering::Relaxed);
         self.reach(answered);
         let lost = self.lost_us.load(Ordering::Relaxed);
+        if lost > 0 && micros(answered) >= lost && micros(called) < lost + AFTERMATH_US {
+            self.slowest_us.fetch_max(micros(answered - called), Ordering::Relaxed);
+        }
         if lost > 0 && micros(called) >= lost && self.recovered_us.load(Ordering::Relaxed) == 0 {
             let (was, now) = (0, micros(answered));
             // Another one may just have been first.
@@ -141,6 +149,11 @@ impl Successes {
         let (lost, recovered) =
             (self.lost_us.load(Ordering::Relaxed), self.recovered_us.load(Ordering::Relaxed));
         (lost > 0 && recovered > 0).then(|| recovered.saturating_sub(lost))
+    }
+
+    /// The longest that a call took around the kill, in microseconds. Of a mix, the first success may be one that did not need who died.
+    pub fn slowest_us(&self) -> u64 {
+        self.slowest_us.load(Ordering::Relaxed)
     }
 
     /// Notes that there was no gap after this time, or that the measurement ended.
@@ -206,8 +219,11 @@ pub(crate) async fn run(
     // No call is due after that, so that silence is no gap.
     let called = timing.measured.min(start.elapsed());
     successes.reach(called);
-    // The last calls of an open loop may be answered later.
-    outcome.measured = successes.last().max(called);
+    outcome.measured = match pace {
+        Pace::Closed => called,
+        // Of what was due, much may be left to do.
+        Pace::Open { .. } => successes.last().max(called),
+    };
     outcome.max_gap = successes.max_gap();
     Ok(outcome)
 }
@@ -245,9 +261,8 @@ async fn one(calls: Calls, part: Arc<Mutex<Part>>, successes: Arc<Successes>, st
             outcome = call => outcome,
         };
         let answered = Instant::now();
-        // What began in the warm-up would tell of another load than this one. So would what a closed loop ended too late; but of an open
-        // one each call counts that was due in time, or the slowest would be missing. And each error counts: who waits in vain waits long.
-        let counts = called >= start && (due.is_some() || outcome.is_err() || answered <= end);
+        // What began in the warm-up would tell of another load than this one. What ends after the end counts, or the slowest would be missing.
+        let counts = called >= start;
         match outcome {
             Ok(()) if counts => {
                 part.lock().latencies.record(answered - called);
@@ -307,6 +322,9 @@ mod tests {
         successes.at(ms(35), ms(90));
         successes.at(ms(36), ms(95));
         assert_eq!(successes.recovery_us(), Some(60_000));
+        successes.at(ms(28), ms(228));
+        successes.at(ms(1_030), ms(2_000));
+        assert_eq!(successes.slowest_us(), 200_000, "what began a second later has other causes");
     }
 
     #[test]

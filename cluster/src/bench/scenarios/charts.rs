@@ -30,14 +30,13 @@ pub(crate) fn charts(report: &Report) -> anyhow::Result<Vec<Chart>> {
             name: format!("around-the-failure-{clients}"),
             title: format!("Throughput around the failure, {who}"),
             caption: "Calls answered in a second, mean of the runs, in steps of 25 ms. 0 is the middle, when \
-                      processes die, if any do; red is the longest time without an answer after that in any run.",
+                      processes die, if any do; red is the longest time without an answer that began in the next second, in any run.",
             svg: picture(150 * view.scenarios().len().div_ceil(2) as u32 + 30, |area| view.around_failure(area))?,
         });
         charts.push(Chart {
             name: format!("distribution-{clients}"),
             title: format!("Distribution of response times, {who}"),
-            caption: "Which share of all calls was answered within which time, but for account creation and login, which \
-                      may hash a password.",
+            caption: "Which share of all calls was answered within which time, but for account creation and login.",
             svg: picture(380, |area| view.distribution(area))?,
         });
     }
@@ -151,19 +150,6 @@ impl View<'_> {
                 .x_label_area_size(22)
                 .y_label_area_size(52)
                 .build_cartesian_2d(AROUND, 0.0..highest)?;
-            match self.worst_gap(*scenario) {
-                Some((from, to)) if from < AROUND.end => {
-                    let corners = [(from, 0.0), (to.min(AROUND.end), highest)];
-                    chart.draw_series([Rectangle::new(corners, ALARM.mix(0.35).filled())])?;
-                }
-                // What lies beyond the picture is told in words.
-                Some((from, to)) => {
-                    let words = format!("{:.0} ms without an answer after {:.1} s →", to - from, from / 1e3);
-                    let style = text(12).color(&ALARM).pos(Pos::new(HPos::Right, VPos::Top));
-                    chart.draw_series([Text::new(words, (AROUND.end, highest), style)])?;
-                }
-                None => {}
-            }
             chart
                 .configure_mesh()
                 .light_line_style(TRANSPARENT)
@@ -175,6 +161,14 @@ impl View<'_> {
                 .y_label_formatter(&|rate| format!("{rate:.0}/s"))
                 .label_style(text(12))
                 .draw()?;
+            if let Some((from, to)) = self.worst_gap(*scenario) {
+                let corners = [(from, 0.0), (to.min(AROUND.end), highest)];
+                chart.draw_series([Rectangle::new(corners, ALARM.mix(0.45).filled())])?;
+                let slowest = self.worst(*scenario, |run| run.timeline.slowest_call_ms);
+                let words = format!("gap {:.0} ms, slowest call {slowest:.0} ms", to - from);
+                let style = text(12).color(&ALARM).pos(Pos::new(HPos::Right, VPos::Bottom));
+                chart.draw_series([Text::new(words, (AROUND.end, highest * 0.03), style)])?;
+            }
             chart.draw_series(LineSeries::new(line, colour(*scenario).stroke_width(2)))?;
         }
         Ok(())
@@ -317,5 +311,6 @@ mod tests {
             assert!(chart.svg.contains("4: product leader dies"), "{}", chart.name);
         }
         assert!(charts[0].svg.contains("search_items") && !charts[0].svg.contains("make_purchase"));
+        assert!(charts[1].svg.contains("gap 740 ms, slowest call 2 ms"));
     }
 }

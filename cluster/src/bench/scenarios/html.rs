@@ -4,7 +4,8 @@ use maud::{DOCTYPE, PreEscaped, html};
 
 use super::markdown::{NOTES, WITHOUT_HASHING};
 use super::report::{Report, RunReport};
-use super::view::View;
+use super::summary::{CAPTION, summary};
+use super::view::{View, WAITS};
 use crate::bench::draw::Chart;
 
 const STYLE: &str = "
@@ -18,13 +19,15 @@ nav a { color: inherit; margin-right: 1rem; }
 .wide { overflow-x: auto; width: max-content; max-width: calc(100vw - 3rem); position: relative; left: 50%; transform: translateX(-50%); } table { border-collapse: collapse; font-variant-numeric: tabular-nums; font-size: .85rem; margin: 1rem 0; }
 th, td { padding: .3rem .7rem; border-bottom: 1px solid var(--line); text-align: right; white-space: nowrap; }
 th:first-child, td:first-child { text-align: left; } thead th { border-bottom-width: 2px; vertical-align: bottom; white-space: normal; }
-td small { color: var(--faint); } .bad { color: var(--bad); font-weight: 600; }
+td small, tbody th small { color: var(--faint); } .bad { color: var(--bad); font-weight: 600; }
 tbody th { font-weight: inherit; white-space: normal; } .quantiles::before { content: ' · '; }
 @media screen and (max-width: 110rem) { .wide { width: min(max(100%, 72rem), 100vw - 3rem); } table { margin-inline: auto; } th, td { padding: .25rem .4rem; line-height: 1.3; } .quantiles { display: block; } .quantiles::before { content: none; } }
+.summary { overflow-x: auto; } .summary table { width: 100%; font-size: 1em; } caption { caption-side: bottom; text-align: left; color: var(--faint); font-size: .85em; padding-top: .4rem; }
+.notes { padding-left: 1.2rem; font-size: .9em; } .notes li { margin: .25rem 0; }
 figure { margin: 1.5rem 0; } figure div { overflow-x: auto; } figure svg { display: block; width: 100%; min-width: 40rem; height: auto; border-radius: 6px; } figcaption { color: var(--faint); font-size: .85rem; } figcaption b { color: var(--ink); }
 @media screen and (prefers-color-scheme: dark) { figure svg { filter: invert(.9) hue-rotate(180deg); } }
 @page { size: A4 landscape; margin: 12mm; }
-@media print { body { max-width: none; padding: 0; font-size: 11px; } .wide { overflow: visible; width: auto; max-width: none; left: 0; transform: none; } nav { display: none; } h2 { break-before: page; } h2:first-of-type { break-before: auto; } figure, tr { break-inside: avoid; } figure svg { min-width: 0; max-height: 165mm; } h2 { margin-top: 0; } table { font-size: 8px; line-height: 1.3; } th, td { padding: .1rem .4rem; } }
+@media print { body { max-width: none; padding: 0; font-size: 11px; } .wide { overflow: visible; width: auto; max-width: none; left: 0; transform: none; } nav { display: none; } h2 { break-before: page; } figure, tr { break-inside: avoid; } figure svg { min-width: 0; max-height: 165mm; } h2 { margin-top: 0; } table { font-size: 8px; line-height: 1.3; } th, td { padding: .1rem .4rem; } }
 ";
 
 /// The whole page.
@@ -51,7 +54,8 @@ pub(crate) fn page(report: &Report, charts: &[Chart]) -> String {
                 h1 { "What failures cost the clients of the marketplace" }
                 p.about { (about.date) " · " (about.machine) " · version " (about.version) }
                 pre { (about.command) }
-                p { (NOTES) }
+                (first_table(report))
+                ul.notes { @for (subject, note) in NOTES { li { b { (subject) } " " (note) } } }
                 @if let Some(incomplete) = report.incomplete() { p { (incomplete) } }
                 nav { @for View { clients, .. } in View::all(report) { a href=(format!("#clients-{clients}")) { (clients) " + " (clients) } } }
                 @for view in View::all(report) {
@@ -76,6 +80,19 @@ pub(crate) fn page(report: &Report, charts: &[Chart]) -> String {
     page.into_string()
 }
 
+fn first_table(report: &Report) -> PreEscaped<String> {
+    let (header, rows) = summary(report);
+    html! {
+        div.summary {
+            table {
+                caption { (CAPTION) }
+                thead { tr { @for name in &header { th scope="col" { (name) } } } }
+                tbody { @for row in &rows { tr { @for cell in row { td { (cell) } } } } }
+            }
+        }
+    }
+}
+
 fn table(view: View) -> PreEscaped<String> {
     let present = view.scenarios();
     let ms = |us: f64| if us < 1e4 { format!("{:.2}", us / 1e3) } else { format!("{:.0}", us / 1e3) };
@@ -92,7 +109,7 @@ fn table(view: View) -> PreEscaped<String> {
                 tbody {
                     @for function in view.functions() {
                         tr {
-                            th scope="row" { (function.name()) }
+                            th scope="row" { (function.name()) small.quantiles { (view.calls(function)) " calls" } }
                             @for scenario in &present {
                                 td {
                                     @if let Some(latencies) = view.latencies(*scenario, function).filter(|latencies| latencies.count() > 0) {
@@ -106,9 +123,11 @@ fn table(view: View) -> PreEscaped<String> {
                     }
                     tr { th scope="row" { b { "calls/s" } } @for scenario in &present { td { b { (mean(*scenario, |run| run.throughput)) } } } }
                     tr { th scope="row" { (WITHOUT_HASHING) } @for scenario in &present { td { (mean(*scenario, RunReport::throughput_without_hashing)) } } }
-                    tr { th scope="row" { "longest gap " small { "mean · worst run" } } @for scenario in &present {
-                        td { (mean(*scenario, |run| run.max_gap_ms)) " ms" small.quantiles { (format!("{:.0} ms", view.worst_gap_ms(*scenario))) } }
-                    } }
+                    @for (name, wait) in WAITS {
+                        tr { th scope="row" { (name) small.quantiles { "worst run" } } @for scenario in &present {
+                            td { (mean(*scenario, wait)) " ms" small.quantiles { (format!("{:.0} ms", view.worst(*scenario, wait))) } }
+                        } }
+                    }
                     tr { th scope="row" { "errors" } @for scenario in &present { td.bad[view.errors(*scenario) > 0] { (view.errors(*scenario)) } } }
                     tr { th scope="row" { "runs" } @for scenario in &present { td { (view.runs(*scenario).count()) } } }
                 }

@@ -2,8 +2,9 @@
 //! client function and a column for each scenario.
 
 use super::report::{Report, RunReport};
+use super::summary::{CAPTION, summary};
 use super::table::cell;
-use super::view::View;
+use super::view::{View, WAITS};
 use super::{Function, Scenario};
 use crate::bench::draw::Chart;
 
@@ -15,7 +16,11 @@ pub(crate) fn markdown(report: &Report, charts: &[Chart]) -> String {
         "{} · {} · version {}\n\n```\n{}\n```\n\n",
         about.date, about.machine, about.version, about.command
     );
-    text += NOTES;
+    let (header, rows) = summary(report);
+    text += &format!("{}\n*{CAPTION}*\n\n", grid(&header, &rows));
+    for (subject, note) in NOTES {
+        text += &format!("- **{subject}** {note}\n");
+    }
     if let Some(incomplete) = report.incomplete() {
         text += &format!("\n{incomplete}\n");
     }
@@ -41,32 +46,64 @@ pub(crate) fn markdown(report: &Report, charts: &[Chart]) -> String {
 pub(super) const WITHOUT_HASHING: &str = "calls/s but for account creation and login";
 
 /// How to read the figures.
-pub(super) const NOTES: &str = "A time is that of a call as a client sees it, with all its repetitions at other frontends. Each \
-run has a fresh cluster of nineteen processes on this machine, on which the clients run as well; processes die \
-in the middle of the run, and messages are lost all the time. Each client has one call under way at a time, creates one account, logs in and out a few times, and does \
-the rest in a mix of all functions. Throughput counts all calls, or leaves out those that may hash a password, though the time that they take \
-is part of the run all the same; the longest gap is the longest time after the failure in which no client at all got an answer, until half of them have made all their calls. Of less than a hundred calls, the 99th percentile is the slowest.\n";
+pub(super) const NOTES: [(&str, &str); 6] = [
+    (
+        "A run",
+        "has a fresh cluster of nineteen processes on this machine, on which the clients run as well. Processes die in its middle; \
+         messages are lost all the time. The customer node that dies is the one whose turn it was a moment before: turns go round \
+         with each write.",
+    ),
+    (
+        "A client",
+        "has one call under way at a time, creates one account, logs in and out a few times, and does the rest in a mix of all \
+         functions. To create an account hashes a password; a login shows the ticket that this gave, as the client library does, and \
+         hashes none.",
+    ),
+    (
+        "A time",
+        "is that of a call as a client sees it, with all its repetitions at other frontends, over all runs. Of fewer than a hundred \
+         calls, the 99th percentile is the slowest.",
+    ),
+    (
+        "Throughput",
+        "counts all calls, or leaves out account creation and login, though the time that they take is part of the run all the same.",
+    ),
+    (
+        "At the failure",
+        "is within a second after it, or after the middle if nothing dies. A gap is a time in which no client at all got an answer; \
+         what holds up only some shows in the slowest call.",
+    ),
+    (
+        "The longest gap",
+        "is that from the failure until half of the clients are done, whatever its cause: the machine may stand still, too.",
+    ),
+];
 
 fn figure(chart: &Chart) -> String {
     format!("\n![{}]({}.svg)\n\n*{}. {}*\n", chart.title, chart.name, chart.title, chart.caption)
 }
 
+/// A table whose first column has names, and all others figures.
+fn grid(header: &[String], rows: &[Vec<String>]) -> String {
+    let line = |cells: &[String]| format!("| {} |\n", cells.join(" | "));
+    let rule = format!("|---|{}\n", "---:|".repeat(header.len().saturating_sub(1)));
+    line(header) + &rule + &rows.iter().map(|row| line(row)).collect::<String>()
+}
+
 /// A table with a column for each scenario, and these rows, each of which has a name.
 fn table(view: View, first: &str, rows: impl IntoIterator<Item = (String, Vec<String>)>) -> String {
-    let scenarios: Vec<String> = view.scenarios().iter().map(Scenario::to_string).collect();
-    let mut text =
-        format!("| {first} | {} |\n|---|{}\n", scenarios.join(" | "), "---:|".repeat(scenarios.len()));
-    for (name, cells) in rows {
-        text += &format!("| {name} | {} |\n", cells.join(" | "));
-    }
-    text
+    let scenarios = view.scenarios().iter().map(Scenario::to_string).collect();
+    let row = |(name, cells): (String, Vec<String>)| [vec![name], cells].concat();
+    grid(&row((first.to_owned(), scenarios)), &rows.into_iter().map(row).collect::<Vec<_>>())
 }
 
 fn times(view: View) -> String {
+    let rows = by_function(view, |scenario, function| cell(view, scenario, function));
+    let counted = |((name, cells), function)| (format!("{name} ({})", view.calls(function)), cells);
     table(
         view,
-        "mean / p50 / p99 in ms",
-        by_function(view, |scenario, function| cell(view, scenario, function)),
+        "mean / p50 / p99 in ms (of so many calls)",
+        rows.into_iter().zip(view.functions()).map(counted),
     )
 }
 
@@ -94,14 +131,16 @@ fn sums(view: View) -> String {
         (name.to_owned(), view.scenarios().into_iter().map(value).collect::<Vec<_>>())
     };
     let mean = |scenario, figure| format!("{:.0}", view.mean(scenario, figure));
-    let rows = [
+    let mut rows = vec![
         row("calls/s", &|scenario| mean(scenario, |run| run.throughput)),
         row(WITHOUT_HASHING, &|scenario| mean(scenario, RunReport::throughput_without_hashing)),
-        row("longest gap, mean of runs", &|scenario| mean(scenario, |run| run.max_gap_ms) + " ms"),
-        row("longest gap, worst run", &|scenario| format!("{:.0} ms", view.worst_gap_ms(scenario))),
-        row("errors", &|scenario| view.errors(scenario).to_string()),
-        row("runs", &|scenario| view.runs(scenario).count().to_string()),
     ];
+    rows.extend(WAITS.map(|(name, wait)| {
+        let both = |scenario| format!("{} / {:.0} ms", mean(scenario, wait), view.worst(scenario, wait));
+        row(&format!("{name}, mean / worst run"), &both)
+    }));
+    rows.push(row("errors", &|scenario| view.errors(scenario).to_string()));
+    rows.push(row("runs", &|scenario| view.runs(scenario).count().to_string()));
     String::from("\n") + &table(view, "all functions", rows)
 }
 
@@ -115,10 +154,13 @@ mod tests {
         let report = report();
         let charts = super::super::charts(&report).unwrap();
         let text = markdown(&report, &charts);
-        assert!(text.contains("| mean / p50 / p99 in ms | 4: product leader dies |"), "{text}");
-        assert!(text.contains("| `search_items` | 2.00 / 2.00 / 2.00 |"), "{text}");
+        assert!(
+            text.contains("| mean / p50 / p99 in ms (of so many calls) | 4: product leader dies |"),
+            "{text}"
+        );
+        assert!(text.contains("| `search_items` (2) | 2.00 / 2.00 / 2.00 |"), "{text}");
         assert!(!text.contains("`make_purchase`"), "{text}");
-        assert!(text.contains("| longest gap, worst run | 740 ms |"), "{text}");
+        assert!(text.contains("| longest gap, mean / worst run | 740 / 740 ms |"), "{text}");
         assert!(text.contains("(around-the-failure-1.svg)"), "{text}");
         assert!(text.contains("1 × search_items: unavailable"), "{text}");
     }

@@ -7,14 +7,12 @@
 //! - `run`: one run on a fresh cluster.
 //! - `report`, `timeline`, `about`: what was measured, for machines.
 //! - `series`: the runs of a report, kept as they are made.
-//! - `view`: the figures for people.
+//! - `view`, `summary`: the figures for people.
 //! - `table`, `markdown`, `charts`, `html`, `written`: the same for people.
-//! - `compare`: two reports side by side.
 
 mod about;
 mod buyer;
 mod charts;
-pub(crate) mod compare;
 mod function;
 mod html;
 mod markdown;
@@ -23,6 +21,7 @@ mod run;
 mod script;
 mod seller;
 mod series;
+mod summary;
 mod table;
 mod timeline;
 mod view;

@@ -7,7 +7,7 @@ use std::time::Instant;
 use serde::{Deserialize, Serialize};
 
 use super::run::Course;
-use super::timeline::Timeline;
+use super::timeline::{Timeline, longest_gap_ms};
 use super::{About, Function, Scenario, Setting};
 use crate::bench::latency::Latencies;
 
@@ -132,7 +132,7 @@ impl Run {
             throughput: rounded(well as f64 / course.took.as_secs_f64()),
             seconds: rounded(course.took.as_secs_f64()),
             errors: failed,
-            max_gap_ms: timeline.gap_ms(),
+            max_gap_ms: struck.map_or(0.0, |(_, at)| longest_gap_ms(&course.samples, *at, until)),
             died: struck.map(|(died, _)| died.clone()).unwrap_or_default(),
             died_at_s: struck.map(|(_, at)| rounded((*at - course.began).as_secs_f64())),
             complete: struck.is_some_and(has_shown) && course.samples.len() >= course.planned,

@@ -3,7 +3,7 @@
 use comfy_table::{CellAlignment, Table};
 
 use super::report::{Report, RunReport};
-use super::view::View;
+use super::view::{View, WAITS};
 use super::{Function, Scenario};
 use crate::cli::out;
 
@@ -34,7 +34,7 @@ fn table(view: View) -> String {
     format!("{} ({count})\n{table}", view.crowd())
 }
 
-/// What is told of all functions together: mean throughput, longest gap, number of errors.
+/// What is told of all functions together: mean throughput, the waits of the worst run, number of errors.
 fn add_sums(table: &mut Table, view: View, scenarios: &[Scenario]) {
     let mut row = |name: &str, value: &dyn Fn(Scenario) -> f64| {
         let cells = scenarios.iter().map(|scenario| format!("{:.0}", value(*scenario)));
@@ -44,7 +44,9 @@ fn add_sums(table: &mut Table, view: View, scenarios: &[Scenario]) {
     row("… but for account\n  creation and login", &|scenario| {
         view.mean(scenario, RunReport::throughput_without_hashing)
     });
-    row("longest gap", &|scenario| view.worst_gap_ms(scenario));
+    for (name, wait) in WAITS {
+        row(name, &|scenario| view.worst(scenario, wait));
+    }
     row("errors", &|scenario| view.errors(scenario) as f64);
 }
 

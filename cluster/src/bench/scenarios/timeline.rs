@@ -1,5 +1,5 @@
-//! What was answered well around the moment of the failure: how many calls in each short stretch of time, and the longest
-//! time without any.
+//! What was answered well around the moment of the failure: how many calls in each short stretch of time, the longest time
+//! without any, and the longest that one took.
 
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,8 @@ const BIN_MS: u32 = 25;
 /// So much before the failure, and after it, is kept.
 const BEFORE: Duration = Duration::from_millis(1_000);
 const AFTER: Duration = Duration::from_millis(2_000);
+/// What begins within this time after the failure is put down to it.
+const AFTERMATH: Duration = Duration::from_millis(1_000);
 
 /// Times are in milliseconds after the failure, negative before it. Without a failure: after the middle of the run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -22,16 +24,18 @@ pub(crate) struct Timeline {
     pub from_ms: f64,
     /// Calls that ended well in each stretch.
     pub successes: Vec<u32>,
-    /// The longest time after the failure in which none did, while most clients asked: from, to.
+    /// The longest time in which none did, of those that begin within a second after the failure, while most clients asked: from, to.
     pub gap: (f64, f64),
+    /// The longest that a call took which was under way at any time in that second, and hashed no password. A failure that holds up
+    /// only some clients, or only some functions, leaves no gap; it shows here.
+    #[serde(default)]
+    pub slowest_call_ms: f64,
 }
 
 impl Timeline {
     /// That of a run that began then, and in whose middle it happened; until then most clients had calls to make.
     pub fn around(samples: &[Sample], began: Instant, failure: Instant, until: Instant) -> Self {
-        let well = samples.iter().filter(|sample| sample.error.is_none()).map(|sample| sample.ended);
-        let mut ends: Vec<Instant> = well.collect();
-        ends.sort_unstable();
+        let ends = ends(samples);
         let from = failure.checked_sub(BEFORE).map_or(began, |from| from.max(began));
         let to = ends.last().copied().unwrap_or(from).min(failure + AFTER).max(from);
         let bin = |at: Instant| (at.duration_since(from).as_millis() / u128::from(BIN_MS)) as usize;
@@ -43,16 +47,48 @@ impl Timeline {
             }
         }
         let after = |at: Instant| match at.checked_duration_since(failure) {
-            Some(after) => rounded(after.as_secs_f64() * 1000.0),
-            None => -rounded(failure.duration_since(at).as_secs_f64() * 1000.0),
+            Some(after) => ms(after),
+            None => -ms(failure - at),
         };
-        let (gap_from, gap_to) = longest_gap(&ends, failure, until);
-        Timeline { bin_ms: BIN_MS, from_ms: after(from), successes, gap: (after(gap_from), after(gap_to)) }
+        let next = ends.iter().copied().find(|end| *end >= failure + AFTERMATH);
+        let (gap_from, gap_to) = longest_gap(&ends, failure, next.map_or(until, |next| next.min(until)));
+        Timeline {
+            bin_ms: BIN_MS,
+            from_ms: after(from),
+            successes,
+            gap: (after(gap_from), after(gap_to)),
+            slowest_call_ms: ms(slowest_call(samples, failure)),
+        }
     }
 
     pub fn gap_ms(&self) -> f64 {
         rounded(self.gap.1 - self.gap.0)
     }
+}
+
+/// The longest time between these two moments in which no call ended well, whatever was the cause.
+pub(super) fn longest_gap_ms(samples: &[Sample], from: Instant, until: Instant) -> f64 {
+    let (from, to) = longest_gap(&ends(samples), from, until);
+    ms(to - from)
+}
+
+fn ms(time: Duration) -> f64 {
+    rounded(time.as_secs_f64() * 1000.0)
+}
+
+/// When calls ended well, the earliest first.
+fn ends(samples: &[Sample]) -> Vec<Instant> {
+    let well = samples.iter().filter(|sample| sample.error.is_none()).map(|sample| sample.ended);
+    let mut ends: Vec<Instant> = well.collect();
+    ends.sort_unstable();
+    ends
+}
+
+fn slowest_call(samples: &[Sample], failure: Instant) -> Duration {
+    let was_under_way =
+        |sample: &&Sample| sample.ended >= failure && sample.ended < failure + AFTERMATH + sample.took;
+    let calls = samples.iter().filter(|sample| !sample.function.may_hash_password());
+    calls.filter(was_under_way).map(|sample| sample.took).max().unwrap_or_default()
 }
 
 /// Between these two moments.
@@ -92,6 +128,38 @@ mod tests {
         assert_eq!(timeline.from_ms, -1_000.0);
         assert_eq!(timeline.successes.iter().sum::<u32>(), 2, "the last stretch is not whole and not shown");
         assert_eq!(timeline.successes.len(), (1_600 - 505) / 25);
+    }
+
+    fn searches(began: Instant, from_to_ms: &[(u64, u64)]) -> Vec<Sample> {
+        let search = |&(from, to): &(u64, u64)| Sample {
+            function: Function::SearchItems,
+            took: Duration::from_millis(to - from),
+            ended: began + Duration::from_millis(to),
+            error: None,
+        };
+        from_to_ms.iter().map(search).collect()
+    }
+
+    #[test]
+    fn a_gap_that_begins_long_after_the_failure_is_not_put_down_to_it() {
+        let began = Instant::now();
+        let until = began + Duration::from_secs(5);
+        let samples = searches(began, &[(0, 400), (400, 900), (900, 1_600), (1_600, 5_000)]);
+        let timeline = Timeline::around(&samples, began, began, until);
+        assert_eq!(timeline.gap, (900.0, 1_600.0), "one that begins in time counts as a whole");
+        assert_eq!(timeline.slowest_call_ms, 700.0);
+        assert_eq!(longest_gap_ms(&samples, began, until), 3_400.0);
+    }
+
+    #[test]
+    fn a_client_that_is_held_up_shows_though_others_go_on() {
+        let began = Instant::now();
+        let at = |ms| began + Duration::from_millis(ms);
+        let others = (0..200).map(|n| (10 * n, 10 * n + 10));
+        // The first one was over before the failure.
+        let calls: Vec<_> = [(0, 499), (499, 800)].into_iter().chain(others).collect();
+        let timeline = Timeline::around(&searches(began, &calls), began, at(500), at(2_000));
+        assert_eq!((timeline.gap_ms(), timeline.slowest_call_ms), (10.0, 301.0));
     }
 
     #[test]

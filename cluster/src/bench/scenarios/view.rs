@@ -6,6 +6,16 @@ use super::report::{Report, RunReport};
 use super::{Function, Scenario};
 use crate::bench::latency::Latencies;
 
+/// A figure of a run in milliseconds, with its name.
+pub(super) type Wait = (&'static str, fn(&RunReport) -> f64);
+
+/// How long clients had to wait.
+pub(super) const WAITS: [Wait; 3] = [
+    ("gap at the failure", |run| run.timeline.gap_ms()),
+    ("slowest call at the failure", |run| run.timeline.slowest_call_ms),
+    ("longest gap", |run| run.max_gap_ms),
+];
+
 #[derive(Clone, Copy)]
 pub(super) struct View<'a> {
     report: &'a Report,
@@ -63,9 +73,16 @@ impl<'a> View<'a> {
         self.runs(scenario).map(figure).sum::<f64>() / self.runs(scenario).count().max(1) as f64
     }
 
-    /// The longest gap of the worst run.
-    pub fn worst_gap_ms(self, scenario: Scenario) -> f64 {
-        self.runs(scenario).map(|run| run.max_gap_ms).fold(0.0, f64::max)
+    /// The greatest of a figure of the runs.
+    pub fn worst(self, scenario: Scenario, figure: fn(&RunReport) -> f64) -> f64 {
+        self.runs(scenario).map(figure).fold(0.0, f64::max)
+    }
+
+    /// How many calls the times of a function are made of, in the scenario with the fewest.
+    pub fn calls(self, function: Function) -> u64 {
+        let latencies =
+            self.scenarios().into_iter().filter_map(|scenario| self.latencies(scenario, function));
+        latencies.map(Latencies::count).min().unwrap_or(0)
     }
 
     pub fn errors(self, scenario: Scenario) -> u64 {

@@ -7,19 +7,21 @@ use anyhow::Context;
 use clap::Args;
 use comfy_table::CellAlignment;
 
-use crate::bench::scenarios::compare::{Comparison, Verdict, compare};
-use crate::bench::scenarios::{Report, Scenario};
+use crate::bench::compare::{Comparison, Figures, Verdict, compare};
 use crate::cli::out;
+
+/// How sure intervals are unless told otherwise.
+pub(super) const CONFIDENCE: f64 = 0.95;
 
 #[derive(Debug, Args)]
 pub struct CompareArgs {
-    /// A report of `bench scenarios`, as JSON.
+    /// The JSON of `bench scenarios` or of `bench load`.
     first: PathBuf,
-    /// Another one; ratios are this one's figures by the first one's. `bench scenarios --against` makes two whose runs are
+    /// Another one; ratios are this one's figures by the first one's. With `--against` both commands make two whose runs are
     /// interleaved.
     second: PathBuf,
     /// How sure the intervals are to be.
-    #[arg(long, value_name = "SHARE", default_value_t = 0.95, value_parser = confidence)]
+    #[arg(long, value_name = "SHARE", default_value_t = CONFIDENCE, value_parser = confidence)]
     confidence: f64,
     /// Also write the comparison as JSON into this file (- for standard output).
     #[arg(long, value_name = "FILE")]
@@ -38,47 +40,44 @@ pub fn run(args: CompareArgs) -> anyhow::Result<ExitCode> {
     let rows = compare(&first, &second, args.confidence);
     anyhow::ensure!(
         !rows.is_empty(),
-        "{} and {} have no complete run of the same scenario, number of clients and run number",
+        "{} and {} have no complete run of the same scenario or load, number of clients and run number",
         args.first.display(),
         args.second.display()
     );
-    let text = table(&rows, args.confidence) + &cautions(&first, &second);
-    super::say(args.json.as_deref(), &text);
+    super::say(args.json.as_deref(), &(table(&rows, args.confidence) + &cautions(&first, &second)));
     super::write_json(args.json.as_deref(), &rows)?;
     Ok(ExitCode::SUCCESS)
 }
 
-fn read(path: &Path) -> anyhow::Result<Report> {
+fn read(path: &Path) -> anyhow::Result<Figures> {
     let text = std::fs::read_to_string(path).with_context(|| format!("can't read {}", path.display()))?;
     serde_json::from_str(&text)
-        .with_context(|| format!("{} is no report of `bench scenarios --json`", path.display()))
+        .and_then(Figures::read)
+        .with_context(|| format!("{} is no JSON of `bench scenarios` or of `bench load`", path.display()))
 }
 
 /// What the ratios don't tell.
-fn cautions(first: &Report, second: &Report) -> String {
+fn cautions(first: &Figures, second: &Figures) -> String {
     let mut text = String::new();
-    let command = &first.about.command;
-    if command != &second.about.command || !command.contains("--against") {
-        text += "\nThe runs did not take turns: what differs may be the machine's. See `bench scenarios --against`.";
+    if first.twin.is_none() || first.twin != second.twin {
+        text += "\nThe runs did not take turns: what differs may be the machine's. See --against.";
     }
-    let errors = [first, second].map(|report| report.runs.iter().map(|run| run.errors).sum::<u64>());
+    let errors = [first.errors, second.errors];
     if errors != [0, 0] {
         text += &format!("\nCalls that failed, which are in no ratio: {} and {}.", errors[0], errors[1]);
     }
     text
 }
 
-fn table(rows: &[Comparison], confidence: f64) -> String {
+pub(super) fn table(rows: &[Comparison], confidence: f64) -> String {
     let mut table = out::table();
     let interval = format!("{:.0} % interval", confidence * 100.0);
-    table.set_header(["clients", "scenario", "figure", "runs", "ratio", interval.as_str(), "verdict"]);
+    table.set_header(["clients", "case", "figure", "runs", "ratio", interval.as_str(), "verdict"]);
     for row in rows {
-        let known = Scenario::by_number(row.figure.scenario)
-            .find(|known| known.variant() == row.figure.variant.as_deref());
         table.add_row([
             row.figure.clients.to_string(),
-            known.map_or_else(|| row.figure.scenario.to_string(), |known| known.to_string()),
-            row.figure.function.clone().unwrap_or_else(|| "calls/s".into()),
+            row.figure.case.to_string(),
+            row.figure.name().to_owned(),
             row.pairs.to_string(),
             format!("{:.3}", row.ratio),
             row.interval.map_or_else(String::new, |(low, high)| format!("{low:.3} – {high:.3}")),

@@ -1,6 +1,6 @@
 //! `bench load`: one kind of call, as many as will go.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,9 +9,13 @@ use std::time::{Duration, Instant};
 use agora_process::{ClusterFile, Endpoint, Shutdown};
 use anyhow::{Context, bail};
 use clap::Args;
+use futures::future::join_all;
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
 
+use super::compare::{CONFIDENCE, table};
+use crate::bench::compare::{Figures, compare};
 use crate::bench::load::{
     Conditions, Kill, Killed, Market, Measured, Op, Pace, Report, Snapshot, Successes, Target, Timing, Wares,
     Ways, prepare, run,
@@ -36,8 +40,8 @@ pub struct LoadArgs {
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     clients: u32,
     /// Bytes of the name of each item that the clients put on sale: with `--op listing`, and with `--target product` before the
-    /// measurement, if `--items` does not [default: 32]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=32))]
+    /// measurement, if `--items` does not. A name is the largest value that there is; it has 32 characters at most [default: 32]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=Wares::NAME_BYTES_MAX as i64))]
     value_bytes: Option<u32>,
     /// Before the measurement so many items are put on sale, and all clients choose from them (product) [default: a few for each
     /// client].
@@ -79,9 +83,16 @@ pub struct LoadArgs {
     /// Measure the running cluster of this cluster file.
     #[arg(long, value_name = "FILE", conflicts_with = "data")]
     config: Option<PathBuf>,
-    /// Also write the result as JSON into this file (- for standard output).
+    /// Also write the result as JSON into this file (- for standard output); of several runs or nodes, a list.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
+    /// Measure a second cluster, of the `cluster` program of another build, each run right after its twin, and tell this build's figures
+    /// by that one's. It takes several --runs for a verdict.
+    #[arg(long, value_name = "PROGRAM", conflicts_with_all = ["data", "config"])]
+    against: Option<PathBuf>,
+    /// Write that one's result as JSON into this file, for `bench compare`.
+    #[arg(long, value_name = "FILE", requires = "against")]
+    against_json: Option<PathBuf>,
 }
 
 pub async fn load(args: LoadArgs) -> anyhow::Result<ExitCode> {
@@ -110,24 +121,39 @@ pub async fn load(args: LoadArgs) -> anyhow::Result<ExitCode> {
     }
     let shutdown = listen()?;
     let stop = &shutdown.stop;
-    let reports = match on_site(&args, &shutdown).await {
-        Ok(reports) => reports,
+    let builds = match on_sites(&args, &shutdown).await {
+        Ok(builds) => builds,
         Err(_) if stop.is_cancelled() => return Ok(interrupted()),
         Err(error) => return Err(error),
     };
     let json = args.json.as_deref();
-    let is_one = args.runs == 1 && args.node.as_deref() != Some(EACH_NODE);
-    match &reports[..] {
-        [report] if is_one => {
-            super::say(json, &report.text());
-            super::write_json(json, report)?;
+    match &builds[..] {
+        [own, other] => {
+            super::say(json, "the other build:");
+            tell(&args, other, args.against_json.as_deref())?;
+            super::say(json, "this build:");
+            tell(&args, own, json)?;
+            let figures = |reports| serde_json::to_value(reports).and_then(Figures::read);
+            super::say(json, &table(&compare(&figures(other)?, &figures(own)?, CONFIDENCE), CONFIDENCE));
         }
-        reports => {
-            super::say(json, &lines(reports, usize::from(args.runs)).join("\n"));
-            super::write_json(json, &reports)?;
-        }
+        builds => builds.iter().try_for_each(|own| tell(&args, own, json))?,
     }
     Ok(if stop.is_cancelled() { ExitCode::from(INTERRUPTED) } else { ExitCode::SUCCESS })
+}
+
+/// Tells the runs of one build, and writes them into this file.
+fn tell(args: &LoadArgs, reports: &[Report], file: Option<&Path>) -> anyhow::Result<()> {
+    let is_one = args.runs == 1 && args.node.as_deref() != Some(EACH_NODE);
+    match reports {
+        [report] if is_one => {
+            super::say(args.json.as_deref(), &report.text());
+            super::write_json(file, report)
+        }
+        reports => {
+            super::say(args.json.as_deref(), &lines(reports, usize::from(args.runs)).join("\n"));
+            super::write_json(file, &reports)
+        }
+    }
 }
 
 /// A line for each report; and one for each node's medians, if it was measured more than once.
@@ -139,24 +165,32 @@ fn lines(reports: &[Report], runs: usize) -> Vec<String> {
     reports.chunks(runs.max(1)).flat_map(of_node).collect()
 }
 
-/// One report, or one for each node and run.
-async fn on_site(args: &LoadArgs, shutdown: &Shutdown) -> anyhow::Result<Vec<Report>> {
-    let site = match (&args.data, &args.config) {
-        (None, None) => start(args, shutdown).await?,
+/// For this build, and then for the other one if there is one: a report for each node and run.
+async fn on_sites(args: &LoadArgs, shutdown: &Shutdown) -> anyhow::Result<Vec<Vec<Report>>> {
+    let other = args.against.as_deref().map(super::program).transpose()?;
+    let mut sites = vec![match (&args.data, &args.config) {
+        (None, None) => start(args, None, shutdown).await?,
         (Some(data), _) => Site::running_on(data).await?,
         (None, Some(config)) => Site::of_file(config)?,
+    }];
+    let measured = async {
+        if other.is_some() {
+            sites.push(start(args, other, shutdown).await?);
+        }
+        tokio::select! {
+            measured = measure_all(args, &sites, &shutdown.stop) => measured,
+            () = shutdown.hurry.cancelled() => bail!("interrupted"),
+        }
     };
-    let measured = tokio::select! {
-        measured = measure_all(args, &site, &shutdown.stop) => measured,
-        () = shutdown.hurry.cancelled() => Err(anyhow::anyhow!("interrupted")),
-    };
-    site.stop().await;
+    let measured = measured.await;
+    join_all(sites.into_iter().map(Site::stop)).await;
     measured
 }
 
-/// A cluster of its own, with a slow node if there is to be one.
-async fn start(args: &LoadArgs, shutdown: &Shutdown) -> anyhow::Result<Site> {
+/// A cluster of its own, of this program or of another one, with a slow node if there is to be one.
+async fn start(args: &LoadArgs, program: Option<PathBuf>, shutdown: &Shutdown) -> anyhow::Result<Site> {
     let site = Site::start_changed(shutdown, |options| {
+        options.program = program;
         let Some(slow) = &args.slow else { return };
         let mut view = options.file.clone();
         view.links.delay_ms_max = SLOW_MS_MAX;
@@ -165,8 +199,40 @@ async fn start(args: &LoadArgs, shutdown: &Shutdown) -> anyhow::Result<Site> {
     site.await
 }
 
-async fn measure_all(args: &LoadArgs, site: &Site, stop: &CancellationToken) -> anyhow::Result<Vec<Report>> {
-    let nodes = nodes(args, &site.file)?;
+async fn measure_all(
+    args: &LoadArgs,
+    sites: &[Site],
+    stop: &CancellationToken,
+) -> anyhow::Result<Vec<Vec<Report>>> {
+    let nodes = nodes(args, &sites.first().context("there is no cluster")?.file)?;
+    let mut builds = Vec::new();
+    for site in sites {
+        builds.push((site, set_up(args, site, stop).await?, Vec::new()));
+    }
+    let twin = args.against.as_ref().map(|_| Uuid::new_v4().to_string());
+    let runs = nodes.iter().flat_map(|node| std::iter::repeat_n(node, args.runs.into()));
+    'runs: for (run, node) in runs.enumerate() {
+        let mut in_turn: Vec<_> = builds.iter_mut().collect();
+        // Which one comes first changes from run to run, so that neither always finds the warmer machine.
+        if run % 2 == 1 {
+            in_turn.reverse();
+        }
+        for (site, wares, reports) in in_turn {
+            let measured = measure(args, site, (node.clone(), wares.clone()), stop).await;
+            // One that was cut short tells something if it is the only one, and would spoil the medians of others.
+            if !stop.is_cancelled() || reports.is_empty() {
+                reports.push(Report { twin: twin.clone(), ..measured? });
+            }
+            if stop.is_cancelled() {
+                break 'runs;
+            }
+        }
+    }
+    Ok(builds.into_iter().map(|(_, _, reports)| reports).collect())
+}
+
+/// Brings about what is to be so in all runs, and tells what there is to call for.
+async fn set_up(args: &LoadArgs, site: &Site, stop: &CancellationToken) -> anyhow::Result<Wares> {
     if let Some(slow) = &args.slow {
         position(slow, &site.file.customer)?;
     }
@@ -177,20 +243,7 @@ async fn measure_all(args: &LoadArgs, site: &Site, stop: &CancellationToken) -> 
         Some(items) => Some(fill(args, site, items, stop).await?),
         None => None,
     };
-    let name_bytes = args.value_bytes.map_or(Wares::NAME_BYTES_MAX, |bytes| bytes as usize);
-    let wares = Wares { name_bytes, market };
-    let mut reports = Vec::new();
-    for node in nodes.iter().flat_map(|node| std::iter::repeat_n(node, args.runs.into())) {
-        let measured = measure(args, site, (node.clone(), wares.clone()), stop).await;
-        // One that was cut short tells something if it is the only one, and would spoil the medians of others.
-        if !stop.is_cancelled() || reports.is_empty() {
-            reports.push(measured?);
-        }
-        if stop.is_cancelled() {
-            break;
-        }
-    }
-    Ok(reports)
+    Ok(Wares { name_bytes: args.value_bytes.map_or(Wares::NAME_BYTES, |bytes| bytes as usize), market })
 }
 
 /// Puts so many items on sale.
@@ -230,8 +283,11 @@ async fn measure(
     progress.abort();
     let (outcome, (before, killed)) = (outcome?, watched?);
     // Calls that were due in time count also when they are answered later, so what they cost does, too.
-    let after = Snapshot::take(site).await?;
-    let killed = killed.map(|killed| Killed { recovered_us: successes.recovery_us(), ..killed });
+    let mut after = Snapshot::take(site).await?;
+    let killed = killed.map(|(killed, until_then)| {
+        after.add_ended(until_then);
+        Killed { recovered_us: successes.recovery_us(), slowest_us: successes.slowest_us(), ..killed }
+    });
     let ops = outcome.latencies.count();
     let (uses, disk_bytes_per_op) = (after.since(&before, ops), after.disk_bytes_since(&before, ops));
     let (target, op) = (args.target, args.op);
@@ -256,7 +312,7 @@ async fn watch(
     timing: Timing,
     successes: &Successes,
     stop: &CancellationToken,
-) -> anyhow::Result<(Snapshot, Option<Killed>)> {
+) -> anyhow::Result<(Snapshot, Option<(Killed, Snapshot)>)> {
     let start = tokio::time::Instant::now() + timing.warmup;
     tokio::select! {
         () = tokio::time::sleep_until(start) => {}

@@ -7,7 +7,7 @@ mod overload;
 mod scenarios;
 mod soak;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context;
@@ -25,7 +25,7 @@ pub enum BenchCommand {
     /// Every call of sellers and buyers, timed, while processes die or messages are lost; a report with charts. Fails when a
     /// client saw an error.
     Scenarios(scenarios::ScenariosArgs),
-    /// Two reports of `scenarios` side by side: ratios, how sure they are, and a verdict for each.
+    /// Two results of `scenarios` or of `load` side by side: ratios, how sure they are, and a verdict for each.
     Compare(compare::CompareArgs),
     /// How long nothing succeeds when the member that matters dies: kill -9 of the customer node whose turn it is, or of the
     /// product leader.
@@ -44,6 +44,12 @@ pub async fn bench(command: BenchCommand) -> anyhow::Result<ExitCode> {
         BenchCommand::Failover(args) => failover::failover(args).await,
         BenchCommand::Soak(args) => soak::soak(args).await,
     }
+}
+
+/// The program of `--against`, by its whole path: a bare name would be looked for elsewhere when it is run.
+fn program(path: &Path) -> anyhow::Result<PathBuf> {
+    anyhow::ensure!(path.is_file(), "{} is no program", path.display());
+    Ok(std::path::absolute(path)?)
 }
 
 /// The file of `--json` that stands for standard output.

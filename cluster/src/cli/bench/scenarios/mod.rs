@@ -18,11 +18,11 @@ const RUNS: u32 = 10;
 const CLIENTS: [u32; 3] = [1, 10, 100];
 const QUICK_CLIENTS: [u32; 2] = [1, 10];
 const CALLS: u32 = 1_000;
-const QUICK_CALLS: u32 = 60;
+const QUICK_CALLS: u32 = 300;
 
 #[derive(Debug, Args)]
 pub struct ScenariosArgs {
-    /// A short form, of less than two minutes: 1 and 10 clients, 60 calls each, one run.
+    /// A short form, of less than two minutes: scenarios 1 to 4, 1 and 10 clients, 300 calls each, one run.
     #[arg(long)]
     quick: bool,
     /// 1: no failure. 2: a frontend of each kind dies. 3: a product node that does not lead dies. 4: the product leader
@@ -36,7 +36,7 @@ pub struct ScenariosArgs {
     /// Runs of each scenario with each number of clients, each on a fresh cluster [default: 10; --quick: 1]
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     runs: Option<u32>,
-    /// Calls of each client in each run [default: 1000]
+    /// Calls of each client in each run [default: 1000; --quick: 300]
     #[arg(long, value_name = "C", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     calls: Option<u32>,
     /// What the clients' choices are drawn from.
@@ -78,7 +78,8 @@ impl ScenariosArgs {
         for run in 1..=runs as usize {
             for clients in numbers {
                 for scenario in &scenarios {
-                    let seed = self.seed.wrapping_add(settings.len() as u64 * 1_000_000);
+                    // The same calls in each scenario, whichever others are chosen. Each client adds its number.
+                    let seed = self.seed.wrapping_add(run as u64 * 1_000_000);
                     settings.push(Setting {
                         scenario: *scenario,
                         clients: *clients as usize,
@@ -129,11 +130,7 @@ impl ScenariosArgs {
 pub async fn scenarios(mut args: ScenariosArgs) -> anyhow::Result<ExitCode> {
     let shutdown = listen()?;
     let settings = args.settings();
-    if let Some(program) = &mut args.against {
-        anyhow::ensure!(program.is_file(), "{} is no program", program.display());
-        // A bare name would be looked for elsewhere when it is run.
-        *program = std::path::absolute(&*program)?;
-    }
+    args.against = args.against.as_deref().map(super::program).transpose()?;
     let mut builds = vec![args.open(&args.report, None, &settings)?];
     if let Some(program) = &args.against {
         builds.push(args.open(&args.report.join(AGAINST), Some(program), &settings)?);
@@ -205,7 +202,18 @@ mod tests {
     fn the_quick_form_has_two_sizes_and_few_calls() {
         let quick = settings("--quick");
         assert_eq!(quick.len(), 8);
-        assert!(quick.iter().all(|(_, clients, _, calls)| *clients <= 10 && *calls == 60));
+        assert!(quick.iter().all(|(_, clients, _, calls)| *clients <= 10 && *calls == 300));
+    }
+
+    #[test]
+    fn a_run_has_the_same_seed_in_all_scenarios_whichever_are_chosen() {
+        let seeds = |line: &str| {
+            let settings = Line::parse_from(line.split_whitespace()).args.settings();
+            settings.into_iter().map(|setting| setting.seed).collect::<Vec<_>>()
+        };
+        let alone = seeds("x --scenarios 4 --clients 1 --runs 2");
+        assert_ne!(alone[0], alone[1]);
+        assert_eq!(seeds("x --scenarios 1 4 --clients 1 --runs 2"), [alone[0], alone[0], alone[1], alone[1]]);
     }
 
     #[test]

@@ -1,26 +1,15 @@
-//! Two reports side by side: the ratio of each figure, how sure it is, and a verdict.
+//! Two results side by side: the ratio of each figure, how sure it is, and a verdict.
 //!
-//! Runs of the same scenario, number of clients and run number are pairs, made one right after the other. The mean of the logarithms of
+//! Runs of the same case, number of clients and run number are pairs, made one right after the other. The mean of the logarithms of
 //! their ratios has Student's t distribution (Student, "The probable error of a mean", 1908), which gives the interval.
 
-use std::collections::BTreeMap;
+mod figures;
 
 use serde::Serialize;
 use statrs::distribution::{ContinuousCDF, StudentsT};
 
-use super::Report;
-use super::report::RunReport;
-
-/// What is compared.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub(crate) struct Figure {
-    pub clients: usize,
-    pub scenario: u8,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub variant: Option<String>,
-    /// A function, whose mean time is compared; none for the throughput over all of them.
-    pub function: Option<String>,
-}
+pub(crate) use figures::Figures;
+use figures::{Figure, Measure};
 
 /// What the pairs of runs say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -34,7 +23,7 @@ pub(crate) enum Verdict {
     TooFewRuns,
 }
 
-/// A figure of the second report by that of the first.
+/// A figure of the second result by that of the first.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Comparison {
     #[serde(flatten)]
@@ -47,45 +36,15 @@ pub(crate) struct Comparison {
     pub verdict: Verdict,
 }
 
-/// Every figure that both reports have, with intervals of this confidence (0 to 1).
-pub(crate) fn compare(first: &Report, second: &Report, confidence: f64) -> Vec<Comparison> {
-    let (first, second) = (figures(first), figures(second));
-    let both = first.into_iter().filter_map(|(figure, runs)| {
-        let others = second.get(&figure)?;
+/// Every figure that both results have, with intervals of this confidence (0 to 1).
+pub(crate) fn compare(first: &Figures, second: &Figures, confidence: f64) -> Vec<Comparison> {
+    let both = first.values.iter().filter_map(|(figure, runs)| {
+        let others = second.values.get(figure)?;
         let ratios: Vec<f64> =
             runs.iter().filter_map(|(run, value)| Some((others.get(run)? / value).ln())).collect();
-        (!ratios.is_empty()).then(|| comparison(figure, &ratios, confidence))
+        (!ratios.is_empty()).then(|| comparison(figure.clone(), &ratios, confidence))
     });
     both.collect()
-}
-
-/// By run number; only what can be divided.
-type Runs = BTreeMap<usize, f64>;
-
-fn figures(report: &Report) -> BTreeMap<Figure, Runs> {
-    let mut figures: BTreeMap<Figure, Runs> = BTreeMap::new();
-    let complete = report.runs.iter().filter(|run| run.complete);
-    for run in complete {
-        let mut add = |function: Option<&String>, value: f64| {
-            if value.is_finite() && value > 0.0 {
-                figures.entry(figure(run, function)).or_default().insert(run.run, value);
-            }
-        };
-        add(None, run.throughput);
-        for (name, function) in &run.functions {
-            add(Some(name), function.mean_ms);
-        }
-    }
-    figures
-}
-
-fn figure(run: &RunReport, function: Option<&String>) -> Figure {
-    Figure {
-        clients: run.clients,
-        scenario: run.number,
-        variant: run.variant.clone(),
-        function: function.cloned(),
-    }
 }
 
 fn comparison(figure: Figure, logarithms: &[f64], confidence: f64) -> Comparison {
@@ -93,10 +52,9 @@ fn comparison(figure: Figure, logarithms: &[f64], confidence: f64) -> Comparison
     let mean = logarithms.iter().sum::<f64>() / count;
     let interval = half_width(logarithms, mean, confidence)
         .map(|half_width| ((mean - half_width).exp(), (mean + half_width).exp()));
-    // Of times less is better, of throughput more.
-    let (below, above) = match figure.function {
-        Some(_) => (Verdict::Better, Verdict::Worse),
-        None => (Verdict::Worse, Verdict::Better),
+    let (below, above) = match figure.measure {
+        Measure::Throughput => (Verdict::Worse, Verdict::Better),
+        _ => (Verdict::Better, Verdict::Worse),
     };
     let verdict = match interval {
         None => Verdict::TooFewRuns,
@@ -118,10 +76,15 @@ fn half_width(logarithms: &[f64], mean: f64, confidence: f64) -> Option<f64> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
+    use super::figures::Case;
     use super::*;
 
     fn figure(function: Option<&str>) -> Figure {
-        Figure { clients: 1, scenario: 1, variant: None, function: function.map(str::to_owned) }
+        let case = Case::Scenario { scenario: 1, variant: None };
+        let measure = function.map_or(Measure::Throughput, |_| Measure::Mean);
+        Figure { clients: 1, case, function: function.map(str::to_owned), measure }
     }
 
     fn of(function: Option<&str>, ratios: &[f64]) -> Comparison {
@@ -157,15 +120,26 @@ mod tests {
 
     #[test]
     fn runs_are_paired_by_their_numbers() {
-        use super::super::report::tests::report;
-        let (mut first, mut second) = (report(), report());
-        first.runs[0].complete = true;
-        second.runs[0].complete = true;
-        second.runs[0].throughput *= 2.0;
+        let report = |run: usize, throughput: f64| {
+            let run =
+                json!({"scenario": 4, "clients": 1, "run": run, "throughput": throughput, "functions": {}});
+            Figures::read(json!({"runs": [run]})).unwrap()
+        };
+        let compared = compare(&report(1, 3.0), &report(1, 6.0), 0.95);
+        assert!((compared[0].ratio - 2.0).abs() < 1e-9 && compared[0].pairs == 1);
+        assert!(compare(&report(1, 3.0), &report(7, 6.0), 0.95).is_empty());
+    }
+
+    #[test]
+    fn runs_of_a_load_are_paired_by_their_places() {
+        let run = |op: &str, ops_per_s: f64, p99_us: u64| json!({"target": "product", "op": op, "clients": 8, "ops_per_s": ops_per_s, "p50_us": 90, "p99_us": p99_us, "errors": 0});
+        let first = Figures::read(json!([run("write", 100.0, 500), run("write", 900.0, 700)])).unwrap();
+        let second = Figures::read(json!([run("write", 200.0, 1500), run("write", 1800.0, 2100)])).unwrap();
         let compared = compare(&first, &second, 0.95);
-        let throughput = compared.iter().find(|row| row.figure.function.is_none()).unwrap();
-        assert!((throughput.ratio - 2.0).abs() < 1e-9 && throughput.pairs == 1);
-        second.runs[0].run = 7;
-        assert!(compare(&first, &second, 0.95).is_empty());
+        let verdicts: Vec<_> = compared.iter().map(|row| (row.figure.name(), row.verdict)).collect();
+        let expected =
+            [("calls/s", Verdict::Better), ("p50", Verdict::NoDifferenceShown), ("p99", Verdict::Worse)];
+        assert_eq!(verdicts, expected);
+        assert!(compare(&first, &Figures::read(run("read", 100.0, 500)).unwrap(), 0.95).is_empty());
     }
 }
