@@ -34,7 +34,9 @@ pub(super) async fn run(replica: Replica, group: GroupHandle, me: usize, stop: C
         if due_since.get_or_insert_with(Instant::now).elapsed() < patience {
             continue;
         }
-        match group.execute(command).await {
+        // A command that is queued just as the driver ends is never answered, and the node waits for this task.
+        let Some(outcome) = stop.run_until_cancelled(group.execute(command)).await else { return };
+        match outcome {
             Ok(_) => {
                 // By replicated time alone: for a clock that is ahead something is due at any time.
                 let asked = replica.clone();
@@ -84,10 +86,11 @@ mod tests {
             sleep(Duration::from_millis(300)).await;
             answer.send(Ok(apply(command))).unwrap();
         }
+        // The next one is left in the queue, as when the driver ends.
+        sleep(2 * PERIOD).await;
         stop.cancel();
-        drop(proposed);
         for member in members {
-            member.await.unwrap();
+            timeout_at(Instant::now() + PERIOD, member).await.expect("it ends, answered or not").unwrap();
         }
         count
     }
