@@ -1,5 +1,5 @@
 //! How long a product node takes, from the start of its process until it is ready, with a million items by default: a follower is
-//! killed at the end of a busy time, and then again and again.
+//! killed at the end of a busy time, and then again and again. It ends with an error if that has ever taken more than 2 s.
 //!
 //! `cargo bench -p agora-db-node --bench restart`; `AGORA_ITEMS` and `AGORA_SEED` set the number of items and the
 //! randomness, `TMPDIR` the disk. All nodes are real ones on this machine.
@@ -11,6 +11,7 @@ mod items;
 #[path = "../tests/nodes/mod.rs"]
 mod nodes;
 
+use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -24,13 +25,14 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::task::JoinSet;
 
-const MEMBERS: usize = 3;
+const MEMBERS: usize = 5;
 /// Commands that are under way at the same time.
 const AT_ONCE: usize = 256;
 const RESTARTS: usize = 5;
+const READY_WITHIN: Duration = Duration::from_secs(2);
 
 #[tokio::main]
-async fn main() {
+async fn main() -> ExitCode {
     let (items, seed) = (setting("AGORA_ITEMS", 1_000_000), setting("AGORA_SEED", 1));
     let mut nodes = Nodes::new(1, MEMBERS);
     let names: Vec<_> = nodes.file.product.iter().map(|node| node.name.clone()).collect();
@@ -44,6 +46,7 @@ async fn main() {
     println!("{items} items and as many changes of them, seed {seed}, in {:.0?}", begun.elapsed());
 
     let follower = follower(&nodes, &names).await;
+    let mut longest = Duration::ZERO;
     for _ in 0..RESTARTS {
         nodes.kill(&follower);
         let begun = Instant::now();
@@ -53,7 +56,13 @@ async fn main() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         println!("ready {:.2?} after its start", begun.elapsed());
+        longest = longest.max(begun.elapsed());
     }
+    if longest > READY_WITHIN {
+        eprintln!("error: a start has taken {longest:.2?}, more than {READY_WITHIN:?}");
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
 }
 
 fn setting(name: &str, default: u64) -> u64 {

@@ -312,6 +312,28 @@ async fn disks_may_be_slow_or_stand_still() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn disks_that_fill_under_the_leader_and_under_a_follower_cost_no_write() {
+    if !agora_sabotage::ARMED {
+        println!("SKIPPED: a disk is filled only in builds with the feature `chaos/sabotage`");
+        return;
+    }
+    let (mut nodes, writers) = at_work().await;
+    let leader = agree_on_readiness(&writers.database).await;
+    let follower = names(&nodes).into_iter().find(|name| *name != leader).unwrap();
+    for name in [&follower, &leader] {
+        nodes.spoil(name, "full=yes");
+        let status = tokio::task::block_in_place(|| nodes.ended(name));
+        assert_eq!(status.code(), Some(1), "{status:?}: {}", nodes.log(name));
+        writers.go_on().await;
+    }
+    for name in [&follower, &leader] {
+        nodes.spoil(name, "");
+        nodes.start(Role::Product, name);
+    }
+    writers.end_and_check().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_may_not_write_more_ends_with_its_directory_named_and_catches_up_later() {
     let (mut nodes, writers) = at_work().await;
     let name = names(&nodes).remove(2);

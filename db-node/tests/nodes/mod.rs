@@ -164,9 +164,14 @@ impl Nodes {
     /// How long a node's disk takes to make something durable, besides what it takes anyway. Only builds that can be sabotaged
     /// take note of it.
     pub fn slow_down_disk(&self, name: &str, by: Duration) {
+        self.spoil(name, &format!("sync_ms={}", by.as_millis()));
+    }
+
+    /// Says what is wrong with a node's machine from now on, and nothing else is: see `agora_sabotage`.
+    pub fn spoil(&self, name: &str, wrong: &str) {
         let directory = self.root.path().join("sabotage");
         std::fs::create_dir_all(&directory).unwrap();
-        std::fs::write(directory.join(name), format!("sync_ms={}\n", by.as_millis())).unwrap();
+        std::fs::write(directory.join(name), wrong).unwrap();
     }
 
     /// Waits for a node that ends by itself, or was told to.
