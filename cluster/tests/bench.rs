@@ -315,8 +315,9 @@ fn a_load_takes_turns_with_that_of_another_build_and_both_are_compared() {
     let told = text(&output.stdout);
     assert!(output.status.success() && told.contains("95 % interval"), "{told}\n{}", text(&output.stderr));
     let again = text(&Command::new(PROGRAM).args(["bench", "compare"]).args(&files).output().unwrap().stdout);
-    // Nothing follows the table: the runs took turns, and no call failed.
-    assert!(again.contains("product listing") && told.ends_with(&again), "{told}\n{again}");
+    let rows: Vec<_> = again.lines().filter(|line| line.contains("product listing, 50 /s")).collect();
+    assert!(rows.len() >= 3 && rows.iter().all(|row| told.contains(row)), "{told}\n{again}");
+    assert!(!again.contains("did not take turns"), "{again}");
 }
 
 #[test]

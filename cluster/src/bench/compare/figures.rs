@@ -35,6 +35,9 @@ pub(crate) enum Case {
         op: String,
         #[serde(skip_serializing_if = "Option::is_none")]
         node: Option<String>,
+        /// Calls a second of an open loop.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        rate: Option<u64>,
     },
 }
 
@@ -46,7 +49,7 @@ pub(crate) enum Measure {
     Mean,
     P50,
     P99,
-    /// Processor time of all processes for a call.
+    /// Processor time for a call, of all processes and of the load generator.
     Cpu,
 }
 
@@ -68,6 +71,7 @@ struct Load {
     op: String,
     clients: usize,
     node: Option<String>,
+    rate: Option<f64>,
     ops_per_s: f64,
     p50_us: f64,
     p99_us: f64,
@@ -111,11 +115,18 @@ impl Figures {
         figures
     }
 
-    /// Runs have no numbers: their places count.
+    /// Runs have no numbers: their places among those of their case count.
     fn of_loads(runs: Vec<Load>) -> Figures {
         let mut figures = Figures::default();
-        for (place, run) in runs.into_iter().enumerate() {
-            let case = Case::Load { target: run.target, op: run.op, node: run.node };
+        let mut places = BTreeMap::<Case, usize>::new();
+        for run in runs {
+            let case = Case::Load {
+                target: run.target,
+                op: run.op,
+                node: run.node,
+                rate: run.rate.map(|rate| rate as u64),
+            };
+            let place = *places.entry(case.clone()).and_modify(|place| *place += 1).or_default();
             let values = [
                 (Measure::Throughput, run.ops_per_s),
                 (Measure::P50, run.p50_us),
@@ -164,8 +175,11 @@ impl fmt::Display for Case {
                     None => scenario.fmt(f),
                 }
             }
-            Case::Load { target, op, node: None } => write!(f, "{target} {op}"),
-            Case::Load { target, op, node: Some(node) } => write!(f, "{target} {op} at {node}"),
+            Case::Load { target, op, node, rate } => {
+                write!(f, "{target} {op}")?;
+                node.iter().try_for_each(|node| write!(f, " at {node}"))?;
+                rate.iter().try_for_each(|rate| write!(f, ", {rate} /s"))
+            }
         }
     }
 }

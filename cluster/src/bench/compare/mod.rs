@@ -131,6 +131,14 @@ mod tests {
     }
 
     #[test]
+    fn a_node_is_compared_with_itself_whichever_others_were_measured() {
+        let at = |node: &str| json!({"target": "customer", "op": "write", "clients": 1, "node": node, "ops_per_s": 9, "p50_us": 0, "p99_us": 0, "errors": 0});
+        let [all, one] = [json!([at("a"), at("b")]), at("b")].map(|json| Figures::read(json).unwrap());
+        let cases: Vec<_> = compare(&all, &one, 0.95).iter().map(|row| row.figure.case.to_string()).collect();
+        assert_eq!(cases, ["customer write at b"]);
+    }
+
+    #[test]
     fn runs_of_a_load_are_paired_by_their_places() {
         let run = |op: &str, ops_per_s: f64, p99_us: u64| json!({"target": "product", "op": op, "clients": 8, "ops_per_s": ops_per_s, "p50_us": 90, "p99_us": p99_us, "errors": 0});
         let first = Figures::read(json!([run("write", 100.0, 500), run("write", 900.0, 700)])).unwrap();

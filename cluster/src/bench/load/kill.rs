@@ -10,6 +10,9 @@ use super::{Snapshot, Successes, Target};
 use crate::bench::site::Site;
 use crate::names::Alias;
 
+/// So long before a kill all processes are asked what they have used, so that their answers do not put it off.
+const LAST_LOOK: Duration = Duration::from_millis(50);
+
 /// Who is to be killed, and when: `leader@5s`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Kill {
@@ -66,11 +69,13 @@ impl Kill {
         (start, successes): (tokio::time::Instant, &Successes),
         stop: &CancellationToken,
     ) -> anyhow::Result<Option<(Killed, Snapshot)>> {
-        tokio::select! {
-            () = tokio::time::sleep_until(start + self.at) => {}
-            () = stop.cancelled() => return Ok(None),
-        }
-        let used = Snapshot::take(site).await?;
+        let due = async {
+            tokio::time::sleep_until(start + self.at.saturating_sub(LAST_LOOK)).await;
+            let used = Snapshot::take(site).await;
+            tokio::time::sleep_until(start + self.at).await;
+            used
+        };
+        let Some(used) = stop.run_until_cancelled(due).await.transpose()? else { return Ok(None) };
         let mut at = Duration::ZERO;
         let dies = |now: Instant| {
             at = now.saturating_duration_since(start.into_std());

@@ -153,7 +153,7 @@ pub(crate) struct Wares {
 
 impl Wares {
     /// Names have so many bytes unless told otherwise: as many characters as they may have.
-    pub const NAME_BYTES: usize = 32;
+    pub const NAME_BYTES: usize = agora_proto::limits::ITEM_NAME_CHARS;
     /// With four bytes for each character.
     pub const NAME_BYTES_MAX: usize = 4 * Self::NAME_BYTES;
 

@@ -124,10 +124,10 @@ pub(crate) struct Successes {
 const AFTERMATH_US: u64 = 1_000_000;
 
 impl Successes {
-    /// A success: when its call began, and when it was answered, since the start.
-    fn at(&self, called: Duration, answered: Duration) {
+    /// A success: when its call began, and when it was answered, since the start. Silence is a gap only until the last call is made.
+    fn at(&self, called: Duration, answered: Duration, last_call: Duration) {
         self.count.fetch_add(1, Ordering::Relaxed);
-        self.reach(answered);
+        self.reach(answered.min(last_call));
         let lost = self.lost_us.load(Ordering::Relaxed);
         if lost > 0 && micros(answered) >= lost && micros(called) < lost + AFTERMATH_US {
             self.slowest_us.fetch_max(micros(answered - called), Ordering::Relaxed);
@@ -266,7 +266,9 @@ async fn one(calls: Calls, part: Arc<Mutex<Part>>, successes: Arc<Successes>, st
         match outcome {
             Ok(()) if counts => {
                 part.lock().latencies.record(answered - called);
-                successes.at(called - start, answered - start);
+                // An open loop goes on until all that was due is done.
+                let last_call = if due.is_some() { Duration::MAX } else { end - start };
+                successes.at(called - start, answered - start, last_call);
             }
             Ok(()) => {}
             Err(miss) => {
@@ -295,17 +297,27 @@ impl Part {
 mod tests {
     use super::*;
 
+    const END: Duration = Duration::from_secs(3);
+
+    #[test]
+    fn a_call_that_is_answered_long_after_the_end_leaves_no_gap() {
+        let (successes, ms) = (Successes::default(), Duration::from_millis);
+        (1..=30).for_each(|n| successes.at(ms(100 * n - 1), ms(100 * n), END));
+        successes.at(ms(2_000), ms(9_000), END);
+        assert_eq!(successes.max_gap(), ms(100));
+    }
+
     #[test]
     fn the_longest_gap_counts_from_the_start_and_to_the_end() {
         let ms = Duration::from_millis;
         let late_start = Successes::default();
-        late_start.at(ms(400), ms(500));
-        late_start.at(ms(500), ms(600));
+        late_start.at(ms(400), ms(500), END);
+        late_start.at(ms(500), ms(600), END);
         late_start.reach(ms(700));
         assert_eq!(late_start.max_gap(), ms(500));
         let early_end = Successes::default();
-        early_end.at(ms(50), ms(100));
-        early_end.at(ms(50), ms(90));
+        early_end.at(ms(50), ms(100), END);
+        early_end.at(ms(50), ms(90), END);
         early_end.reach(ms(1000));
         assert_eq!(early_end.max_gap(), ms(900));
         assert_eq!(early_end.count.load(Ordering::Relaxed), 2);
@@ -315,15 +327,15 @@ mod tests {
     fn only_calls_that_began_after_a_kill_show_that_it_is_over() {
         let ms = Duration::from_millis;
         let successes = Successes::default();
-        successes.at(ms(10), ms(20));
+        successes.at(ms(10), ms(20), END);
         successes.lost_at(ms(30));
-        successes.at(ms(25), ms(40));
+        successes.at(ms(25), ms(40), END);
         assert_eq!(successes.recovery_us(), None);
-        successes.at(ms(35), ms(90));
-        successes.at(ms(36), ms(95));
+        successes.at(ms(35), ms(90), END);
+        successes.at(ms(36), ms(95), END);
         assert_eq!(successes.recovery_us(), Some(60_000));
-        successes.at(ms(28), ms(228));
-        successes.at(ms(1_030), ms(2_000));
+        successes.at(ms(28), ms(228), END);
+        successes.at(ms(1_030), ms(2_000), END);
         assert_eq!(successes.slowest_us(), 200_000, "what began a second later has other causes");
     }
 

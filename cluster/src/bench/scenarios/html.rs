@@ -109,7 +109,7 @@ fn table(view: View) -> PreEscaped<String> {
                 tbody {
                     @for function in view.functions() {
                         tr {
-                            th scope="row" { (function.name()) small.quantiles { (view.calls(function)) " calls" } }
+                            th scope="row" { (function.name()) small.quantiles { "calls: " (view.calls(function)) } }
                             @for scenario in &present {
                                 td {
                                     @if let Some(latencies) = view.latencies(*scenario, function).filter(|latencies| latencies.count() > 0) {

@@ -71,7 +71,7 @@ pub(super) const NOTES: [(&str, &str); 6] = [
     (
         "At the failure",
         "is within a second after it, or after the middle if nothing dies. A gap is a time in which no client at all got an answer; \
-         what holds up only some shows in the slowest call.",
+         what holds up only some shows in the slowest call, which leaves out account creation and login.",
     ),
     (
         "The longest gap",

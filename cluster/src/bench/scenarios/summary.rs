@@ -15,7 +15,7 @@ the worst run, with any number of clients.";
 pub(super) fn summary(report: &Report) -> (Vec<String>, Vec<Vec<String>>) {
     let views = View::all(report);
     let mut header = vec!["scenario".to_owned()];
-    header.extend(views.iter().map(|view| format!("calls/s, {0} + {0}", view.clients)));
+    header.extend(views.iter().map(|view| format!("calls/s, {0}+{0}", view.clients)));
     header.extend(WAITS.map(|(name, _)| name.to_owned()));
     header.push("errors".into());
     let scenarios: BTreeSet<Scenario> = views.iter().flat_map(|view| view.scenarios()).collect();
@@ -49,7 +49,7 @@ mod tests {
             report.add(more);
         }
         let (header, rows) = summary(&report);
-        assert_eq!(header[..3], ["scenario", "calls/s, 1 + 1", "calls/s, 10 + 10"]);
+        assert_eq!(header[..3], ["scenario", "calls/s, 1+1", "calls/s, 10+10"]);
         assert_eq!(rows[0][..3], ["1: no failure", "", "30"]);
         assert_eq!(rows[1], ["4: product leader dies", "3", "30", "740 ms", "2 ms", "900 ms", "2"]);
     }

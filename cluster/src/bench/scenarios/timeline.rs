@@ -26,7 +26,7 @@ pub(crate) struct Timeline {
     pub successes: Vec<u32>,
     /// The longest time in which none did, of those that begin within a second after the failure, while most clients asked: from, to.
     pub gap: (f64, f64),
-    /// The longest that a call took which was under way at any time in that second, and hashed no password. A failure that holds up
+    /// The longest that a call took which was under way at any time in that second, but for account creation and login. A failure that holds up
     /// only some clients, or only some functions, leaves no gap; it shows here.
     #[serde(default)]
     pub slowest_call_ms: f64,

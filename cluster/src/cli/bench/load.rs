@@ -119,6 +119,9 @@ pub async fn load(args: LoadArgs) -> anyhow::Result<ExitCode> {
     if args.kill.is_some() && args.node.as_deref() == Some(EACH_NODE) {
         bail!("--kill is for one measurement: name the node that is called");
     }
+    if args.against_json.as_ref().is_some_and(|file| file.as_os_str() == super::STANDARD_OUTPUT) {
+        bail!("--against-json takes a file: standard output is for this build's result");
+    }
     let shutdown = listen()?;
     let stop = &shutdown.stop;
     let builds = match on_sites(&args, &shutdown).await {
@@ -128,7 +131,7 @@ pub async fn load(args: LoadArgs) -> anyhow::Result<ExitCode> {
     };
     let json = args.json.as_deref();
     match &builds[..] {
-        [own, other] => {
+        [own, other] if !other.is_empty() => {
             super::say(json, "the other build:");
             tell(&args, other, args.against_json.as_deref())?;
             super::say(json, "this build:");
@@ -136,7 +139,7 @@ pub async fn load(args: LoadArgs) -> anyhow::Result<ExitCode> {
             let figures = |reports| serde_json::to_value(reports).and_then(Figures::read);
             super::say(json, &table(&compare(&figures(other)?, &figures(own)?, CONFIDENCE), CONFIDENCE));
         }
-        builds => builds.iter().try_for_each(|own| tell(&args, own, json))?,
+        builds => builds.first().map_or(Ok(()), |own| tell(&args, own, json))?,
     }
     Ok(if stop.is_cancelled() { ExitCode::from(INTERRUPTED) } else { ExitCode::SUCCESS })
 }
@@ -211,6 +214,7 @@ async fn measure_all(
     }
     let twin = args.against.as_ref().map(|_| Uuid::new_v4().to_string());
     let runs = nodes.iter().flat_map(|node| std::iter::repeat_n(node, args.runs.into()));
+    let mut is_first = true;
     'runs: for (run, node) in runs.enumerate() {
         let mut in_turn: Vec<_> = builds.iter_mut().collect();
         // Which one comes first changes from run to run, so that neither always finds the warmer machine.
@@ -220,9 +224,10 @@ async fn measure_all(
         for (site, wares, reports) in in_turn {
             let measured = measure(args, site, (node.clone(), wares.clone()), stop).await;
             // One that was cut short tells something if it is the only one, and would spoil the medians of others.
-            if !stop.is_cancelled() || reports.is_empty() {
+            if !stop.is_cancelled() || is_first {
                 reports.push(Report { twin: twin.clone(), ..measured? });
             }
+            is_first = false;
             if stop.is_cancelled() {
                 break 'runs;
             }
