@@ -125,6 +125,38 @@ impl<K: Serial, V: Clone> DenseMap<K, V> {
     }
 }
 
+/// Keys that come in their order are taken in leaf by leaf, which is several times quicker than one by one.
+impl<K: Serial, V: Clone> Extend<(K, V)> for DenseMap<K, V> {
+    fn extend<I: IntoIterator<Item = (K, V)>>(&mut self, entries: I) {
+        let mut entries = entries.into_iter().peekable();
+        let mut values = Vec::new();
+        while let Some((key, value)) = entries.next() {
+            let (block, leaf, place) = path(key);
+            if self.blocks.get(&block).is_some_and(|leaves| leaves.get(leaf).is_some()) {
+                self.insert(key, value);
+                continue;
+            }
+            let mut taken = 1_u64 << place;
+            values.push(value);
+            while let Some((key, value)) = entries.next_if(|(key, _)| {
+                let (its_block, its_leaf, its_place) = path(*key);
+                (its_block, its_leaf) == (block, leaf) && taken >> its_place == 0
+            }) {
+                taken |= 1 << path(key).2;
+                values.push(value);
+            }
+            self.len += values.len();
+            let mut children = Vec::with_capacity(values.len());
+            children.append(&mut values);
+            let node = Node { taken, children: Arc::new(children) };
+            match self.blocks.get_mut(&block) {
+                None => drop(self.blocks.insert(block, Node::one(leaf, node))),
+                Some(leaves) => drop(leaves.insert(leaf, node)),
+            }
+        }
+    }
+}
+
 fn descend<K: Copy, T: Clone>(nodes: Vec<(K, &Node<T>)>, place: impl Fn(K) -> u32) -> Vec<(K, &T)> {
     nodes.into_iter().filter_map(|(key, node)| Some((key, node.get(place(key))?))).collect()
 }
@@ -205,6 +237,21 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn many_at_once_are_as_one_by_one_in_any_order(
+            mut sorted in prop::collection::vec((key(), any::<u8>()), 0..200),
+            any_order in prop::collection::vec((key(), any::<u8>()), 0..100),
+        ) {
+            sorted.sort_unstable();
+            let (mut map, mut model) = (DenseMap::default(), BTreeMap::new());
+            for entries in [sorted, any_order] {
+                map.extend(entries.iter().copied());
+                model.extend(entries);
+                prop_assert_eq!(map.len(), model.len());
+                prop_assert!(map.iter().eq(model.iter().map(|(key, value)| (*key, value))));
+            }
+        }
+
         #[test]
         fn it_is_an_ordered_map_whose_clones_stay_as_they_were(
             steps in prop::collection::vec((0..8, key(), any::<u8>()), 0..400),

@@ -79,13 +79,19 @@ where
         self.rows.iter().map(|(key, value)| Record { key: self.record_key(&key), value: encode(value) })
     }
 
-    /// Takes a record of this table in, without noting it as a change.
+    /// Takes records of this table in, without noting them as changes.
     ///
     /// # Errors
-    /// The record can't be read.
-    pub fn load(&mut self, record: &Record) -> Result<(), CorruptRecord> {
-        self.rows.insert(decode_key(record)?, decode(&record.value).map_err(|why| record.corrupt(why))?);
-        Ok(())
+    /// A record can't be read; those before it are in.
+    pub fn load(&mut self, records: impl Iterator<Item = Record>) -> Result<(), CorruptRecord> {
+        let row = |record: &Record| {
+            Ok((decode_key(record)?, decode(&record.value).map_err(|why| record.corrupt(why))?))
+        };
+        let mut loaded = Ok(());
+        self.rows.extend(
+            records.map_while(|record| row(&record).map_err(|error| loaded = Err(error)).ok()).fuse(),
+        );
+        loaded
     }
 }
 

@@ -12,7 +12,7 @@ pub struct HashParts<T> {
 
 impl<T> Default for HashParts<T> {
     fn default() -> Self {
-        HashParts { parts: (0..PARTS).map(|_| HashTable::new()).collect() }
+        HashParts::with_capacity(0)
     }
 }
 
@@ -22,6 +22,13 @@ fn part(hash: u64) -> usize {
 }
 
 impl<T> HashParts<T> {
+    /// An empty one that takes so many entries with hardly any part having to grow.
+    pub fn with_capacity(entries: usize) -> Self {
+        // Not all parts get as many.
+        let each = entries / PARTS + entries / PARTS / 16;
+        HashParts { parts: (0..PARTS).map(|_| HashTable::with_capacity(each)).collect() }
+    }
+
     /// The part in which whatever has this hash is.
     pub fn of(&self, hash: u64) -> &HashTable<T> {
         &self.parts[part(hash)]

@@ -43,7 +43,7 @@ impl ProductDb {
             created = books.items;
         });
         self.same.insert(&self.items, (likeness, item.price_cents, key));
-        self.of_seller.insert((item.seller, key));
+        self.by_seller.insert(item.seller, key);
         self.items.insert(key, Item { created, ..item });
         self.move_units(key, Movement::List, wanted.quantity);
         Ok(registered(key, wanted.quantity, false))
@@ -114,7 +114,7 @@ impl ProductDb {
         let entry = (Likeness::of(key.category, item), item.price_cents, key);
         self.same.remove(&self.items, entry);
         self.move_units(key, Movement::Unlist, quantity);
-        self.of_seller.remove(&(seller, key));
+        self.by_seller.remove(seller, key);
         self.items.update(&key, |item| item.listing = Listing::Removed);
         if reserved == 0 {
             self.removed.insert(key);

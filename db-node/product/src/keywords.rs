@@ -36,8 +36,15 @@ impl Keywords {
 
     /// As they were written, in the order they were given.
     pub fn iter(&self) -> impl Iterator<Item = &str> {
-        // An empty text has one (empty) part; no keywords have none.
-        self.0.split([SEPARATOR]).filter(|word| !word.is_empty())
+        // By bytes: to decode characters would take longer, for each item of each page.
+        let mut rest = self.0.as_str();
+        std::iter::from_fn(move || {
+            let end = rest.bytes().position(|byte| byte == SEPARATOR as u8).unwrap_or(rest.len());
+            let word = rest.get(..end).filter(|_| !rest.is_empty())?;
+            rest = rest.get(end + 1..).unwrap_or_default();
+            Some(word)
+        })
+        .filter(|word| !word.is_empty())
     }
 
     /// In lower case: how they are compared, and searched.

@@ -5,7 +5,7 @@
 //!
 //! - `machine`: from bytes to bytes; what makes a repeated command take effect once
 //! - `request`: the shape of commands and queries; `validate`: the limits of their fields
-//! - `items`: what sellers do; `same`: which items are merged; `listing`: how items are looked up; `shown`: and encoded
+//! - `items`: what sellers do; `same`: which items are merged; `listing`, `by_seller`: how items are looked up; `shown`: and encoded
 //! - `stock`: the one place where units move, the books over them, and the reservations that hold them
 //! - `search`: the index, and how a page is found in it
 //! - `feedback`: votes and ratings; `sweep`: what is dropped in time; `bounds`: how large anything gets
@@ -17,6 +17,7 @@
 
 mod audit;
 pub mod bounds;
+mod by_seller;
 mod feedback;
 mod item;
 mod items;

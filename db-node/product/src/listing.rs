@@ -42,11 +42,9 @@ impl ProductDb {
         after: Option<ItemId>,
     ) -> Result<Bytes, Refusal> {
         let limit = validate::limit(limit)?;
-        let after = after.map(ItemKey::from);
-        let own = self.of_seller.range((seller, after.unwrap_or(ItemKey::MIN))..=(seller, ItemKey::MAX));
+        let own = self.by_seller.after(&self.items, seller, after.map(ItemKey::from));
         // One more than the page has: whether there are more.
-        let mut keys: Vec<ItemKey> =
-            own.map(|(_, key)| *key).filter(|key| after != Some(*key)).take(limit + 1).collect();
+        let mut keys: Vec<ItemKey> = own.take(limit + 1).collect();
         let more = keys.len() > limit;
         keys.truncate(limit);
         let next_item = keys.last().filter(|_| more).map(|last| ItemId::from(*last));

@@ -1,15 +1,15 @@
 //! The state out of its records: tables as they were, everything derived built anew.
 //!
 //! A node can't answer before this is done, so the work is spread: one thread reads the records wherever they are kept, one
-//! makes tables of them, one takes in the remembered answers (there may be more of them than of all else); and the search
-//! index is built beside what else is derived.
+//! makes tables of them, one takes in the remembered answers (there may be more of them than of all else); and each
+//! index is built by a thread of its own, while the tables are checked.
 
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{ScopedJoinHandle, scope};
 
 use agora_machine::{ANSWERS_BYTES_MAX, Answers, AnswersLoader, CorruptRecord, Record};
 
-use crate::item::{Item, ItemKey};
+use crate::by_seller::BySeller;
 use crate::same::SameItems;
 use crate::search;
 use crate::state::{ProductDb, table};
@@ -65,9 +65,7 @@ fn feed(
 
 fn load_tables(batches: &Receiver<Vec<Record>>) -> Result<ProductDb, CorruptRecord> {
     let mut db = ProductDb::default();
-    for record in batches.iter().flatten() {
-        db.load_record(&record)?;
-    }
+    db.load_records(batches.iter().flatten())?;
     db.audit_and_derive()?;
     Ok(db)
 }
@@ -87,49 +85,27 @@ fn joined<T>(thread: ScopedJoinHandle<'_, T>) -> T {
 impl ProductDb {
     /// Checks the tables, and builds what is derived from them.
     fn audit_and_derive(&mut self) -> Result<(), CorruptRecord> {
-        let mut items: Vec<(ItemKey, &Item)> = Vec::with_capacity(self.items.len());
-        let (audited, shown) = scope(|scope| {
-            let audited = scope.spawn(|| self.audit());
-            items.extend(self.items.iter());
-            let shown = self.shown_by_age(&items);
-            (joined(audited), shown)
+        let items = &self.items;
+        let (search, same, by_seller, audited, removed) = scope(|scope| {
+            let search = scope.spawn(|| search::build(items));
+            let same = scope.spawn(|| SameItems::build(items));
+            let by_seller = scope.spawn(|| BySeller::build(items));
+            let audited = self.audit();
+            let idle = items.iter().filter(|(_, item)| !item.is_offered() && item.reserved == 0);
+            let removed = idle.map(|(key, _)| key).collect();
+            (joined(search), joined(same), joined(by_seller), audited, removed)
         });
         audited?;
-        let shown = shown?;
-        let (search, same, of_seller) = scope(|scope| {
-            let search = scope.spawn(|| search::build(&shown, &items));
-            let same = SameItems::build(items.iter().copied());
-            let offered = items.iter().filter(|(_, item)| item.is_offered());
-            let mut of_seller: Vec<_> = offered.map(|(key, item)| (item.seller, *key)).collect();
-            of_seller.sort_unstable();
-            let of_seller = of_seller.into_iter().collect();
-            (joined(search), same, of_seller)
-        });
-        let idle = items.iter().filter(|(_, item)| !item.is_offered() && item.reserved == 0);
-        self.removed = idle.map(|(key, _)| *key).collect();
-        (self.search, self.same, self.of_seller) = (search, same, of_seller);
+        self.search = search.map_err(|twin| CorruptRecord {
+            key: self.items.record_key(&twin).to_vec(),
+            why: "its place in the order of creation is another item's".into(),
+        })?;
+        (self.same, self.by_seller, self.removed) = (same, by_seller, removed);
         for (id, reservation) in self.reservations.iter() {
             let is_sold = reservation.standing == Standing::Committed;
             let order = if is_sold { &mut self.sold } else { &mut self.due };
             order.insert((reservation.due_ms(), *id));
         }
         Ok(())
-    }
-
-    /// The items that searches show, in the order of their creation, in which no two of all items have the same place.
-    fn shown_by_age(&self, items: &[(ItemKey, &Item)]) -> Result<Vec<(u64, ItemKey)>, CorruptRecord> {
-        let mut by_age: Vec<_> =
-            items.iter().map(|(key, item)| (item.created, *key, item.is_shown())).collect();
-        by_age.sort_unstable_by_key(|(created, ..)| *created);
-        match by_age.windows(2).find(|pair| pair[0].0 == pair[1].0) {
-            Some(pair) => Err(CorruptRecord {
-                key: self.items.record_key(&pair[1].1).to_vec(),
-                why: "its place in the order of creation is another item's".into(),
-            }),
-            None => {
-                let shown = by_age.into_iter().filter(|(.., is_shown)| *is_shown);
-                Ok(shown.map(|(created, key, _)| (created, key)).collect())
-            }
-        }
     }
 }

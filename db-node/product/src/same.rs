@@ -12,6 +12,10 @@ use agora_machine::{DenseMap, HashParts};
 
 use crate::item::{Item, ItemKey};
 
+/// So many items are hashed before they are inserted: in a loop that does nothing else, the processor waits for the places of several
+/// at a time.
+const HASHED_AHEAD: usize = 1024;
+
 /// The offered items by what makes them the same.
 ///
 /// A clone knows none, and builds its index anew should it be asked: clones are mostly made to read their records.
@@ -39,12 +43,12 @@ impl Clone for SameItems {
 /// All methods take the items as they are before the change that they are told of.
 impl SameItems {
     /// Of these items; those that are not offered are left out.
-    pub fn build<'a>(items: impl Iterator<Item = (ItemKey, &'a Item)>) -> Self {
+    pub fn build(items: &Items) -> Self {
         SameItems { index: Some(Index::build(items)) }
     }
 
     fn index(&mut self, items: &Items) -> &mut Index {
-        self.index.get_or_insert_with(|| Index::build(items.iter()))
+        self.index.get_or_insert_with(|| Index::build(items))
     }
 
     pub fn insert(&mut self, items: &Items, entry: Entry) {
@@ -78,7 +82,8 @@ impl Likeness {
     pub fn of(category: u32, item: &Item) -> Self {
         // A sum, because the order of keywords makes no difference.
         let keywords = item.keywords.lower_case().map(hash).fold(0_u64, u64::wrapping_add);
-        Likeness(hash((item.seller, category, item.condition, &item.name, keywords)))
+        let numbers = [item.seller, u64::from(category) << 1 | item.condition as u64, keywords];
+        Likeness(hash((numbers, &item.name)))
     }
 }
 
@@ -104,14 +109,19 @@ struct Index {
 }
 
 impl Index {
-    fn build<'a>(items: impl Iterator<Item = (ItemKey, &'a Item)>) -> Self {
-        let offered = items.filter(|(_, item)| item.is_offered());
-        // Hashed first: in a loop that does nothing but insert, the processor waits for the places of several at a time.
-        let entries: Vec<Entry> =
-            offered.map(|(key, item)| (Likeness::of(key.category, item), item.price_cents, key)).collect();
-        let mut index = Index::default();
-        entries.into_iter().for_each(|entry| index.insert(entry));
-        index
+    fn build(items: &Items) -> Self {
+        let offered = items.iter().filter(|(_, item)| item.is_offered());
+        let mut entries =
+            offered.map(|(key, item)| (Likeness::of(key.category, item), item.price_cents, key));
+        let mut index = Index { first: HashParts::with_capacity(items.len()), others: BTreeSet::new() };
+        let mut hashed: Vec<Entry> = Vec::with_capacity(HASHED_AHEAD);
+        loop {
+            hashed.extend(entries.by_ref().take(HASHED_AHEAD));
+            if hashed.is_empty() {
+                return index;
+            }
+            hashed.drain(..).for_each(|entry| index.insert(entry));
+        }
     }
 
     fn first(&self, likeness: Likeness) -> Option<ItemKey> {

@@ -66,6 +66,7 @@ fn put_item(key: ItemKey, item: &Item, bytes: &mut Vec<u8>) {
     number(9, item.thumbs_down, bytes);
 }
 
+#[inline(always)]
 fn number(field: u32, number: u64, bytes: &mut Vec<u8>) {
     if number != 0 {
         tag(field, WireType::Varint, bytes);
@@ -73,11 +74,13 @@ fn number(field: u32, number: u64, bytes: &mut Vec<u8>) {
     }
 }
 
+#[inline(always)]
 fn tag(field: u32, wire_type: WireType, bytes: &mut Vec<u8>) {
     varint(u64::from(field) << 3 | wire_type as u64, bytes);
 }
 
 /// prost's own, which writes to any buffer, took half of the time to encode a page.
+#[inline(always)]
 fn varint(mut number: u64, bytes: &mut Vec<u8>) {
     while number >= 0x80 {
         bytes.push(number as u8 | 0x80);
@@ -86,8 +89,11 @@ fn varint(mut number: u64, bytes: &mut Vec<u8>) {
     bytes.push(number as u8);
 }
 
+#[inline(always)]
 fn text(field: u32, text: &str, bytes: &mut Vec<u8>) {
-    delimited(field, bytes, |bytes| bytes.extend_from_slice(text.as_bytes()));
+    tag(field, WireType::LengthDelimited, bytes);
+    varint(text.len() as u64, bytes);
+    bytes.extend_from_slice(text.as_bytes());
 }
 
 /// A field whose length is known only when it is written. One byte is kept free for that, which is mostly enough.

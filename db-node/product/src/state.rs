@@ -1,10 +1,12 @@
 //! The state: tables, which are stored, and what is derived from them.
 
+use std::iter::{from_fn, once};
 use std::sync::Arc;
 
-use agora_machine::{ANSWERS_BYTES_MAX, Answers, Changes, DenseTable, Record, Table, TableId};
+use agora_machine::{ANSWERS_BYTES_MAX, Answers, Changes, CorruptRecord, DenseTable, Record, Table, TableId};
 use imbl::OrdSet;
 
+use crate::by_seller::BySeller;
 use crate::feedback::{Rating, Vote};
 use crate::item::{Item, ItemKey};
 use crate::same::SameItems;
@@ -28,7 +30,7 @@ pub mod table {
 /// The product database.
 ///
 /// It clones in constant time: all that is large shares its parts with the clone until one of the two changes them, but for
-/// two indexes, which a clone builds anew should it need them.
+/// three indexes, which a clone builds anew should it need them.
 #[derive(Clone, Debug)]
 pub struct ProductDb {
     pub(crate) answers: Answers,
@@ -46,7 +48,7 @@ pub struct ProductDb {
     // Derived from the items that are offered.
     pub(crate) search: SearchIndex,
     pub(crate) same: SameItems,
-    pub(crate) of_seller: OrdSet<(u64, ItemKey)>,
+    pub(crate) by_seller: BySeller,
     // Derived from the other items: those that nothing is reserved of, and that a sweep may drop.
     pub(crate) removed: OrdSet<ItemKey>,
     // Derived from the reservations: when something is to be done about each, in ms; and from the committed ones, when they
@@ -74,7 +76,7 @@ impl ProductDb {
             reservations: Table::new(table::RESERVATIONS),
             search: SearchIndex::default(),
             same: SameItems::default(),
-            of_seller: OrdSet::new(),
+            by_seller: BySeller::default(),
             removed: OrdSet::new(),
             due: OrdSet::new(),
             sold: OrdSet::new(),
@@ -115,16 +117,26 @@ impl ProductDb {
         all_else.chain(self.reservations.records()).chain(self.answers.records())
     }
 
-    /// Takes a record in that is not of an answer.
-    pub(crate) fn load_record(&mut self, record: &Record) -> Result<(), agora_machine::CorruptRecord> {
-        match record.table()? {
-            table::BOOKS => self.books.load(record),
-            table::CATEGORIES => self.categories.load(record),
-            table::ITEMS => self.items.load(record),
-            table::SELLERS => self.sellers.load(record),
-            table::VOTES => self.votes.load(record),
-            table::RESERVATIONS => self.reservations.load(record),
-            TableId(unknown) => Err(record.corrupt(format!("there is no table {unknown}"))),
+    /// Takes records in, none of which is of an answer.
+    pub(crate) fn load_records(
+        &mut self,
+        records: impl Iterator<Item = Record>,
+    ) -> Result<(), CorruptRecord> {
+        let mut records = records.peekable();
+        while let Some(record) = records.next() {
+            match record.table()? {
+                table::BOOKS => self.books.load(&record),
+                table::CATEGORIES => self.categories.load(&record),
+                table::ITEMS => {
+                    let more = from_fn(|| records.next_if(|next| next.table() == Ok(table::ITEMS)));
+                    self.items.load(once(record).chain(more))
+                }
+                table::SELLERS => self.sellers.load(&record),
+                table::VOTES => self.votes.load(&record),
+                table::RESERVATIONS => self.reservations.load(&record),
+                TableId(unknown) => Err(record.corrupt(format!("there is no table {unknown}"))),
+            }?;
         }
+        Ok(())
     }
 }

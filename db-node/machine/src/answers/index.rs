@@ -17,7 +17,7 @@ struct Entry {
     position: u64,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Index {
     entries: HashParts<Entry>,
 }
@@ -43,6 +43,11 @@ fn prefix(key: &[u8]) -> u64 {
 impl Index {
     /// What an entry takes: itself and a byte of control, in a table that is two thirds full on average.
     pub(super) const ENTRY_BYTES: u64 = (size_of::<Entry>() as u64 + 1) * 3 / 2;
+
+    /// One with room for so many answers.
+    pub(super) fn with_capacity(answers: usize) -> Index {
+        Index { entries: HashParts::with_capacity(answers) }
+    }
 
     /// The position of this key; `matches` tells whether it is the one at a position.
     pub(super) fn find(&self, key: &[u8], matches: impl Fn(Position) -> bool) -> Option<Position> {

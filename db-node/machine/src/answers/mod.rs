@@ -205,7 +205,7 @@ impl Answers {
 
     fn build_index(&mut self) {
         if self.index.is_none() {
-            let mut index = Index::default();
+            let mut index = Index::with_capacity(usize::try_from(self.count).unwrap_or_default());
             self.each(|key, position, _| index.insert(key, position));
             self.index = Some(index);
         }
@@ -291,13 +291,15 @@ fn counted(response: &[u8]) -> u64 {
 pub struct AnswersLoader {
     answers: Answers,
     runs: VecDeque<(u64, Bytes)>,
+    /// In all runs, with those that are forgotten.
+    rows: usize,
     oldest: Option<(u64, u64)>,
 }
 
 impl AnswersLoader {
     /// For answers of this table and bound.
     pub fn new(id: TableId, bytes_max: u64) -> Self {
-        AnswersLoader { answers: Answers::new(id, bytes_max), runs: VecDeque::new(), oldest: None }
+        AnswersLoader { answers: Answers::new(id, bytes_max), runs: VecDeque::new(), rows: 0, oldest: None }
     }
 
     /// Takes a record in. They must come in the order of their keys.
@@ -313,7 +315,7 @@ impl AnswersLoader {
         if self.runs.back().is_some_and(|(before, _)| before + 1 != run) || self.oldest.is_some() {
             return Err(record.corrupt("a run of answers that does not follow the one before"));
         }
-        run::check(&record.value).map_err(|why| record.corrupt(why))?;
+        self.rows += run::check(&record.value).map_err(|why| record.corrupt(why))?;
         // A copy, for the record may be a small part of what it was read with.
         self.runs.push_back((run, Bytes::copy_from_slice(&record.value)));
         Ok(())
@@ -324,7 +326,7 @@ impl AnswersLoader {
     /// # Errors
     /// Records are missing.
     pub fn finish(self) -> Result<Answers, CorruptRecord> {
-        let AnswersLoader { mut answers, mut runs, oldest } = self;
+        let AnswersLoader { mut answers, mut runs, rows, oldest } = self;
         let corrupt =
             |why: &str| CorruptRecord { key: encode_key(answers.id, &OLDEST).to_vec(), why: why.to_owned() };
         let Some((last, open)) = runs.pop_back() else {
@@ -344,7 +346,7 @@ impl AnswersLoader {
             return Err(corrupt("the oldest answer does not begin there"));
         }
         let (mut count, mut bytes) = (0, 0);
-        let mut index = Index::default();
+        let mut index = Index::with_capacity(rows);
         answers.each(|key, position, response| {
             index.insert(key, position);
             count += 1;

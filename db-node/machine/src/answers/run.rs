@@ -71,17 +71,17 @@ fn ends(run: &[u8]) -> impl Iterator<Item = usize> {
     })
 }
 
-/// Whether these bytes are a run, with at least one row and nothing behind the last.
-pub(super) fn check(run: &[u8]) -> Result<(), String> {
+/// How many rows these bytes have, if they are a run: at least one, and nothing behind the last.
+pub(super) fn check(run: &[u8]) -> Result<usize, String> {
     match run.first() {
         Some(&VERSION) => {}
         Some(version) => return Err(format!("version {version}, but this program reads version {VERSION}")),
         None => return Err("empty".into()),
     }
-    if ends(run).last() != Some(run.len()) {
-        return Err("a run of answers that is cut short".into());
+    match (1..).zip(ends(run)).last() {
+        Some((rows, end)) if end == run.len() => Ok(rows),
+        _ => Err("a run of answers that is cut short".into()),
     }
-    Ok(())
 }
 
 /// The run that grows. It is empty only until its first row.

@@ -4,55 +4,70 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use agora_machine::DenseMap;
+use smallstr::SmallString;
 
 use super::SearchIndex;
 use super::posting::Posting;
 use crate::item::{Item, ItemKey};
 
-/// The index over the items that are shown, given by their places in the order of creation and in that order; and again, among
-/// others, as they lie in memory, because whoever looks at them in another order waits for each.
-pub fn build(shown: &[(u64, ItemKey)], items: &[(ItemKey, &Item)]) -> SearchIndex {
+/// The index over those of these items that are shown.
+///
+/// # Errors
+/// An item that has another one's place in the order of creation.
+pub fn build(items: &DenseMap<ItemKey, Item>) -> Result<SearchIndex, ItemKey> {
     // Keywords are the most work by far, so they have a thread to themselves.
     std::thread::scope(|scope| {
-        let keywords = scope.spawn(|| by_keyword(items.iter().map(|(_, item)| *item)));
-        let mut all = Posting::default();
-        let mut categories: BTreeMap<u32, Posting> = BTreeMap::new();
-        let mut items = DenseMap::default();
-        for (created, key) in shown {
-            items.insert(*created, *key);
-            all.insert(*created);
-            categories.entry(key.category).or_default().insert(*created);
-        }
-        let keywords = match keywords.join() {
-            Ok(keywords) => keywords,
-            Err(panic) => std::panic::resume_unwind(panic),
-        };
-        SearchIndex {
-            all,
-            categories: categories.into_iter().collect(),
-            keywords: keywords.into_iter().collect(),
-            items,
-        }
+        let keywords = scope.spawn(|| by_keyword(items));
+        let index = by_age(items);
+        let keywords = keywords.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        Ok(SearchIndex { keywords, ..index? })
     })
+}
+
+/// An index without keywords.
+fn by_age(items: &DenseMap<ItemKey, Item>) -> Result<SearchIndex, ItemKey> {
+    let mut by_age = Vec::with_capacity(items.len());
+    let mut categories: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
+    for (key, item) in items.iter() {
+        by_age.push((item.created, key.number, key.category, item.is_shown()));
+        if item.is_shown() {
+            categories.entry(key.category).or_default().push(item.created);
+        }
+    }
+    by_age.sort_unstable_by_key(|(created, ..)| *created);
+    if let Some(&[_, (_, number, category, _)]) = by_age.windows(2).find(|pair| pair[0].0 == pair[1].0) {
+        return Err(ItemKey { category, number });
+    }
+    by_age.retain(|(.., is_shown)| *is_shown);
+    let mut index = SearchIndex {
+        all: Posting::of(by_age.iter().map(|(created, ..)| *created).collect()),
+        categories: categories
+            .into_iter()
+            .map(|(category, created)| (category, Posting::of(created)))
+            .collect(),
+        ..SearchIndex::default()
+    };
+    let keys =
+        by_age.into_iter().map(|(created, number, category, _)| (created, ItemKey { category, number }));
+    index.items.extend(keys);
+    Ok(index)
 }
 
 /// Creation numbers are gathered first and made posting lists of afterwards, one after the other: to go back and forth between all
 /// lists would take three times as long, waiting for memory.
-fn by_keyword<'a>(items: impl Iterator<Item = &'a Item>) -> HashMap<Arc<str>, Posting> {
-    let mut keywords: HashMap<Arc<str>, Vec<u64>> = HashMap::new();
-    for item in items.filter(|item| item.is_shown()) {
+fn by_keyword(items: &DenseMap<ItemKey, Item>) -> imbl::HashMap<Arc<str>, Posting> {
+    // A quick hash will do: the words were chosen before its seed was.
+    let mut keywords: HashMap<SmallString<[u8; 16]>, Vec<u64>, foldhash::fast::RandomState> =
+        HashMap::default();
+    for (_, item) in items.iter().filter(|(_, item)| item.is_shown()) {
         for keyword in item.keywords.lower_case() {
             match keywords.get_mut(&*keyword) {
                 Some(created) => created.push(item.created),
-                None => drop(keywords.insert(keyword.into(), vec![item.created])),
+                None => drop(keywords.insert(SmallString::from_str(&keyword), vec![item.created])),
             }
         }
     }
-    let posting = |mut created: Vec<u64>| {
-        created.sort_unstable();
-        let mut posting = Posting::default();
-        created.into_iter().for_each(|created| posting.insert(created));
-        posting
-    };
-    keywords.into_iter().map(|(keyword, created)| (keyword, posting(created))).collect()
+    let posting =
+        |(keyword, created): (SmallString<_>, _)| (Arc::<str>::from(keyword.as_str()), Posting::of(created));
+    keywords.into_iter().map(posting).collect()
 }

@@ -40,6 +40,15 @@ impl Members {
         Members::Few { len: 1, values }
     }
 
+    /// Of these members, which ascend.
+    pub fn of(sorted: &[u16]) -> Self {
+        match sorted.len() {
+            len if len <= FEW => Members::few(sorted),
+            len if len <= SORTED_MAX => Members::Sorted(Arc::new(sorted.to_vec())),
+            _ => Members::Bits(Arc::new(Bits::of(sorted))),
+        }
+    }
+
     pub fn len(&self) -> usize {
         match self {
             Members::Few { len, .. } => usize::from(*len),

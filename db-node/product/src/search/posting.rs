@@ -33,6 +33,20 @@ pub fn join(base: u64, low: u16) -> u64 {
 }
 
 impl Posting {
+    /// Of these numbers, in any order.
+    pub fn of(mut created: Vec<u64>) -> Posting {
+        created.sort_unstable();
+        created.dedup();
+        let mut lows = Vec::new();
+        let chunks = created.chunk_by(|a, b| split(*a).0 == split(*b).0).map(|chunk| {
+            lows.clear();
+            lows.extend(chunk.iter().map(|created| split(*created).1));
+            // No chunk is empty.
+            Chunk { base: split(chunk[0]).0, members: Members::of(&lows) }
+        });
+        Posting { chunks: chunks.collect() }
+    }
+
     pub fn is_empty(&self) -> bool {
         self.chunks.is_empty()
     }

@@ -48,6 +48,18 @@ fn cursor() -> impl Strategy<Value = Option<Match>> {
     prop::option::of((0..8_u32, near_chunks).prop_map(|(matched, created)| Match { matched, created }))
 }
 
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    #[test]
+    fn a_list_that_is_made_in_one_go_is_as_one_that_has_grown(spread in spread()) {
+        let (numbers, mut grown) = (spread.numbers(), Posting::default());
+        numbers.iter().for_each(|number| grown.insert(*number));
+        let made = Posting::of(numbers.iter().rev().chain(numbers.first()).copied().collect());
+        prop_assert_eq!(made.record(b""), grown.record(b""));
+    }
+}
+
 /// All matches in their order, by counting for each number which lists have it.
 fn counted(category: Option<&BTreeSet<u64>>, lists: &[BTreeSet<u64>]) -> Vec<Match> {
     let mut counts: BTreeMap<u64, u32> = BTreeMap::new();
