@@ -1,5 +1,6 @@
 //! Everything that a buyer can ask for.
 
+use agora_proto::Purpose;
 use reqwest::Method;
 
 use crate::client::{Client, Role};
@@ -122,6 +123,6 @@ impl Client<Buyer> {
     pub async fn give_feedback(&self, item: ItemId, vote: Vote) -> Result<Feedback, Error> {
         let request =
             Request::change(Method::PUT, format!("/items/{item}/feedback")).json(&GiveFeedback { vote })?;
-        self.change(request).await
+        self.change(request.meant_as(Purpose::Feedback)).await
     }
 }

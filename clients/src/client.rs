@@ -5,6 +5,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_proto::Purpose;
 use parking_lot::Mutex;
 use reqwest::Method;
 use serde::de::DeserializeOwned;
@@ -129,7 +130,7 @@ impl<R: Role> Client<R> {
             Request::change(Method::POST, "/sessions").json(&Credentials { username, password, ticket })?
         };
         let OpenedSession { token, buyer_id, seller_id, idle_timeout_s, ticket } =
-            self.change(request).await?;
+            self.change(request.meant_as(Purpose::Login)).await?;
         self.keep_ticket(username, ticket);
         // Frontends of both kinds open sessions; one of the other kind would be of no use here.
         let user_id = R::id(buyer_id, seller_id)
@@ -149,7 +150,8 @@ impl<R: Role> Client<R> {
     /// # Errors
     /// `invalid_session`, or see [`Error`].
     pub async fn logout(&self) -> Result<(), Error> {
-        let answer = self.send(self.keyed(Request::change(Method::DELETE, "/session"))).await?;
+        let request = Request::change(Method::DELETE, "/session").meant_as(Purpose::Logout);
+        let answer = self.send(self.keyed(request)).await?;
         // A repeat finds the session ended by the attempt whose answer was lost.
         if !(answer.repeated.is_some() && answer.status == 401) {
             accept(answer)?;
@@ -163,7 +165,7 @@ impl<R: Role> Client<R> {
     /// # Errors
     /// `invalid_session`, or see [`Error`].
     pub async fn logout_everywhere(&self) -> Result<(), Error> {
-        self.change_answer(Request::change(Method::DELETE, "/sessions")).await?;
+        self.change_answer(Request::change(Method::DELETE, "/sessions").meant_as(Purpose::Logout)).await?;
         self.set_token(None);
         Ok(())
     }
@@ -192,7 +194,8 @@ impl<R: Role> Client<R> {
     }
 
     fn keyed(&self, mut request: Request) -> Request {
-        request.key = Some(self.key.clone().unwrap_or_else(|| uuid::Uuid::new_v4().to_string()));
+        let fresh = || format!("{}{}", request.purpose.map_or("", Purpose::prefix), uuid::Uuid::new_v4());
+        request.key = Some(self.key.clone().unwrap_or_else(fresh));
         request
     }
 

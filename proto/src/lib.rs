@@ -44,8 +44,10 @@ mod idempotency;
 mod item_id;
 pub mod limits;
 mod money;
+mod purpose;
 pub mod text;
 
 pub use idempotency::{IDEMPOTENCY_HASH_BYTES, key_hash};
 pub use item_id::ParseItemIdError;
 pub use money::{Cents, ParseCentsError};
+pub use purpose::Purpose;

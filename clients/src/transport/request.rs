@@ -1,5 +1,6 @@
 //! A call before it is sent, and its answer.
 
+use agora_proto::Purpose;
 use reqwest::Method;
 
 use crate::error::Error;
@@ -15,6 +16,8 @@ pub(crate) struct Request {
     pub body: Option<Vec<u8>>,
     /// Set for everything that changes something.
     pub key: Option<String>,
+    /// What a fresh key says that it is for.
+    pub purpose: Option<Purpose>,
     pub pace: Pace,
 }
 
@@ -29,11 +32,23 @@ pub(crate) enum Pace {
 
 impl Request {
     pub fn get(path: impl Into<String>, query: Vec<(&'static str, String)>) -> Self {
-        Request { method: Method::GET, path: path.into(), query, body: None, key: None, pace: Pace::Usual }
+        Request {
+            method: Method::GET,
+            path: path.into(),
+            query,
+            body: None,
+            key: None,
+            purpose: None,
+            pace: Pace::Usual,
+        }
     }
 
     pub fn change(method: Method, path: impl Into<String>) -> Self {
-        Request { method, path: path.into(), query: Vec::new(), body: None, key: None, pace: Pace::Usual }
+        Request { method, ..Request::get(path, Vec::new()) }
+    }
+
+    pub fn meant_as(self, purpose: Purpose) -> Self {
+        Request { purpose: Some(purpose), ..self }
     }
 
     pub fn json(mut self, body: &impl serde::Serialize) -> Result<Self, Error> {

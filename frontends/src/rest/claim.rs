@@ -2,7 +2,8 @@
 //!
 //! A user's keys are at home in the database that executes most of what the user asks for: a buyer's in the customer database,
 //! a seller's in the product database. A request that is executed elsewhere claims its key at home, and so do logins, logouts and the
-//! creation of accounts, which are remembered apart from what a user does.
+//! creation of accounts, which are remembered apart from what a user does. A key that [says what it is for](agora_proto::Purpose)
+//! needs no claim.
 
 use agora_db_client::CallError;
 use agora_proto::common::{ClaimKey, Code, Idempotency, Role};
@@ -81,9 +82,9 @@ impl Context {
         }
     }
 
-    /// What the user's key is known by at home, if the user has given one.
+    /// What the user's key is known by at home, if it needs a claim there.
     fn at_home(&self, key: &IdempotencyKey, user: u64, request: &Idempotency) -> Option<Idempotency> {
         let Idempotency { key: at_home, .. } = key.idempotency(&Scope::user(self.role, user), &[]);
-        key.is_given().then(|| Idempotency { key: at_home, fingerprint: request.fingerprint.clone() })
+        key.may_serve_others().then(|| Idempotency { key: at_home, fingerprint: request.fingerprint.clone() })
     }
 }

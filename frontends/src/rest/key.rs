@@ -1,9 +1,9 @@
 //! `Idempotency-Key`: what makes a repeated mutation take effect once.
 
-use agora_proto::common::{Idempotency, Role};
-use agora_proto::key_hash;
+use agora_proto::common::{Code, Idempotency, Role};
 use agora_proto::limits::IDEMPOTENCY_KEY_CHARS;
-use axum::extract::FromRequestParts;
+use agora_proto::{Purpose, key_hash};
+use axum::extract::{FromRequestParts, MatchedPath};
 use axum::http::{HeaderMap, request::Parts};
 use uuid::Uuid;
 
@@ -56,7 +56,24 @@ impl<S: Send + Sync> FromRequestParts<S> for IdempotencyKey {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
-        read(&parts.headers)
+        let key = read(&parts.headers)?;
+        match Purpose::of_key(&key.key) {
+            Some(meant) if Some(meant) != purpose(parts) => {
+                let detail = format!("a key that begins with {} is for that operation alone", meant.prefix());
+                Err(Problem::new(Code::IdempotencyKeyReused, detail))
+            }
+            _ => Ok(key),
+        }
+    }
+}
+
+/// What is asked for, if keys can say that they are for it.
+fn purpose(request: &Parts) -> Option<Purpose> {
+    match (request.method.as_str(), request.extensions.get::<MatchedPath>()?.as_str()) {
+        ("POST", "/v1/sessions") => Some(Purpose::Login),
+        ("DELETE", "/v1/session" | "/v1/sessions") => Some(Purpose::Logout),
+        ("PUT", "/v1/items/{item_id}/feedback") => Some(Purpose::Feedback),
+        _ => None,
     }
 }
 
@@ -87,6 +104,11 @@ impl IdempotencyKey {
     /// Whether the caller chose it, and may therefore repeat the request.
     pub fn is_given(&self) -> bool {
         self.given
+    }
+
+    /// Whether a request of another operation may come with it, too.
+    pub fn may_serve_others(&self) -> bool {
+        self.given && Purpose::of_key(&self.key).is_none()
     }
 
     /// What the databases remember the command by. `request` is the operation and what the caller asked for: only what

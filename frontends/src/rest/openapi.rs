@@ -52,7 +52,10 @@ fn add_idempotency_key(operation: &mut Operation) {
         .name(key::HEADER)
         .parameter_in(ParameterIn::Header)
         .required(Required::False)
-        .description(Some("Any text. Repeats with the same key take effect once. Remembered for 24 hours."))
+        .description(Some(
+            "Any text. Repeats with the same key take effect once. Remembered for 24 hours. One that begins with \
+             `agora.login.`, `agora.logout.` or `agora.feedback.` serves for that operation alone, which is quicker with it.",
+        ))
         .schema(Some(text));
     operation.parameters.get_or_insert_default().push(header.build());
 }

@@ -182,7 +182,8 @@ async fn close(
 ) -> Result<StatusCode, Problem> {
     let request: &[u8] = if everywhere { b"log out everywhere" } else { b"log out" };
     // A seller's key is claimed elsewhere, and only by who has a session.
-    let known = context.sessions.user(&token, Instant::now()).filter(|_| context.role == Role::Buyer);
+    let is_claimed = context.role == Role::Seller && key.as_ref().is_ok_and(IdempotencyKey::may_serve_others);
+    let known = context.sessions.user(&token, Instant::now()).filter(|_| !is_claimed);
     let (user, key) = match (known, key) {
         // Whether it has ended since, the command finds out.
         (Some(user), Ok(key)) => (Some(user), key),

@@ -228,6 +228,65 @@ async fn a_logout_without_a_session_leaves_a_sellers_key_free() {
 }
 
 #[tokio::test]
+async fn a_sellers_logout_at_a_frontend_that_has_not_heard_of_the_sessions_end_takes_no_key_and_frees_none() {
+    let cluster = shared();
+    let (seller, free, used) = (User::seller(&cluster).await, unique("free"), unique("used"));
+    let item = lamp(category());
+    let list = |key: &str| seller.api.call("POST", "/items").key(key).json(item.clone());
+    let first = list(&used).send().await.ok(201);
+    for key in [&used, &free] {
+        let session = seller.log_in().await.api.at(&cluster.sellers[0]);
+        session.get("/rating").await.ok(200);
+        session.call("DELETE", "/session").key(&used).send().await.problem(422, "idempotency_key_reused");
+        session.at(&cluster.sellers[1]).delete("/session").await.ok(204);
+        session.call("DELETE", "/session").key(key).send().await.problem(401, "invalid_session");
+    }
+    assert_eq!(list(&used).send().await.ok(201), first);
+    let again = list(&free).send().await;
+    assert!(again.status < 300, "{again:?}");
+}
+
+#[tokio::test]
+async fn a_key_that_says_what_it_is_for_serves_for_that_once_and_for_nothing_else() {
+    let cluster = shared();
+    let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
+    let feedback = format!("/items/{}/feedback", seller.offers(lamp(category())).await);
+    let vote = |vote: &str| buyer.api.call("PUT", &feedback).json(json!({"vote": vote}));
+    let login = json!({"username": seller.username, "password": "secret"});
+    let log_in =
+        |frontend: usize| Api::new(&cluster.sellers[frontend]).call("POST", "/sessions").json(login.clone());
+    let log_out = |frontend: usize, path| seller.api.at(&cluster.sellers[frontend]).call("DELETE", path);
+    let keys = ["agora.login.1", "agora.logout.1", "agora.feedback.1"];
+    let [for_login, for_logout, for_feedback] = keys;
+    for key in keys {
+        let others = [
+            (key != for_login).then(|| log_in(0)),
+            (key != for_logout).then(|| log_out(0, "/session")),
+            (key != for_feedback).then(|| vote("up")),
+            Some(seller.api.call("POST", "/items").json(lamp(category()))),
+            Some(buyer.api.call("DELETE", "/cart")),
+        ];
+        for call in others.into_iter().flatten() {
+            call.key(key).send().await.problem(422, "idempotency_key_reused");
+        }
+    }
+
+    let first = vote("up").key(for_feedback).send().await.ok(200);
+    vote("down").key(for_feedback).send().await.problem(422, "idempotency_key_reused");
+    assert_ne!(vote("down").send().await.ok(200), first);
+    assert_eq!(vote("up").key(for_feedback).send().await.ok(200), first);
+    buyer.api.at(&cluster.buyers[1]).call("DELETE", "/sessions").key(for_logout).send().await.ok(204);
+    vote("up").key("agora.feedback.2").send().await.problem(401, "invalid_session");
+
+    assert_eq!(log_in(0).key(for_login).send().await.ok(201), log_in(1).key(for_login).send().await.ok(201));
+    for frontend in [0, 0, 1] {
+        log_out(frontend, "/session").key(for_logout).send().await.ok(204);
+    }
+    log_out(0, "/session").key("agora.logout.2").send().await.problem(401, "invalid_session");
+    log_out(0, "/sessions").key(for_logout).send().await.problem(401, "invalid_session");
+}
+
+#[tokio::test]
 async fn two_users_may_use_the_same_key() {
     let cluster = shared();
     let (one, other) = (User::seller(&cluster).await, User::seller(&cluster).await);
