@@ -150,8 +150,9 @@ impl Reads {
             let replica = self.replica.clone();
             // Nobody waits for the thread: the answers say when it is done.
             runtime::blocking(move || {
-                for query in slice {
-                    let response = replica.query(now, &query.query);
+                // All are found before any is told: each by itself would wake the worker, and leave in a write of its own.
+                let responses: Vec<_> = slice.iter().map(|query| replica.query(now, &query.query)).collect();
+                for (query, response) in slice.into_iter().zip(responses) {
                     // Whoever no longer waits needs no answer.
                     let _ = query.answer.send(response.map_err(|malformed| Failure::Malformed(malformed.0)));
                 }
