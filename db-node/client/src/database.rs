@@ -122,9 +122,21 @@ impl<S: Schema> Database<S> {
         query: &S::Query,
         deadline: std::time::Instant,
     ) -> Result<S::Response, CallError> {
+        self.query_as(query, deadline).await
+    }
+
+    /// The same for who needs only some fields of the response, which are those of `R`.
+    ///
+    /// # Errors
+    /// Those of [`Database::query`].
+    pub async fn query_as<R: Message + Default>(
+        &self,
+        query: &S::Query,
+        deadline: std::time::Instant,
+    ) -> Result<R, CallError> {
         let attempts = Attempts::new(Kind::Query, self.on_overload, deadline.into());
         let response = self.group.call(query.encode_to_vec().into(), attempts).await?;
-        S::Response::decode(response)
+        R::decode(response)
             .map_err(|error| CallError::Unavailable(format!("the node's response can't be read: {error}")))
     }
 

@@ -2,6 +2,7 @@
 //! (an open one).
 
 mod customer;
+mod found;
 mod kill;
 mod listing;
 mod market;

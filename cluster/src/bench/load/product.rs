@@ -15,6 +15,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use rand::Rng;
 use uuid::Uuid;
 
+use super::found::Found;
 use super::{Market, Miss, Next, Wares, Ways};
 
 pub(super) const DEADLINE: Duration = Duration::from_secs(10);
@@ -111,9 +112,13 @@ impl ProductClient {
             }
             Next::Search => {
                 let search = if self.wares.market.is_some() { Market::search() } else { own_search() };
-                check(self.query(query::Body::Search(search)).await?, |body| {
-                    matches!(body, response::Body::ItemPage(_))
-                })
+                let query = Query { body: Some(query::Body::Search(search)) };
+                match self.database.query_as(&query, Instant::now() + DEADLINE).await? {
+                    Found { page: Some(page), .. } if page.items.len() <= PAGE as usize => Ok(()),
+                    Found { refusal, .. } => {
+                        check(Response { body: refusal.map(response::Body::Refusal) }, |_| false)
+                    }
+                }
             }
             Next::List | Next::Own => check(self.execute(self.register()).await?, |body| {
                 matches!(body, response::Body::ItemRegistered(_))
