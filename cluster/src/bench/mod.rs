@@ -1,6 +1,7 @@
 //! Measures a cluster: how much it does, how fast, and what a failure costs.
 //!
 //! - `latency`: distributions of response times.
+//! - `steal`: how much of the processors' time the machine's host has given to others.
 //! - `draw`: how charts look.
 //! - `site`: the cluster that is measured, its own or one that runs already.
 //! - `load`: one kind of call, as many as will go.
@@ -19,3 +20,4 @@ pub(crate) mod overload;
 pub(crate) mod scenarios;
 pub(crate) mod site;
 pub(crate) mod soak;
+pub(crate) mod steal;

@@ -7,6 +7,7 @@ use statrs::statistics::{Data, OrderStatistics};
 
 use super::runner::{Outcome, Pace};
 use super::{Killed, Op, Target, Use};
+use crate::bench::steal;
 use crate::cli::out;
 
 /// What was measured, and how.
@@ -23,6 +24,8 @@ pub(crate) struct Measured {
     pub uses: Vec<Use>,
     /// Bytes that the machine's disks wrote for each operation.
     pub disk_bytes_per_op: Option<f64>,
+    /// How much of the processors' time the machine's host gave to others.
+    pub steal_percent: Option<f64>,
 }
 
 /// What was not as usual, by the names of nodes.
@@ -83,6 +86,8 @@ pub(crate) struct Report {
     pub resources: Vec<Use>,
     /// Bytes that the machine's disks wrote for each operation, whoever wrote them.
     pub disk_bytes_per_op: Option<f64>,
+    /// How much of the processors' time the machine's host gave to others.
+    pub steal_percent: Option<f64>,
     /// The same in all runs of two builds that took turns.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub twin: Option<String>,
@@ -90,8 +95,18 @@ pub(crate) struct Report {
 
 impl Report {
     pub fn new(measured: Measured) -> Self {
-        let Measured { target, op, clients, conditions, pace, outcome, killed, uses, disk_bytes_per_op } =
-            measured;
+        let Measured {
+            target,
+            op,
+            clients,
+            conditions,
+            pace,
+            outcome,
+            killed,
+            uses,
+            disk_bytes_per_op,
+            steal_percent,
+        } = measured;
         let (latencies, seconds) = (&outcome.latencies, outcome.measured.as_secs_f64());
         let per_second = if seconds > 0.0 { latencies.count() as f64 / seconds } else { 0.0 };
         Report {
@@ -117,6 +132,7 @@ impl Report {
             killed,
             resources: uses,
             disk_bytes_per_op,
+            steal_percent,
             twin: None,
         }
     }
@@ -126,8 +142,9 @@ impl Report {
         let ms = |us: u64| format!("{:.2} ms", us as f64 / 1000.0);
         let kinds: String =
             self.error_kinds.iter().map(|(kind, count)| format!("\n  {count} × {kind}")).collect();
+        let steal = steal::told(self.steal_percent);
         format!(
-            "{} {}{}, {} clients{}, {:.1} s: {:.0} /s   p50 {}   p99 {}   p99.9 {}   max {}   longest gap {}   errors {}{kinds}",
+            "{} {}{}, {} clients{}, {:.1} s: {:.0} /s   p50 {}   p99 {}   p99.9 {}   max {}   longest gap {}   errors {}{steal}{kinds}",
             self.target,
             self.op,
             self.conditions.text(),
@@ -258,6 +275,7 @@ mod tests {
             killed: Some(killed),
             uses: vec![used],
             disk_bytes_per_op: Some(2048.0),
+            steal_percent: Some(12.3),
         };
         let report = Report::new(measured);
         let run = |ops_per_s, p50_us| Report { ops_per_s, p50_us, ..report.clone() };
@@ -274,6 +292,7 @@ mod tests {
             "{text}"
         );
         assert!(text.contains("customer nodes") && text.contains("90.0"), "{text}");
+        assert!(text.contains("errors 3   steal 12 %"), "{text}");
         assert!(text.contains("wrote 2.0 KiB"), "{text}");
         let json = serde_json::to_value(&report).unwrap();
         for (field, value) in [

@@ -8,6 +8,7 @@ use serde::Serialize;
 use sysinfo::{Pid, ProcessRefreshKind, ProcessesToUpdate, System};
 
 use crate::bench::site::Site;
+use crate::bench::steal::{self, Ticks};
 
 /// The load generator's own place in the table.
 const GENERATOR: &str = "load generator";
@@ -19,6 +20,7 @@ pub(crate) struct Snapshot {
     /// What all disks of the machine have written, if it tells. (What it tells of each process is what that made dirty in memory,
     /// which is many times more with large pages.)
     disk_bytes: Option<u64>,
+    ticks: Option<Ticks>,
 }
 
 #[derive(Clone, Debug)]
@@ -69,7 +71,11 @@ impl Snapshot {
             Some((pid, used))
         });
         let stats = std::fs::read_to_string("/proc/diskstats").ok();
-        Snapshot { processes: used.collect(), disk_bytes: stats.map(|stats| disk_bytes(&stats)) }
+        Snapshot {
+            processes: used.collect(),
+            disk_bytes: stats.map(|stats| disk_bytes(&stats)),
+            ticks: Ticks::now(),
+        }
     }
 
     /// Takes in what those that are gone had used at an earlier moment, just before their end.
@@ -84,6 +90,11 @@ impl Snapshot {
     pub fn disk_bytes_since(&self, earlier: &Snapshot, ops: u64) -> Option<f64> {
         let written = self.disk_bytes?.checked_sub(earlier.disk_bytes?)?;
         (ops > 0).then(|| (written as f64 / ops as f64).round())
+    }
+
+    /// The steal time since an earlier moment, in percent.
+    pub fn steal_since(&self, earlier: &Snapshot) -> Option<f64> {
+        steal::percent(earlier.ticks, self.ticks)
     }
 
     /// What was used since an earlier moment, for each of so many operations.
@@ -157,11 +168,11 @@ mod tests {
         let used = |part: &str, cpu_ms, syncs| Used { part: part.into(), cpu_ms, memory_bytes: 10, syncs };
         let before = Snapshot {
             processes: [(1, used("a", 5, 7)), (2, used("a", 1, 0)), (3, used("b", 0, 0))].into(),
-            disk_bytes: None,
+            ..Snapshot::default()
         };
         let after = Snapshot {
             processes: [(1, used("a", 9, 8)), (2, used("a", 2, 0)), (4, used("b", 9, 9))].into(),
-            disk_bytes: None,
+            ..Snapshot::default()
         };
         let expected =
             Use { part: "a".into(), processes: 2, cpu_us_per_op: 500.0, memory_bytes: 20, syncs_per_op: 0.1 };
@@ -170,7 +181,7 @@ mod tests {
         let mut after = after;
         after.add_ended(Snapshot {
             processes: [(1, used("a", 6, 7)), (3, used("b", 2, 0))].into(),
-            disk_bytes: None,
+            ..Snapshot::default()
         });
         let figures = |used: Use| (used.cpu_us_per_op, used.memory_bytes);
         assert!(after.since(&before, 10).into_iter().map(figures).eq([(500.0, 20), (200.0, 0)]));
@@ -181,7 +192,7 @@ mod tests {
         let stats =
             " 254 0 disk-of-a-test 9 0 8 1 7 0 3 5 0 0 0\n   7 0 loop0 1 1 1 1 1 1 99 1 0 0 0\nnonsense\n";
         assert_eq!(disk_bytes(stats), 3 * 512);
-        let at = |disk_bytes| Snapshot { processes: BTreeMap::new(), disk_bytes };
+        let at = |disk_bytes| Snapshot { disk_bytes, ..Snapshot::default() };
         assert_eq!(at(Some(5000)).disk_bytes_since(&at(Some(1000)), 10), Some(400.0));
         assert_eq!(at(None).disk_bytes_since(&at(Some(1000)), 10), None);
         assert_eq!(at(Some(5000)).disk_bytes_since(&at(Some(1000)), 0), None);

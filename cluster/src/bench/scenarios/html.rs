@@ -56,7 +56,7 @@ pub(crate) fn page(report: &Report, charts: &[Chart]) -> String {
                 pre { (about.command) }
                 (first_table(report))
                 ul.notes { @for (subject, note) in NOTES { li { b { (subject) } " " (note) } } }
-                @if let Some(incomplete) = report.incomplete() { p { (incomplete) } }
+                @for remark in report.remarks() { p { (remark) } }
                 nav { @for View { clients, .. } in View::all(report) { a href=(format!("#clients-{clients}")) { (clients) " + " (clients) } } }
                 @for view in View::all(report) {
                     h2 id=(format!("clients-{}", view.clients)) { (view.crowd()) }

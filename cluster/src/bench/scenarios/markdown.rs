@@ -21,8 +21,8 @@ pub(crate) fn markdown(report: &Report, charts: &[Chart]) -> String {
     for (subject, note) in NOTES {
         text += &format!("- **{subject}** {note}\n");
     }
-    if let Some(incomplete) = report.incomplete() {
-        text += &format!("\n{incomplete}\n");
+    for remark in report.remarks() {
+        text += &format!("\n{remark}\n");
     }
     for view in View::all(report) {
         text += &format!("\n## {}\n\n", view.crowd());

@@ -63,6 +63,12 @@ pub(crate) struct RunReport {
     /// False if it was interrupted, or if nobody called any more when its processes died.
     #[serde(default = "complete")]
     pub complete: bool,
+    /// How much of the processors' time the machine's host gave to others meanwhile, if that is known.
+    #[serde(default)]
+    pub steal_percent: Option<f64>,
+    /// So many tries came before it, which were discarded for their steal time.
+    #[serde(default)]
+    pub discarded: u32,
     pub functions: BTreeMap<String, FunctionReport>,
     /// Errors by function and kind.
     #[serde(default)]
@@ -136,6 +142,8 @@ impl Run {
             died: struck.map(|(died, _)| died.clone()).unwrap_or_default(),
             died_at_s: struck.map(|(_, at)| rounded((*at - course.began).as_secs_f64())),
             complete: struck.is_some_and(has_shown) && course.samples.len() >= course.planned,
+            steal_percent: None,
+            discarded: 0,
             functions: functions.collect(),
             error_kinds,
             timeline,
@@ -148,6 +156,11 @@ impl RunReport {
     /// Which one it was; none if this program does not know it.
     pub fn scenario(&self) -> Option<Scenario> {
         Scenario::by_number(self.number).find(|known| known.variant() == self.variant.as_deref())
+    }
+
+    /// Whether it tells more of the machine's neighbours than of the cluster. One with errors tells of the cluster in any case.
+    pub fn is_disturbed(&self, steal_percent_max: f64) -> bool {
+        self.errors == 0 && self.steal_percent.is_some_and(|steal| steal > steal_percent_max)
     }
 
     /// Calls that were answered well, in a second, but for those that may hash a password.
@@ -201,14 +214,38 @@ impl Report {
         run.complete || self.runs.iter().all(|run| !run.complete)
     }
 
+    /// What is to be said of the runs as a whole, in sentences.
+    pub fn remarks(&self) -> impl Iterator<Item = String> {
+        self.incomplete().map(str::to_owned).into_iter().chain(self.steal())
+    }
+
     /// Says what became of runs that are not complete, if there are any.
-    pub fn incomplete(&self) -> Option<&'static str> {
+    fn incomplete(&self) -> Option<&'static str> {
         let incomplete = self.runs.iter().find(|run| !run.complete)?;
         Some(if self.shows(incomplete) {
             "No run is complete: they were interrupted, or processes died only after the last call."
         } else {
             "Runs that were interrupted, or in which processes died only after the last call, are left out."
         })
+    }
+
+    /// Says how much the machine's neighbours have disturbed, if they have.
+    fn steal(&self) -> Option<String> {
+        let shown = || self.runs.iter().filter(|run| self.shows(run));
+        let steals: Vec<f64> = shown().filter_map(|run| run.steal_percent).collect();
+        let most = steals.iter().copied().reduce(f64::max)?;
+        let mean = steals.iter().sum::<f64>() / steals.len() as f64;
+        let discarded = match shown().map(|run| run.discarded).sum::<u32>() {
+            0 if most == 0.0 => return None,
+            0 => String::new(),
+            tries => format!(
+                " Tries with more than --steal-max, none of which had an error, were discarded: {tries}."
+            ),
+        };
+        Some(format!(
+            "The machine's host gave {mean:.1} % of the processors' time to others (steal time) in the mean of the runs, and \
+             {most:.1} % in the worst.{discarded}"
+        ))
     }
 
     /// What went wrong, for people: empty if nothing did.
@@ -273,6 +310,19 @@ pub(crate) mod tests {
             let ms = search[field].as_f64().unwrap();
             assert!((ms - 2.0).abs() < 0.01, "{field}: {ms}");
         }
+    }
+
+    #[test]
+    fn steal_time_is_told_and_excuses_no_error() {
+        let mut report = report();
+        assert_eq!(report.remarks().count(), 0);
+        let run = &mut report.runs[0];
+        (run.steal_percent, run.discarded) = (Some(7.5), 2);
+        assert!(!run.is_disturbed(5.0));
+        run.errors = 0;
+        assert!(run.is_disturbed(5.0) && !run.is_disturbed(7.5));
+        let told: String = report.remarks().collect();
+        assert!(told.contains("7.5 % in the worst") && told.ends_with("discarded: 2."), "{told}");
     }
 
     #[test]

@@ -23,6 +23,7 @@ use super::script::{BUYER, SELLER, script};
 use super::seller::Seller;
 use super::{Scenario, Setting};
 use crate::bench::site::Site;
+use crate::bench::steal::{self, Ticks};
 use crate::cluster::Cluster;
 
 /// One call, as it went.
@@ -127,7 +128,7 @@ async fn on(
     let planned: usize = clients.iter().map(|(_, script, _)| script.len()).sum();
     counter.half.store((planned / 2).max(1), Ordering::Relaxed);
     let samples = Arc::new(Mutex::new(Vec::with_capacity(planned)));
-    let began = Instant::now();
+    let (ticks, began) = (Ticks::now(), Instant::now());
     let mut tasks = JoinSet::new();
     for (client, script, random) in clients {
         let (counter, samples, stop) = (Arc::clone(counter), Arc::clone(&samples), stop.clone());
@@ -156,9 +157,11 @@ async fn on(
         }
     };
     let (half_gone, struck) = tokio::try_join!(everyone, struck)?;
-    let took = began.elapsed();
+    let (took, steal_percent) = (began.elapsed(), steal::percent(ticks, Ticks::now()));
     let samples = std::mem::take(&mut *samples.lock());
-    Run::new(setting, &Course { began, took, struck, half_gone, planned, samples })
+    let mut run = Run::new(setting, &Course { began, took, struck, half_gone, planned, samples })?;
+    run.report.steal_percent = steal_percent;
+    Ok(run)
 }
 
 /// Lets happen what is to happen in the middle. Tells who died, and when.

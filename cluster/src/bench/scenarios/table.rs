@@ -10,7 +10,7 @@ use crate::cli::out;
 /// All tables, one after the other.
 pub(crate) fn tables(report: &Report) -> String {
     let mut parts: Vec<String> = View::all(report).into_iter().map(table).collect();
-    parts.extend(report.incomplete().map(str::to_owned));
+    parts.extend(report.remarks());
     parts.join("\n\n")
 }
 

@@ -307,6 +307,7 @@ async fn measure(
         killed,
         uses,
         disk_bytes_per_op,
+        steal_percent: after.steal_since(&before),
     }))
 }
 

@@ -50,6 +50,10 @@ pub struct ScenariosArgs {
     /// more scenarios, clients or runs. With none missing the report is written again.
     #[arg(long)]
     resume: bool,
+    /// Make a run again, up to ten times, if the host of this virtual machine gave more than so much of the processors' time to
+    /// others meanwhile (steal time). A run with errors always counts, and the report says how many were discarded.
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(0..=100))]
+    steal_max: Option<u8>,
     /// Also write the results as JSON into this file (- for standard output).
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
@@ -135,7 +139,7 @@ pub async fn scenarios(mut args: ScenariosArgs) -> anyhow::Result<ExitCode> {
     if let Some(program) = &args.against {
         builds.push(args.open(&args.report.join(AGAINST), Some(program), &settings)?);
     }
-    let sitting = Sitting::new(&settings, &builds, &shutdown);
+    let sitting = Sitting::new(&settings, &builds, args.steal_max, &shutdown);
     let made = sitting.make(&settings, &mut builds).await;
     drop(sitting);
     let is_interrupted = shutdown.stop.is_cancelled();

@@ -11,10 +11,13 @@ use anyhow::ensure;
 use indicatif::{HumanDuration, ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use crate::bench::scenarios::{Counter, Run, Series, Setting, run};
+use crate::bench::steal;
 use crate::cli::out;
 
 /// When so many runs after one another can't be made, no other one can.
 const LOST_IN_A_ROW_MAX: usize = 3;
+/// So many tries of a run are discarded for their steal time, at most. The next one counts, however it goes.
+const DISCARDED_MAX: u32 = 10;
 
 /// The runs of one build.
 pub(super) struct OfBuild {
@@ -50,17 +53,24 @@ impl Durations {
 
 pub(super) struct Sitting<'a> {
     bar: ProgressBar,
+    /// In percent.
+    steal_max: Option<u8>,
     shutdown: &'a Shutdown,
 }
 
 impl<'a> Sitting<'a> {
-    pub fn new(settings: &[Setting], builds: &[OfBuild], shutdown: &'a Shutdown) -> Self {
+    pub fn new(
+        settings: &[Setting],
+        builds: &[OfBuild],
+        steal_max: Option<u8>,
+        shutdown: &'a Shutdown,
+    ) -> Self {
         let calls = settings.iter().map(|setting| calls(setting) * missing(setting, builds) as u64).sum();
         let bar = ProgressBar::with_draw_target(Some(calls), ProgressDrawTarget::stderr());
         if let Ok(style) = ProgressStyle::with_template("{msg}  {wide_bar} {pos}/{len} calls{prefix}") {
             bar.set_style(style);
         }
-        Sitting { bar, shutdown }
+        Sitting { bar, steal_max, shutdown }
     }
 
     /// Makes all runs that are missing, until it is told to stop. One that can't be made does not keep the others from being made; in the
@@ -80,7 +90,7 @@ impl<'a> Sitting<'a> {
                 self.bar.set_prefix(durations.of(&ahead));
                 ahead.pop_front();
                 let began = Instant::now();
-                let ran = self.try_twice(setting, program.as_deref()).await;
+                let ran = self.undisturbed(setting, program.as_deref()).await;
                 let is_stopped = self.shutdown.stop.is_cancelled();
                 match ran {
                     Ok(run) => {
@@ -107,6 +117,22 @@ impl<'a> Sitting<'a> {
             "{lost} of the runs could not be made; the same command with --resume tries them again"
         );
         Ok(())
+    }
+
+    /// The first try that the machine's neighbours have not disturbed, or the last one.
+    async fn undisturbed(&self, setting: &Setting, program: Option<&Path>) -> anyhow::Result<Run> {
+        let (before, mut discarded) = (self.bar.position(), 0);
+        loop {
+            let mut run = self.try_twice(setting, program).await?;
+            let is_disturbed = self.steal_max.is_some_and(|max| run.report.is_disturbed(max.into()));
+            if !is_disturbed || discarded == DISCARDED_MAX || self.shutdown.stop.is_cancelled() {
+                run.report.discarded = discarded;
+                return Ok(run);
+            }
+            self.line(&format!("{}: once more: too much steal time", name(setting)));
+            self.bar.set_position(before);
+            discarded += 1;
+        }
     }
 
     /// A cluster that does not start may do so the next time: the machine was too busy, or somebody took a port.
@@ -144,7 +170,7 @@ impl<'a> Sitting<'a> {
             false => "  not complete: processes died only after the last call",
         };
         self.line(&format!(
-            "{:<26} {:>3} + {:<3} run {:<2}  {:>6.0} calls/s  longest gap {:>5.0} ms  {} errors  ({:.0} s){flaw}",
+            "{:<26} {:>3} + {:<3} run {:<2}  {:>6.0} calls/s  longest gap {:>5.0} ms  {} errors  ({:.0} s){}{flaw}",
             setting.scenario.to_string(),
             setting.clients,
             setting.clients,
@@ -153,6 +179,7 @@ impl<'a> Sitting<'a> {
             report.max_gap_ms,
             report.errors,
             began.elapsed().as_secs_f64(),
+            steal::told(report.steal_percent),
         ));
         Ok(ran)
     }
