@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use agora_clients::model::Session;
 use agora_clients::{Error, Failure};
+use agora_proto::Purpose;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio_util::sync::CancellationToken;
@@ -126,7 +127,7 @@ impl Driver {
         answer: impl FnOnce(&T) -> Answer,
     ) -> Done<T> {
         let start_ns = self.recorder.now_ns();
-        let done = self.repeat(call).await;
+        let done = self.repeat(&action, call).await;
         self.note(&done, action, key.into(), answer, start_ns);
         done.into()
     }
@@ -139,7 +140,7 @@ impl Driver {
         call: impl Fn(String) -> F,
     ) -> bool {
         let start_ns = self.recorder.now_ns();
-        let done = self.repeat(call).await;
+        let done = self.repeat(&action, call).await;
         self.session = done.result.is_ok().then(|| self.recorder.new_session());
         let answer = |session: &Session| Answer::User { user_id: session.user_id };
         self.note(&done, action, key.into(), answer, start_ns);
@@ -148,10 +149,11 @@ impl Driver {
 
     async fn repeat<T, F: Future<Output = Result<T, Error>>>(
         &self,
+        action: &Action,
         call: impl Fn(String) -> F,
     ) -> Repeated<T> {
         let give_up = Instant::now() + PATIENCE;
-        let idempotency_key = uuid::Uuid::new_v4().to_string();
+        let idempotency_key = fresh_key(action);
         let (mut unknown, mut attempts) = (false, 0);
         let result = loop {
             attempts += 1;
@@ -208,6 +210,19 @@ impl Driver {
         let Driver { client, session, .. } = *self;
         self.recorder.add(Event { client, session, action, key, answer, outcome, start_ns, end_ns });
     }
+}
+
+/// Where a key can say what it is for, half of them do: frontends go other ways with those.
+fn fresh_key(action: &Action) -> String {
+    let purpose = match action {
+        Action::LoginSeller | Action::LoginBuyer => Some(Purpose::Login),
+        Action::LogoutSeller | Action::LogoutBuyer => Some(Purpose::Logout),
+        Action::GiveFeedback(_) => Some(Purpose::Feedback),
+        _ => None,
+    };
+    let random = uuid::Uuid::new_v4();
+    let prefix = purpose.filter(|_| random.as_u128().is_multiple_of(2)).map_or("", Purpose::prefix);
+    format!("{prefix}{random}")
 }
 
 /// What a call comes to that is under way when nobody waits any more.
