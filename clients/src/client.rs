@@ -165,7 +165,7 @@ impl<R: Role> Client<R> {
     /// # Errors
     /// `invalid_session`, or see [`Error`].
     pub async fn logout_everywhere(&self) -> Result<(), Error> {
-        self.change_answer(Request::change(Method::DELETE, "/sessions").meant_as(Purpose::Logout)).await?;
+        self.change_answer(Request::change(Method::DELETE, "/sessions")).await?;
         self.set_token(None);
         Ok(())
     }

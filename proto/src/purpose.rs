@@ -8,7 +8,8 @@
 pub enum Purpose {
     /// To open a session.
     Login,
-    /// To end a session, or all of its user's. Such a key is its session's: that of another session may be the same.
+    /// To end the session that asks. Such a key is that session's: another one may use the same. So it is not for ending all of a
+    /// user's sessions, which a repeat in a later session would do once more.
     Logout,
     /// To vote on an item.
     Feedback,

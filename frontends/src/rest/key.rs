@@ -71,7 +71,7 @@ impl<S: Send + Sync> FromRequestParts<S> for IdempotencyKey {
 fn purpose(request: &Parts) -> Option<Purpose> {
     match (request.method.as_str(), request.extensions.get::<MatchedPath>()?.as_str()) {
         ("POST", "/v1/sessions") => Some(Purpose::Login),
-        ("DELETE", "/v1/session" | "/v1/sessions") => Some(Purpose::Logout),
+        ("DELETE", "/v1/session") => Some(Purpose::Logout),
         ("PUT", "/v1/items/{item_id}/feedback") => Some(Purpose::Feedback),
         _ => None,
     }

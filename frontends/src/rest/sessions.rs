@@ -181,7 +181,7 @@ async fn close(
     everywhere: bool,
 ) -> Result<StatusCode, Problem> {
     let request: &[u8] = if everywhere { b"log out everywhere" } else { b"log out" };
-    // A seller's key is claimed elsewhere, and only by who has a session.
+    // Where a seller's key needs a claim, that is made elsewhere, and only by who has a session.
     let is_claimed = context.role == Role::Seller && key.as_ref().is_ok_and(IdempotencyKey::may_serve_others);
     let known = context.sessions.user(&token, Instant::now()).filter(|_| !is_claimed);
     let (user, key) = match (known, key) {

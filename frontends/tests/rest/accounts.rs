@@ -265,6 +265,7 @@ async fn a_key_that_says_what_it_is_for_serves_for_that_once_and_for_nothing_els
             (key != for_feedback).then(|| vote("up")),
             Some(seller.api.call("POST", "/items").json(lamp(category()))),
             Some(buyer.api.call("DELETE", "/cart")),
+            Some(log_out(0, "/sessions")),
         ];
         for call in others.into_iter().flatten() {
             call.key(key).send().await.problem(422, "idempotency_key_reused");
@@ -275,7 +276,7 @@ async fn a_key_that_says_what_it_is_for_serves_for_that_once_and_for_nothing_els
     vote("down").key(for_feedback).send().await.problem(422, "idempotency_key_reused");
     assert_ne!(vote("down").send().await.ok(200), first);
     assert_eq!(vote("up").key(for_feedback).send().await.ok(200), first);
-    buyer.api.at(&cluster.buyers[1]).call("DELETE", "/sessions").key(for_logout).send().await.ok(204);
+    buyer.api.at(&cluster.buyers[1]).call("DELETE", "/session").key(for_logout).send().await.ok(204);
     vote("up").key("agora.feedback.2").send().await.problem(401, "invalid_session");
 
     assert_eq!(log_in(0).key(for_login).send().await.ok(201), log_in(1).key(for_login).send().await.ok(201));
@@ -283,7 +284,6 @@ async fn a_key_that_says_what_it_is_for_serves_for_that_once_and_for_nothing_els
         log_out(frontend, "/session").key(for_logout).send().await.ok(204);
     }
     log_out(0, "/session").key("agora.logout.2").send().await.problem(401, "invalid_session");
-    log_out(0, "/sessions").key(for_logout).send().await.problem(401, "invalid_session");
 }
 
 #[tokio::test]
