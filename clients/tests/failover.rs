@@ -8,8 +8,9 @@ mod support;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_clients::model::{Card, Condition, NewAccount, NewItem, Page, Search};
+use agora_clients::model::{Card, Condition, NewAccount, NewItem, Page, Search, Vote};
 use agora_clients::{BuyerClient, Cents, ClientOptions, Error, SellerClient, Start};
+use agora_proto::Purpose;
 use serde_json::json;
 use support::{Refusing, Seen, Server, Step};
 use tokio::sync::{Notify, mpsc};
@@ -166,6 +167,22 @@ async fn a_logout_whose_answer_was_lost_is_done_when_the_repeat_finds_no_session
     let buyer = buyer(vec![server.url()], options());
     buyer.logout().await.unwrap();
     assert_eq!((server.seen().len(), buyer.token()), (2, None));
+}
+
+#[tokio::test]
+async fn fresh_keys_say_what_they_are_for_where_they_can_and_given_ones_stay_as_they_are() {
+    let server =
+        Server::playing((0..5).map(|_| Step::problem(401, "invalid_session", "no such session"))).await;
+    let buyer = buyer(vec![server.url()], options());
+    buyer.login("ada", "secret").await.unwrap_err();
+    buyer.give_feedback("3-17".parse().unwrap(), Vote::Up).await.unwrap_err();
+    buyer.logout().await.unwrap_err();
+    buyer.logout_everywhere().await.unwrap_err();
+    buyer.with_key("mine").logout().await.unwrap_err();
+    let keys: Vec<String> = server.seen().into_iter().filter_map(|seen| seen.key).collect();
+    let purposes: Vec<_> = keys.iter().map(|key| Purpose::of_key(key.as_bytes())).collect();
+    assert_eq!(purposes, [Some(Purpose::Login), Some(Purpose::Feedback), Some(Purpose::Logout), None, None]);
+    assert_eq!(keys[4], "mine");
 }
 
 #[tokio::test]

@@ -227,3 +227,24 @@ fn items_are_answered_in_the_order_asked_for() {
     let too_many = query::Body::GetItems(GetItems { ids: vec![id(7, 1); 101] });
     assert_eq!(refusal(shop.query(too_many)), invalid("ids"));
 }
+
+#[test]
+fn a_clone_lists_a_sellers_items_with_what_has_changed_before_and_after_it_was_first_asked() {
+    let listed = |shop: &Shop| {
+        let list = ListItemsOfSeller { seller_id: 1, limit: 10, after: None };
+        let Body::ItemPage(page) = shop.query(query::Body::ListItemsOfSeller(list)) else {
+            panic!("no page")
+        };
+        page.items.iter().filter_map(|item| Some(item.id?.number)).collect::<Vec<_>>()
+    };
+    let register = |shop: &mut Shop, name: &str| shop.register(RegisterItem { name: name.into(), ..shoe() });
+    let mut shop = Shop::default();
+    register(&mut shop, "one");
+    register(&mut shop, "two");
+    let mut clone = Shop { db: shop.db.clone(), ..shop };
+    clone.run(Do::RemoveItem(RemoveItem { seller_id: 1, item: Some(id(7, 1)) }));
+    register(&mut clone, "three");
+    assert_eq!(listed(&clone), [2, 3]);
+    register(&mut clone, "four");
+    assert_eq!((listed(&clone), listed(&shop)), (vec![2, 3, 4], vec![1, 2]));
+}
