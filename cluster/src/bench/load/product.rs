@@ -115,9 +115,8 @@ impl ProductClient {
                 let query = Query { body: Some(query::Body::Search(search)) };
                 match self.database.query_as(&query, Instant::now() + DEADLINE).await? {
                     Found { page: Some(page), .. } if page.items.len() <= PAGE as usize => Ok(()),
-                    Found { refusal, .. } => {
-                        check(Response { body: refusal.map(response::Body::Refusal) }, |_| false)
-                    }
+                    Found { refusal: Some(refusal), .. } => Err(Miss::new(refusal.code().as_str_name())),
+                    Found { .. } => Err(Miss::new("another answer than asked for")),
                 }
             }
             Next::List | Next::Own => check(self.execute(self.register()).await?, |body| {
