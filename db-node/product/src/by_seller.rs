@@ -7,7 +7,7 @@ use agora_machine::DenseMap;
 
 use crate::item::{Item, ItemKey};
 
-/// The index. A set that clones could share would take ten times as long to build, which a start waits for. So a clone knows no
+/// The index. A set that clones could share is filled entry by entry, which a start would wait for. So a clone knows no
 /// items, and builds its index anew should it be asked: clones are mostly made to read their records.
 #[derive(Debug)]
 pub struct BySeller(OnceLock<BTreeSet<(u64, ItemKey)>>);
