@@ -1,13 +1,15 @@
 //! An ordered map for keys that were counted out, in which a value is found by arithmetic instead of by comparisons.
 //!
-//! In a tree of a million rows each look-up waits for memory some ten times, one after the other. Here a tree leads only to a block
+//! In a tree of a million rows each look-up waits for memory some ten times, one after the other. Here a hash leads to a block
 //! of 4096 neighbouring keys. A block is two levels of an array mapped trie (Bagwell, "Ideal Hash Trees", 2001), so keys that are
 //! gone take no room, and the values lie in its leaves themselves. Clones share all until they change it, leaf by leaf.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use foldhash::fast::RandomState;
+use imbl::GenericHashMap;
+use imbl::shared_ptr::DefaultSharedPtr;
 
 /// A key that is a number, most of whose neighbours are keys, too.
 pub trait Serial: Copy {
@@ -39,15 +41,15 @@ fn path(key: impl Serial) -> (u128, u32, u32) {
 /// A map from [`Serial`] keys to values. It clones in constant time.
 #[derive(Clone, Debug)]
 pub struct DenseMap<K, V> {
-    /// No node is empty.
-    blocks: OrdMap<u128, Node<Node<V>>>,
+    /// No node is empty. Nothing depends on their order here, which differs from process to process.
+    blocks: GenericHashMap<u128, Node<Node<V>>, RandomState, DefaultSharedPtr>,
     len: usize,
     key: PhantomData<K>,
 }
 
 impl<K, V> Default for DenseMap<K, V> {
     fn default() -> Self {
-        DenseMap { blocks: OrdMap::new(), len: 0, key: PhantomData }
+        DenseMap { blocks: GenericHashMap::default(), len: 0, key: PhantomData }
     }
 }
 
@@ -79,6 +81,16 @@ impl<K: Serial, V: Clone> DenseMap<K, V> {
         let mut blocks = Vec::with_capacity(keys.len());
         blocks.extend(keys.filter_map(|key| Some((key, self.blocks.get(&path(key).0)?))));
         descend(descend(blocks, |key| path(key).1), |key| path(key).2)
+    }
+
+    /// Has the processor fetch, all at the same time, what a change of these keys' values looks at besides the values: whether their
+    /// nodes are shared.
+    pub fn prefetch_for_changes(&self, keys: impl Iterator<Item = K>) {
+        for (block, leaf, _) in keys.map(path) {
+            if let Some(leaves) = self.blocks.get(&block) {
+                std::hint::black_box((leaves.is_shared(), leaves.get(leaf).map(Node::is_shared)));
+            }
+        }
     }
 
     /// The value of a key, to be changed.
@@ -118,7 +130,9 @@ impl<K: Serial, V: Clone> DenseMap<K, V> {
 
     /// All keys with their values, in order.
     pub fn iter(&self) -> impl Iterator<Item = (K, &V)> {
-        let leaves = self.blocks.iter().flat_map(|(block, leaves)| leaves.iter(*block));
+        let mut blocks: Vec<_> = self.blocks.iter().collect();
+        blocks.sort_unstable_by_key(|(block, _)| **block);
+        let leaves = blocks.into_iter().flat_map(|(block, leaves)| leaves.iter(*block));
         leaves
             .flat_map(|(leaf, values)| values.iter(leaf))
             .map(|(serial, value)| (K::of_serial(serial), value))
@@ -146,9 +160,7 @@ impl<K: Serial, V: Clone> Extend<(K, V)> for DenseMap<K, V> {
                 values.push(value);
             }
             self.len += values.len();
-            let mut children = Vec::with_capacity(values.len());
-            children.append(&mut values);
-            let node = Node { taken, children: Arc::new(children) };
+            let node = Node { taken, children: values.drain(..).map(Some).collect() };
             match self.blocks.get_mut(&block) {
                 None => drop(self.blocks.insert(block, Node::one(leaf, node))),
                 Some(leaves) => drop(leaves.insert(leaf, node)),
@@ -166,12 +178,27 @@ fn descend<K: Copy, T: Clone>(nodes: Vec<(K, &Node<T>)>, place: impl Fn(K) -> u3
 struct Node<T> {
     /// A bit for each place.
     taken: u64,
-    children: Arc<Vec<T>>,
+    /// Behind them is room for more. A vector would be one more place in memory to wait for.
+    children: Arc<[Option<T>]>,
 }
 
 impl<T: Clone> Node<T> {
     fn one(place: u32, child: T) -> Self {
-        Node { taken: 1 << place, children: Arc::new(vec![child]) }
+        Node { taken: 1 << place, children: Arc::new([Some(child)]) }
+    }
+
+    fn len(&self) -> usize {
+        self.taken.count_ones() as usize
+    }
+
+    fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.children) > 1
+    }
+
+    /// Moves the children to where there is room for so many.
+    fn resize(&mut self, room: usize) {
+        let children = Arc::make_mut(&mut self.children);
+        self.children = (0..room).map(|rank| children.get_mut(rank)?.take()).collect();
     }
 
     /// Which child has that place, or would have it.
@@ -181,21 +208,27 @@ impl<T: Clone> Node<T> {
     }
 
     fn get(&self, place: u32) -> Option<&T> {
-        self.children.get(self.rank(place).ok()?)
+        self.children.get(self.rank(place).ok()?)?.as_ref()
     }
 
     fn get_mut(&mut self, place: u32) -> Option<&mut T> {
         let rank = self.rank(place).ok()?;
-        Arc::make_mut(&mut self.children).get_mut(rank)
+        Arc::make_mut(&mut self.children).get_mut(rank)?.as_mut()
     }
 
     /// Whether the place was free.
     fn insert(&mut self, place: u32, child: T) -> bool {
-        let rank = self.rank(place);
+        let (rank, len) = (self.rank(place), self.len());
+        if rank.is_err() && len == self.children.len() {
+            self.resize((len + 1).next_power_of_two());
+        }
         let children = Arc::make_mut(&mut self.children);
         match rank {
-            Ok(rank) => children[rank] = child,
-            Err(rank) => children.insert(rank, child),
+            Ok(rank) => children[rank] = Some(child),
+            Err(rank) => {
+                children[len] = Some(child);
+                children[rank..=len].rotate_right(1);
+            }
         }
         self.taken |= 1 << place;
         rank.is_err()
@@ -204,18 +237,20 @@ impl<T: Clone> Node<T> {
     fn remove(&mut self, place: u32) -> Option<T> {
         let rank = self.rank(place).ok()?;
         self.taken &= !(1 << place);
+        let len = self.len();
         let children = Arc::make_mut(&mut self.children);
-        let removed = children.remove(rank);
-        if children.len() <= children.capacity() / 4 {
-            children.shrink_to(2 * children.len());
+        let removed = children[rank].take();
+        children[rank..=len].rotate_left(1);
+        if len <= children.len() / 4 {
+            self.resize(2 * len);
         }
-        Some(removed)
+        removed
     }
 
     /// The children with their numbers, if this is the node's own.
     fn iter(&self, number: u128) -> impl Iterator<Item = (u128, &T)> {
         let mut left = self.taken;
-        self.children.iter().map(move |child| {
+        self.children.iter().map_while(Option::as_ref).map(move |child| {
             let place = left.trailing_zeros();
             left &= left - 1;
             (number * WIDTH + u128::from(place), child)

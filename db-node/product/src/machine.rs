@@ -79,7 +79,8 @@ impl ProductDb {
         let commands = || commands.iter().flatten();
         self.answers.prefetch(commands().filter_map(|(identity, _)| Some(&identity.as_ref()?.key)));
         let items: Vec<_> = commands().filter_map(|(_, request)| request.item()).collect();
-        self.fetch(items.into_iter());
+        self.fetch(items.iter().copied());
+        self.items.prefetch_for_changes(items.into_iter());
     }
 
     fn answer(&mut self, now: Timestamp, command: Decoded) -> Bytes {
