@@ -7,8 +7,8 @@
 //! An item is in the index exactly while a search shows it: offered, with a quantity above 0. Its place in the order is
 //! its creation number, which nothing changes; that is why a cursor stays where it is while items come and go.
 //!
-//! Everything in here is shared between clones until it changes, so that the clone that a snapshot is made of costs
-//! nothing at once, and little later.
+//! All that is large in here is shared between clones until it changes, so that the clone that a snapshot is made of costs
+//! next to nothing at once, and little later.
 
 mod build;
 mod members;

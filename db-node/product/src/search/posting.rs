@@ -1,17 +1,58 @@
 //! A posting list: the creation numbers of the items that have one thing in common, in chunks.
+//!
+//! Most lists have few members in each chunk. Those are packed into one array, chunk behind chunk, so that a search waits for memory
+//! once for a list, and not once for each of its chunks. A chunk with more has an array or a bitmap of its own, which clones share
+//! until one of them changes it.
+
+use std::ops::Range;
+use std::sync::Arc;
 
 use agora_machine::Record;
 
-use super::members::{CHUNK, Members};
+use super::members::{CHUNK, Members, WORDS, Words, bit, has, set, word};
 
+/// Of a chunk so many members are packed at most. So what a change moves, and a clone copies, is at most 4 KiB of a list for each
+/// million items ever registered.
+const PACKED_MAX: usize = 128;
+/// Above this an array takes more memory than a bitmap.
+const SORTED_MAX: usize = 4096;
+/// A form is given up only well below where it was taken, so that a chunk at the edge doesn't change back and forth.
+const SORTED_MIN: usize = 96;
+pub const BITS_MIN: usize = 3072;
 /// So many chunks are fetched ahead: those of the last two million items.
 const PREFETCHED: usize = 32;
+const IN_A_CACHE_LINE: usize = 32;
 
 #[derive(Clone, Debug)]
 struct Chunk {
     /// The creation number divided by the chunk's size.
     base: u64,
-    members: Members,
+    len: usize,
+    kept: Kept,
+}
+
+/// Where a chunk's members are.
+#[derive(Clone, Debug)]
+enum Kept {
+    Packed,
+    Sorted(Arc<Vec<u16>>),
+    Bits(Arc<Words>),
+}
+
+impl Chunk {
+    /// How much of the packed array is this chunk's.
+    fn packed_len(&self) -> usize {
+        if matches!(self.kept, Kept::Packed) { self.len } else { 0 }
+    }
+
+    /// Its members, given its part of the packed array.
+    fn members<'a>(&'a self, packed: &'a [u16]) -> Members<'a> {
+        match &self.kept {
+            Kept::Packed => Members::Sorted(packed),
+            Kept::Sorted(values) => Members::Sorted(values),
+            Kept::Bits(words) => Members::Bits { len: self.len, words },
+        }
+    }
 }
 
 /// A set of creation numbers.
@@ -19,6 +60,8 @@ struct Chunk {
 pub struct Posting {
     /// Ascending by base; none is empty.
     chunks: Vec<Chunk>,
+    /// The members of the chunks that are packed, in the order of their creation.
+    packed: Vec<u16>,
 }
 
 /// A creation number as its chunk's base and its place there.
@@ -32,19 +75,28 @@ pub fn join(base: u64, low: u16) -> u64 {
     base * CHUNK + u64::from(low)
 }
 
+/// Where a member is among these, or would be.
+fn place_in(sorted: &[u16], low: u16) -> Result<usize, usize> {
+    match sorted.last() {
+        // New items are the newest: most go to the end.
+        Some(last) if *last < low => Err(sorted.len()),
+        _ => sorted.binary_search(&low),
+    }
+}
+
 impl Posting {
     /// Of these numbers, in any order.
     pub fn of(mut created: Vec<u64>) -> Posting {
         created.sort_unstable();
         created.dedup();
-        let mut lows = Vec::new();
-        let chunks = created.chunk_by(|a, b| split(*a).0 == split(*b).0).map(|chunk| {
-            lows.clear();
-            lows.extend(chunk.iter().map(|created| split(*created).1));
+        let mut posting = Posting::default();
+        for chunk in created.chunk_by(|a, b| split(*a).0 == split(*b).0) {
             // No chunk is empty.
-            Chunk { base: split(chunk[0]).0, members: Members::of(&lows) }
-        });
-        Posting { chunks: chunks.collect() }
+            posting.chunks.push(Chunk { base: split(chunk[0]).0, len: chunk.len(), kept: Kept::Packed });
+            posting.packed.extend(chunk.iter().map(|created| split(*created).1));
+            posting.fit(posting.chunks.len() - 1);
+        }
+        posting
     }
 
     pub fn is_empty(&self) -> bool {
@@ -53,20 +105,78 @@ impl Posting {
 
     pub fn insert(&mut self, created: u64) {
         let (base, low) = split(created);
-        match self.place(base) {
-            Ok(at) => self.chunks[at].members.insert(low),
-            Err(at) => self.chunks.insert(at, Chunk { base, members: Members::one(low) }),
+        let at = self.place(base).unwrap_or_else(|at| {
+            self.chunks.insert(at, Chunk { base, len: 0, kept: Kept::Packed });
+            at
+        });
+        let range = self.range(at);
+        match &mut self.chunks[at].kept {
+            Kept::Packed => match place_in(&self.packed[range.clone()], low) {
+                Ok(_) => return,
+                Err(place) => self.packed.insert(range.start + place, low),
+            },
+            Kept::Sorted(values) => match place_in(values, low) {
+                Ok(_) => return,
+                Err(place) => Arc::make_mut(values).insert(place, low),
+            },
+            Kept::Bits(words) if has(words, low) => return,
+            Kept::Bits(words) => Arc::make_mut(words)[word(low)] |= bit(low),
         }
+        self.chunks[at].len += 1;
+        self.fit(at);
     }
 
     pub fn remove(&mut self, created: u64) {
         let (base, low) = split(created);
-        if let Ok(at) = self.place(base) {
-            self.chunks[at].members.remove(low);
-            if self.chunks[at].members.len() == 0 {
-                self.chunks.remove(at);
-            }
+        let Ok(at) = self.place(base) else { return };
+        let range = self.range(at);
+        match &mut self.chunks[at].kept {
+            Kept::Packed => match place_in(&self.packed[range.clone()], low) {
+                Ok(place) => drop(self.packed.remove(range.start + place)),
+                Err(_) => return,
+            },
+            Kept::Sorted(values) => match place_in(values, low) {
+                Ok(place) => drop(Arc::make_mut(values).remove(place)),
+                Err(_) => return,
+            },
+            Kept::Bits(words) if !has(words, low) => return,
+            Kept::Bits(words) => Arc::make_mut(words)[word(low)] &= !bit(low),
         }
+        self.chunks[at].len -= 1;
+        self.fit(at);
+    }
+
+    /// Gives a chunk the form that suits the number of its members.
+    fn fit(&mut self, at: usize) {
+        let chunk = &self.chunks[at];
+        let suits = match chunk.kept {
+            Kept::Packed => 1..=PACKED_MAX,
+            Kept::Sorted(_) => SORTED_MIN..=SORTED_MAX,
+            Kept::Bits(_) => BITS_MIN..=usize::MAX,
+        };
+        if suits.contains(&chunk.len) {
+            return;
+        }
+        let (range, mut lows) = (self.range(at), Vec::with_capacity(chunk.len));
+        chunk.members(&self.packed[range.clone()]).descend(None, |low| {
+            lows.push(low);
+            true
+        });
+        lows.reverse();
+        self.packed.drain(range.clone());
+        if lows.is_empty() {
+            self.chunks.remove(at);
+        } else if lows.len() <= PACKED_MAX {
+            self.packed.splice(range.start..range.start, lows);
+            self.chunks[at].kept = Kept::Packed;
+        } else if lows.len() <= SORTED_MAX {
+            self.chunks[at].kept = Kept::Sorted(Arc::new(lows));
+        } else {
+            let mut words = [0; WORDS];
+            set(&mut words, &lows);
+            self.chunks[at].kept = Kept::Bits(Arc::new(words));
+        }
+        self.packed.shrink_to(2 * self.packed.len());
     }
 
     fn place(&self, base: u64) -> Result<usize, usize> {
@@ -75,6 +185,12 @@ impl Posting {
             Some(last) if last.base == base => Ok(self.chunks.len() - 1),
             _ => self.chunks.binary_search_by_key(&base, |chunk| chunk.base),
         }
+    }
+
+    /// Where a chunk's members are in the packed array, or would be.
+    fn range(&self, at: usize) -> Range<usize> {
+        let end = self.packed.len() - self.chunks[at + 1..].iter().map(Chunk::packed_len).sum::<usize>();
+        end - self.chunks[at].packed_len()..end
     }
 
     /// All members, the newest first, under a key.
@@ -93,33 +209,35 @@ impl Posting {
             let (base, low) = split(before);
             (base, Some(low))
         });
-        let below = self.chunks.partition_point(|chunk| chunk.base <= start);
-        for chunk in self.chunks[..below].iter().rev() {
-            let before = if chunk.base == start { low } else { None };
-            if !chunk.members.descend(before, |low| visit(join(chunk.base, low))) {
+        for (base, members) in self.newest_first().skip_while(|(base, _)| *base > start) {
+            let before = if base == start { low } else { None };
+            if !members.descend(before, |low| visit(join(base, low))) {
                 return;
             }
         }
     }
 
-    /// Has the processor fetch the newest chunks all at the same time, by a look at each. A walk would wait for one after the other.
+    /// Has the processor fetch the newest members all at the same time, by a look at some. A walk would wait for one after the other.
     pub fn prefetch(&self) {
-        for sorted in self.chunks.iter().rev().take(PREFETCHED).filter_map(|chunk| chunk.members.sorted()) {
-            if let [first, .., last] = sorted {
-                std::hint::black_box(first ^ sorted[sorted.len() / 2] ^ last);
+        let packed = self.packed.iter().rev().take(PREFETCHED * PACKED_MAX).step_by(IN_A_CACHE_LINE);
+        std::hint::black_box(packed.fold(0, |all, low| all ^ low));
+        for chunk in self.chunks.iter().rev().take(PREFETCHED) {
+            if let Kept::Sorted(values) = &chunk.kept {
+                std::hint::black_box((values.first().copied(), values.last().copied()));
             }
         }
     }
 
     /// Its chunks, the newest first.
     pub fn newest_first(&self) -> NewestFirst<'_> {
-        NewestFirst { chunks: &self.chunks }
+        NewestFirst { chunks: &self.chunks, packed: &self.packed }
     }
 }
 
-/// Where a walk from the newest chunk to the oldest has come to.
+/// Where a walk from the newest chunk to the oldest has come to. It gives each chunk's base and members.
 pub struct NewestFirst<'a> {
     chunks: &'a [Chunk],
+    packed: &'a [u16],
 }
 
 impl<'a> NewestFirst<'a> {
@@ -129,22 +247,33 @@ impl<'a> NewestFirst<'a> {
     }
 
     /// The members of the chunk with this base, if there is one. Chunks must be asked for from the newest on.
-    pub fn take(&mut self, base: u64) -> Option<&'a Members> {
-        while let Some((last, rest)) = self.chunks.split_last() {
-            if last.base < base {
-                return None;
-            }
-            self.chunks = rest;
-            if last.base == base {
-                return Some(&last.members);
+    pub fn at(&mut self, base: u64) -> Option<Members<'a>> {
+        while self.base()? >= base {
+            let (its_base, members) = self.next()?;
+            if its_base == base {
+                return Some(members);
             }
         }
         None
     }
 }
 
+impl<'a> Iterator for NewestFirst<'a> {
+    type Item = (u64, Members<'a>);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let chunk = self.chunks.split_off_last()?;
+        let packed = self.packed.split_off(self.packed.len() - chunk.packed_len()..)?;
+        Some((chunk.base, chunk.members(packed)))
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::prelude::*;
+
     use super::*;
 
     fn listed(posting: &Posting, before: Option<u64>, most: usize) -> Vec<u64> {
@@ -189,11 +318,73 @@ mod tests {
         [0, 2, 5].iter().for_each(|base| posting.insert(base * CHUNK));
         let mut walk = posting.newest_first();
         assert_eq!(walk.base(), Some(5));
-        assert!(walk.take(4).is_none());
+        assert!(walk.at(4).is_none());
         assert_eq!(walk.base(), Some(2));
-        assert!(walk.take(2).is_some());
-        assert!(walk.take(1).is_none());
-        assert!(walk.take(0).is_some());
+        assert!(walk.at(2).is_some());
+        assert!(walk.at(1).is_none());
+        assert!(walk.at(0).is_some());
         assert_eq!(walk.base(), None);
+    }
+
+    #[test]
+    fn a_clone_does_not_see_later_changes() {
+        let mut posting = Posting::of((0..5000).chain([CHUNK]).collect());
+        let clone = posting.clone();
+        posting.remove(4999);
+        posting.remove(CHUNK);
+        assert_eq!((listed(&clone, None, 2), listed(&posting, None, 1)), (vec![CHUNK, 4999], vec![4998]));
+    }
+
+    fn assert_equal(posting: &Posting, model: &BTreeSet<u64>, before: u64) {
+        assert!(listed(posting, None, usize::MAX).iter().eq(model.iter().rev()));
+        assert!(listed(posting, Some(before), usize::MAX).iter().eq(model.range(..before).rev()));
+        for (base, members) in posting.newest_first() {
+            let lows: Vec<u16> =
+                model.range(join(base, 0)..join(base + 1, 0)).map(|at| split(*at).1).collect();
+            let mut scratch = [7; WORDS];
+            let words = members.words(&mut scratch);
+            assert_eq!(members.len(), lows.len());
+            assert_eq!(words.iter().map(|word| word.count_ones() as usize).sum::<usize>(), lows.len());
+            assert!(lows.iter().all(|low| members.contains(*low) && has(words, *low)));
+            assert!(if members.sorted().is_some() {
+                lows.len() <= SORTED_MAX
+            } else {
+                lows.len() >= BITS_MIN
+            });
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(32))]
+
+        /// Neighbouring chunks grow and shrink through all three forms, in any order.
+        #[test]
+        fn is_a_set_in_every_form(
+            seed: u64,
+            before in 0..3 * CHUNK,
+            sizes in prop::collection::vec((0..3_u64, prop::sample::select(&[0, 1, 95, 110, 128, 129, 3071, 3500, 4096, 4097][..])), 12),
+        ) {
+            let (mut posting, mut model) = (Posting::default(), BTreeSet::new());
+            let mut random = seed | 1;
+            let mut next = || { random ^= random << 13; random ^= random >> 7; random ^= random << 17; random as u16 };
+            for (base, size) in sizes {
+                let chunk = join(base, 0)..join(base + 1, 0);
+                let mut len = model.range(chunk.clone()).count();
+                while len < size {
+                    let created = join(base, next());
+                    posting.insert(created);
+                    posting.insert(created);
+                    len += usize::from(model.insert(created));
+                }
+                while len > size {
+                    let from = model.range(join(base, next())..chunk.end);
+                    let created = *from.chain(model.range(chunk.clone())).next().unwrap();
+                    posting.remove(created);
+                    posting.remove(created);
+                    len -= usize::from(model.remove(&created));
+                }
+                assert_equal(&posting, &model, before);
+            }
+        }
     }
 }

@@ -30,15 +30,15 @@ pub fn best(category: Option<&Posting>, lists: &[&Posting], after: Option<Match>
     let mut page = Page::new(lists.len(), after, most);
     let mut category = category.map(Posting::newest_first);
     let mut walks: Vec<NewestFirst<'_>> = lists.iter().map(|list| list.newest_first()).collect();
-    let mut members: Vec<&Members> = Vec::with_capacity(walks.len());
+    let mut members: Vec<Members<'_>> = Vec::with_capacity(walks.len());
     let mut scratch = Scratch::default();
     while let Some(base) = walks.iter().filter_map(NewestFirst::base).max() {
         let Some(lowest) = page.lowest_needed() else { break };
         members.clear();
-        members.extend(walks.iter_mut().filter_map(|walk| walk.take(base)));
+        members.extend(walks.iter_mut().filter_map(|walk| walk.at(base)));
         let filter = match &mut category {
             None => None,
-            Some(category) => match category.take(base) {
+            Some(category) => match category.at(base) {
                 None => continue,
                 of_category => of_category,
             },
@@ -112,15 +112,19 @@ impl Page {
 
     /// Takes the next newest of its tier in, if there is room.
     pub fn add(&mut self, tier: usize, created: u64) {
-        if self.tiers[tier].len() < self.most {
-            self.tiers[tier].push(created);
+        let found = &mut self.tiers[tier];
+        if found.len() < self.most {
+            found.reserve_exact(self.most - found.len());
+            found.push(created);
         }
     }
 
     fn matches(self) -> Vec<Match> {
-        let matches = (1..=self.top).rev().flat_map(|tier| {
-            self.tiers[tier].iter().map(move |&created| Match { matched: tier as u32, created })
-        });
-        matches.take(self.most).collect()
+        let mut matches = Vec::with_capacity(self.most);
+        for tier in (1..=self.top).rev() {
+            let found = self.tiers[tier].iter().take(self.most - matches.len());
+            matches.extend(found.map(|&created| Match { matched: tier as u32, created }));
+        }
+        matches
     }
 }

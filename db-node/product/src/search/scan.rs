@@ -9,14 +9,15 @@
 //! lists: twice [`SPARSE`] look-ups, and one pass over at most six bitmaps of 1,024 words, with at most 4,096 bits to set in each
 //! that is not kept as one: some 10 µs.
 
-use super::members::{Members, WORDS, Words, bit, word};
-use super::posting::join;
+use super::members::{Members, WORDS, Words, has, set, word};
+use super::posting::{BITS_MIN, join};
 use super::ranked::{Page, Span};
 
 /// Most look-ups that are made one by one; beyond, the pass over the bitmaps is cheaper.
 const SPARSE: usize = 256;
 /// Lists are short if they have no more members than this together, with the category's.
 const SHORT: usize = 512;
+const _: () = assert!(SHORT < BITS_MIN, "no short list is a bitmap");
 /// Words that are combined at a time, between two looks at which tiers are still needed.
 const BLOCK: usize = 16;
 
@@ -25,7 +26,7 @@ const BLOCK: usize = 16;
 pub struct Scratch {
     candidates: Vec<u16>,
     /// All zero between two uses.
-    sieve: Option<Box<Words>>,
+    sieve: Option<Words>,
     /// For the category, and for each list.
     bitmaps: Vec<Words>,
 }
@@ -33,8 +34,8 @@ pub struct Scratch {
 /// Adds the matches of a chunk to the page, the newest first in each tier. The members' order gets lost.
 pub fn scan(
     mut span: Span,
-    category: Option<&Members>,
-    lists: &mut [&Members],
+    category: Option<Members<'_>>,
+    lists: &mut [Members<'_>],
     page: &mut Page,
     scratch: &mut Scratch,
 ) {
@@ -58,7 +59,8 @@ pub fn scan(
     }
     let candidates = &mut scratch.candidates;
     candidates.clear();
-    let mut collect = |list: &Members| {
+    candidates.reserve(in_shortest.min(in_category));
+    let mut collect = |list: Members<'_>| {
         list.descend(None, |low| {
             candidates.push(low);
             true
@@ -66,24 +68,30 @@ pub fn scan(
     };
     match category {
         Some(category) if in_category < in_shortest => collect(category),
-        _ => shortest.iter().for_each(|list| collect(list)),
+        _ => shortest.iter().for_each(|list| collect(*list)),
     }
     look_up(span, category, lists, page, candidates);
 }
 
-/// Makes those the candidates that are in more than one of these short lists, the category's counted among them.
-fn sieve(category: Option<&Members>, lists: &[&Members], scratch: &mut Scratch) {
-    let seen = scratch.sieve.get_or_insert_with(|| Box::new([0; WORDS]));
-    // No short list is a bitmap.
-    let all = || lists.iter().copied().chain(category).filter_map(Members::sorted).flatten().copied();
-    scratch.candidates.clear();
-    all().for_each(|low| {
-        if seen[word(low)] & bit(low) != 0 {
-            scratch.candidates.push(low);
-        }
-        seen[word(low)] |= bit(low);
-    });
-    all().for_each(|low| seen[word(low)] = 0);
+/// Makes those of these short lists the candidates that are in the category, or without one in more than one of them.
+fn sieve(category: Option<Members<'_>>, lists: &[Members<'_>], scratch: &mut Scratch) {
+    #[expect(clippy::unnecessary_lazy_evaluations, reason = "it would be cleared for each chunk")]
+    let seen = scratch.sieve.get_or_insert_with(|| [0; WORDS]);
+    let candidates = &mut scratch.candidates;
+    candidates.clear();
+    let (sieves, sieved) = match (&category, lists) {
+        (Some(category), _) => (std::slice::from_ref(category), lists),
+        (None, [sieves @ .., _]) => (sieves, &lists[1..]),
+        (None, []) => return,
+    };
+    for (at, list) in sieved.iter().enumerate() {
+        // Without a category each list is held against all before it.
+        set(seen, sieves.get(at).and_then(|sieve| sieve.sorted()).unwrap_or_default());
+        candidates.extend(list.sorted().unwrap_or_default().iter().filter(|low| has(seen, **low)));
+    }
+    for sieve in sieves {
+        sieve.sorted().unwrap_or_default().iter().for_each(|low| seen[word(*low)] = 0);
+    }
 }
 
 /// How far a walk has come.
@@ -95,12 +103,14 @@ enum Walked {
 }
 
 /// Walks over the items of the shortest list, or of the category, the newest first.
-fn in_all(span: Span, category: Option<&Members>, lists: &[&Members], page: &mut Page) -> Walked {
+fn in_all(span: Span, category: Option<Members<'_>>, lists: &[Members<'_>], page: &mut Page) -> Walked {
     let tier = lists.len();
     // A cursor in a tier that nothing of this chunk reaches hides nothing here.
     let mut before = span.before.filter(|_| span.highest == tier);
-    let filters = || lists.iter().copied().chain(category);
-    let Some(shortest) = filters().min_by_key(|filter| filter.len()) else { return Walked::Enough };
+    let filters = || lists.iter().copied().chain(category).enumerate();
+    let Some((its_place, shortest)) = filters().min_by_key(|(_, filter)| filter.len()) else {
+        return Walked::Enough;
+    };
     let (mut looked_up, mut is_full) = (0, false);
     let to_its_end = shortest.descend(before, |low| {
         if looked_up == SPARSE {
@@ -108,7 +118,7 @@ fn in_all(span: Span, category: Option<&Members>, lists: &[&Members], page: &mut
         }
         looked_up += 1;
         before = Some(low);
-        if filters().all(|filter| std::ptr::eq(filter, shortest) || filter.contains(low)) {
+        if filters().all(|(place, filter)| place == its_place || filter.contains(low)) {
             page.add(tier, join(span.base, low));
             is_full = page.lowest_needed().is_none_or(|lowest| lowest > tier);
         }
@@ -119,8 +129,8 @@ fn in_all(span: Span, category: Option<&Members>, lists: &[&Members], page: &mut
 
 fn look_up(
     span: Span,
-    category: Option<&Members>,
-    lists: &[&Members],
+    category: Option<Members<'_>>,
+    lists: &[Members<'_>],
     page: &mut Page,
     candidates: &mut Vec<u16>,
 ) {
@@ -139,8 +149,8 @@ fn look_up(
 
 fn combine(
     span: Span,
-    category: Option<&Members>,
-    lists: &[&Members],
+    category: Option<Members<'_>>,
+    lists: &[Members<'_>],
     page: &mut Page,
     scratch: &mut Scratch,
 ) {
