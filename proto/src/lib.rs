@@ -40,6 +40,7 @@ pub mod raft {
 }
 
 mod code;
+mod codec;
 mod idempotency;
 mod item_id;
 pub mod limits;

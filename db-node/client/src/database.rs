@@ -257,9 +257,8 @@ impl Group {
         };
         let turn = self.turn();
         loop {
-            let mut came_up = std::pin::pin!(self.came_up.notified());
             // Listen first and look then, or a node that comes up in between would be missed.
-            came_up.as_mut().enable();
+            let came_up = self.came_up.notified();
             let now = Instant::now();
             if now >= attempts.deadline {
                 return None;

@@ -22,6 +22,8 @@ const BACKOFF_MOST: Duration = Duration::from_secs(1);
 const PING_AFTER: Duration = Duration::from_secs(3);
 /// Flow control must not throttle a pipeline: windows far above what is under way.
 const WINDOW_BYTES: u32 = 4 << 20;
+/// A node makes a system call for each frame: replies that are ready together are to fit into one.
+const FRAME_BYTES: u32 = 256 << 10;
 
 /// Where a node is reached, without connecting yet.
 pub(crate) fn endpoint(node: &Node, connect_timeout: Duration) -> Result<Endpoint, tonic::transport::Error> {
@@ -30,6 +32,7 @@ pub(crate) fn endpoint(node: &Node, connect_timeout: Duration) -> Result<Endpoin
         .connect_timeout(connect_timeout)
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES)
+        .max_frame_size(FRAME_BYTES)
         .http2_keep_alive_interval(PING_AFTER)
         .keep_alive_timeout(PING_AFTER)
         .keep_alive_while_idle(true))

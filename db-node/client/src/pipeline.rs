@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use agora_proto::database::{Call, Failure, Reply, call, failure, reply};
 use bytes::Bytes;
+use foldhash::fast::FixedState;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
@@ -41,14 +42,14 @@ pub(crate) struct Pipeline {
 struct Waiting {
     next_id: u64,
     /// None once the stream is closed.
-    by_id: Option<HashMap<u64, oneshot::Sender<Outcome>>>,
+    by_id: Option<HashMap<u64, oneshot::Sender<Outcome>, FixedState>>,
 }
 
 impl Pipeline {
     /// A pipeline, and the calls that are to be written to its stream.
     pub(crate) fn new() -> (Self, mpsc::Receiver<Call>) {
         let (calls, to_write) = mpsc::channel(QUEUE);
-        let waiting = Waiting { next_id: 1, by_id: Some(HashMap::new()) };
+        let waiting = Waiting { next_id: 1, by_id: Some(HashMap::default()) };
         (Pipeline { calls, waiting: Mutex::new(waiting) }, to_write)
     }
 
@@ -106,7 +107,9 @@ impl Future for Sent {
 
 impl Drop for Sent {
     fn drop(&mut self) {
-        if let Some(by_id) = self.pipeline.waiting.lock().by_id.as_mut() {
+        if !self.answered.is_terminated()
+            && let Some(by_id) = self.pipeline.waiting.lock().by_id.as_mut()
+        {
             by_id.remove(&self.id);
         }
     }
