@@ -46,8 +46,6 @@ impl From<StorageError> for ReplicaError {
 
 /// So many commands are applied at once by whoever has them: to wake a thread would take as long.
 const FEW_COMMANDS: usize = 8;
-/// The same for queries, each of which may take longer.
-const FEW_QUERIES: usize = 2;
 /// How long changes gather before they are written: five writes a second.
 const GATHER: Duration = Duration::from_millis(200);
 /// How many commands the store may lag behind memory; whoever applies more helps to write.
@@ -206,18 +204,24 @@ impl Replica {
             && self.core.state.try_write().is_some_and(is_ready)
     }
 
-    /// Answers a few queries as [`Replica::query`] does. More, or those that would have to wait, it gives back.
-    pub(crate) fn answer_now(&self, local_now: Timestamp, queries: Vec<Query>) -> Vec<Query> {
-        if queries.len() > FEW_QUERIES {
-            return queries;
-        }
-        let Some(state) = self.core.state.try_read().filter(|state| !state.torn) else { return queries };
-        for Query { query, answer } in queries {
+    /// Answers queries as [`Replica::query`] does, for as long as there is time and none would have to wait. It gives back the others.
+    pub(crate) fn answer_now(
+        &self,
+        local_now: Timestamp,
+        queries: Vec<Query>,
+        mut has_time: impl FnMut() -> bool,
+    ) -> Vec<Query> {
+        let mut queries = queries.into_iter();
+        // The state is let go after each, so that who applies waits for no more than one.
+        while has_time()
+            && let Some(state) = self.core.state.try_read().filter(|state| !state.torn)
+            && let Some(Query { query, answer }) = queries.next()
+        {
             let response = state.machine.query(local_now, &query);
             // Nobody waits any more when the client gave up.
             let _ = answer.send(response.map_err(|malformed| Failure::Malformed(malformed.0)));
         }
-        Vec::new()
+        queries.collect()
     }
 
     /// Answers a query from the state as it is. It is this time on this node.

@@ -11,6 +11,9 @@ use super::fatal::Fatal;
 use super::reader::ReadJob;
 use crate::Replica;
 
+/// So many queries are answered at once: to wake a thread would take as long.
+const FEW_QUERIES: usize = 2;
+
 /// Whoever changes the state holds this meanwhile.
 pub(super) type Turn = Arc<Mutex<()>>;
 
@@ -28,10 +31,10 @@ pub(super) struct Torn;
 impl Direct {
     /// Answers these queries, or gives back those that have to wait, or would keep others waiting.
     pub(super) fn answer(&self, job: ReadJob) -> Result<Option<ReadJob>, Torn> {
-        if self.applied.slot() < job.slot {
+        if self.applied.slot() < job.slot || job.queries.len() > FEW_QUERIES {
             return Ok(Some(job));
         }
-        let answer = || self.replica.answer_now(job.now, job.queries);
+        let answer = || self.replica.answer_now(job.now, job.queries, || true);
         let left = self.fatal.guard("reading", answer).ok_or(Torn)?;
         let (slot, now) = (job.slot, job.now);
         Ok((!left.is_empty()).then_some(ReadJob { slot, now, queries: left }))

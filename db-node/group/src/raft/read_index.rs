@@ -3,7 +3,7 @@
 //! It is the read index of Raft (Ongaro's dissertation, 6.4), with a question of its own in the place of a heartbeat: whether a
 //! peer has taken part in anything newer than this leader's election. As long as a majority has not, nobody else can have
 //! been elected, nor have committed anything. A node notes a vote before it lets anybody know of it, so the answer takes neither
-//! openraft nor a disk.
+//! openraft nor a disk. A follower that wants to read gives its own answer along with its question, so one peer less is asked.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,14 +19,14 @@ use tokio::time::{sleep, timeout};
 use super::log_store::LogStore;
 use super::membership::is_majority;
 use super::thrift::{SPARES_WAIT, Thrift};
-use super::types::{NodeId, Vote};
+use super::types::{Membership, NodeId, Vote};
 use super::view::{Metrics, View};
 use super::wire;
 use crate::runtime;
 
 /// Who may wait for a confirmation; more are told that there is none.
 const WAITING_MAX: usize = 4096;
-/// Confirmations under way at a time: a read that came too late for one need not wait for its end.
+/// Confirmations under way at a time: a node that came too late for one need not wait for its end.
 const UNDER_WAY: usize = 2;
 /// How long peers may take to confirm, and a new leader's first entry to be committed.
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(1000);
@@ -41,6 +41,8 @@ pub(crate) struct ReadIndex {
 /// A node that wants to read, and where to send the index.
 struct Reader {
     node: NodeId,
+    /// Its vote after its reads had begun, if it has told that.
+    vote: Option<Vote>,
     answer: oneshot::Sender<Option<u64>>,
 }
 
@@ -57,11 +59,16 @@ impl ReadIndex {
     }
 
     /// The index up to which the state of a node must be applied to answer a read that began before this call. None if this
-    /// node does not lead, or can't make sure that it does.
-    pub(crate) async fn confirm(&self, node: NodeId) -> Option<u64> {
+    /// node does not lead, or can't make sure that it does. `vote` is that node's, from after the read began.
+    pub(crate) async fn confirm(&self, node: NodeId, vote: Option<Vote>) -> Option<u64> {
         let (answer, answered) = oneshot::channel();
-        self.queue.try_send(Reader { node, answer }).ok()?;
+        self.queue.try_send(Reader { node, vote, answer }).ok()?;
         answered.await.ok()?
+    }
+
+    /// What this node asks the leader for reads that have begun.
+    pub(crate) fn question(&self) -> pb::ReadIndex {
+        pb::ReadIndex { vote: self.log.vote().map(wire::vote_to_pb) }
     }
 
     /// Whether this node has taken part in nothing newer than this vote.
@@ -106,7 +113,7 @@ impl Leader {
         let confirmed = async {
             let index = self.committed(vote).await?;
             readers.iter().for_each(|reader| self.thrift.wants(reader.node, index));
-            self.is_highest(vote).await.then_some(index)
+            self.is_highest(vote, witness(readers, vote)).await.then_some(index)
         };
         timeout(CONFIRM_TIMEOUT, confirmed).await.ok().flatten()
     }
@@ -121,8 +128,8 @@ impl Leader {
         committed().map(|id| id.index)
     }
 
-    /// Whether a majority knows of no higher vote than this one of this node's.
-    async fn is_highest(&self, vote: Vote) -> bool {
+    /// Whether a majority knows of no higher vote than this one of this node's. The witness has said so already.
+    async fn is_highest(&self, vote: Vote, witness: Option<NodeId>) -> bool {
         let (membership, first) = {
             let metrics = self.view.metrics();
             (metrics.membership_config.membership().clone(), self.thrift.first(&metrics))
@@ -132,9 +139,10 @@ impl Leader {
             let (links, question) = (&self.view.links, question.clone());
             async move { (voter, links.request(voter, question).await) }
         };
+        let mut confirmed: BTreeSet<NodeId> = witness.into_iter().chain([self.view.me]).collect();
+        let first = still_needed(&membership, &confirmed, first);
         let mut spares: BTreeSet<NodeId> = membership.voter_ids().collect();
-        spares.retain(|voter| *voter != self.view.me && !first.contains(voter));
-        let mut confirmed = BTreeSet::from([self.view.me]);
+        spares.retain(|voter| !confirmed.contains(voter) && !first.contains(voter));
         let mut replies: FuturesUnordered<_> = first.into_iter().map(ask).collect();
         let mut spares_turn = std::pin::pin!(sleep(SPARES_WAIT));
         while !is_majority(&membership, &confirmed) {
@@ -152,5 +160,74 @@ impl Leader {
             }
         }
         true
+    }
+}
+
+/// The reader that has confirmed the leader with this vote. Where there are several none has: what one of them has said may be
+/// from before another one's reads began.
+fn witness(readers: &[Reader], leaders: Vote) -> Option<NodeId> {
+    match readers {
+        [Reader { node, vote: Some(vote), .. }] if *vote <= leaders => Some(*node),
+        _ => None,
+    }
+}
+
+/// Whom to ask first when some have confirmed already: a witness stands in for one of those that would be.
+fn still_needed(
+    membership: &Membership,
+    confirmed: &BTreeSet<NodeId>,
+    first: BTreeSet<NodeId>,
+) -> BTreeSet<NodeId> {
+    let mut needed = &first - confirmed;
+    // Where all are asked, there is no telling who will answer.
+    let are_all = membership.voter_ids().all(|voter| confirmed.contains(&voter) || needed.contains(&voter));
+    if !are_all
+        && let Some(last) = needed.pop_last()
+        && !is_majority(membership, &(&needed | confirmed))
+    {
+        needed.insert(last);
+    }
+    needed
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::super::types::Member;
+    use super::*;
+
+    fn node(seat: usize) -> NodeId {
+        NodeId::new(seat, 7)
+    }
+
+    #[test]
+    fn a_reader_confirms_only_its_own_reads_and_only_a_leader_that_it_has_not_left() {
+        let leaders = Vote::new_committed(5, node(0));
+        let reader = |seat, vote| Reader { node: node(seat), vote, answer: oneshot::channel().0 };
+        let alone = |vote| witness(&[reader(1, vote)], leaders);
+        assert_eq!(alone(Some(leaders)), Some(node(1)));
+        assert_eq!(alone(Some(Vote::new_committed(4, node(2)))), Some(node(1)));
+        assert_eq!(alone(Some(Vote::new(6, node(2)))), None);
+        assert_eq!(alone(None), None);
+        assert_eq!(witness(&[reader(1, Some(leaders)), reader(2, Some(leaders))], leaders), None);
+    }
+
+    #[test]
+    fn a_witness_with_a_vote_saves_one_question() {
+        let nodes = |seats: &[usize]| seats.iter().map(|seat| node(*seat)).collect::<BTreeSet<_>>();
+        let asked = |voters: &[usize], confirmed: &[usize], first: &[usize]| {
+            let members: BTreeMap<_, _> = (0..6).map(|seat| (node(seat), Member::default())).collect();
+            let membership = Membership::new(vec![nodes(voters)], members);
+            let needed = still_needed(&membership, &nodes(confirmed), nodes(first));
+            needed.into_iter().map(NodeId::seat).collect::<Vec<_>>()
+        };
+        let five = [0, 1, 2, 3, 4];
+        assert_eq!(asked(&five, &[0], &[1, 2]), [1, 2]);
+        assert_eq!(asked(&five, &[0, 1], &[1, 2]), [2]);
+        assert_eq!(asked(&five, &[0, 4], &[1, 2]), [1]);
+        assert_eq!(asked(&five, &[0, 5], &[1, 2]), [1, 2], "a learner");
+        assert_eq!(asked(&five, &[0, 4], &[1, 2, 3, 4]), [1, 2, 3], "in doubt all are asked");
+        assert_eq!(asked(&five, &[0, 5], &[1, 2, 3, 4]), [1, 2, 3, 4]);
     }
 }

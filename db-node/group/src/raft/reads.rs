@@ -1,16 +1,16 @@
 //! Answers a node's queries from its own state, once the leader has said how far that must have come.
 //!
 //! Queries that wait together share one confirmation. It begins after the last of them came, which makes them linearizable.
+//! One is asked for at a time: it costs as much as twenty searches, so what comes meanwhile had better wait and share the next.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use agora_machine::Timestamp;
-use agora_proto::raft as pb;
 use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
 use agora_sabotage::Promise;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -20,7 +20,7 @@ use crate::handle::{Failure, Query};
 use crate::replica::Replica;
 use crate::runtime;
 
-/// How long a query may take before its caller is told that it has failed.
+/// How long a batch may take before its callers are told that it has failed.
 const DEADLINE: Duration = Duration::from_secs(5);
 /// How long a leader may take to confirm before it is asked again, or another one is.
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(2000);
@@ -28,9 +28,14 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_millis(2000);
 const PAUSE: Duration = Duration::from_millis(5);
 /// Queries that share one confirmation, at most.
 const BATCH: usize = 2048;
-/// Batches under way at a time.
-const UNDER_WAY: usize = 3;
-/// Queries that one thread answers in a row.
+/// Batches that wait at a time, for their confirmation or until this node has applied what they have to see.
+const UNDER_WAY: usize = 4;
+/// For so long a batch waits for the confirmation before its own. One that takes longer may never come.
+const TURN_WAIT: Duration = Duration::from_millis(10);
+/// For so long a batch is answered on the worker that has it. Another thread would cost each query half as much again, but work
+/// beside this one, and keep no message waiting.
+const AT_ONCE: Duration = Duration::from_micros(300);
+/// Of the rest so many are answered by one thread in a row.
 const SLICE: usize = 64;
 
 /// What it takes to answer queries.
@@ -45,7 +50,7 @@ pub(crate) struct Reads {
 impl Reads {
     /// Answers queries; once `closing`, no new ones.
     pub(crate) async fn run(self, mut queries: mpsc::Receiver<Query>, closing: CancellationToken) {
-        let under_way = Arc::new(Semaphore::new(UNDER_WAY));
+        let (under_way, asking) = (Arc::new(Semaphore::new(UNDER_WAY)), Arc::new(Semaphore::new(1)));
         loop {
             let first = runtime::select! {
                 () = closing.cancelled(), if !queries.is_closed() => {
@@ -56,6 +61,8 @@ impl Reads {
             };
             let Some(first) = first else { break };
             let Ok(permit) = Arc::clone(&under_way).acquire_owned().await else { return };
+            let turn =
+                timeout(TURN_WAIT, Arc::clone(&asking).acquire_owned()).await.ok().and_then(Result::ok);
             let mut batch = vec![first];
             while batch.len() < BATCH
                 && let Ok(next) = queries.try_recv()
@@ -64,7 +71,7 @@ impl Reads {
             }
             let reads = self.clone();
             runtime::spawn(async move {
-                let ready = reads.get_ready().await;
+                let ready = reads.get_ready(turn).await;
                 drop(permit);
                 match ready {
                     Ok(()) => reads.answer(batch),
@@ -81,8 +88,9 @@ impl Reads {
         let _ = under_way.acquire_many(u32::try_from(UNDER_WAY).unwrap_or(1)).await;
     }
 
-    /// Waits until this node's state includes all that was acknowledged before this call.
-    async fn get_ready(&self) -> Result<(), String> {
+    /// Waits until this node's state includes all that was acknowledged before this call. The turn to ask ends with the
+    /// leader's answer.
+    async fn get_ready(&self, turn: Option<OwnedSemaphorePermit>) -> Result<(), String> {
         if agora_sabotage::breaks(Promise::FreshReads) {
             return Ok(());
         }
@@ -93,6 +101,7 @@ impl Reads {
         let ready = async {
             // An error means that the node is stopping.
             let index = self.confirm().await?;
+            drop(turn);
             self.applied.clone().wait_for(|applied| *applied >= index).await.map(drop)
         };
         timeout_at(deadline, ready)
@@ -131,17 +140,17 @@ impl Reads {
     async fn ask_leader(&self) -> Option<u64> {
         let leader = self.view.leader()?;
         if leader == self.view.me {
-            return self.read_index.confirm(leader).await;
+            return self.read_index.confirm(leader, None).await;
         }
-        match self.view.links.request(leader, Request::ReadIndex(pb::ReadIndex {})).await {
+        match self.view.links.request(leader, Request::ReadIndex(self.read_index.question())).await {
             Ok(Reply::ReadIndex(reply)) => reply.index,
             _ => None,
         }
     }
 
     fn answer(&self, batch: Vec<Query>) {
-        let now = Timestamp(self.view.now_ms());
-        let mut batch = self.replica.answer_now(now, batch).into_iter();
+        let (now, until) = (Timestamp(self.view.now_ms()), Instant::now() + AT_ONCE);
+        let mut batch = self.replica.answer_now(now, batch, || Instant::now() < until).into_iter();
         loop {
             let slice: Vec<Query> = batch.by_ref().take(SLICE).collect();
             if slice.is_empty() {

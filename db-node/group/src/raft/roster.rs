@@ -188,7 +188,8 @@ impl Roster {
         if !self.view.leads() {
             return Err("the node that was asked does not lead any more".into());
         }
-        let confirmed = timeout(CONFIRM_TIMEOUT, self.read_index.confirm(self.view.me)).await.ok().flatten();
+        let confirmed =
+            timeout(CONFIRM_TIMEOUT, self.read_index.confirm(self.view.me, None)).await.ok().flatten();
         let index = confirmed.ok_or("no majority confirms that the node that was asked leads")?;
         let mut changes = self.view.metrics_changes();
         let is_applied = |metrics: &Metrics| metrics.last_applied.map_or(0, |id| id.index) >= index;

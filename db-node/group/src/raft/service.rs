@@ -201,8 +201,8 @@ impl Inner {
                 self.snapshots.receive(&self.view.raft, chunk, listening).await.map(Reply::Snapshot)
             }
             Request::Forward(forward) => self.forwarded(forward).await.map(Reply::Forward),
-            Request::ReadIndex(_) => {
-                let index = self.read_index.confirm(from).await;
+            Request::ReadIndex(request) => {
+                let index = self.read_index.confirm(from, request.vote.map(wire::vote)).await;
                 Ok(Reply::ReadIndex(pb::ReadIndexReply { index }))
             }
             Request::ConfirmLeader(request) => {
