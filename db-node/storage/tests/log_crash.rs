@@ -25,13 +25,14 @@ fn segment(root: &Path, number: u64) -> PathBuf {
 /// Of a frame, before its payload.
 const HEADER_BYTES: usize = 20;
 
-/// Where the frames of a segment end. (The zeros behind them don't tell: a frame may end with some.)
+/// Where the frames of a segment end, but for an empty one that vouches for them. (The zeros behind them don't tell: a frame may end with some.)
 fn end(path: &Path) -> usize {
     let bytes = fs::read(path).unwrap();
-    let mut end = 0;
-    while bytes[end..].starts_with(b"agl1") {
-        let length = u32::from_be_bytes(bytes[end + 4..end + 8].try_into().unwrap());
-        end += HEADER_BYTES + length as usize;
+    let (mut at, mut end) = (0, 0);
+    while bytes[at..].starts_with(b"agl1") {
+        let length = u32::from_be_bytes(bytes[at + 4..at + 8].try_into().unwrap());
+        at += HEADER_BYTES + length as usize;
+        end = if length > 0 { at } else { end };
     }
     end
 }
@@ -72,7 +73,7 @@ fn a_changed_byte_of_what_was_durable_is_damage_and_changes_nothing() {
     drop(log);
     let path = segment(root.path(), 1);
     let good = fs::read(&path).unwrap();
-    for at in [0, 10, 100, 5_000, 21_000, 40_000] {
+    for at in [0, 10, 100, 5_000, 21_000, 40_000, 60_000] {
         change(&path, |bytes| bytes[at] ^= 1);
         refused_as_damaged(root.path());
         assert_eq!(fs::read(&path).unwrap().len(), good.len());

@@ -247,7 +247,10 @@ impl Log {
         let (active, end) = (Arc::clone(&files.active), files.end);
         drop(files);
         let outcome = active.sync();
-        self.synced(&mut self.files(), active.number, end, outcome)
+        let mut files = self.files();
+        self.synced(&mut files, active.number, end, outcome)?;
+        vouch(&files);
+        Ok(())
     }
 
     /// The entries of a range, in order, up to about `max_bytes` of them, but at least one if there is one.
@@ -333,6 +336,15 @@ impl Log {
     fn damaged(&self, what: &str) -> StorageError {
         StorageError::damaged(&self.inner.held.path, what)
     }
+}
+
+/// Says behind the last frame how much is durable, in an empty one that the next takes the place of. Else damage to what was
+/// acknowledged last would look like a write that a crash has torn, and be cut off.
+fn vouch(files: &Files) {
+    let mut empty = frame::begin(0);
+    frame::seal(&mut empty, files.active.number, files.durable);
+    // Nothing rests on it. A disk that fails does so again at the next write.
+    let _ = files.active.write(&empty, files.end);
 }
 
 /// A new segment with its first frame, durable but for its name in the directory; and where the next frame goes.
