@@ -321,6 +321,24 @@ fn a_load_takes_turns_with_that_of_another_build_and_both_are_compared() {
 }
 
 #[test]
+fn a_load_takes_turns_with_one_of_another_size_while_others_write() {
+    let root = tempfile::tempdir().unwrap();
+    let other = root.path().join("other.json");
+    let load = ["load", "--target", "product", "--op", "search", "--clients", "2", "--rate", "50"];
+    let beside = ["--warmup", "0", "--seconds", "1", "--writes-beside", "20"];
+    let sizes = ["--items", "30", "--against-items", "3", "--against-json", other.to_str().unwrap()];
+    let own = bench(&[&load[..], &beside, &sizes].concat());
+    let other: Value = serde_json::from_slice(&std::fs::read(other).unwrap()).unwrap();
+    assert!(own["twin"].is_string() && own["twin"] == other["twin"], "{own}\n{other}");
+    for (report, items) in [(own, 30), (other, 3)] {
+        let [listed, ops, errors, writes] =
+            ["items", "ops", "errors", "writes_beside"].map(|figure| report[figure].as_u64().unwrap());
+        assert_eq!((listed, ops, errors), (items, 50, 0), "{report}");
+        assert!(writes <= 20, "{report}");
+    }
+}
+
+#[test]
 fn at_a_fixed_rate_every_call_that_was_due_counts() {
     let load = ["load", "--target", "customer", "--clients", "4", "--warmup", "0", "--seconds", "1"];
     let report = bench(&[&load[..], &["--rate", "100"]].concat());

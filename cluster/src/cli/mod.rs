@@ -184,7 +184,14 @@ pub fn run() -> ExitCode {
     init_logging();
     // Each client of a benchmark has connections of its own.
     agora_process::raise_open_files();
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
+    let runtime = match cli.command {
+        // More workers would take from what is measured, and make no more calls.
+        Command::Bench(bench::BenchCommand::Load(ref load)) if load.is_beside_its_cluster() => {
+            agora_process::runtime()
+        }
+        _ => tokio::runtime::Builder::new_multi_thread().enable_all().build(),
+    };
+    let runtime = match runtime {
         Ok(runtime) => runtime,
         Err(error) => {
             out::error(&format!("can't start: {error}"));

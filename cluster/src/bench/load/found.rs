@@ -4,8 +4,9 @@
 //! them to find and send those, for texts that nobody looks at.
 
 use agora_proto::common::Refusal;
-use bytes::Bytes;
-use prost::Message;
+use bytes::{Buf, BufMut};
+use prost::encoding::{DecodeContext, WireType, skip_field};
+use prost::{DecodeError, Message};
 
 /// The fields of a `product::Response` that the answer to a search has.
 #[derive(Message)]
@@ -16,11 +17,34 @@ pub(super) struct Found {
     pub page: Option<Page>,
 }
 
-/// A `product::ItemPage`, with each item as it came.
-#[derive(Message)]
+/// A `product::ItemPage`, as far as it tells how many items it has.
+#[derive(Debug, Default)]
 pub(super) struct Page {
-    #[prost(bytes = "bytes", repeated, tag = "1")]
-    pub items: Vec<Bytes>,
+    pub items: usize,
+}
+
+impl Message for Page {
+    fn merge_field(
+        &mut self,
+        tag: u32,
+        wire_type: WireType,
+        buf: &mut impl Buf,
+        context: DecodeContext,
+    ) -> Result<(), DecodeError> {
+        self.items += usize::from(tag == 1);
+        skip_field(wire_type, tag, buf, context)
+    }
+
+    fn clear(&mut self) {
+        self.items = 0;
+    }
+
+    // It is only ever read.
+    fn encode_raw(&self, _: &mut impl BufMut) {}
+
+    fn encoded_len(&self) -> usize {
+        0
+    }
 }
 
 #[cfg(test)]
@@ -35,7 +59,7 @@ mod tests {
         let read = |body| Found::decode(&Response { body: Some(body) }.encode_to_vec()[..]).unwrap();
         let item = Item { name: "lamp".into(), ..Item::default() };
         let page = read(Body::ItemPage(ItemPage { items: vec![item.clone(); 2], ..ItemPage::default() }));
-        assert_eq!(page.page.unwrap().items, [item.encode_to_vec(), item.encode_to_vec()]);
+        assert_eq!(page.page.unwrap().items, 2);
         let refusal = Refusal::field("limit", "too large");
         assert_eq!(read(Body::Refusal(refusal.clone())).refusal, Some(refusal));
         assert!(read(Body::Item(item)).page.is_none());

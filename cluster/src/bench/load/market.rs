@@ -54,6 +54,11 @@ impl Market {
         Ok(Market { seller_id, items: items.into() })
     }
 
+    /// How many items it has.
+    pub fn len(&self) -> usize {
+        self.items.len()
+    }
+
     /// Any one of the items.
     pub fn item(&self) -> Option<ItemId> {
         self.items.get(rand::rng().random_range(0..self.items.len())).copied()

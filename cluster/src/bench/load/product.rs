@@ -114,7 +114,7 @@ impl ProductClient {
                 let search = if self.wares.market.is_some() { Market::search() } else { own_search() };
                 let query = Query { body: Some(query::Body::Search(search)) };
                 match self.database.query_as(&query, Instant::now() + DEADLINE).await? {
-                    Found { page: Some(page), .. } if page.items.len() <= PAGE as usize => Ok(()),
+                    Found { page: Some(page), .. } if page.items <= PAGE as usize => Ok(()),
                     Found { refusal: Some(refusal), .. } => Err(Miss::new(refusal.code().as_str_name())),
                     Found { .. } => Err(Miss::new("another answer than asked for")),
                 }

@@ -33,7 +33,10 @@ pub(crate) struct Measured {
 pub(crate) struct Conditions {
     /// So many items were on sale before.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub items: Option<u32>,
+    pub items: Option<usize>,
+    /// So many writes a second were made beside the calls that were measured.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub writes_beside: Option<u64>,
     /// The only node that was called.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
@@ -51,7 +54,10 @@ impl Conditions {
             name.as_ref().map(|name| format!("{before}{name}{after}")).unwrap_or_default()
         };
         let items = self.items.map(|items| format!(" of {items} items")).unwrap_or_default();
+        let beside =
+            self.writes_beside.map(|writes| format!(" beside {writes} writes/s")).unwrap_or_default();
         items
+            + &beside
             + &told(" at ", &self.node, "")
             + &told(", ", &self.down, " dead")
             + &told(", ", &self.slow, " slow")
@@ -88,7 +94,7 @@ pub(crate) struct Report {
     pub disk_bytes_per_op: Option<f64>,
     /// How much of the processors' time the machine's host gave to others.
     pub steal_percent: Option<f64>,
-    /// The same in all runs of two builds that took turns.
+    /// The same in all runs of two clusters that took turns.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub twin: Option<String>,
 }
@@ -108,7 +114,7 @@ impl Report {
             steal_percent,
         } = measured;
         let (latencies, seconds) = (&outcome.latencies, outcome.measured.as_secs_f64());
-        let per_second = if seconds > 0.0 { latencies.count() as f64 / seconds } else { 0.0 };
+        let per_second = outcome.per_second(latencies.count());
         Report {
             target: target.as_str(),
             op: op.as_str(),
@@ -239,11 +245,15 @@ mod tests {
     fn what_is_not_as_usual_is_told() {
         let told = |node: Option<&str>, down: Option<&str>, slow: Option<&str>| {
             let [node, down, slow] = [node, down, slow].map(|name| name.map(str::to_owned));
-            Conditions { items: None, node, down, slow }.text()
+            Conditions { node, down, slow, ..Conditions::default() }.text()
         };
         assert_eq!(told(None, None, None), "");
         assert_eq!(told(Some("a"), Some("b"), Some("c")), " at a, b dead, c slow");
         assert_eq!(Conditions { items: Some(7), ..Conditions::default() }.text(), " of 7 items");
+        assert_eq!(
+            Conditions { writes_beside: Some(9), ..Conditions::default() }.text(),
+            " beside 9 writes/s"
+        );
     }
 
     #[test]

@@ -96,6 +96,13 @@ pub(crate) struct Outcome {
     pub measured: Duration,
 }
 
+impl Outcome {
+    /// So many calls in the time that was measured, as a rate.
+    pub fn per_second(&self, calls: u64) -> f64 {
+        if self.measured.is_zero() { 0.0 } else { calls as f64 / self.measured.as_secs_f64() }
+    }
+}
+
 /// What some of the clients found.
 #[derive(Debug)]
 struct Part {
@@ -198,7 +205,7 @@ pub(crate) async fn run(
         let beats = metronome.as_ref().and_then(|metronome| metronome.beats(index));
         let schedule = pace.schedule(index, count, begin);
         let calls = Calls { client, op, schedule, beats, start, end };
-        tasks.spawn(one(calls, Arc::clone(part), Arc::clone(&successes), stop.clone()));
+        tasks.spawn(one(calls, Arc::clone(part), Arc::clone(&successes)));
     }
     let mut outcome = Outcome {
         latencies: Latencies::new()?,
@@ -206,9 +213,10 @@ pub(crate) async fn run(
         max_gap: Duration::ZERO,
         measured: timing.measured,
     };
-    while let Some(ended) = tasks.join_next().await {
+    while let Some(ended) = stop.run_until_cancelled(tasks.join_next()).await.flatten() {
         ended?;
     }
+    tasks.shutdown().await;
     for part in &parts {
         let part = part.lock();
         outcome.latencies.add(&part.latencies);
@@ -239,7 +247,7 @@ struct Calls {
     end: Instant,
 }
 
-async fn one(calls: Calls, part: Arc<Mutex<Part>>, successes: Arc<Successes>, stop: CancellationToken) {
+async fn one(calls: Calls, part: Arc<Mutex<Part>>, successes: Arc<Successes>) {
     let Calls { mut client, op, mut schedule, beats, start, end } = calls;
     let mut too_late = pin!(tokio::time::sleep_until((end + PATIENCE).into()));
     loop {
@@ -256,7 +264,6 @@ async fn one(calls: Calls, part: Arc<Mutex<Part>>, successes: Arc<Successes>, st
         };
         let outcome = tokio::select! {
             biased;
-            () = stop.cancelled() => return,
             () = &mut too_late => Err(Miss { why: "not answered in time".into(), pause: Duration::ZERO }),
             outcome = call => outcome,
         };

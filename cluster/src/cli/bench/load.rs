@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use agora_process::{ClusterFile, Endpoint, Shutdown};
 use anyhow::{Context, bail};
-use clap::Args;
-use futures::future::join_all;
+use clap::{ArgGroup, Args};
+use futures::future::{OptionFuture, join_all};
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -25,10 +25,13 @@ use crate::cli::{INTERRUPTED, interrupted, listen};
 
 /// Instead of a name.
 const EACH_NODE: &str = "each";
+/// Clients that make the writes beside a measurement.
+const WRITERS_BESIDE: usize = 64;
 /// The messages of a slow node come up to so many milliseconds late.
 const SLOW_MS_MAX: u64 = 25;
 
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("other").multiple(true).conflicts_with_all(["data", "config"])))]
 pub struct LoadArgs {
     /// What is called.
     #[arg(long)]
@@ -55,6 +58,10 @@ pub struct LoadArgs {
     /// [default: each client makes its next call when the last one was answered]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: Option<u32>,
+    /// Beside the calls that are measured, other clients make so many writes a second. Of those only errors count, and what they
+    /// cost.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    writes_beside: Option<u32>,
     /// Measure so often, one after the other on the same cluster, and tell the medians.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=100), conflicts_with = "kill")]
     runs: u16,
@@ -88,11 +95,21 @@ pub struct LoadArgs {
     json: Option<PathBuf>,
     /// Measure a second cluster, of the `cluster` program of another build, each run right after its twin, and tell this build's figures
     /// by that one's. It takes several --runs for a verdict.
-    #[arg(long, value_name = "PROGRAM", conflicts_with_all = ["data", "config"])]
+    #[arg(long, value_name = "PROGRAM", group = "other")]
     against: Option<PathBuf>,
+    /// Measure a second cluster in the same way, which has so many items instead of --items.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=5_000_000), group = "other", requires = "items")]
+    against_items: Option<u32>,
     /// Write that one's result as JSON into this file, for `bench compare`.
-    #[arg(long, value_name = "FILE", requires = "against")]
+    #[arg(long, value_name = "FILE", requires = "other")]
     against_json: Option<PathBuf>,
+}
+
+impl LoadArgs {
+    /// Whether the cluster that is measured is on this machine for certain.
+    pub fn is_beside_its_cluster(&self) -> bool {
+        self.config.is_none()
+    }
 }
 
 pub async fn load(args: LoadArgs) -> anyhow::Result<ExitCode> {
@@ -132,9 +149,10 @@ pub async fn load(args: LoadArgs) -> anyhow::Result<ExitCode> {
     let json = args.json.as_deref();
     match &builds[..] {
         [own, other] if !other.is_empty() => {
-            super::say(json, "the other build:");
+            let what = if args.against.is_some() { "build" } else { "cluster" };
+            super::say(json, &format!("the other {what}:"));
             tell(&args, other, args.against_json.as_deref())?;
-            super::say(json, "this build:");
+            super::say(json, &format!("this {what}:"));
             tell(&args, own, json)?;
             let figures = |reports| serde_json::to_value(reports).and_then(Figures::read);
             super::say(json, &table(&compare(&figures(other)?, &figures(own)?, CONFIDENCE), CONFIDENCE));
@@ -177,7 +195,7 @@ async fn on_sites(args: &LoadArgs, shutdown: &Shutdown) -> anyhow::Result<Vec<Ve
         (None, Some(config)) => Site::of_file(config)?,
     }];
     let measured = async {
-        if other.is_some() {
+        if other.is_some() || args.against_items.is_some() {
             sites.push(start(args, other, shutdown).await?);
         }
         tokio::select! {
@@ -209,10 +227,10 @@ async fn measure_all(
 ) -> anyhow::Result<Vec<Vec<Report>>> {
     let nodes = nodes(args, &sites.first().context("there is no cluster")?.file)?;
     let mut builds = Vec::new();
-    for site in sites {
-        builds.push((site, set_up(args, site, stop).await?, Vec::new()));
+    for (site, items) in sites.iter().zip([args.items, args.against_items.or(args.items)]) {
+        builds.push((site, set_up(args, site, items, stop).await?, Vec::new()));
     }
-    let twin = args.against.as_ref().map(|_| Uuid::new_v4().to_string());
+    let twin = (sites.len() > 1).then(|| Uuid::new_v4().to_string());
     let runs = nodes.iter().flat_map(|node| std::iter::repeat_n(node, args.runs.into()));
     let mut is_first = true;
     'runs: for (run, node) in runs.enumerate() {
@@ -237,14 +255,19 @@ async fn measure_all(
 }
 
 /// Brings about what is to be so in all runs, and tells what there is to call for.
-async fn set_up(args: &LoadArgs, site: &Site, stop: &CancellationToken) -> anyhow::Result<Wares> {
+async fn set_up(
+    args: &LoadArgs,
+    site: &Site,
+    items: Option<u32>,
+    stop: &CancellationToken,
+) -> anyhow::Result<Wares> {
     if let Some(slow) = &args.slow {
         position(slow, &site.file.customer)?;
     }
     if let Some(down) = &args.down {
         site.kill(down, |_| {}).await?;
     }
-    let market = match args.items {
+    let market = match items {
         Some(items) => Some(fill(args, site, items, stop).await?),
         None => None,
     };
@@ -274,8 +297,16 @@ async fn measure(
     let clients = args.clients as usize;
     let (only_node, node) = node.unzip();
     let ways = Ways { connections: args.connections as usize, only_node };
-    let prepared = tokio::select! {
-        prepared = prepare(site, (args.target, args.op), clients, wares, &ways) => prepared.context("the clients can't be prepared")?,
+    let items = wares.market.as_ref().map(Market::len);
+    let prepared = async {
+        let writers = match args.writes_beside {
+            Some(_) => prepare(site, (args.target, Op::Write), WRITERS_BESIDE, wares.clone(), &ways).await?,
+            None => Vec::new(),
+        };
+        anyhow::Ok((prepare(site, (args.target, args.op), clients, wares, &ways).await?, writers))
+    };
+    let (prepared, writers) = tokio::select! {
+        prepared = prepared => prepared.context("the clients can't be prepared")?,
         () = stop.cancelled() => bail!("interrupted"),
     };
     let timing =
@@ -283,10 +314,24 @@ async fn measure(
     let pace = args.rate.map_or(Pace::Closed, |rate| Pace::Open { per_second: rate.into() });
     let successes = Arc::new(Successes::default());
     let progress = tokio::spawn(show_progress(timing, Arc::clone(&successes)));
-    let calls = run(prepared, args.op, pace, timing, Arc::clone(&successes), stop);
-    let (outcome, watched) = tokio::join!(calls, watch(args, site, timing, &successes, stop));
+    let written = Arc::new(Successes::default());
+    let calls = async {
+        let outcome = run(prepared, args.op, pace, timing, Arc::clone(&successes), stop).await;
+        // Writers that are behind go on, but what they write from here on is beside nothing.
+        (outcome, written.count.load(Ordering::Relaxed))
+    };
+    let writes = OptionFuture::from(args.writes_beside.map(|rate| {
+        run(writers, Op::Write, Pace::Open { per_second: rate.into() }, timing, Arc::clone(&written), stop)
+    }));
+    let ((outcome, written), writes, watched) =
+        tokio::join!(calls, writes, watch(args, site, timing, &successes, stop));
     progress.abort();
-    let (outcome, (before, killed)) = (outcome?, watched?);
+    let (mut outcome, (before, killed)) = (outcome?, watched?);
+    let writes_beside = writes.transpose()?.map(|writes| {
+        let errors = writes.errors.iter().map(|(why, count)| (format!("a write beside: {why}"), *count));
+        outcome.errors.extend(errors);
+        outcome.per_second(written).round() as u64
+    });
     // Calls that were due in time count also when they are answered later, so what they cost does, too.
     let mut after = Snapshot::take(site).await?;
     let killed = killed.map(|(killed, until_then)| {
@@ -296,7 +341,8 @@ async fn measure(
     let ops = outcome.latencies.count();
     let (uses, disk_bytes_per_op) = (after.since(&before, ops), after.disk_bytes_since(&before, ops));
     let (target, op) = (args.target, args.op);
-    let conditions = Conditions { items: args.items, node, down: args.down.clone(), slow: args.slow.clone() };
+    let conditions =
+        Conditions { items, writes_beside, node, down: args.down.clone(), slow: args.slow.clone() };
     Ok(Report::new(Measured {
         target,
         op,

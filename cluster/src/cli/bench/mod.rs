@@ -19,7 +19,7 @@ use crate::cli::out;
 #[derive(Debug, Subcommand)]
 pub enum BenchCommand {
     /// Calls of one kind, as many as will go or at a fixed rate: throughput, response times, longest gap.
-    Load(load::LoadArgs),
+    Load(Box<load::LoadArgs>),
     /// Calls at fixed rates below and above the capacity: what is still done, and how soon the rest is told to come back.
     Overload(overload::OverloadArgs),
     /// Every call of sellers and buyers, timed, while processes die or messages are lost; a report with charts. Fails when a
@@ -37,7 +37,7 @@ pub enum BenchCommand {
 
 pub async fn bench(command: BenchCommand) -> anyhow::Result<ExitCode> {
     match command {
-        BenchCommand::Load(args) => load::load(args).await,
+        BenchCommand::Load(args) => load::load(*args).await,
         BenchCommand::Overload(args) => overload::overload(args).await,
         BenchCommand::Scenarios(args) => scenarios::scenarios(args).await,
         BenchCommand::Compare(args) => compare::run(args),
