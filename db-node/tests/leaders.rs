@@ -16,6 +16,7 @@ use agora_proto::product;
 use futures::future::join_all;
 use nodes::items::register_item;
 use nodes::{Nodes, deadline};
+use tokio::task::JoinHandle;
 
 /// Set to how often it shall be measured.
 const ROUNDS: &str = "AGORA_ROUNDS";
@@ -50,7 +51,7 @@ struct Limits {
 const WHEN_KILLED: Limits =
     Limits { median: Duration::from_millis(100), longest: Duration::from_millis(500) };
 /// A single hand-over may meet with a slow disk, as any write may.
-const WHEN_TOLD_TO_STOP: Limits = Limits { median: Duration::from_millis(30), longest: Duration::MAX };
+const WHEN_TOLD_TO_STOP: Limits = Limits { median: Duration::from_millis(30), longest: WHEN_KILLED.longest };
 
 fn report(what: &str, mut waits: Vec<Duration>, limits: &Limits) {
     waits.sort_unstable();
@@ -105,6 +106,36 @@ async fn find(
     }
 }
 
+/// A client that writes all the time.
+struct Writer {
+    stop: Arc<AtomicBool>,
+    task: JoinHandle<Duration>,
+}
+
+impl Writer {
+    fn start(database: &Database<Product>, round: usize) -> Writer {
+        let (database, stop) = (database.clone(), Arc::new(AtomicBool::new(false)));
+        let stopped = Arc::clone(&stop);
+        let task = tokio::spawn(async move {
+            let (mut longest, mut number) = (Duration::ZERO, 0);
+            while !stopped.load(Ordering::Relaxed) {
+                let begun = Instant::now();
+                register_item(&database, &format!("{round} {number}")).await;
+                longest = longest.max(begun.elapsed());
+                number += 1;
+            }
+            longest
+        });
+        Writer { stop, task }
+    }
+
+    /// Has it stop, and tells the longest that a write took.
+    async fn longest(self) -> Duration {
+        self.stop.store(true, Ordering::Relaxed);
+        self.task.await.unwrap()
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_dies_is_replaced() {
     let mut nodes = start();
@@ -112,11 +143,13 @@ async fn a_leader_that_dies_is_replaced() {
     let mut waits = Vec::new();
     for round in 0..rounds() {
         let leader = leader(&database).await;
+        // So that followers have more or less of the log.
+        let writer = Writer::start(&database, round);
         register_item(&database, &format!("before {round}")).await;
         let begun = Instant::now();
         nodes.kill(&leader);
         register_item(&database, &format!("after {round}")).await;
-        waits.push(begun.elapsed());
+        waits.push(begun.elapsed().max(writer.longest().await));
         nodes.start(Role::Product, &leader);
     }
     report("kill -9 of the leader until the next write is done", waits, &WHEN_KILLED);
@@ -125,30 +158,16 @@ async fn a_leader_that_dies_is_replaced() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_told_to_stop_hands_over_first() {
     let mut nodes = start();
-    let database = Arc::new(nodes.product());
+    let database = nodes.product();
     let mut waits = Vec::new();
     for round in 0..rounds() {
         let leader = leader(&database).await;
-        let stop = Arc::new(AtomicBool::new(false));
-        let writer = tokio::spawn({
-            let (database, stop) = (Arc::clone(&database), Arc::clone(&stop));
-            async move {
-                let (mut longest, mut number) = (Duration::ZERO, 0);
-                while !stop.load(Ordering::Relaxed) {
-                    let begun = Instant::now();
-                    register_item(&database, &format!("{round} {number}")).await;
-                    longest = longest.max(begun.elapsed());
-                    number += 1;
-                }
-                longest
-            }
-        });
+        let writer = Writer::start(&database, round);
         register_item(&database, &format!("before {round}")).await;
         nodes.signal(&leader, "-TERM");
         tokio::task::block_in_place(|| nodes.ended(&leader));
         register_item(&database, &format!("after {round}")).await;
-        stop.store(true, Ordering::Relaxed);
-        waits.push(writer.await.unwrap());
+        waits.push(writer.longest().await);
         nodes.start(Role::Product, &leader);
     }
     report("the longest write while the leader was told to stop, and stopped", waits, &WHEN_TOLD_TO_STOP);
@@ -197,4 +216,23 @@ async fn a_node_whose_data_is_deleted_is_taken_in_again() {
     self::leader(&database).await;
     let index = nodes.file.product.iter().position(|member| member.name == leader).unwrap();
     assert_eq!(find(&only(&nodes, index), &item).await.unwrap().len(), 1);
+}
+
+/// kill -9 leaves what the system has not written yet, so that no crash test would miss a sync.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_write_by_itself_costs_the_leader_and_two_others_a_sync() {
+    const WRITES: u64 = 200;
+    let nodes = start();
+    let database = nodes.product();
+    leader(&database).await;
+    let syncs = async || {
+        let statuses = join_all((0..NODES).map(|node| database.status(node, false))).await;
+        statuses.into_iter().map(|status| status.unwrap().syncs).sum::<u64>()
+    };
+    let before = syncs().await;
+    for number in 0..WRITES {
+        register_item(&database, &number.to_string()).await;
+    }
+    let made = syncs().await - before;
+    assert!(made >= 3 * WRITES, "{made} syncs for {WRITES} writes");
 }

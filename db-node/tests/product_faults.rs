@@ -47,6 +47,8 @@ fn names(nodes: &Nodes) -> Vec<String> {
 struct Writers {
     database: Arc<Database<Product>>,
     acknowledged: Arc<Mutex<Vec<ItemId>>>,
+    /// The longest that a write took, with its read.
+    longest: Arc<Mutex<Duration>>,
     /// Held for reading by each write under way.
     writing: Arc<RwLock<()>>,
     stop: Arc<AtomicBool>,
@@ -57,7 +59,9 @@ impl Writers {
     fn start(nodes: &Nodes) -> Writers {
         let (database, stop) = (Arc::new(nodes.product()), Arc::new(AtomicBool::new(false)));
         let (acknowledged, writing) = (Arc::new(Mutex::new(Vec::new())), Arc::new(RwLock::new(())));
+        let longest = Arc::new(Mutex::new(Duration::ZERO));
         let write = |writer: usize| {
+            let longest = Arc::clone(&longest);
             let (database, stop) = (Arc::clone(&database), Arc::clone(&stop));
             let (acknowledged, writing) = (Arc::clone(&acknowledged), Arc::clone(&writing));
             tokio::spawn(async move {
@@ -66,14 +70,17 @@ impl Writers {
                         return;
                     }
                     let _under_way = writing.read().await;
+                    let begun = Instant::now();
                     let id = register_item(&database, &format!("{writer} {number}")).await.id.unwrap();
                     assert!(item(&database, id).await.is_some(), "acknowledged, and then not found: {id:?}");
                     acknowledged.lock().push(id);
+                    let mut longest = longest.lock();
+                    *longest = begun.elapsed().max(*longest);
                 }
             })
         };
         let tasks = (0..WRITERS).map(write).collect();
-        Writers { database, acknowledged, writing, stop, tasks }
+        Writers { database, acknowledged, longest, writing, stop, tasks }
     }
 
     /// Waits until writes have gone on for a while.
@@ -98,6 +105,7 @@ impl Writers {
         for task in std::mem::take(&mut self.tasks) {
             task.await.unwrap();
         }
+        println!("the longest that a client has waited: {:.2?}", *self.longest.lock());
         self.check(0).await;
     }
 

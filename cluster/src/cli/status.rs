@@ -29,7 +29,7 @@ pub struct StatusArgs {
     #[arg(long)]
     json: bool,
     /// Also compare the replicas of each database by the checksums of their states; exit code 1 if they
-    /// differ, or could not be compared.
+    /// differ, or could not be compared. Nodes that do not answer are named, and left out.
     #[arg(long)]
     verify: bool,
     /// Ask the processes of this cluster file themselves, whoever has started them, and no launcher.

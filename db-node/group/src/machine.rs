@@ -92,3 +92,26 @@ impl FrozenState for Nothing {
         Box::new(std::iter::empty())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Indexed(&'static str);
+
+    impl FrozenState for Indexed {
+        fn records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
+            Box::new(std::iter::empty())
+        }
+
+        fn indexes(&self) -> Box<dyn Iterator<Item = Record> + '_> {
+            Box::new(std::iter::once(Record { key: "word".into(), value: self.0.into() }))
+        }
+    }
+
+    #[test]
+    fn equal_records_with_different_indexes_have_different_checksums() {
+        assert_eq!(Indexed("1").checksum(), Indexed("1").checksum());
+        assert_ne!(Indexed("1").checksum(), Indexed("2").checksum());
+    }
+}

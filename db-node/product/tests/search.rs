@@ -2,6 +2,7 @@
 
 mod common;
 
+use agora_machine::StateMachine;
 use agora_proto::common::ItemId;
 use agora_proto::limits::CATEGORY_MAX;
 use agora_proto::product::command::Body as Do;
@@ -131,4 +132,16 @@ fn searches_beyond_their_limits_are_refused_by_name() {
     assert_eq!(search(None, &["ninechars"], 1), invalid("keyword"));
     assert_eq!(search(None, &[], 0), invalid("limit"));
     assert_eq!(search(None, &[], 101), invalid("limit"));
+}
+
+#[test]
+fn the_index_is_part_of_what_replicas_are_compared_by() {
+    let index = |category, word| {
+        let mut shop = Shop::default();
+        shop.register(item(category, "a", &[word]));
+        shop.db.indexes().collect::<Vec<_>>()
+    };
+    assert_eq!(index(1, "red"), index(1, "RED"));
+    assert_ne!(index(1, "red"), index(1, "blue"));
+    assert_ne!(index(1, "red"), index(2, "red"));
 }

@@ -15,7 +15,7 @@ pub async fn register_item(database: &Database<Product>, name: &str) -> product:
         condition: product::Condition::New.into(),
         price_cents: 500,
         quantity: 2,
-        ..product::RegisterItem::default()
+        keywords: vec!["all".into(), format!("{} long", name.len())],
     };
     let body = Some(product::command::Body::RegisterItem(item));
     let command = product::Command { idempotency: idempotency(name), body };

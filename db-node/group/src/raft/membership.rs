@@ -134,6 +134,9 @@ async fn take(view: &View, step: Step) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
+    use openraft::CommittedLeaderId;
+
+    use super::super::types::LogId;
     use super::*;
 
     /// The node of a seat with its n-th disk.
@@ -183,6 +186,18 @@ mod tests {
         );
         let replaced = membership(&[&[(0, 1), (1, 2), (2, 1)]], &[]);
         assert_eq!(next_step(&replaced, &there, |_| true), None);
+    }
+
+    #[test]
+    fn who_lacks_more_than_is_under_way_has_not_caught_up() {
+        let (leader, learner, last) = (node(0, 1), node(1, 2), 1000);
+        let with = |matching: Option<u64>| {
+            let matching = matching.map(|index| LogId::new(CommittedLeaderId::new(1, leader), index));
+            let replication = Some(BTreeMap::from([(learner, matching)]));
+            let metrics = Metrics { last_log_index: Some(last), replication, ..Metrics::new_initial(leader) };
+            has_caught_up(&metrics, learner)
+        };
+        assert_eq!([None, Some(last - LAG_MAX - 1), Some(last - LAG_MAX)].map(with), [false, false, true]);
     }
 
     #[test]
