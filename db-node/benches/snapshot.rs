@@ -14,12 +14,14 @@ mod market;
 mod nodes;
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use agora_process::Role;
 use agora_proto::product::Command;
 use futures::FutureExt;
+use futures::future::join_all;
 use market::Market;
 use nodes::deadline;
 use tokio::time::sleep;
@@ -53,13 +55,16 @@ async fn main() -> ExitCode {
     let sent =
         longest_beside(&market, &mut changes, "a snapshot is built, sent and installed", installed).await;
 
-    let first = market.status(&lost, true, |_| true).await;
+    let all = market.names.iter().map(|name| market.status(name, false, |_| true));
+    let last = join_all(all).await.iter().map(|status| status.applied).max();
+    let mut states = BTreeSet::new();
     for name in &market.names {
-        let status = market.status(name, true, |status| status.applied >= first.applied).await;
-        let is_the_same = (status.applied, &status.checksum) == (first.applied, &first.checksum);
-        assert!(is_the_same, "{first:?}\n{status:?}");
+        market.status(name, false, |status| Some(status.applied) >= last).await;
+        let status = market.status(name, true, |_| true).await;
+        states.insert((status.applied, status.checksum));
     }
-    println!("all hold the same at {}", first.applied);
+    assert_eq!(states.len(), 1, "the nodes differ: {states:?}");
+    println!("all nodes hold the same");
     if kept.max(sent) > WAIT_MAX {
         eprintln!("error: a write has taken {:.1?}, more than {WAIT_MAX:?}", kept.max(sent));
         return ExitCode::FAILURE;

@@ -50,8 +50,8 @@ struct Limits {
 
 const WHEN_KILLED: Limits =
     Limits { median: Duration::from_millis(100), longest: Duration::from_millis(500) };
-/// A single hand-over may meet with a slow disk, as any write may.
-const WHEN_TOLD_TO_STOP: Limits = Limits { median: Duration::from_millis(30), longest: WHEN_KILLED.longest };
+const WHEN_TOLD_TO_STOP: Limits =
+    Limits { median: Duration::from_millis(30), longest: Duration::from_millis(30) };
 
 fn report(what: &str, mut waits: Vec<Duration>, limits: &Limits) {
     waits.sort_unstable();
