@@ -236,3 +236,31 @@ async fn each_write_by_itself_costs_the_leader_and_two_others_a_sync() {
     let made = syncs().await - before;
     assert!(made >= 3 * WRITES, "{made} syncs for {WRITES} writes");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_changed_bit_in_the_last_entry_is_damage_and_no_torn_write() {
+    const LAST: &str = "what was acknowledged last";
+    let mut nodes = start();
+    let database = nodes.product();
+    let leader = leader(&database).await;
+    register_item(&database, LAST).await;
+    let path = nodes.file.data_of(&leader).join("log").join(format!("{:016x}.log", 1));
+    let find = |bytes: &[u8], what: &[u8]| bytes.windows(what.len()).position(|window| window == what);
+    let until = deadline();
+    // Until another frame is behind it, which the node writes when it has nothing to do.
+    let at = loop {
+        let bytes = std::fs::read(&path).unwrap();
+        if let Some(at) = find(&bytes, LAST.as_bytes()).filter(|at| find(&bytes[*at..], b"agl1").is_some()) {
+            break at;
+        }
+        assert!(Instant::now() < until, "nothing vouches for the last entry");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    };
+    nodes.kill(&leader);
+    let mut bytes = std::fs::read(&path).unwrap();
+    bytes[at] ^= 1;
+    std::fs::write(&path, bytes).unwrap();
+    nodes.start(Role::Product, &leader);
+    assert_eq!(tokio::task::block_in_place(|| nodes.ended(&leader)).code(), Some(1));
+    assert!(nodes.log(&leader).contains("of its log is damaged"), "{}", nodes.log(&leader));
+}

@@ -70,6 +70,7 @@ fn a_changed_byte_of_what_was_durable_is_damage_and_changes_nothing() {
         log.write(append([(position, 20_000)])).unwrap();
         log.sync().unwrap();
     }
+    log.vouch();
     drop(log);
     let path = segment(root.path(), 1);
     let good = fs::read(&path).unwrap();
@@ -287,6 +288,7 @@ proptest! {
         for step in &steps {
             if let Step::Sync = step {
                 log.sync().unwrap();
+                log.vouch();
                 possible = vec![content(&log)];
                 durable = end(&path);
             } else {

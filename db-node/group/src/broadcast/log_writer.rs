@@ -85,6 +85,7 @@ fn run(
         log.sync()?;
         report.send_replace(last);
     }
+    log.vouch();
     Ok(())
 }
 

@@ -11,6 +11,8 @@ pub(crate) trait LogDisk: Debug + Send + Sync {
     fn write(&self, batch: LogBatch) -> Result<(), StorageError>;
     /// See [`Log::sync`].
     fn sync(&self) -> Result<(), StorageError>;
+    /// See [`Log::vouch`]. Simulated disks damage nothing.
+    fn vouch(&self) {}
     /// See [`Log::read`].
     fn read(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<(u64, Vec<u8>)>, StorageError>;
     /// See [`Log::first`].
@@ -44,6 +46,10 @@ impl LogDisk for Log {
 
     fn sync(&self) -> Result<(), StorageError> {
         Log::sync(self)
+    }
+
+    fn vouch(&self) {
+        Log::vouch(self);
     }
 
     fn read(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<(u64, Vec<u8>)>, StorageError> {

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use agora_storage::{LogBatch, StorageError};
 use openraft::storage::LogFlushed;
@@ -23,6 +24,9 @@ use super::wire;
 pub(crate) const VOTE: &str = "vote";
 pub(crate) const COMMITTED: &str = "committed";
 pub(crate) const PURGED: &str = "purged-log-id";
+
+/// After so long without a change the log says that its end is durable. To say so after each sync would slow down each write.
+const IDLE: Duration = Duration::from_millis(100);
 
 /// Says that a change is durable, or why it is not.
 pub(crate) type Done = oneshot::Sender<Result<(), Arc<StorageError>>>;
@@ -146,7 +150,11 @@ impl Drop for Panicked<'_> {
 fn run(log: &dyn LogDisk, cache: &RwLock<LogCache>, progress: &LogProgress, queue: &Receiver<Change>) {
     let _panicked = Panicked(progress);
     let mut committed = None;
-    while let Ok(first) = queue.recv() {
+    let after_a_rest = |_| {
+        log.vouch();
+        queue.recv()
+    };
+    while let Ok(first) = queue.recv_timeout(IDLE).or_else(after_a_rest) {
         let mut next = Some(first);
         while let Some(first) = next.take() {
             let gathered;

@@ -247,10 +247,18 @@ impl Log {
         let (active, end) = (Arc::clone(&files.active), files.end);
         drop(files);
         let outcome = active.sync();
-        let mut files = self.files();
-        self.synced(&mut files, active.number, end, outcome)?;
-        vouch(&files);
-        Ok(())
+        self.synced(&mut self.files(), active.number, end, outcome)
+    }
+
+    /// Says behind the last frame how much is durable, in an empty one that the next takes the place of. Without either, damage to
+    /// what was acknowledged last looks like a write that a crash has torn, and is cut off. For who has nothing to write for a while.
+    pub fn vouch(&self) {
+        let (files, mut empty) = (self.files(), frame::begin(0));
+        frame::seal(&mut empty, files.active.number, files.durable);
+        if !files.failed {
+            // Nothing rests on it. A disk that fails does so again at the next write.
+            let _ = files.active.write(&empty, files.end);
+        }
     }
 
     /// The entries of a range, in order, up to about `max_bytes` of them, but at least one if there is one.
@@ -336,15 +344,6 @@ impl Log {
     fn damaged(&self, what: &str) -> StorageError {
         StorageError::damaged(&self.inner.held.path, what)
     }
-}
-
-/// Says behind the last frame how much is durable, in an empty one that the next takes the place of. Else damage to what was
-/// acknowledged last would look like a write that a crash has torn, and be cut off.
-fn vouch(files: &Files) {
-    let mut empty = frame::begin(0);
-    frame::seal(&mut empty, files.active.number, files.durable);
-    // Nothing rests on it. A disk that fails does so again at the next write.
-    let _ = files.active.write(&empty, files.end);
 }
 
 /// A new segment with its first frame, durable but for its name in the directory; and where the next frame goes.
