@@ -330,6 +330,8 @@ fn a_load_takes_turns_with_one_of_another_size_while_others_write() {
     let own = bench(&[&load[..], &beside, &sizes].concat());
     let other: Value = serde_json::from_slice(&std::fs::read(other).unwrap()).unwrap();
     assert!(own["twin"].is_string() && own["twin"] == other["twin"], "{own}\n{other}");
+    // A disk may stand still for all of one run.
+    assert!([&own, &other].iter().any(|report| report["writes_beside"].as_u64() > Some(0)), "{own}\n{other}");
     for (report, items) in [(own, 30), (other, 3)] {
         let [listed, ops, errors, writes] =
             ["items", "ops", "errors", "writes_beside"].map(|figure| report[figure].as_u64().unwrap());
