@@ -28,6 +28,7 @@ impl MachineKind {
 pub(crate) trait AnyMachine: Send + Sync {
     fn apply_all(&mut self, commands: &[(Timestamp, Bytes)]) -> Vec<Bytes>;
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed>;
+    fn query_all(&self, local_now: Timestamp, queries: &[&[u8]]) -> Vec<Result<Bytes, Malformed>>;
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes>;
     fn take_changes(&mut self) -> Changes;
     /// The state as it is, in constant time.
@@ -40,6 +41,9 @@ impl<M: StateMachine> AnyMachine for M {
     }
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
         StateMachine::query(self, local_now, query)
+    }
+    fn query_all(&self, local_now: Timestamp, queries: &[&[u8]]) -> Vec<Result<Bytes, Malformed>> {
+        StateMachine::query_all(self, local_now, queries)
     }
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes> {
         StateMachine::maintenance(self, local_now)

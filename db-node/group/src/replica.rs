@@ -46,6 +46,9 @@ impl From<StorageError> for ReplicaError {
 
 /// So many commands are applied at once by whoever has them: to wake a thread would take as long.
 const FEW_COMMANDS: usize = 8;
+/// So many queries are answered together: what they need is fetched from memory at the same time. The state is let go after them, so
+/// that who applies waits for no more.
+const QUERIES_TOGETHER: usize = 8;
 /// How long changes gather before they are written: five writes a second.
 const GATHER: Duration = Duration::from_millis(200);
 /// How many commands the store may lag behind memory; whoever applies more helps to write.
@@ -82,6 +85,19 @@ struct State {
 impl State {
     fn new(machine: Box<dyn AnyMachine>, position: Option<Vec<u8>>) -> Self {
         State { machine, position, unsaved_commands: 0, unsaved: false, torn: false }
+    }
+
+    fn query_all(&self, local_now: Timestamp, queries: &[Query]) -> Vec<Result<Bytes, Malformed>> {
+        let queries: Vec<&[u8]> = queries.iter().map(|query| &query.query[..]).collect();
+        self.machine.query_all(local_now, &queries)
+    }
+}
+
+/// Gives the next queries their responses.
+fn tell(responses: Vec<Result<Bytes, Malformed>>, queries: &mut impl Iterator<Item = Query>) {
+    for (response, query) in responses.into_iter().zip(queries) {
+        // Nobody waits any more when the client gave up.
+        let _ = query.answer.send(response.map_err(|malformed| Failure::Malformed(malformed.0)));
     }
 }
 
@@ -212,16 +228,24 @@ impl Replica {
         mut has_time: impl FnMut() -> bool,
     ) -> Vec<Query> {
         let mut queries = queries.into_iter();
-        // The state is let go after each, so that who applies waits for no more than one.
-        while has_time()
+        while let Some(together) = queries.as_slice().chunks(QUERIES_TOGETHER).next()
+            && has_time()
             && let Some(state) = self.core.state.try_read().filter(|state| !state.torn)
-            && let Some(Query { query, answer }) = queries.next()
         {
-            let response = state.machine.query(local_now, &query);
-            // Nobody waits any more when the client gave up.
-            let _ = answer.send(response.map_err(|malformed| Failure::Malformed(malformed.0)));
+            let responses = state.query_all(local_now, together);
+            drop(state);
+            tell(responses, &mut queries);
         }
         queries.collect()
+    }
+
+    /// Answers queries as [`Replica::query`] does, however long that takes.
+    pub(crate) fn answer(&self, local_now: Timestamp, queries: Vec<Query>) {
+        // All are found before any is told: each by itself would wake a worker, and leave in a write of its own.
+        let responses = queries
+            .chunks(QUERIES_TOGETHER)
+            .flat_map(|together| self.core.whole().query_all(local_now, together));
+        tell(responses.collect(), &mut queries.into_iter());
     }
 
     /// Answers a query from the state as it is. It is this time on this node.
@@ -431,5 +455,37 @@ impl Chunk {
             record
         };
         self.ends.into_iter().map(record).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use agora_storage::{Directory, Identity};
+    use tokio::sync::oneshot;
+
+    use super::*;
+    use crate::simulation::machine::{Counters, add, number};
+
+    #[test]
+    fn each_query_gets_its_own_response_also_when_time_runs_out_on_the_way() {
+        let root = tempfile::tempdir().unwrap();
+        let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
+        let store = Directory::open(root.path(), &identity).unwrap().state();
+        let replica = Replica::open(MachineKind::of::<Counters>(), store).unwrap();
+        let all = 0..4 * QUERIES_TOGETHER as u64 + 3;
+        let commands: Vec<_> = all.clone().map(|n| (Timestamp(1), add(&format!("c{n}"), n))).collect();
+        replica.apply(&commands, vec![1]).unwrap();
+        let ask = |n| {
+            let (answer, answered) = oneshot::channel();
+            (Query { query: format!("c{n}").into(), answer }, answered)
+        };
+        let (queries, answered): (Vec<_>, Vec<_>) = all.clone().map(ask).unzip();
+        let mut turns = 0..2;
+        let left = replica.answer_now(Timestamp(1), queries, || turns.next().is_some());
+        assert_eq!(left.len(), 2 * QUERIES_TOGETHER + 3);
+        replica.answer(Timestamp(1), left);
+        assert!(
+            answered.into_iter().map(|mut answered| number(&answered.try_recv().unwrap().unwrap())).eq(all)
+        );
     }
 }

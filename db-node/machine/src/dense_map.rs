@@ -11,6 +11,8 @@ use foldhash::fast::RandomState;
 use imbl::GenericHashMap;
 use imbl::shared_ptr::DefaultSharedPtr;
 
+use crate::prefetch::prefetch;
+
 /// A key that is a number, most of whose neighbours are keys, too.
 pub trait Serial: Copy {
     /// The number: greater for a greater key.
@@ -75,12 +77,20 @@ impl<K: Serial, V: Clone> DenseMap<K, V> {
         self.get(key).is_some()
     }
 
-    /// Those of the keys that are there, with their values, in the order asked for. All go down one level before any goes down the
-    /// next, so that the processor waits for the memory of many at the same time.
-    pub fn get_many(&self, keys: impl ExactSizeIterator<Item = K>) -> Vec<(K, &V)> {
-        let mut blocks = Vec::with_capacity(keys.len());
-        blocks.extend(keys.filter_map(|key| Some((key, self.blocks.get(&path(key).0)?))));
-        descend(descend(blocks, |key| path(key).1), |key| path(key).2)
+    /// The values of these keys. All go down one level before any goes down the next, so that the processor waits for the memory
+    /// of many at the same time.
+    pub fn get_many(&self, keys: &[K]) -> Vec<Option<&V>> {
+        let mut last = None;
+        let leaves = keys.iter().map(|key| {
+            let (block, leaf, _) = path(*key);
+            // Neighbours are often asked for together.
+            last.take_if(|(its_block, _)| *its_block != block);
+            last.get_or_insert_with(|| (block, self.blocks.get(&block))).1?.prefetched(leaf)
+        });
+        let leaves: Vec<_> = leaves.collect();
+        let values = leaves.into_iter().zip(keys).map(|(leaf, key)| leaf?.as_ref()?.prefetched(path(*key).2));
+        let values: Vec<_> = values.collect();
+        values.into_iter().map(|value| value?.as_ref()).collect()
     }
 
     /// Has the processor fetch, all at the same time, what a change of these keys' values looks at besides the values: whether their
@@ -169,10 +179,6 @@ impl<K: Serial, V: Clone> Extend<(K, V)> for DenseMap<K, V> {
     }
 }
 
-fn descend<K: Copy, T: Clone>(nodes: Vec<(K, &Node<T>)>, place: impl Fn(K) -> u32) -> Vec<(K, &T)> {
-    nodes.into_iter().filter_map(|(key, node)| Some((key, node.get(place(key))?))).collect()
-}
-
 /// 64 places, of which only those that are taken take room.
 #[derive(Clone, Debug)]
 struct Node<T> {
@@ -209,6 +215,11 @@ impl<T: Clone> Node<T> {
 
     fn get(&self, place: u32) -> Option<&T> {
         self.children.get(self.rank(place).ok()?)?.as_ref()
+    }
+
+    /// Where the child of that place is, which is on its way from memory then.
+    fn prefetched(&self, place: u32) -> Option<&Option<T>> {
+        self.children.get(self.rank(place).ok()?).inspect(|child| prefetch(*child))
     }
 
     fn get_mut(&mut self, place: u32) -> Option<&mut T> {
@@ -311,8 +322,8 @@ mod tests {
             for (mut map, model) in clones {
                 prop_assert_eq!(map.len(), model.len());
                 prop_assert!(map.iter().eq(model.iter().map(|(key, value)| (*key, value))));
-                let there: Vec<_> = asked.iter().filter_map(|key| Some((*key, model.get(key)?))).collect();
-                prop_assert_eq!(map.get_many(asked.iter().copied()), there);
+                let there: Vec<_> = asked.iter().map(|key| model.get(key)).collect();
+                prop_assert_eq!(map.get_many(&asked), there);
                 prop_assert!(model.keys().all(|key| map.remove(key).is_some()));
                 prop_assert!(map.blocks.is_empty(), "what is gone takes no room");
             }

@@ -45,6 +45,12 @@ pub trait StateMachine: Clone + Default + Send + Sync + 'static {
     /// `Malformed` when the bytes are no query.
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed>;
 
+    /// Answers queries, each exactly as [`StateMachine::query`] does. A machine that sees them all can fetch what they need from
+    /// memory together.
+    fn query_all(&self, local_now: Timestamp, queries: &[&[u8]]) -> Vec<Result<Bytes, Malformed>> {
+        queries.iter().map(|query| self.query(local_now, query)).collect()
+    }
+
     /// The maintenance command that is worth replicating at this (local, unreliable) time, if one is. Whoever asks may
     /// propose it; proposing it twice or late does no harm.
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes>;

@@ -95,11 +95,4 @@ impl Item {
     pub fn is_shown(&self) -> bool {
         self.is_offered() && self.quantity > 0
     }
-
-    /// Has the processor fetch the row, by a look at each of its parts. In a short loop over many rows it fetches them all at
-    /// the same time; one by one, as they are used, it would wait for each.
-    pub fn prefetch(&self) {
-        let texts = (self.name.len() + usize::from(self.keywords.is_empty())) as u64;
-        std::hint::black_box(texts ^ self.seller ^ self.created ^ self.listing as u64);
-    }
 }

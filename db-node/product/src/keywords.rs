@@ -15,19 +15,17 @@ pub struct Keywords(SmallString<[u8; 32]>);
 impl Keywords {
     /// Of these words, which were validated; of words that are equal without regard to case the first stays.
     pub fn distinct(words: &[String]) -> Self {
-        let mut seen: Vec<Cow<'_, str>> = Vec::with_capacity(words.len());
-        let mut joined = SmallString::new();
+        let mut distinct = Keywords::default();
         for word in words {
             let lower = lower_case(word);
-            if !seen.contains(&lower) {
-                if !joined.is_empty() {
-                    joined.push(SEPARATOR);
+            if distinct.lower_case().all(|seen| seen != lower) {
+                if !distinct.is_empty() {
+                    distinct.0.push(SEPARATOR);
                 }
-                joined.push_str(word);
-                seen.push(lower);
+                distinct.0.push_str(word);
             }
         }
-        Keywords(joined)
+        distinct
     }
 
     pub fn is_empty(&self) -> bool {

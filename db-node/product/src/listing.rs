@@ -6,7 +6,7 @@ use agora_proto::product as proto;
 use bytes::Bytes;
 
 use crate::item::{Item, ItemKey};
-use crate::search::{Match, Wanted};
+use crate::search::{Found, Match, Wanted};
 use crate::state::ProductDb;
 use crate::{shown, validate};
 
@@ -16,22 +16,21 @@ impl ProductDb {
         if ids.len() > PAGE_ITEMS_MAX as usize {
             return Err(Refusal::field("ids", format!("at most {PAGE_ITEMS_MAX} items, not {}", ids.len())));
         }
-        Ok(shown::items(&self.fetch(ids.iter().map(|id| ItemKey::from(*id)))))
+        Ok(shown::items(&self.offered_rows(&ids.iter().map(|id| ItemKey::from(*id)).collect::<Vec<_>>())))
     }
 
-    /// A page of a search.
-    pub(crate) fn search(&self, query: &proto::Search) -> Result<Bytes, Refusal> {
-        query.category.map_or(Ok(()), validate::category)?;
-        let wanted = Wanted {
-            category: query.category,
-            keywords: validate::searched(&query.keywords)?,
-            after: query.after.map(|after| Match { matched: after.matched, created: after.created }),
-            limit: validate::limit(query.limit)?,
+    /// A page for each of these searches.
+    pub(crate) fn search(&self, searches: &[Wanted]) -> Vec<Bytes> {
+        let (pages, keys) = self.search.find(searches);
+        let mut rows = keys.iter().zip(self.items.get_many(&keys));
+        let mut page = Vec::new();
+        let show = |found: Found| {
+            page.clear();
+            page.extend(rows.by_ref().take(found.len).filter_map(offered));
+            let next = found.next.map(|Match { matched, created }| proto::SearchCursor { matched, created });
+            shown::page(&page, next, None)
         };
-        let found = self.search.find(&wanted);
-        let next_search =
-            found.next.map(|next| proto::SearchCursor { matched: next.matched, created: next.created });
-        Ok(shown::page(&self.fetch(found.items.into_iter()), next_search, None))
+        pages.into_iter().map(show).collect()
     }
 
     /// A seller's own items, with a quantity of 0 too, in the order of their ids.
@@ -48,14 +47,26 @@ impl ProductDb {
         let more = keys.len() > limit;
         keys.truncate(limit);
         let next_item = keys.last().filter(|_| more).map(|last| ItemId::from(*last));
-        Ok(shown::page(&self.fetch(keys.into_iter()), None, next_item))
+        Ok(shown::page(&self.offered_rows(&keys), None, next_item))
     }
 
     /// Those of these items that are offered, fetched from memory together.
-    pub(crate) fn fetch(&self, keys: impl ExactSizeIterator<Item = ItemKey>) -> Vec<(ItemKey, &Item)> {
-        let mut rows = self.items.get_many(keys);
-        rows.iter().for_each(|(_, item)| item.prefetch());
-        rows.retain(|(_, item)| item.is_offered());
-        rows
+    fn offered_rows(&self, keys: &[ItemKey]) -> Vec<(ItemKey, &Item)> {
+        keys.iter().zip(self.items.get_many(keys)).filter_map(offered).collect()
     }
+}
+
+/// The search that a query asks for.
+pub fn wanted(query: &proto::Search) -> Result<Wanted, Refusal> {
+    query.category.map_or(Ok(()), validate::category)?;
+    Ok(Wanted {
+        category: query.category,
+        keywords: validate::searched(&query.keywords)?,
+        after: query.after.map(|after| Match { matched: after.matched, created: after.created }),
+        limit: validate::limit(query.limit)?,
+    })
+}
+
+fn offered<'a>((key, row): (&ItemKey, Option<&'a Item>)) -> Option<(ItemKey, &'a Item)> {
+    Some((*key, row.filter(|item| item.is_offered())?))
 }

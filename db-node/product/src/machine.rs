@@ -11,7 +11,7 @@ use crate::bounds::FORGET_ALONG;
 use crate::request::{self, Decoded, Identity, Request};
 use crate::state::ProductDb;
 use crate::sweep::ANSWER_KEPT_MS;
-use crate::validate;
+use crate::{listing, validate};
 
 /// What so many commands need is fetched from memory together, and is still at hand for the last of them.
 const PREFETCHED: usize = 64;
@@ -40,16 +40,35 @@ impl StateMachine for ProductDb {
     }
 
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
-        Ok(match request::query(query)? {
-            query::Body::GetItems(get) => self.get_items(&get.ids).unwrap_or_else(refused),
-            query::Body::Search(search) => self.search(&search).unwrap_or_else(refused),
-            query::Body::ListItemsOfSeller(list) => {
-                self.items_of_seller(list.seller_id, list.limit, list.after).unwrap_or_else(refused)
-            }
-            query::Body::GetSellerRating(get) => encode(self.seller_rating(get.seller_id)),
-            query::Body::GetTotals(_) => encode(Body::Totals(self.books().to_proto())),
-            query::Body::ListSold(list) => self.list_sold(local_now, list.limit).map_or_else(refused, encode),
-        })
+        self.query_all(local_now, &[query]).swap_remove(0)
+    }
+
+    fn query_all(&self, local_now: Timestamp, queries: &[&[u8]]) -> Vec<Result<Bytes, Malformed>> {
+        // Searches are answered together, into these places among the responses.
+        let (mut searches, mut places) = (Vec::new(), Vec::new());
+        let respond = |(place, query): (usize, &&[u8])| {
+            Ok(match request::query(query)? {
+                query::Body::GetItems(get) => self.get_items(&get.ids).unwrap_or_else(refused),
+                query::Body::Search(search) => listing::wanted(&search).map_or_else(refused, |wanted| {
+                    searches.push(wanted);
+                    places.push(place);
+                    Bytes::new()
+                }),
+                query::Body::ListItemsOfSeller(list) => {
+                    self.items_of_seller(list.seller_id, list.limit, list.after).unwrap_or_else(refused)
+                }
+                query::Body::GetSellerRating(get) => encode(self.seller_rating(get.seller_id)),
+                query::Body::GetTotals(_) => encode(Body::Totals(self.books().to_proto())),
+                query::Body::ListSold(list) => {
+                    self.list_sold(local_now, list.limit).map_or_else(refused, encode)
+                }
+            })
+        };
+        let mut responses: Vec<_> = queries.iter().enumerate().map(respond).collect();
+        for (place, page) in places.into_iter().zip(self.search(&searches)) {
+            responses[place] = Ok(page);
+        }
+        responses
     }
 
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes> {
@@ -79,7 +98,7 @@ impl ProductDb {
         let commands = || commands.iter().flatten();
         self.answers.prefetch(commands().filter_map(|(identity, _)| Some(&identity.as_ref()?.key)));
         let items: Vec<_> = commands().filter_map(|(_, request)| request.item()).collect();
-        self.fetch(items.iter().copied());
+        std::hint::black_box(self.items.get_many(&items));
         self.items.prefetch_for_changes(items.into_iter());
     }
 

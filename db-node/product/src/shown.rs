@@ -12,15 +12,17 @@ use prost::encoding::WireType;
 use crate::item::{Item, ItemKey};
 
 /// Fields of `Response`.
-const ITEM: u32 = 4;
-const ITEMS: u32 = 8;
-const ITEM_PAGE: u32 = 9;
+const ITEM: u8 = 4;
+const ITEMS: u8 = 8;
+const ITEM_PAGE: u8 = 9;
 /// Most items take less.
 const ITEM_BYTES: usize = 128;
+/// Five fields that are numbers take less.
+const NUMBERS_BYTES: usize = 64;
 
 /// A `Response` with an `Item`.
 pub fn item(key: ItemKey, item: &Item) -> Bytes {
-    let mut bytes = Vec::with_capacity(ITEM_BYTES);
+    let mut bytes = Vec::with_capacity(ITEM_BYTES + NUMBERS_BYTES);
     delimited(ITEM, &mut bytes, |bytes| put_item(key, item, bytes));
     bytes.into()
 }
@@ -40,7 +42,7 @@ pub fn page(
     response(ITEM_PAGE, rows, &cursors.encode_to_vec())
 }
 
-fn response(field: u32, rows: &[(ItemKey, &Item)], other_fields: &[u8]) -> Bytes {
+fn response(field: u8, rows: &[(ItemKey, &Item)], other_fields: &[u8]) -> Bytes {
     let mut bytes = Vec::with_capacity((rows.len() + 1) * ITEM_BYTES);
     delimited(field, &mut bytes, |bytes| {
         for (key, item) in rows {
@@ -52,62 +54,88 @@ fn response(field: u32, rows: &[(ItemKey, &Item)], other_fields: &[u8]) -> Bytes
 }
 
 fn put_item(key: ItemKey, item: &Item, bytes: &mut Vec<u8>) {
-    delimited(1, bytes, |bytes| {
-        number(1, key.category.into(), bytes);
-        number(2, key.number, bytes);
-    });
-    number(2, item.seller, bytes);
+    let mut numbers = Numbers::default();
+    numbers.put(1, key.category.into());
+    numbers.put(2, key.number);
+    // These two make up the id, and take less than 128 bytes.
+    let id_bytes = numbers.len as u8;
+    numbers.put(2, item.seller);
+    bytes.extend_from_slice(&[tag(1, WireType::LengthDelimited), id_bytes]);
+    numbers.append_to(bytes);
     text(3, &item.name, bytes);
     item.keywords.iter().for_each(|keyword| text(4, keyword, bytes));
-    number(5, proto::Condition::from(item.condition) as u64, bytes);
-    number(6, item.price_cents, bytes);
-    number(7, item.quantity, bytes);
-    number(8, item.thumbs_up, bytes);
-    number(9, item.thumbs_down, bytes);
+    let mut rest = Numbers::default();
+    rest.put(5, proto::Condition::from(item.condition) as u64);
+    rest.put(6, item.price_cents);
+    rest.put(7, item.quantity);
+    rest.put(8, item.thumbs_up);
+    rest.put(9, item.thumbs_down);
+    rest.append_to(bytes);
 }
 
-#[inline(always)]
-fn number(field: u32, number: u64, bytes: &mut Vec<u8>) {
-    if number != 0 {
-        tag(field, WireType::Varint, bytes);
-        varint(number, bytes);
+/// Up to five fields that are numbers. A vector would be asked for each byte whether it has room.
+struct Numbers {
+    bytes: [u8; NUMBERS_BYTES],
+    len: usize,
+}
+
+impl Default for Numbers {
+    fn default() -> Self {
+        Numbers { bytes: [0; NUMBERS_BYTES], len: 0 }
     }
 }
 
-#[inline(always)]
-fn tag(field: u32, wire_type: WireType, bytes: &mut Vec<u8>) {
-    varint(u64::from(field) << 3 | wire_type as u64, bytes);
-}
-
-/// prost's own, which writes to any buffer, took half of the time to encode a page.
-#[inline(always)]
-fn varint(mut number: u64, bytes: &mut Vec<u8>) {
-    while number >= 0x80 {
-        bytes.push(number as u8 | 0x80);
-        number >>= 7;
+impl Numbers {
+    #[inline(always)]
+    fn put(&mut self, field: u8, mut number: u64) {
+        if number != 0 {
+            self.push(tag(field, WireType::Varint));
+            while number >= 0x80 {
+                self.push(number as u8 | 0x80);
+                number >>= 7;
+            }
+            self.push(number as u8);
+        }
     }
-    bytes.push(number as u8);
+
+    #[inline(always)]
+    fn push(&mut self, byte: u8) {
+        self.bytes[self.len] = byte;
+        self.len += 1;
+    }
+
+    #[inline(always)]
+    fn append_to(&self, bytes: &mut Vec<u8>) {
+        // A copy of a fixed size takes no call and no branch.
+        let end = bytes.len() + self.len;
+        bytes.extend_from_slice(&self.bytes);
+        bytes.truncate(end);
+    }
+}
+
+/// Of a field below 16.
+#[inline(always)]
+fn tag(field: u8, wire_type: WireType) -> u8 {
+    field << 3 | wire_type as u8
 }
 
 #[inline(always)]
-fn text(field: u32, text: &str, bytes: &mut Vec<u8>) {
-    tag(field, WireType::LengthDelimited, bytes);
-    varint(text.len() as u64, bytes);
-    bytes.extend_from_slice(text.as_bytes());
+fn text(field: u8, text: &str, bytes: &mut Vec<u8>) {
+    delimited(field, bytes, |bytes| bytes.extend_from_slice(text.as_bytes()));
 }
 
 /// A field whose length is known only when it is written. One byte is kept free for that, which is mostly enough.
-fn delimited(field: u32, bytes: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>)) {
-    tag(field, WireType::LengthDelimited, bytes);
-    let at = bytes.len();
-    bytes.push(0);
+#[inline(always)]
+fn delimited(field: u8, bytes: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>)) {
+    bytes.extend_from_slice(&[tag(field, WireType::LengthDelimited), 0]);
+    let start = bytes.len();
     content(bytes);
-    match bytes.len() - at - 1 {
-        short @ ..0x80 => bytes[at] = short as u8,
+    match bytes.len() - start {
+        short @ ..0x80 => bytes[start - 1] = short as u8,
         long => {
             let mut length = Vec::new();
-            varint(long as u64, &mut length);
-            bytes.splice(at..=at, length);
+            prost::encoding::encode_varint(long as u64, &mut length);
+            bytes.splice(start - 1..start, length);
         }
     }
 }

@@ -145,3 +145,22 @@ fn the_index_is_part_of_what_replicas_are_compared_by() {
     assert_ne!(index(1, "red"), index(1, "blue"));
     assert_ne!(index(1, "red"), index(2, "red"));
 }
+
+/// A rare keyword's items are picked by their tags, and a common one's are met with the category's.
+#[test]
+fn a_category_shows_the_same_while_a_keyword_becomes_common_and_rare_again() {
+    let (mut shop, mut wanted) = (Shop::default(), Vec::new());
+    // Another category with the same tag, and one with another.
+    let categories = [1, 1 + (1 << 16), 2, 2, 2];
+    let mut all = Vec::new();
+    for (at, category) in categories.into_iter().cycle().take(200).enumerate() {
+        all.push(shop.register(item(category, &format!("item {at}"), &["red"])).id.unwrap());
+        wanted.splice(..0, all.last().filter(|id| id.category == 1).copied());
+        assert_eq!(shop.found(Some(1), &["red"], 7), wanted);
+    }
+    for sold_out in all {
+        shop.run(update(sold_out, -(shoe().quantity as i64)));
+        wanted.retain(|id| *id != sold_out);
+        assert_eq!(shop.found(Some(1), &["red"], 7), wanted);
+    }
+}

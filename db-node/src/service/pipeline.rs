@@ -128,7 +128,7 @@ enum Taken {
 }
 
 /// Starts a call, or answers it at once when it is malformed or a bound is reached.
-fn take(shared: &Shared, call: Call, free: usize) -> Taken {
+fn take(shared: &Arc<Shared>, call: Call, free: usize) -> Taken {
     let id = call.id;
     let (Some(call::Body::Command(bytes)) | Some(call::Body::Query(bytes))) = &call.body else {
         return Taken::Answered(reply(
@@ -142,11 +142,11 @@ fn take(shared: &Shared, call: Call, free: usize) -> Taken {
     }
     let permits = if free > 0 { place(shared, bytes.len()) } else { None };
     let Some(permits) = permits else { return Taken::Answered(overloaded(id)) };
-    let group = shared.group.clone();
+    let shared = Arc::clone(shared);
     let answer = async move {
         let outcome = match call.body {
-            Some(call::Body::Command(command)) => group.execute(command).await,
-            Some(call::Body::Query(query)) => group.query(query).await,
+            Some(call::Body::Command(command)) => shared.group.execute(command).await,
+            Some(call::Body::Query(query)) => shared.group.query(query).await,
             None => Err(Failure::Malformed("a call without a command or a query".into())),
         };
         drop(permits);

@@ -32,7 +32,8 @@ const BATCH: usize = 2048;
 const UNDER_WAY: usize = 4;
 /// For so long a batch waits for the confirmation before its own. One that takes longer may never come.
 const TURN_WAIT: Duration = Duration::from_millis(10);
-/// For so long a batch is answered on the worker that has it. Another thread would cost each query half as much again, but work
+/// For so long, and to the end of those that are answered together, a batch is answered on the worker that has it.
+/// Another thread would cost each query half as much again, but work
 /// beside this one, and keep no message waiting.
 const AT_ONCE: Duration = Duration::from_micros(300);
 /// Of the rest so many are answered by one thread in a row.
@@ -158,14 +159,7 @@ impl Reads {
             }
             let replica = self.replica.clone();
             // Nobody waits for the thread: the answers say when it is done.
-            runtime::blocking(move || {
-                // All are found before any is told: each by itself would wake the worker, and leave in a write of its own.
-                let responses: Vec<_> = slice.iter().map(|query| replica.query(now, &query.query)).collect();
-                for (query, response) in slice.into_iter().zip(responses) {
-                    // Whoever no longer waits needs no answer.
-                    let _ = query.answer.send(response.map_err(|malformed| Failure::Malformed(malformed.0)));
-                }
-            });
+            runtime::blocking(move || replica.answer(now, slice));
         }
     }
 }

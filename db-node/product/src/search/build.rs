@@ -1,13 +1,13 @@
 //! The index of a state that was just loaded, built in one go, which is several times quicker than item by item.
 
 use std::collections::{BTreeMap, HashMap};
+use std::hash::Hash;
 use std::sync::Arc;
 
 use agora_machine::DenseMap;
-use smallstr::SmallString;
 
-use super::SearchIndex;
-use super::posting::Posting;
+use super::posting::{Posting, Tag};
+use super::{Keyword, Lists, SearchIndex};
 use crate::item::{Item, ItemKey};
 
 /// The index over those of these items that are shown.
@@ -27,11 +27,11 @@ pub fn build(items: &DenseMap<ItemKey, Item>) -> Result<SearchIndex, ItemKey> {
 /// An index without keywords.
 fn by_age(items: &DenseMap<ItemKey, Item>) -> Result<SearchIndex, ItemKey> {
     let mut by_age = Vec::with_capacity(items.len());
-    let mut categories: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
+    let mut categories: BTreeMap<u32, Vec<(u64, Tag)>> = BTreeMap::new();
     for (key, item) in items.iter() {
         by_age.push((item.created, key.number, key.category, item.is_shown()));
         if item.is_shown() {
-            categories.entry(key.category).or_default().push(item.created);
+            categories.entry(key.category).or_default().push((item.created, Tag::of(key.category)));
         }
     }
     by_age.sort_unstable_by_key(|(created, ..)| *created);
@@ -40,11 +40,10 @@ fn by_age(items: &DenseMap<ItemKey, Item>) -> Result<SearchIndex, ItemKey> {
     }
     by_age.retain(|(.., is_shown)| *is_shown);
     let mut index = SearchIndex {
-        all: Posting::of(by_age.iter().map(|(created, ..)| *created).collect()),
-        categories: categories
-            .into_iter()
-            .map(|(category, created)| (category, Posting::of(created)))
-            .collect(),
+        all: Posting::of(
+            by_age.iter().map(|(created, _, category, _)| (*created, Tag::of(*category))).collect(),
+        ),
+        categories: lists(categories),
         ..SearchIndex::default()
     };
     let keys =
@@ -55,19 +54,21 @@ fn by_age(items: &DenseMap<ItemKey, Item>) -> Result<SearchIndex, ItemKey> {
 
 /// Creation numbers are gathered first and made posting lists of afterwards, one after the other: to go back and forth between all
 /// lists would take three times as long, waiting for memory.
-fn by_keyword(items: &DenseMap<ItemKey, Item>) -> imbl::HashMap<Arc<str>, Posting> {
+fn by_keyword(items: &DenseMap<ItemKey, Item>) -> Lists<Keyword> {
     // A quick hash will do: the words were chosen before its seed was.
-    let mut keywords: HashMap<SmallString<[u8; 16]>, Vec<u64>, foldhash::fast::RandomState> =
-        HashMap::default();
-    for (_, item) in items.iter().filter(|(_, item)| item.is_shown()) {
+    let mut keywords: HashMap<Keyword, Vec<(u64, Tag)>, foldhash::fast::RandomState> = HashMap::default();
+    for (key, item) in items.iter().filter(|(_, item)| item.is_shown()) {
+        let member = (item.created, Tag::of(key.category));
         for keyword in item.keywords.lower_case() {
             match keywords.get_mut(&*keyword) {
-                Some(created) => created.push(item.created),
-                None => drop(keywords.insert(SmallString::from_str(&keyword), vec![item.created])),
+                Some(members) => members.push(member),
+                None => drop(keywords.insert(Keyword::from_str(&keyword), vec![member])),
             }
         }
     }
-    let posting =
-        |(keyword, created): (SmallString<_>, _)| (Arc::<str>::from(keyword.as_str()), Posting::of(created));
-    keywords.into_iter().map(posting).collect()
+    lists(keywords)
+}
+
+fn lists<K: Clone + Eq + Hash>(gathered: impl IntoIterator<Item = (K, Vec<(u64, Tag)>)>) -> Lists<K> {
+    gathered.into_iter().map(|(key, members)| (key, Arc::new(Posting::of(members)))).collect()
 }

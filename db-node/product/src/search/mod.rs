@@ -1,8 +1,8 @@
 //! The search index: which items are on sale, by category and by keyword, in the order of their creation.
 //!
 //! Each category, each keyword (in lower case) and all items together have a posting list. A search within a category
-//! meets the category's list with the keywords', chunk by chunk; so there is no list for each pair of a category and
-//! a keyword, which would double the index for nothing: the meeting costs less than the page's rows.
+//! picks from the lists of rare keywords by their tags (`tagged`), and meets those of others with the category's, chunk by chunk
+//! (`ranked`); so there is no list for each pair of a category and a keyword, which would double the index.
 //!
 //! An item is in the index exactly while a search shows it: offered, with a quantity above 0. Its place in the order is
 //! its creation number, which nothing changes; that is why a cursor stays where it is while items come and go.
@@ -15,26 +15,34 @@ mod members;
 mod posting;
 mod ranked;
 mod scan;
+mod sieve;
+mod tagged;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
 
-use agora_machine::{DenseMap, Record};
-use imbl::{HashMap, OrdMap};
+use agora_machine::{DenseMap, Record, prefetch};
+use smallstr::SmallString;
 
 use crate::item::{Item, ItemKey};
 use crate::keywords::Keywords;
 pub use build::build;
-use posting::Posting;
+use posting::{Posting, Tag};
 pub use ranked::Match;
+use scan::Scratch;
+
+/// In lower case. It lies in its table, unless it is unusually long.
+type Keyword = SmallString<[u8; 16]>;
+/// Posting lists by what their items have in common.
+type Lists<K> = imbl::HashMap<K, Arc<Posting>>;
 
 /// The index over all items that are on sale.
 #[derive(Clone, Debug, Default)]
 pub struct SearchIndex {
     all: Posting,
-    categories: OrdMap<u32, Posting>,
-    keywords: HashMap<Arc<str>, Posting>,
+    categories: Lists<u32>,
+    keywords: Lists<Keyword>,
     /// Which item a creation number is.
     items: DenseMap<u64, ItemKey>,
 }
@@ -49,41 +57,50 @@ pub struct Wanted {
 
 /// What a search found.
 pub struct Found {
-    pub items: Vec<ItemKey>,
-    /// The place of the last item, if there are more behind it.
+    /// So many items.
+    pub len: usize,
+    /// The place of the last one, if there are more behind it.
     pub next: Option<Match>,
+}
+
+/// The posting lists that a search walks.
+enum Walk<'a> {
+    /// None has anything for it.
+    Nothing,
+    /// One, all of whose members match so many keywords.
+    One(&'a Posting, u32),
+    /// Those of several keywords.
+    Everywhere(Vec<&'a Posting>),
+    /// A category's, which has that tag, and those of the keywords.
+    Within((Tag, &'a Posting), Vec<&'a Posting>),
 }
 
 impl SearchIndex {
     /// Takes an item in that is shown from now on.
     pub fn show(&mut self, key: ItemKey, item: &Item) {
-        self.all.insert(item.created);
-        self.categories.entry(key.category).or_default().insert(item.created);
+        let tag = Tag::of(key.category);
+        self.all.insert(item.created, tag);
+        Arc::make_mut(self.categories.entry(key.category).or_default()).insert(item.created, tag);
         for keyword in item.keywords.lower_case() {
-            match self.keywords.get_mut(&*keyword) {
-                Some(posting) => posting.insert(item.created),
-                None => {
-                    let mut posting = Posting::default();
-                    posting.insert(item.created);
-                    self.keywords.insert(keyword.into(), posting);
-                }
-            }
+            let list = self.keywords.entry(Keyword::from_str(&keyword)).or_default();
+            Arc::make_mut(list).insert(item.created, tag);
         }
         self.items.insert(item.created, key);
     }
 
     /// Drops an item that is no longer shown.
     pub fn hide(&mut self, key: ItemKey, item: &Item) {
-        self.all.remove(item.created);
-        if let Some(posting) = self.categories.get_mut(&key.category) {
-            posting.remove(item.created);
+        let tag_of = |created| Tag::of(self.items.get(&created).map_or(0, |key| key.category));
+        self.all.remove(item.created, tag_of);
+        if let Some(posting) = self.categories.get_mut(&key.category).map(Arc::make_mut) {
+            posting.remove(item.created, tag_of);
             if posting.is_empty() {
                 self.categories.remove(&key.category);
             }
         }
         for keyword in item.keywords.lower_case() {
-            if let Some(posting) = self.keywords.get_mut(&*keyword) {
-                posting.remove(item.created);
+            if let Some(posting) = self.keywords.get_mut(&*keyword).map(Arc::make_mut) {
+                posting.remove(item.created, tag_of);
                 if posting.is_empty() {
                     self.keywords.remove(&*keyword);
                 }
@@ -92,11 +109,13 @@ impl SearchIndex {
         self.items.remove(&item.created);
     }
 
-    /// All that is in here, in a fixed order.
+    /// The members of all lists, and which items they are, in a fixed order. How a list keeps them depends on its history.
     pub fn records(&self) -> impl Iterator<Item = Record> + '_ {
         let mut keywords: Vec<_> = self.keywords.iter().collect();
-        keywords.sort_unstable_by_key(|(keyword, _)| *keyword);
-        let categories = self.categories.iter().map(|(category, list)| list.record(&category.to_be_bytes()));
+        keywords.sort_unstable_by_key(|(keyword, _)| keyword.as_str());
+        let mut categories: Vec<_> = self.categories.iter().collect();
+        categories.sort_unstable_by_key(|(category, _)| *category);
+        let categories = categories.into_iter().map(|(category, list)| list.record(&category.to_be_bytes()));
         let keywords = keywords.into_iter().map(|(keyword, list)| list.record(keyword.as_bytes()));
         let items = self.items.iter().map(|(created, item)| Record {
             key: created.to_be_bytes().to_vec().into(),
@@ -105,33 +124,78 @@ impl SearchIndex {
         std::iter::once(self.all.record(b"")).chain(categories).chain(keywords).chain(items)
     }
 
-    /// A page of a search.
-    pub fn find(&self, wanted: &Wanted) -> Found {
-        // One more than the page has: whether there are more.
-        let mut matches = self.matches(wanted, wanted.limit + 1);
-        let more = matches.len() > wanted.limit;
-        matches.truncate(wanted.limit);
-        let items = self.items.get_many(matches.iter().map(|found| found.created));
-        Found {
-            items: items.into_iter().map(|(_, key)| *key).collect(),
-            next: matches.last().copied().filter(|_| more),
+    /// A page for each of these searches, and the items of all pages, one behind the other.
+    pub fn find(&self, searches: &[Wanted]) -> (Vec<Found>, Vec<ItemKey>) {
+        let walks: Vec<_> = searches.iter().map(|wanted| self.walk(wanted)).collect();
+        let mut created = Vec::with_capacity(searches.iter().map(|wanted| wanted.limit).sum());
+        let (mut pages, mut scratch) = (Vec::with_capacity(searches.len()), None);
+        walks.iter().take(1).for_each(Walk::prefetch);
+        for (at, (walk, wanted)) in walks.iter().zip(searches).enumerate() {
+            // The next one's lists come from memory while this one's are walked.
+            walks.iter().skip(at + 1).take(1).for_each(Walk::prefetch);
+            // One more than the page has: whether there are more.
+            let mut matches = walk.matches(wanted.after, wanted.limit + 1, &mut scratch);
+            let more = matches.len() > wanted.limit;
+            matches.truncate(wanted.limit);
+            created.extend(matches.iter().map(|found| found.created));
+            pages.push(Found { len: matches.len(), next: matches.last().copied().filter(|_| more) });
+        }
+        let keys = self.items.get_many(&created).into_iter();
+        // Each member of a list is there; were one not, no item would have its key.
+        (pages, keys.map(|key| key.copied().unwrap_or(ItemKey::MAX)).collect())
+    }
+
+    fn walk(&self, wanted: &Wanted) -> Walk<'_> {
+        let category = match wanted.category.map(|category| (category, self.categories.get(&category))) {
+            None => None,
+            Some((_, None)) => return Walk::Nothing,
+            Some((category, Some(list))) => Some((Tag::of(category), prefetched(list))),
+        };
+        if wanted.keywords.is_empty() {
+            return Walk::One(category.map_or(&self.all, |(_, list)| list), 0);
+        }
+        // A keyword that no item has matches nothing, and counts for nothing.
+        let lists: Vec<_> = wanted
+            .keywords
+            .lower_case()
+            .filter_map(|keyword| self.keywords.get(&*keyword).map(prefetched))
+            .collect();
+        match (category, lists.as_slice()) {
+            (_, []) => Walk::Nothing,
+            (None, [one]) => Walk::One(one, 1),
+            (None, _) => Walk::Everywhere(lists),
+            (Some(category), _) => Walk::Within(category, lists),
+        }
+    }
+}
+
+fn prefetched(list: &Arc<Posting>) -> &Posting {
+    prefetch::<Posting>(list);
+    list
+}
+
+impl Walk<'_> {
+    fn prefetch(&self) {
+        match self {
+            // Of a single list only the end is read.
+            Walk::Nothing | Walk::One(..) => {}
+            Walk::Everywhere(lists) => lists.iter().for_each(|list| list.prefetch()),
+            Walk::Within(_, lists) => lists.iter().for_each(|list| list.prefetch_tags()),
         }
     }
 
-    fn matches(&self, wanted: &Wanted, most: usize) -> Vec<Match> {
-        let category = match wanted.category.map(|category| self.categories.get(&category)) {
-            None => None,
-            Some(None) => return Vec::new(),
-            of_category => of_category.flatten(),
-        };
-        let asked = !wanted.keywords.is_empty();
-        // A keyword that no item has matches nothing, and counts for nothing.
-        let lists: Vec<&Posting> =
-            wanted.keywords.lower_case().filter_map(|keyword| self.keywords.get(&*keyword)).collect();
-        match (category, lists.as_slice()) {
-            (category, []) if !asked => newest(category.unwrap_or(&self.all), 0, wanted.after, most),
-            (None, [one]) => newest(one, 1, wanted.after, most),
-            (category, lists) => ranked::best(category, lists, wanted.after, most),
+    fn matches(&self, after: Option<Match>, most: usize, scratch: &mut Option<Box<Scratch>>) -> Vec<Match> {
+        let mut ranked =
+            |category, lists| ranked::best(category, lists, after, most, scratch.get_or_insert_default());
+        match self {
+            Walk::Nothing => Vec::new(),
+            Walk::One(list, matched) => newest(list, *matched, after, most),
+            Walk::Everywhere(lists) => ranked(None, lists),
+            Walk::Within(within @ (_, category), lists) => tagged::best(*within, lists, after, most)
+                .unwrap_or_else(|| {
+                    lists.iter().chain([category]).for_each(|list| list.prefetch());
+                    ranked(Some(category), lists)
+                }),
         }
     }
 }

@@ -3,15 +3,18 @@
 //! Most lists have few members in each chunk. Those are packed into one array, chunk behind chunk, so that a search waits for memory
 //! once for a list, and not once for each of its chunks. A chunk with more has an array or a bitmap of its own, which clones share
 //! until one of them changes it.
+//!
+//! A packed member has a tag, which tells of its category. So the few of a rare word's items that are of one category are found
+//! without a look at the others that this category has.
 
 use std::ops::Range;
 use std::sync::Arc;
 
-use agora_machine::Record;
+use agora_machine::{Record, prefetch};
 
 use super::members::{CHUNK, Members, WORDS, Words, bit, has, set, word};
 
-/// Of a chunk so many members are packed at most. So what a change moves, and a clone copies, is at most 4 KiB of a list for each
+/// Of a chunk so many members are packed at most. So what a change moves, and a clone copies, is at most 8 KiB of a list for each
 /// million items ever registered.
 const PACKED_MAX: usize = 128;
 /// Above this an array takes more memory than a bitmap.
@@ -21,7 +24,17 @@ const SORTED_MIN: usize = 96;
 pub const BITS_MIN: usize = 3072;
 /// So many chunks are fetched ahead: those of the last two million items.
 const PREFETCHED: usize = 32;
-const IN_A_CACHE_LINE: usize = 32;
+const TAGS_AT_ONCE: usize = 32;
+
+/// The low bits of a member's category.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tag(u16);
+
+impl Tag {
+    pub fn of(category: u32) -> Tag {
+        Tag(category as u16)
+    }
+}
 
 #[derive(Clone, Debug)]
 struct Chunk {
@@ -62,6 +75,8 @@ pub struct Posting {
     chunks: Vec<Chunk>,
     /// The members of the chunks that are packed, in the order of their creation.
     packed: Vec<u16>,
+    /// One for each of those.
+    tags: Vec<Tag>,
 }
 
 /// A creation number as its chunk's base and its place there.
@@ -84,16 +99,21 @@ fn place_in(sorted: &[u16], low: u16) -> Result<usize, usize> {
     }
 }
 
+fn last<T>(all: &[T], most: usize) -> &[T] {
+    &all[all.len().saturating_sub(most)..]
+}
+
 impl Posting {
-    /// Of these numbers, in any order.
-    pub fn of(mut created: Vec<u64>) -> Posting {
-        created.sort_unstable();
-        created.dedup();
+    /// Of these creation numbers, in any order.
+    pub fn of(mut members: Vec<(u64, Tag)>) -> Posting {
+        members.sort_unstable_by_key(|(created, _)| *created);
+        members.dedup_by_key(|(created, _)| *created);
         let mut posting = Posting::default();
-        for chunk in created.chunk_by(|a, b| split(*a).0 == split(*b).0) {
+        for chunk in members.chunk_by(|a, b| split(a.0).0 == split(b.0).0) {
             // No chunk is empty.
-            posting.chunks.push(Chunk { base: split(chunk[0]).0, len: chunk.len(), kept: Kept::Packed });
-            posting.packed.extend(chunk.iter().map(|created| split(*created).1));
+            posting.chunks.push(Chunk { base: split(chunk[0].0).0, len: chunk.len(), kept: Kept::Packed });
+            posting.packed.extend(chunk.iter().map(|(created, _)| split(*created).1));
+            posting.tags.extend(chunk.iter().map(|(_, tag)| tag));
             posting.fit(posting.chunks.len() - 1);
         }
         posting
@@ -103,7 +123,12 @@ impl Posting {
         self.chunks.is_empty()
     }
 
-    pub fn insert(&mut self, created: u64) {
+    pub fn contains(&self, created: u64) -> bool {
+        let (base, low) = split(created);
+        self.place(base).is_ok_and(|at| self.chunks[at].members(&self.packed[self.range(at)]).contains(low))
+    }
+
+    pub fn insert(&mut self, created: u64, tag: Tag) {
         let (base, low) = split(created);
         let at = self.place(base).unwrap_or_else(|at| {
             self.chunks.insert(at, Chunk { base, len: 0, kept: Kept::Packed });
@@ -113,7 +138,10 @@ impl Posting {
         match &mut self.chunks[at].kept {
             Kept::Packed => match place_in(&self.packed[range.clone()], low) {
                 Ok(_) => return,
-                Err(place) => self.packed.insert(range.start + place, low),
+                Err(place) => {
+                    self.packed.insert(range.start + place, low);
+                    self.tags.insert(range.start + place, tag);
+                }
             },
             Kept::Sorted(values) => match place_in(values, low) {
                 Ok(_) => return,
@@ -126,13 +154,17 @@ impl Posting {
         self.fit(at);
     }
 
-    pub fn remove(&mut self, created: u64) {
+    /// `tag_of` tells the tags of other members, should they be packed again.
+    pub fn remove(&mut self, created: u64, tag_of: impl Fn(u64) -> Tag) {
         let (base, low) = split(created);
         let Ok(at) = self.place(base) else { return };
         let range = self.range(at);
         match &mut self.chunks[at].kept {
             Kept::Packed => match place_in(&self.packed[range.clone()], low) {
-                Ok(place) => drop(self.packed.remove(range.start + place)),
+                Ok(place) => {
+                    self.packed.remove(range.start + place);
+                    self.tags.remove(range.start + place);
+                }
                 Err(_) => return,
             },
             Kept::Sorted(values) => match place_in(values, low) {
@@ -144,9 +176,13 @@ impl Posting {
         }
         self.chunks[at].len -= 1;
         self.fit(at);
+        if self.tags.len() < self.packed.len() {
+            let tags = self.packed[self.range(at)].iter().map(|low| tag_of(join(base, *low)));
+            self.tags.splice(range.start..range.start, tags);
+        }
     }
 
-    /// Gives a chunk the form that suits the number of its members.
+    /// Gives a chunk the form that suits the number of its members. One that is packed again lacks its tags then.
     fn fit(&mut self, at: usize) {
         let chunk = &self.chunks[at];
         let suits = match chunk.kept {
@@ -164,6 +200,7 @@ impl Posting {
         });
         lows.reverse();
         self.packed.drain(range.clone());
+        self.tags.drain(range.clone());
         if lows.is_empty() {
             self.chunks.remove(at);
         } else if lows.len() <= PACKED_MAX {
@@ -177,6 +214,7 @@ impl Posting {
             self.chunks[at].kept = Kept::Bits(Arc::new(words));
         }
         self.packed.shrink_to(2 * self.packed.len());
+        self.tags.shrink_to(2 * self.tags.len());
     }
 
     fn place(&self, base: u64) -> Result<usize, usize> {
@@ -217,15 +255,43 @@ impl Posting {
         }
     }
 
-    /// Has the processor fetch the newest members all at the same time, by a look at some. A walk would wait for one after the other.
-    pub fn prefetch(&self) {
-        let packed = self.packed.iter().rev().take(PREFETCHED * PACKED_MAX).step_by(IN_A_CACHE_LINE);
-        std::hint::black_box(packed.fold(0, |all, low| all ^ low));
-        for chunk in self.chunks.iter().rev().take(PREFETCHED) {
-            if let Kept::Sorted(values) = &chunk.kept {
-                std::hint::black_box((values.first().copied(), values.last().copied()));
+    /// Adds the members that have this tag. False: it can't tell, or there are more than `most` then.
+    pub fn tagged(&self, tag: Tag, most: usize, members: &mut Vec<u64>) -> bool {
+        if self.chunks.iter().any(|chunk| chunk.packed_len() == 0) {
+            return false;
+        }
+        let fits = |its: &Tag| *its == tag;
+        let (mut chunks, mut base, mut end) = (self.chunks.iter(), 0, 0);
+        for (block, tags) in self.tags.chunks(TAGS_AT_ONCE).enumerate() {
+            // Without a branch for each, so that all are compared at once.
+            if !tags.iter().fold(false, |any, its| any | fits(its)) {
+                continue;
+            }
+            for (at, _) in (block * TAGS_AT_ONCE..).zip(tags).filter(|(_, its)| fits(its)) {
+                while end <= at
+                    && let Some(chunk) = chunks.next()
+                {
+                    (base, end) = (chunk.base, end + chunk.len);
+                }
+                members.push(join(base, self.packed[at]));
+            }
+            if members.len() > most {
+                return false;
             }
         }
+        true
+    }
+
+    /// Has the processor fetch the newest chunks, and the tags of their packed members.
+    pub fn prefetch_tags(&self) {
+        prefetch(last(&self.chunks, PREFETCHED));
+        prefetch(last(&self.tags, PREFETCHED * PACKED_MAX));
+    }
+
+    /// Has the processor fetch the newest chunks, and those of their members that are packed.
+    pub fn prefetch(&self) {
+        prefetch(last(&self.chunks, PREFETCHED));
+        prefetch(last(&self.packed, PREFETCHED * PACKED_MAX));
     }
 
     /// Its chunks, the newest first.
@@ -276,6 +342,10 @@ mod tests {
 
     use super::*;
 
+    fn tag(created: u64) -> Tag {
+        Tag::of(created as u32 % 10)
+    }
+
     fn listed(posting: &Posting, before: Option<u64>, most: usize) -> Vec<u64> {
         let mut all = Vec::new();
         posting.descend(before, |created| {
@@ -291,7 +361,7 @@ mod tests {
         let mut posting = Posting::default();
         // In an order that opens chunks at the front, in the middle and at the end.
         for created in [3, 0, 5, 1, 4, 2].map(|at: usize| numbers[at]) {
-            posting.insert(created);
+            posting.insert(created, tag(created));
         }
         for before in [0, 1, 2, CHUNK - 1, CHUNK, CHUNK + 1, 3 * CHUNK, 7 * CHUNK + 3, u64::MAX] {
             let expected: Vec<u64> = numbers.into_iter().rev().filter(|created| *created < before).collect();
@@ -303,19 +373,19 @@ mod tests {
     #[test]
     fn chunks_without_members_are_dropped() {
         let mut posting = Posting::default();
-        posting.insert(9 * CHUNK);
-        posting.insert(9);
-        posting.remove(9 * CHUNK);
-        posting.remove(8 * CHUNK);
+        posting.insert(9 * CHUNK, tag(9 * CHUNK));
+        posting.insert(9, tag(9));
+        posting.remove(9 * CHUNK, tag);
+        posting.remove(8 * CHUNK, tag);
         assert_eq!(listed(&posting, None, 9), [9]);
-        posting.remove(9);
+        posting.remove(9, tag);
         assert!(posting.is_empty());
     }
 
     #[test]
     fn a_walk_skips_what_others_do_not_have() {
         let mut posting = Posting::default();
-        [0, 2, 5].iter().for_each(|base| posting.insert(base * CHUNK));
+        [0, 2, 5].iter().for_each(|base| posting.insert(base * CHUNK, tag(base * CHUNK)));
         let mut walk = posting.newest_first();
         assert_eq!(walk.base(), Some(5));
         assert!(walk.at(4).is_none());
@@ -328,16 +398,49 @@ mod tests {
 
     #[test]
     fn a_clone_does_not_see_later_changes() {
-        let mut posting = Posting::of((0..5000).chain([CHUNK]).collect());
+        let mut posting =
+            Posting::of((0..5000).chain([CHUNK]).map(|created| (created, tag(created))).collect());
         let clone = posting.clone();
-        posting.remove(4999);
-        posting.remove(CHUNK);
+        posting.remove(4999, tag);
+        posting.remove(CHUNK, tag);
         assert_eq!((listed(&clone, None, 2), listed(&posting, None, 1)), (vec![CHUNK, 4999], vec![4998]));
+    }
+
+    #[test]
+    fn tags_stay_with_their_members_and_come_back_when_those_are_packed_again() {
+        let tagged = |posting: &Posting, most| {
+            let mut members = Vec::new();
+            posting.tagged(Tag::of(3), most, &mut members).then_some(members)
+        };
+        let mut posting = Posting::of([3, 4, 200_003].map(|created| (created, tag(created))).to_vec());
+        let between = 100_000..100_000 + PACKED_MAX as u64 + 1;
+        between.clone().rev().take(20).for_each(|created| posting.insert(created, tag(created)));
+        posting.remove(100_113, tag);
+        assert_eq!(tagged(&posting, 3), Some(vec![3, 100_123, 200_003]));
+        assert_eq!(tagged(&posting, 2), None, "too many");
+        between.clone().for_each(|created| posting.insert(created, tag(created)));
+        assert_eq!(tagged(&posting, usize::MAX), None, "a chunk that is not packed has no tags");
+        between.clone().skip(5).for_each(|created| posting.remove(created, tag));
+        assert_eq!(tagged(&posting, 9), Some(vec![3, 100_003, 200_003]));
     }
 
     fn assert_equal(posting: &Posting, model: &BTreeSet<u64>, before: u64) {
         assert!(listed(posting, None, usize::MAX).iter().eq(model.iter().rev()));
         assert!(listed(posting, Some(before), usize::MAX).iter().eq(model.range(..before).rev()));
+        assert!(
+            model
+                .iter()
+                .step_by(7)
+                .all(|at| posting.contains(*at) && posting.contains(at + 1) == model.contains(&(at + 1)))
+        );
+        let packed =
+            posting.chunks.iter().flat_map(|chunk| std::iter::repeat_n(chunk.base, chunk.packed_len()));
+        assert!(
+            packed
+                .zip(&posting.packed)
+                .map(|(base, low)| tag(join(base, *low)))
+                .eq(posting.tags.iter().copied())
+        );
         for (base, members) in posting.newest_first() {
             let lows: Vec<u16> =
                 model.range(join(base, 0)..join(base + 1, 0)).map(|at| split(*at).1).collect();
@@ -372,15 +475,15 @@ mod tests {
                 let mut len = model.range(chunk.clone()).count();
                 while len < size {
                     let created = join(base, next());
-                    posting.insert(created);
-                    posting.insert(created);
+                    posting.insert(created, tag(created));
+                    posting.insert(created, tag(created));
                     len += usize::from(model.insert(created));
                 }
                 while len > size {
                     let from = model.range(join(base, next())..chunk.end);
                     let created = *from.chain(model.range(chunk.clone())).next().unwrap();
-                    posting.remove(created);
-                    posting.remove(created);
+                    posting.remove(created, tag);
+                    posting.remove(created, tag);
                     len -= usize::from(model.remove(&created));
                 }
                 assert_equal(&posting, &model, before);

@@ -24,14 +24,18 @@ pub struct Match {
 
 /// The first `most` matches behind `after`; restricted to a category's, if one is given. There are at most
 /// [`KEYWORDS`] lists.
-pub fn best(category: Option<&Posting>, lists: &[&Posting], after: Option<Match>, most: usize) -> Vec<Match> {
+pub fn best(
+    category: Option<&Posting>,
+    lists: &[&Posting],
+    after: Option<Match>,
+    most: usize,
+    scratch: &mut Scratch,
+) -> Vec<Match> {
     debug_assert!(lists.len() <= KEYWORDS);
-    lists.iter().copied().chain(category).for_each(Posting::prefetch);
     let mut page = Page::new(lists.len(), after, most);
     let mut category = category.map(Posting::newest_first);
     let mut walks: Vec<NewestFirst<'_>> = lists.iter().map(|list| list.newest_first()).collect();
     let mut members: Vec<Members<'_>> = Vec::with_capacity(walks.len());
-    let mut scratch = Scratch::default();
     while let Some(base) = walks.iter().filter_map(NewestFirst::base).max() {
         let Some(lowest) = page.lowest_needed() else { break };
         members.clear();
@@ -45,7 +49,7 @@ pub fn best(category: Option<&Posting>, lists: &[&Posting], after: Option<Match>
         };
         let Some(span) = Span::of(base, lowest, page.top, after) else { continue };
         if span.lowest <= members.len() {
-            scan(span, filter, &mut members, &mut page, &mut scratch);
+            scan(span, filter, &mut members, &mut page, scratch);
         }
     }
     page.matches()
@@ -108,6 +112,11 @@ impl Page {
             lowest = Some(tier);
         }
         lowest
+    }
+
+    /// Whether a tier takes no more.
+    pub fn is_full(&self, tier: usize) -> bool {
+        self.tiers[tier].len() >= self.most
     }
 
     /// Takes the next newest of its tier in, if there is room.

@@ -1,17 +1,21 @@
 //! The matches in one chunk.
 //!
-//! Short lists, as those of most words are, hardly ever meet: they are sieved through a bitmap, and only what is left is looked up.
+//! Short lists, as those of most words are, hardly ever meet: they are sieved, and only what is left is looked up. What
+//! is in just one of them comes from a merge, which ends when the page has enough.
 //!
 //! If only items in all lists are wanted, as with a single keyword, the shortest list is walked from its newest item on, for as long
 //! as the page has room. Else, if few items can be enough of a match, each of them is looked up in every list: an item with at
 //! least m of j lists is in one of the j - m + 1 shortest, and in the category. When that would be, or has become, too many
 //! look-ups, the lists are combined as bitmaps, 64 items at a time, with counters made of bits. So the work has a bound for any
-//! lists: twice [`SPARSE`] look-ups, and one pass over at most six bitmaps of 1,024 words, with at most 4,096 bits to set in each
+//! lists: [`SHORT`] look-ups in each list, and one pass over at most six bitmaps of 1,024 words, with at most 4,096 bits to set in each
 //! that is not kept as one: some 10 µs.
 
-use super::members::{Members, WORDS, Words, has, set, word};
+use agora_proto::limits::KEYWORDS;
+
+use super::members::{Members, WORDS, Words};
 use super::posting::{BITS_MIN, join};
 use super::ranked::{Page, Span};
+use super::sieve::Sieve;
 
 /// Most look-ups that are made one by one; beyond, the pass over the bitmaps is cheaper.
 const SPARSE: usize = 256;
@@ -21,12 +25,11 @@ const _: () = assert!(SHORT < BITS_MIN, "no short list is a bitmap");
 /// Words that are combined at a time, between two looks at which tiers are still needed.
 const BLOCK: usize = 16;
 
-/// Room that is used again from chunk to chunk.
+/// Room that is used again from chunk to chunk, and from search to search.
 #[derive(Default)]
 pub struct Scratch {
     candidates: Vec<u16>,
-    /// All zero between two uses.
-    sieve: Option<Words>,
+    sieve: Sieve,
     /// For the category, and for each list.
     bitmaps: Vec<Words>,
 }
@@ -40,9 +43,19 @@ pub fn scan(
     scratch: &mut Scratch,
 ) {
     let is_short = lists.iter().copied().chain(category).map(Members::len).sum::<usize>() <= SHORT;
-    if is_short && (category.is_some() || span.lowest > 1) {
-        sieve(category, lists, scratch);
-        return look_up(span, category, lists, page, &mut scratch.candidates);
+    if is_short {
+        let Scratch { sieve, candidates, .. } = scratch;
+        candidates.clear();
+        if let Some(category) = category {
+            sieve.in_one_of(category, lists, candidates);
+            return look_up(span, Some(category), lists, page, candidates);
+        }
+        sieve.in_several(lists, candidates);
+        look_up(Span { lowest: span.lowest.max(2), ..span }, None, lists, page, candidates);
+        if span.lowest == 1 {
+            in_just_one(span, lists, page);
+        }
+        return;
     }
     lists.sort_unstable_by_key(|list| list.len());
     if span.lowest == lists.len() {
@@ -73,24 +86,23 @@ pub fn scan(
     look_up(span, category, lists, page, candidates);
 }
 
-/// Makes those of these short lists the candidates that are in the category, or without one in more than one of them.
-fn sieve(category: Option<Members<'_>>, lists: &[Members<'_>], scratch: &mut Scratch) {
-    #[expect(clippy::unnecessary_lazy_evaluations, reason = "it would be cleared for each chunk")]
-    let seen = scratch.sieve.get_or_insert_with(|| [0; WORDS]);
-    let candidates = &mut scratch.candidates;
-    candidates.clear();
-    let (sieves, sieved) = match (&category, lists) {
-        (Some(category), _) => (std::slice::from_ref(category), lists),
-        (None, [sieves @ .., _]) => (sieves, &lists[1..]),
-        (None, []) => return,
-    };
-    for (at, list) in sieved.iter().enumerate() {
-        // Without a category each list is held against all before it.
-        set(seen, sieves.get(at).and_then(|sieve| sieve.sorted()).unwrap_or_default());
-        candidates.extend(list.sorted().unwrap_or_default().iter().filter(|low| has(seen, **low)));
-    }
-    for sieve in sieves {
-        sieve.sorted().unwrap_or_default().iter().for_each(|low| seen[word(*low)] = 0);
+/// Merges short lists, the newest first, until the page has enough of those items that only one of them has.
+fn in_just_one(span: Span, lists: &[Members<'_>], page: &mut Page) {
+    let mut rests: [&[u16]; KEYWORDS] = [&[]; KEYWORDS];
+    rests.iter_mut().zip(lists).for_each(|(rest, list)| *rest = list.sorted().unwrap_or_default());
+    let rests = &mut rests[..lists.len()];
+    while !page.is_full(1)
+        && let Some(&low) = rests.iter().filter_map(|rest| rest.last()).max()
+    {
+        let mut tier = 0;
+        for rest in rests.iter_mut() {
+            let has = usize::from(rest.last() == Some(&low));
+            *rest = &rest[..rest.len() - has];
+            tier += has;
+        }
+        if tier == 1 && span.wants(1, low) {
+            page.add(1, join(span.base, low));
+        }
     }
 }
 

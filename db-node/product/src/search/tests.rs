@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::*;
 
 use super::members::CHUNK;
-use super::posting::Posting;
+use super::posting::{Posting, Tag};
 use super::ranked::{Match, best};
+use super::scan::Scratch;
+use super::tagged;
 
 /// Creation numbers are below this: two chunks and a bit, with a chunk that nothing is in.
 const NUMBERS: u64 = 2 * CHUNK + 5_000;
@@ -54,8 +56,8 @@ proptest! {
     #[test]
     fn a_list_that_is_made_in_one_go_is_as_one_that_has_grown(spread in spread()) {
         let (numbers, mut grown) = (spread.numbers(), Posting::default());
-        numbers.iter().for_each(|number| grown.insert(*number));
-        let made = Posting::of(numbers.iter().rev().chain(numbers.first()).copied().collect());
+        numbers.iter().for_each(|number| grown.insert(*number, Tag::of(0)));
+        let made = Posting::of(numbers.iter().rev().chain(numbers.first()).map(|number| (*number, Tag::of(0))).collect());
         prop_assert_eq!(made.record(b""), grown.record(b""));
     }
 }
@@ -85,7 +87,7 @@ proptest! {
     ) {
         let posting = |numbers: &BTreeSet<u64>| {
             let mut posting = Posting::default();
-            numbers.iter().for_each(|created| posting.insert(*created));
+            numbers.iter().for_each(|created| posting.insert(*created, Tag::of(0)));
             posting
         };
         let lists: Vec<_> = lists.iter().map(Spread::numbers).collect();
@@ -93,11 +95,48 @@ proptest! {
         let postings: Vec<Posting> = lists.iter().map(posting).collect();
         let of_category = category.as_ref().map(posting);
         let all = counted(category.as_ref(), &lists);
+        let mut scratch = Scratch::default();
         for after in cursors {
-            let found = best(of_category.as_ref(), &postings.iter().collect::<Vec<_>>(), after, most);
+            let found = best(of_category.as_ref(), &postings.iter().collect::<Vec<_>>(), after, most, &mut scratch);
             let place = |found: &Match| (found.matched, found.created);
             let behind = all.iter().filter(|found| after.is_none_or(|after| place(found) < place(&after)));
             prop_assert_eq!(found, behind.take(most).copied().collect::<Vec<_>>(), "after {:?}", after);
+        }
+    }
+}
+
+/// The first and the last have the same tag.
+const CATEGORIES: [u32; 4] = [0, 1, 2, u16::MAX as u32 + 1];
+
+proptest! {
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+
+    /// Few numbers, so that short lists meet; in two chunks, at places that are the same to the sieve.
+    #[test]
+    fn short_lists_that_meet_give_what_counting_finds(
+        lists in prop::collection::vec(prop::collection::btree_set((0..8_u64, 0..3_u64), 0..12), 1..=5),
+        category in prop::option::of(prop::sample::select(&CATEGORIES[..])),
+        after in prop::option::of((0..7_u32, 0..8_u64, 0..3_u64)),
+        most in 1..30_usize,
+    ) {
+        let number = |(quarter, place)| quarter * CHUNK / 4 + place;
+        let its_category = |created: u64| CATEGORIES[(created % 7 % 4) as usize];
+        let posting = |numbers: &BTreeSet<u64>| {
+            Posting::of(numbers.iter().map(|created| (*created, Tag::of(its_category(*created)))).collect())
+        };
+        let lists: Vec<BTreeSet<_>> = lists.into_iter().map(|list| list.into_iter().map(number).collect()).collect();
+        let numbers = || (0..8).flat_map(|quarter| (0..3).map(move |place| number((quarter, place))));
+        let within = category.map(|category| numbers().filter(|created| its_category(*created) == category).collect());
+        let after = after.map(|(matched, quarter, place)| Match { matched, created: number((quarter, place)) });
+        let mut expected = counted(within.as_ref(), &lists);
+        expected.retain(|found| after.is_none_or(|after| (found.matched, found.created) < (after.matched, after.created)));
+        expected.truncate(most);
+
+        let (postings, within): (Vec<_>, _) = (lists.iter().map(posting).collect(), within.as_ref().map(posting));
+        let postings: Vec<_> = postings.iter().collect();
+        prop_assert_eq!(&best(within.as_ref(), &postings, after, most, &mut Scratch::default()), &expected);
+        if let Some(category) = category.map(Tag::of).zip(within.as_ref()) {
+            prop_assert_eq!(tagged::best(category, &postings, after, most), Some(expected));
         }
     }
 }

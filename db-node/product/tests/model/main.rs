@@ -98,6 +98,19 @@ impl Pair {
     }
 }
 
+/// The queries of a history, with bytes that are none where it waits.
+fn queries_of(history: &[Step]) -> Vec<Vec<u8>> {
+    let query = |step: &Step| match step {
+        Step::Query(body) => Some(Query { body: Some(body.clone()) }),
+        Step::GoOn(search) | Step::Walk(search) => {
+            Some(Query { body: Some(query::Body::Search(search.clone())) })
+        }
+        Step::Wait(_) => Some(Query { body: None }),
+        _ => None,
+    };
+    history.iter().filter_map(query).map(|query| query.encode_to_vec()).collect()
+}
+
 fn assert_same(real: &Body, model: &Outcome) {
     match (real, model) {
         (Body::Refusal(refusal), Err((code, field))) => {
@@ -121,7 +134,11 @@ fn every_answer_is_the_models_and_the_store_holds_the_state() {
     let mut runner = TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &bytes));
     let result = runner.run(&steps::steps(), |history| {
         let mut pair = Pair::default();
+        let queries = queries_of(&history);
         history.into_iter().for_each(|step| pair.step(step));
+        let (now, queries) = (Timestamp(pair.now), Vec::from_iter(queries.iter().map(Vec::as_slice)));
+        let one_by_one: Vec<_> = queries.iter().map(|query| pair.db.query(now, query)).collect();
+        assert_eq!(pair.db.query_all(now, &queries), one_by_one, "queries together are as each alone");
         pair.restart();
         let (commands, responses): (Vec<_>, Vec<_>) = pair.log.into_iter().unzip();
         let mut at_once = ProductDb::default();
