@@ -7,16 +7,13 @@ use std::time::{Duration, Instant};
 
 use agora_storage::{Compaction, StorageError};
 
+use crate::background;
 use crate::state_disk::StateDisk;
 
 /// How often it is looked whether it is time.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// After each piece it lets others have the disk and the processor for as long as the piece took, but no longer than this.
 const PAUSE_MAX: Duration = Duration::from_millis(20);
-/// It takes the processors' time that serving leaves, and an eighth as much as a thread that serves. With the same priority it halved
-/// the rate of writes: all members of a group compact at about the same time.
-#[cfg(target_os = "linux")]
-const NICER_BY: i32 = 9;
 /// After a failure it is tried again so much later, after the next one twice as much later, and so on.
 const FIRST_RETRY: Duration = Duration::from_secs(10);
 const RETRY_MAX: Duration = Duration::from_secs(600);
@@ -53,11 +50,7 @@ impl Drop for Compactor {
 }
 
 fn compact_when_due(store: &dyn StateDisk, stopped: &Receiver<()>) {
-    // Elsewhere a thread has no priority of its own.
-    #[cfg(target_os = "linux")]
-    if let Err(error) = rustix::process::nice(NICER_BY) {
-        tracing::debug!(%error, "can't lower the compactor's priority");
-    }
+    background::give_way();
     let goes_on_after = |pause| stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout);
     let (mut pause, mut failures) = (LOOK_EVERY, 0);
     while goes_on_after(pause) {

@@ -17,7 +17,7 @@ use super::view::Listening;
 use super::wire;
 use crate::machine::MachineKind;
 use crate::room::Room;
-use crate::runtime;
+use crate::{background, runtime};
 
 /// A sender hears only after this that there is no room, since it tries again at once. It waits longer than this for a
 /// reply.
@@ -88,7 +88,7 @@ impl SnapshotReceiver {
                 let snapshot = SnapshotData { position: last.position.to_vec(), records };
                 let kind = self.kind;
                 let checked = runtime::blocking(move || {
-                    state_machine::check(kind, &meta, &snapshot)
+                    background::run(|| state_machine::check(kind, &meta, &snapshot))
                         .map(|()| Snapshot { meta, snapshot: Box::new(snapshot) })
                 });
                 let snapshot = checked.await.map_err(|error| error.to_string())??;

@@ -29,7 +29,7 @@ use super::types::{
 use super::wire;
 use crate::machine::{MachineKind, Nothing};
 use crate::replica::{Replica, ReplicaError};
-use crate::runtime;
+use crate::{background, runtime};
 
 /// How far a state machine has come; kept, encoded, as the replica's position.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -251,7 +251,7 @@ impl RaftStateMachine<TypeConfig> for StateMachineStore {
         let write_failed = |error: String| snapshot_failed(ErrorVerb::Write, error);
         let progress = Progress::of(meta, &snapshot).map_err(write_failed)?;
         let replica = self.replica.clone();
-        let installed = blocking(move || install(&replica, &snapshot)).await;
+        let installed = blocking(move || background::run(|| install(&replica, &snapshot))).await;
         match installed {
             Ok(()) => self.log.covered(progress.applied.map_or(0, |id| id.index)),
             Err(why) => {
