@@ -1,7 +1,6 @@
-//! Long work that is to leave the processors to those who serve: compactions, and loading a snapshot.
+//! Long work that is to leave the processors to those who serve: loading a snapshot.
 //!
-//! A write passes through a dozen threads, and would wait behind such work at each of them. All members of a group compact at about
-//! the same time; on one machine that halved the rate of writes.
+//! That takes six threads. Where members share a machine, a write would wait behind them at each of the dozen threads that it passes.
 
 /// In steps of niceness. That leaves a thread all the time that nobody wants, and an eighth of what one gets that serves: it
 /// never stands still.
@@ -9,7 +8,7 @@
 const NICER_BY: i32 = 9;
 
 /// From now on this thread, and those that it starts, give way. Where threads have no priorities of their own nothing changes.
-pub(crate) fn give_way() {
+fn give_way() {
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::process::nice(NICER_BY) {
         tracing::debug!(%error, "can't lower this thread's priority");

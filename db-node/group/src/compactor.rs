@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use agora_storage::{Compaction, StorageError};
 
-use crate::background;
 use crate::state_disk::StateDisk;
 
 /// How often it is looked whether it is time.
@@ -50,7 +49,6 @@ impl Drop for Compactor {
 }
 
 fn compact_when_due(store: &dyn StateDisk, stopped: &Receiver<()>) {
-    background::give_way();
     let goes_on_after = |pause| stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout);
     let (mut pause, mut failures) = (LOOK_EVERY, 0);
     while goes_on_after(pause) {
