@@ -32,9 +32,8 @@ const BATCH: usize = 2048;
 const UNDER_WAY: usize = 4;
 /// For so long a batch waits for the confirmation before its own. One that takes longer may never come.
 const TURN_WAIT: Duration = Duration::from_millis(10);
-/// For so long, and to the end of those that are answered together, a batch is answered on the worker that has it.
-/// Another thread would cost each query half as much again, but work
-/// beside this one, and keep no message waiting.
+/// For so long, and to the end of those that are answered together, a batch is answered on the worker that has it. Another thread
+/// would cost each query half as much again, but work beside this one, and keep no message waiting.
 const AT_ONCE: Duration = Duration::from_micros(300);
 /// Of the rest so many are answered by one thread in a row.
 const SLICE: usize = 64;
