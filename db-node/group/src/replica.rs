@@ -48,7 +48,7 @@ impl From<StorageError> for ReplicaError {
 const FEW_COMMANDS: usize = 8;
 /// So many queries are answered together: what they need is fetched from memory at the same time. The state is let go after them, so
 /// that who applies waits for no more.
-const QUERIES_TOGETHER: usize = 8;
+const QUERIES_TOGETHER: usize = 16;
 /// How long changes gather before they are written: five writes a second.
 const GATHER: Duration = Duration::from_millis(200);
 /// How many commands the store may lag behind memory; whoever applies more helps to write.

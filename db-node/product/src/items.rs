@@ -82,7 +82,7 @@ impl ProductDb {
         }
         let entry = (Likeness::of(key.category, item), item.price_cents, key);
         self.same.reprice(&self.items, entry, price_cents);
-        let changed = self.items.update(&key, |item| {
+        let changed = self.update_item(key, |item| {
             item.price_cents = price_cents;
             shown::item(key, item)
         });
@@ -115,7 +115,7 @@ impl ProductDb {
         self.same.remove(&self.items, entry);
         self.move_units(key, Movement::Unlist, quantity);
         self.by_seller.remove(seller, key);
-        self.items.update(&key, |item| item.listing = Listing::Removed);
+        self.update_item(key, |item| item.listing = Listing::Removed);
         if reserved == 0 {
             self.removed.insert(key);
         }

@@ -7,7 +7,7 @@
 //! - `request`: the shape of commands and queries; `validate`: the limits of their fields
 //! - `items`: what sellers do; `same`: which items are merged; `listing`, `by_seller`: how items are looked up; `shown`: and encoded
 //! - `stock`: the one place where units move, the books over them, and the reservations that hold them
-//! - `search`: the index, and how a page is found in it
+//! - `search`: the index, and how a page is found in it; `showcase`: the newest items, ready to be shown
 //! - `feedback`: votes and ratings; `sweep`: what is dropped in time; `bounds`: how large anything gets
 //! - `state`: the tables; `load`: the state out of its records, which `audit` checks
 //!
@@ -28,6 +28,7 @@ mod machine;
 mod request;
 mod same;
 mod search;
+mod showcase;
 mod shown;
 mod state;
 mod stock;

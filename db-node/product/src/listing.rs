@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::item::{Item, ItemKey};
 use crate::search::{Found, Match, Wanted};
+use crate::shown::Shown;
 use crate::state::ProductDb;
 use crate::{shown, validate};
 
@@ -21,12 +22,18 @@ impl ProductDb {
 
     /// A page for each of these searches.
     pub(crate) fn search(&self, searches: &[Wanted]) -> Vec<Bytes> {
-        let (pages, keys) = self.search.find(searches);
+        let (pages, created) = self.search.find(searches);
+        let cards = self.showcase.cards(&created);
+        let older = created.iter().zip(&cards).filter(|(_, card)| card.is_none());
+        let keys = self.search.keys(&older.map(|(created, _)| *created).collect::<Vec<_>>());
         let mut rows = keys.iter().zip(self.items.get_many(&keys));
+        let mut all =
+            cards.into_iter().map(|card| card.map(Shown::Encoded).or_else(|| offered(rows.next()?)));
         let mut page = Vec::new();
         let show = |found: Found| {
             page.clear();
-            page.extend(rows.by_ref().take(found.len).filter_map(offered));
+            page.reserve(found.len);
+            page.extend(all.by_ref().take(found.len).flatten());
             let next = found.next.map(|Match { matched, created }| proto::SearchCursor { matched, created });
             shown::page(&page, next, None)
         };
@@ -51,7 +58,7 @@ impl ProductDb {
     }
 
     /// Those of these items that are offered, fetched from memory together.
-    fn offered_rows(&self, keys: &[ItemKey]) -> Vec<(ItemKey, &Item)> {
+    fn offered_rows(&self, keys: &[ItemKey]) -> Vec<Shown<'_>> {
         keys.iter().zip(self.items.get_many(keys)).filter_map(offered).collect()
     }
 }
@@ -67,6 +74,6 @@ pub fn wanted(query: &proto::Search) -> Result<Wanted, Refusal> {
     })
 }
 
-fn offered<'a>((key, row): (&ItemKey, Option<&'a Item>)) -> Option<(ItemKey, &'a Item)> {
-    Some((*key, row.filter(|item| item.is_offered())?))
+fn offered<'a>((key, row): (&ItemKey, Option<&'a Item>)) -> Option<Shown<'a>> {
+    Some(Shown::Row(*key, row.filter(|item| item.is_offered())?))
 }

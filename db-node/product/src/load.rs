@@ -12,6 +12,7 @@ use agora_machine::{ANSWERS_BYTES_MAX, Answers, AnswersLoader, CorruptRecord, Re
 use crate::by_seller::BySeller;
 use crate::same::SameItems;
 use crate::search;
+use crate::showcase::Showcase;
 use crate::state::{ProductDb, table};
 use crate::stock::Standing;
 
@@ -86,16 +87,17 @@ impl ProductDb {
     /// Checks the tables, and builds what is derived from them.
     fn audit_and_derive(&mut self) -> Result<(), CorruptRecord> {
         let items = &self.items;
-        let (search, same, by_seller, audited, removed) = scope(|scope| {
+        let (search, showcase, same, by_seller, removed) = scope(|scope| {
             let search = scope.spawn(|| search::build(items));
             let same = scope.spawn(|| SameItems::build(items));
             let by_seller = scope.spawn(|| BySeller::build(items));
             let audited = self.audit();
             let idle = items.iter().filter(|(_, item)| !item.is_offered() && item.reserved == 0);
             let removed = idle.map(|(key, _)| key).collect();
-            (joined(search), joined(same), joined(by_seller), audited, removed)
+            let showcase = audited.map(|()| Showcase::build(items, self.books().items));
+            (joined(search), showcase, joined(same), joined(by_seller), removed)
         });
-        audited?;
+        self.showcase = showcase?;
         self.search = search.map_err(|twin| CorruptRecord {
             key: self.items.record_key(&twin).to_vec(),
             why: "its place in the order of creation is another item's".into(),

@@ -84,7 +84,7 @@ impl StateMachine for ProductDb {
     }
 
     fn indexes(&self) -> Box<dyn Iterator<Item = Record> + '_> {
-        Box::new(self.search.records())
+        Box::new(self.search.records().chain(self.showcase.records()))
     }
 
     fn load(records: impl Iterator<Item = Record>) -> Result<Self, CorruptRecord> {

@@ -1,13 +1,13 @@
-//! Responses with items, encoded straight from the rows.
+//! Responses with items, encoded straight from the rows, or put together of items that were encoded so before.
 //!
 //! To make a `product::Item` of each row first takes five allocations for each, which is more than it takes to find them. The bytes
 //! are those that the generated types give; the test holds both against each other.
 
 use agora_proto::common::ItemId;
 use agora_proto::product::{self as proto, SearchCursor};
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use prost::Message;
-use prost::encoding::WireType;
+use prost::encoding::{WireType, encode_varint, encoded_len_varint};
 
 use crate::item::{Item, ItemKey};
 
@@ -15,10 +15,27 @@ use crate::item::{Item, ItemKey};
 const ITEM: u8 = 4;
 const ITEMS: u8 = 8;
 const ITEM_PAGE: u8 = 9;
+/// A field's tag and length take no more.
+const HEADER_BYTES: usize = 11;
 /// Most items take less.
 const ITEM_BYTES: usize = 128;
 /// Five fields that are numbers take less.
 const NUMBERS_BYTES: usize = 64;
+
+/// An item of a response.
+#[derive(Clone, Copy)]
+pub enum Shown<'a> {
+    Row(ItemKey, &'a Item),
+    /// What [`encoded`] has made of a row.
+    Encoded(&'a [u8]),
+}
+
+/// An `Item`.
+pub fn encoded(key: ItemKey, item: &Item) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(ITEM_BYTES + NUMBERS_BYTES);
+    put_item(key, item, &mut bytes);
+    bytes
+}
 
 /// A `Response` with an `Item`.
 pub fn item(key: ItemKey, item: &Item) -> Bytes {
@@ -28,29 +45,33 @@ pub fn item(key: ItemKey, item: &Item) -> Bytes {
 }
 
 /// A `Response` with `Items`.
-pub fn items(rows: &[(ItemKey, &Item)]) -> Bytes {
-    response(ITEMS, rows, &[])
+pub fn items(rows: &[Shown<'_>]) -> Bytes {
+    response(ITEMS, rows, &())
 }
 
 /// A `Response` with an `ItemPage`.
-pub fn page(
-    rows: &[(ItemKey, &Item)],
-    next_search: Option<SearchCursor>,
-    next_item: Option<ItemId>,
-) -> Bytes {
-    let cursors = proto::ItemPage { items: Vec::new(), next_search, next_item };
-    response(ITEM_PAGE, rows, &cursors.encode_to_vec())
+pub fn page(rows: &[Shown<'_>], next_search: Option<SearchCursor>, next_item: Option<ItemId>) -> Bytes {
+    response(ITEM_PAGE, rows, &proto::ItemPage { items: Vec::new(), next_search, next_item })
 }
 
-fn response(field: u8, rows: &[(ItemKey, &Item)], other_fields: &[u8]) -> Bytes {
+fn response(field: u8, rows: &[Shown<'_>], other_fields: &impl Message) -> Bytes {
+    // The length comes first, and is known last: it is put in front of the rest where that begins.
     let mut bytes = Vec::with_capacity((rows.len() + 1) * ITEM_BYTES);
-    delimited(field, &mut bytes, |bytes| {
-        for (key, item) in rows {
-            delimited(1, bytes, |bytes| put_item(*key, item, bytes));
-        }
-        bytes.extend_from_slice(other_fields);
-    });
-    bytes.into()
+    bytes.extend_from_slice(&[0; HEADER_BYTES]);
+    for row in rows {
+        delimited(1, &mut bytes, |bytes| match row {
+            Shown::Row(key, item) => put_item(*key, item, bytes),
+            Shown::Encoded(item) => bytes.extend_from_slice(item),
+        });
+    }
+    other_fields.encode_raw(&mut bytes);
+    let length = (bytes.len() - HEADER_BYTES) as u64;
+    let start = HEADER_BYTES - 1 - encoded_len_varint(length);
+    bytes[start] = tag(field, WireType::LengthDelimited);
+    encode_varint(length, &mut &mut bytes[start + 1..]);
+    let mut bytes = Bytes::from(bytes);
+    bytes.advance(start);
+    bytes
 }
 
 fn put_item(key: ItemKey, item: &Item, bytes: &mut Vec<u8>) {
@@ -134,7 +155,7 @@ fn delimited(field: u8, bytes: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>))
         short @ ..0x80 => bytes[start - 1] = short as u8,
         long => {
             let mut length = Vec::new();
-            prost::encoding::encode_varint(long as u64, &mut length);
+            encode_varint(long as u64, &mut length);
             bytes.splice(start - 1..start, length);
         }
     }
@@ -189,15 +210,18 @@ mod tests {
         ) {
             let next_search = next_search.map(|(matched, created)| SearchCursor { matched, created });
             let next_item = next_item.map(|(category, number)| ItemId { category, number });
-            let rows: Vec<_> = rows.iter().map(|(key, item)| (*key, item)).collect();
             let all = || rows.iter().map(|(key, item)| to_proto(*key, item)).collect();
             let generated = |body| proto::Response { body: Some(body) }.encode_to_vec();
-            prop_assert_eq!(items(&rows), generated(Body::Items(proto::Items { items: all() })));
-            for &(key, row) in &rows {
-                prop_assert_eq!(item(key, row), generated(Body::Item(to_proto(key, row))));
+            for (key, row) in &rows {
+                prop_assert_eq!(item(*key, row), generated(Body::Item(to_proto(*key, row))));
             }
-            let whole = proto::ItemPage { items: all(), next_search, next_item };
-            prop_assert_eq!(page(&rows, next_search, next_item), generated(Body::ItemPage(whole)));
+            let cards: Vec<_> = rows.iter().map(|(key, item)| encoded(*key, item)).collect();
+            let plain: Vec<_> = rows.iter().map(|(key, item)| Shown::Row(*key, item)).collect();
+            for rows in [plain, cards.iter().map(|card| Shown::Encoded(card)).collect()] {
+                prop_assert_eq!(items(&rows), generated(Body::Items(proto::Items { items: all() })));
+                let whole = proto::ItemPage { items: all(), next_search, next_item };
+                prop_assert_eq!(page(&rows, next_search, next_item), generated(Body::ItemPage(whole)));
+            }
         }
     }
 }

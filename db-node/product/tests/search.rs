@@ -136,31 +136,36 @@ fn searches_beyond_their_limits_are_refused_by_name() {
 
 #[test]
 fn the_index_is_part_of_what_replicas_are_compared_by() {
-    let index = |category, word| {
+    let index = |category, name, word| {
         let mut shop = Shop::default();
-        shop.register(item(category, "a", &[word]));
+        shop.register(item(category, name, &[word]));
         shop.db.indexes().collect::<Vec<_>>()
     };
-    assert_eq!(index(1, "red"), index(1, "RED"));
-    assert_ne!(index(1, "red"), index(1, "blue"));
-    assert_ne!(index(1, "red"), index(2, "red"));
+    let list =
+        |category, word, key: &[u8]| index(category, "a", word).into_iter().find(|list| list.key == key);
+    assert!(list(1, "red", b"red").is_some() && list(1, "blue", b"red").is_none());
+    assert_eq!(list(1, "red", b"red"), list(1, "RED", b"red"));
+    let first = 1_u32.to_be_bytes();
+    assert!(list(1, "red", &first).is_some() && list(2, "red", &first).is_none());
+    assert_ne!(index(1, "a", "red"), index(1, "b", "red"), "what is kept ready to be shown");
 }
 
 /// A rare keyword's items are picked by their tags, and a common one's are met with the category's.
 #[test]
 fn a_category_shows_the_same_while_a_keyword_becomes_common_and_rare_again() {
+    const SHARED: u32 = 1 + (1 << 15);
     let (mut shop, mut wanted) = (Shop::default(), Vec::new());
     // Another category with the same tag, and one with another.
-    let categories = [1, 1 + (1 << 16), 2, 2, 2];
+    let categories = [SHARED, SHARED + (1 << 15), 2, 2, 2];
     let mut all = Vec::new();
     for (at, category) in categories.into_iter().cycle().take(200).enumerate() {
         all.push(shop.register(item(category, &format!("item {at}"), &["red"])).id.unwrap());
-        wanted.splice(..0, all.last().filter(|id| id.category == 1).copied());
-        assert_eq!(shop.found(Some(1), &["red"], 7), wanted);
+        wanted.splice(..0, all.last().filter(|id| id.category == SHARED).copied());
+        assert_eq!(shop.found(Some(SHARED), &["red"], 7), wanted);
     }
     for sold_out in all {
         shop.run(update(sold_out, -(shoe().quantity as i64)));
         wanted.retain(|id| *id != sold_out);
-        assert_eq!(shop.found(Some(1), &["red"], 7), wanted);
+        assert_eq!(shop.found(Some(SHARED), &["red"], 7), wanted);
     }
 }

@@ -1,13 +1,13 @@
 //! The index of a state that was just loaded, built in one go, which is several times quicker than item by item.
 
 use std::collections::{BTreeMap, HashMap};
-use std::hash::Hash;
 use std::sync::Arc;
 
 use agora_machine::DenseMap;
 
+use super::SearchIndex;
 use super::posting::{Posting, Tag};
-use super::{Keyword, Lists, SearchIndex};
+use super::vocabulary::{Keyword, Vocabulary};
 use crate::item::{Item, ItemKey};
 
 /// The index over those of these items that are shown.
@@ -43,7 +43,10 @@ fn by_age(items: &DenseMap<ItemKey, Item>) -> Result<SearchIndex, ItemKey> {
         all: Posting::of(
             by_age.iter().map(|(created, _, category, _)| (*created, Tag::of(*category))).collect(),
         ),
-        categories: lists(categories),
+        categories: categories
+            .into_iter()
+            .map(|(key, members)| (key, Arc::new(Posting::of(members))))
+            .collect(),
         ..SearchIndex::default()
     };
     let keys =
@@ -54,7 +57,7 @@ fn by_age(items: &DenseMap<ItemKey, Item>) -> Result<SearchIndex, ItemKey> {
 
 /// Creation numbers are gathered first and made posting lists of afterwards, one after the other: to go back and forth between all
 /// lists would take three times as long, waiting for memory.
-fn by_keyword(items: &DenseMap<ItemKey, Item>) -> Lists<Keyword> {
+fn by_keyword(items: &DenseMap<ItemKey, Item>) -> Vocabulary {
     // A quick hash will do: the words were chosen before its seed was.
     let mut keywords: HashMap<Keyword, Vec<(u64, Tag)>, foldhash::fast::RandomState> = HashMap::default();
     for (key, item) in items.iter().filter(|(_, item)| item.is_shown()) {
@@ -66,9 +69,7 @@ fn by_keyword(items: &DenseMap<ItemKey, Item>) -> Lists<Keyword> {
             }
         }
     }
-    lists(keywords)
-}
-
-fn lists<K: Clone + Eq + Hash>(gathered: impl IntoIterator<Item = (K, Vec<(u64, Tag)>)>) -> Lists<K> {
-    gathered.into_iter().map(|(key, members)| (key, Arc::new(Posting::of(members)))).collect()
+    let mut vocabulary = Vocabulary::default();
+    keywords.into_iter().for_each(|(word, members)| vocabulary.insert(word, Posting::of(members)));
+    vocabulary
 }

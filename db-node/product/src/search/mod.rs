@@ -19,11 +19,13 @@ mod sieve;
 mod tagged;
 #[cfg(test)]
 mod tests;
+mod vocabulary;
 
 use std::sync::Arc;
 
-use agora_machine::{DenseMap, Record, prefetch};
-use smallstr::SmallString;
+use agora_machine::{DenseMap, Record};
+use agora_proto::limits::KEYWORDS;
+use smallvec::SmallVec;
 
 use crate::item::{Item, ItemKey};
 use crate::keywords::Keywords;
@@ -31,18 +33,17 @@ pub use build::build;
 use posting::{Posting, Tag};
 pub use ranked::Match;
 use scan::Scratch;
+use vocabulary::Vocabulary;
 
-/// In lower case. It lies in its table, unless it is unusually long.
-type Keyword = SmallString<[u8; 16]>;
-/// Posting lists by what their items have in common.
-type Lists<K> = imbl::HashMap<K, Arc<Posting>>;
+/// Something for each keyword of a search.
+type PerKeyword<T> = SmallVec<[T; KEYWORDS]>;
 
 /// The index over all items that are on sale.
 #[derive(Clone, Debug, Default)]
 pub struct SearchIndex {
     all: Posting,
-    categories: Lists<u32>,
-    keywords: Lists<Keyword>,
+    categories: imbl::HashMap<u32, Arc<Posting>>,
+    keywords: Vocabulary,
     /// Which item a creation number is.
     items: DenseMap<u64, ItemKey>,
 }
@@ -70,9 +71,9 @@ enum Walk<'a> {
     /// One, all of whose members match so many keywords.
     One(&'a Posting, u32),
     /// Those of several keywords.
-    Everywhere(Vec<&'a Posting>),
-    /// A category's, which has that tag, and those of the keywords.
-    Within((Tag, &'a Posting), Vec<&'a Posting>),
+    Everywhere(PerKeyword<&'a Posting>),
+    /// Those of the keywords, within this category.
+    Within(u32, PerKeyword<&'a Posting>),
 }
 
 impl SearchIndex {
@@ -82,8 +83,10 @@ impl SearchIndex {
         self.all.insert(item.created, tag);
         Arc::make_mut(self.categories.entry(key.category).or_default()).insert(item.created, tag);
         for keyword in item.keywords.lower_case() {
-            let list = self.keywords.entry(Keyword::from_str(&keyword)).or_default();
-            Arc::make_mut(list).insert(item.created, tag);
+            match self.keywords.get_mut(&keyword) {
+                Some(list) => list.insert(item.created, tag),
+                None => self.keywords.insert(keyword[..].into(), Posting::of(vec![(item.created, tag)])),
+            }
         }
         self.items.insert(item.created, key);
     }
@@ -99,10 +102,10 @@ impl SearchIndex {
             }
         }
         for keyword in item.keywords.lower_case() {
-            if let Some(posting) = self.keywords.get_mut(&*keyword).map(Arc::make_mut) {
+            if let Some(posting) = self.keywords.get_mut(&keyword) {
                 posting.remove(item.created, tag_of);
                 if posting.is_empty() {
-                    self.keywords.remove(&*keyword);
+                    self.keywords.remove(&keyword);
                 }
             }
         }
@@ -111,12 +114,11 @@ impl SearchIndex {
 
     /// The members of all lists, and which items they are, in a fixed order. How a list keeps them depends on its history.
     pub fn records(&self) -> impl Iterator<Item = Record> + '_ {
-        let mut keywords: Vec<_> = self.keywords.iter().collect();
-        keywords.sort_unstable_by_key(|(keyword, _)| keyword.as_str());
         let mut categories: Vec<_> = self.categories.iter().collect();
         categories.sort_unstable_by_key(|(category, _)| *category);
         let categories = categories.into_iter().map(|(category, list)| list.record(&category.to_be_bytes()));
-        let keywords = keywords.into_iter().map(|(keyword, list)| list.record(keyword.as_bytes()));
+        let keywords =
+            self.keywords.sorted().into_iter().map(|(keyword, list)| list.record(keyword.as_bytes()));
         let items = self.items.iter().map(|(created, item)| Record {
             key: created.to_be_bytes().to_vec().into(),
             value: [u64::from(item.category), item.number].map(u64::to_be_bytes).concat().into(),
@@ -124,9 +126,9 @@ impl SearchIndex {
         std::iter::once(self.all.record(b"")).chain(categories).chain(keywords).chain(items)
     }
 
-    /// A page for each of these searches, and the items of all pages, one behind the other.
-    pub fn find(&self, searches: &[Wanted]) -> (Vec<Found>, Vec<ItemKey>) {
-        let walks: Vec<_> = searches.iter().map(|wanted| self.walk(wanted)).collect();
+    /// A page for each of these searches, and the creation numbers of all pages, one behind the other.
+    pub fn find(&self, searches: &[Wanted]) -> (Vec<Found>, Vec<u64>) {
+        let walks = self.walks(searches);
         let mut created = Vec::with_capacity(searches.iter().map(|wanted| wanted.limit).sum());
         let (mut pages, mut scratch) = (Vec::with_capacity(searches.len()), None);
         walks.iter().take(1).for_each(Walk::prefetch);
@@ -134,32 +136,43 @@ impl SearchIndex {
             // The next one's lists come from memory while this one's are walked.
             walks.iter().skip(at + 1).take(1).for_each(Walk::prefetch);
             // One more than the page has: whether there are more.
-            let mut matches = walk.matches(wanted.after, wanted.limit + 1, &mut scratch);
+            let mut matches = self.matches(walk, wanted.after, wanted.limit + 1, &mut scratch);
             let more = matches.len() > wanted.limit;
             matches.truncate(wanted.limit);
             created.extend(matches.iter().map(|found| found.created));
             pages.push(Found { len: matches.len(), next: matches.last().copied().filter(|_| more) });
         }
-        let keys = self.items.get_many(&created).into_iter();
-        // Each member of a list is there; were one not, no item would have its key.
-        (pages, keys.map(|key| key.copied().unwrap_or(ItemKey::MAX)).collect())
+        (pages, created)
     }
 
-    fn walk(&self, wanted: &Wanted) -> Walk<'_> {
-        let category = match wanted.category.map(|category| (category, self.categories.get(&category))) {
-            None => None,
-            Some((_, None)) => return Walk::Nothing,
-            Some((category, Some(list))) => Some((Tag::of(category), prefetched(list))),
+    /// Which items these creation numbers are.
+    pub fn keys(&self, created: &[u64]) -> Vec<ItemKey> {
+        // Each member of a list is there; were one not, no item would have its key.
+        self.items.get_many(created).into_iter().map(|key| key.copied().unwrap_or(ItemKey::MAX)).collect()
+    }
+
+    fn walks(&self, searches: &[Wanted]) -> Vec<Walk<'_>> {
+        let mut words = Vec::with_capacity(searches.len() * KEYWORDS);
+        let mut ends = Vec::with_capacity(searches.len());
+        for wanted in searches {
+            words.extend(wanted.keywords.lower_case());
+            ends.push(words.len());
+        }
+        let (lists, mut start) = (self.keywords.get_many(&words), 0);
+        let walk = |(wanted, end): (&Wanted, usize)| {
+            self.walk(wanted.category, &lists[std::mem::replace(&mut start, end)..end])
         };
-        if wanted.keywords.is_empty() {
-            return Walk::One(category.map_or(&self.all, |(_, list)| list), 0);
+        searches.iter().zip(ends).map(walk).collect()
+    }
+
+    /// `keywords` has the list of each, if there is one.
+    fn walk<'a>(&'a self, category: Option<u32>, keywords: &[Option<&'a Posting>]) -> Walk<'a> {
+        if keywords.is_empty() {
+            let list = category.map_or(Some(&self.all), |category| self.of_category(category));
+            return list.map_or(Walk::Nothing, |list| Walk::One(list, 0));
         }
         // A keyword that no item has matches nothing, and counts for nothing.
-        let lists: Vec<_> = wanted
-            .keywords
-            .lower_case()
-            .filter_map(|keyword| self.keywords.get(&*keyword).map(prefetched))
-            .collect();
+        let lists: PerKeyword<_> = keywords.iter().flatten().copied().collect();
         match (category, lists.as_slice()) {
             (_, []) => Walk::Nothing,
             (None, [one]) => Walk::One(one, 1),
@@ -167,11 +180,34 @@ impl SearchIndex {
             (Some(category), _) => Walk::Within(category, lists),
         }
     }
-}
 
-fn prefetched(list: &Arc<Posting>) -> &Posting {
-    prefetch::<Posting>(list);
-    list
+    fn of_category(&self, category: u32) -> Option<&Posting> {
+        self.categories.get(&category).map(Arc::as_ref)
+    }
+
+    fn matches(
+        &self,
+        walk: &Walk<'_>,
+        after: Option<Match>,
+        most: usize,
+        scratch: &mut Option<Box<Scratch>>,
+    ) -> Vec<Match> {
+        let mut ranked =
+            |category, lists| ranked::best(category, lists, after, most, scratch.get_or_insert_default());
+        match walk {
+            Walk::Nothing => Vec::new(),
+            Walk::One(list, matched) => newest(list, *matched, after, most),
+            Walk::Everywhere(lists) => ranked(None, lists),
+            Walk::Within(category, lists) => {
+                let has = |created| self.of_category(*category).is_some_and(|list| list.contains(created));
+                tagged::best(Tag::of(*category), has, lists, after, most).unwrap_or_else(|| {
+                    let Some(category) = self.of_category(*category) else { return Vec::new() };
+                    lists.iter().chain([&category]).for_each(|list| list.prefetch());
+                    ranked(Some(category), lists)
+                })
+            }
+        }
+    }
 }
 
 impl Walk<'_> {
@@ -181,21 +217,6 @@ impl Walk<'_> {
             Walk::Nothing | Walk::One(..) => {}
             Walk::Everywhere(lists) => lists.iter().for_each(|list| list.prefetch()),
             Walk::Within(_, lists) => lists.iter().for_each(|list| list.prefetch_tags()),
-        }
-    }
-
-    fn matches(&self, after: Option<Match>, most: usize, scratch: &mut Option<Box<Scratch>>) -> Vec<Match> {
-        let mut ranked =
-            |category, lists| ranked::best(category, lists, after, most, scratch.get_or_insert_default());
-        match self {
-            Walk::Nothing => Vec::new(),
-            Walk::One(list, matched) => newest(list, *matched, after, most),
-            Walk::Everywhere(lists) => ranked(None, lists),
-            Walk::Within(within @ (_, category), lists) => tagged::best(*within, lists, after, most)
-                .unwrap_or_else(|| {
-                    lists.iter().chain([category]).for_each(|list| list.prefetch());
-                    ranked(Some(category), lists)
-                }),
         }
     }
 }

@@ -26,13 +26,21 @@ pub const BITS_MIN: usize = 3072;
 const PREFETCHED: usize = 32;
 const TAGS_AT_ONCE: usize = 32;
 
-/// The low bits of a member's category.
+/// A member's category, or the low bits of a large one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tag(u16);
 
 impl Tag {
+    /// Categories from here on share their tags.
+    const SHARED: u16 = 1 << 15;
+
     pub fn of(category: u32) -> Tag {
-        Tag(category as u16)
+        Tag(u16::try_from(category).unwrap_or(category as u16 | Tag::SHARED))
+    }
+
+    /// Whether only one category has it.
+    pub fn is_exact(self) -> bool {
+        self.0 < Tag::SHARED
     }
 }
 
@@ -255,25 +263,38 @@ impl Posting {
         }
     }
 
+    /// The places of all members in their chunks, if all are packed.
+    pub fn all_packed(&self) -> Option<&[u16]> {
+        self.chunks.iter().all(|chunk| chunk.packed_len() > 0).then_some(&self.packed)
+    }
+
+    /// Tells which member is at an index of the packed ones. Indexes must be asked for in ascending order.
+    pub fn packed_at(&self) -> impl FnMut(usize) -> u64 {
+        let (mut chunks, mut base, mut end) = (self.chunks.iter(), 0, 0);
+        move |at| {
+            while end <= at
+                && let Some(chunk) = chunks.next()
+            {
+                (base, end) = (chunk.base, end + chunk.packed_len());
+            }
+            join(base, self.packed[at])
+        }
+    }
+
     /// Adds the members that have this tag. False: it can't tell, or there are more than `most` then.
     pub fn tagged(&self, tag: Tag, most: usize, members: &mut Vec<u64>) -> bool {
-        if self.chunks.iter().any(|chunk| chunk.packed_len() == 0) {
+        if self.all_packed().is_none() {
             return false;
         }
         let fits = |its: &Tag| *its == tag;
-        let (mut chunks, mut base, mut end) = (self.chunks.iter(), 0, 0);
+        let mut packed_at = self.packed_at();
         for (block, tags) in self.tags.chunks(TAGS_AT_ONCE).enumerate() {
             // Without a branch for each, so that all are compared at once.
             if !tags.iter().fold(false, |any, its| any | fits(its)) {
                 continue;
             }
             for (at, _) in (block * TAGS_AT_ONCE..).zip(tags).filter(|(_, its)| fits(its)) {
-                while end <= at
-                    && let Some(chunk) = chunks.next()
-                {
-                    (base, end) = (chunk.base, end + chunk.len);
-                }
-                members.push(join(base, self.packed[at]));
+                members.push(packed_at(at));
             }
             if members.len() > most {
                 return false;

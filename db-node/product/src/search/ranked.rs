@@ -3,6 +3,7 @@
 //! The walk goes over the chunks of the keywords' posting lists once, from the newest to the oldest, and keeps for each
 //! number of matched keywords (a tier) the newest that it met. A tier whose matches cannot get on the page any more,
 //! because better tiers filled it, is left out from there on; when the best tier has filled the page, the walk ends.
+//! Of rare keywords the items that have several are found beforehand, if they are few (`sieve`), so that it ends when the lowest tier has enough.
 //!
 //! What a chunk costs at worst is bounded, whatever the keywords are (see `scan`), so a query costs at worst the number
 //! of chunks: 16 per million items ever registered, fewer once old ones are gone.
@@ -11,9 +12,10 @@ use std::cmp::Ordering;
 
 use agora_proto::limits::KEYWORDS;
 
+use super::PerKeyword;
 use super::members::Members;
 use super::posting::{NewestFirst, Posting, split};
-use super::scan::{Scratch, scan};
+use super::scan::{Scratch, in_just_one, scan};
 
 /// A match: how many of the keywords, and which item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,11 +35,16 @@ pub fn best(
 ) -> Vec<Match> {
     debug_assert!(lists.len() <= KEYWORDS);
     let mut page = Page::new(lists.len(), after, most);
+    let several = category.is_none().then(|| scratch.sieve.in_several_rare(lists)).flatten();
+    let only_lowest_is_left = several.map(|several| page.add_better(several, lists, after)).is_some();
     let mut category = category.map(Posting::newest_first);
-    let mut walks: Vec<NewestFirst<'_>> = lists.iter().map(|list| list.newest_first()).collect();
-    let mut members: Vec<Members<'_>> = Vec::with_capacity(walks.len());
+    let mut walks: PerKeyword<NewestFirst<'_>> = lists.iter().map(|list| list.newest_first()).collect();
+    let mut members: PerKeyword<Members<'_>> = PerKeyword::new();
     while let Some(base) = walks.iter().filter_map(NewestFirst::base).max() {
         let Some(lowest) = page.lowest_needed() else { break };
+        if only_lowest_is_left && lowest > 1 {
+            break;
+        }
         members.clear();
         members.extend(walks.iter_mut().filter_map(|walk| walk.at(base)));
         let filter = match &mut category {
@@ -48,7 +55,9 @@ pub fn best(
             },
         };
         let Some(span) = Span::of(base, lowest, page.top, after) else { continue };
-        if span.lowest <= members.len() {
+        if only_lowest_is_left {
+            in_just_one(span, &members, &mut page);
+        } else if span.lowest <= members.len() {
             scan(span, filter, &mut members, &mut page, scratch);
         }
     }
@@ -125,6 +134,18 @@ impl Page {
         if found.len() < self.most {
             found.reserve_exact(self.most - found.len());
             found.push(created);
+        }
+    }
+
+    /// Takes those of these items in that are behind the cursor. Each is in several of the lists.
+    fn add_better(&mut self, mut several: Vec<u64>, lists: &[&Posting], after: Option<Match>) {
+        several.sort_unstable();
+        several.dedup();
+        for &created in several.iter().rev() {
+            let tier = lists.iter().filter(|list| list.contains(created)).count();
+            if after.is_none_or(|after| (tier, created) < (after.matched as usize, after.created)) {
+                self.add(tier, created);
+            }
         }
     }
 

@@ -29,7 +29,7 @@ const BLOCK: usize = 16;
 #[derive(Default)]
 pub struct Scratch {
     candidates: Vec<u16>,
-    sieve: Sieve,
+    pub sieve: Sieve,
     /// For the category, and for each list.
     bitmaps: Vec<Words>,
 }
@@ -87,7 +87,7 @@ pub fn scan(
 }
 
 /// Merges short lists, the newest first, until the page has enough of those items that only one of them has.
-fn in_just_one(span: Span, lists: &[Members<'_>], page: &mut Page) {
+pub fn in_just_one(span: Span, lists: &[Members<'_>], page: &mut Page) {
     let mut rests: [&[u16]; KEYWORDS] = [&[]; KEYWORDS];
     rests.iter_mut().zip(lists).for_each(|(rest, list)| *rest = list.sorted().unwrap_or_default());
     let rests = &mut rests[..lists.len()];

@@ -8,12 +8,13 @@ use std::cmp::Reverse;
 use super::posting::{Posting, Tag};
 use super::ranked::Match;
 
-/// Most members that are looked up in the category one by one.
+/// Most members that are picked one by one.
 const CANDIDATES_MAX: usize = 64;
 
-/// The first `most` matches behind `after` that are in the category with this tag and this list. None: a keyword is too common for that.
+/// The first `most` matches behind `after` that are in the category with this tag. None: a keyword is too common for that.
 pub fn best(
-    (tag, category): (Tag, &Posting),
+    tag: Tag,
+    is_of_category: impl Fn(u64) -> bool,
     lists: &[&Posting],
     after: Option<Match>,
     most: usize,
@@ -27,7 +28,7 @@ pub fn best(
     // An item of the category is a candidate once for each list that has it.
     let found =
         candidates.chunk_by(u64::eq).map(|same| Match { matched: same.len() as u32, created: same[0] });
-    let found = found.filter(|found| category.contains(found.created));
+    let found = found.filter(|found| tag.is_exact() || is_of_category(found.created));
     let mut matches: Vec<_> =
         found.filter(|found| after.is_none_or(|after| place(found) > place(&after))).collect();
     matches.sort_unstable_by_key(place);

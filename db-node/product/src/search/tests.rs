@@ -105,26 +105,31 @@ proptest! {
     }
 }
 
-/// The first and the last have the same tag.
-const CATEGORIES: [u32; 4] = [0, 1, 2, u16::MAX as u32 + 1];
+/// The last two have the same tag, and the same low bits as the first.
+const CATEGORIES: [u32; 4] = [0, 1, 1 << 15, 1 << 16];
 
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Few numbers, so that short lists meet; in two chunks, at places that are the same to the sieve.
+    /// Few numbers, so that short lists meet; in two chunks, at places that are the same in both.
     #[test]
     fn short_lists_that_meet_give_what_counting_finds(
         lists in prop::collection::vec(prop::collection::btree_set((0..8_u64, 0..3_u64), 0..12), 1..=5),
         category in prop::option::of(prop::sample::select(&CATEGORIES[..])),
         after in prop::option::of((0..7_u32, 0..8_u64, 0..3_u64)),
         most in 1..30_usize,
+        is_rare: bool,
     ) {
         let number = |(quarter, place)| quarter * CHUNK / 4 + place;
         let its_category = |created: u64| CATEGORIES[(created % 7 % 4) as usize];
         let posting = |numbers: &BTreeSet<u64>| {
             Posting::of(numbers.iter().map(|created| (*created, Tag::of(its_category(*created)))).collect())
         };
-        let lists: Vec<BTreeSet<_>> = lists.into_iter().map(|list| list.into_iter().map(number).collect()).collect();
+        let mut lists: Vec<BTreeSet<_>> = lists.into_iter().map(|list| list.into_iter().map(number).collect()).collect();
+        if !is_rare && category.is_none() {
+            // Then the lists are not sieved as a whole, but chunk by chunk.
+            lists[0].extend(1000..1200);
+        }
         let numbers = || (0..8).flat_map(|quarter| (0..3).map(move |place| number((quarter, place))));
         let within = category.map(|category| numbers().filter(|created| its_category(*created) == category).collect());
         let after = after.map(|(matched, quarter, place)| Match { matched, created: number((quarter, place)) });
@@ -135,8 +140,8 @@ proptest! {
         let (postings, within): (Vec<_>, _) = (lists.iter().map(posting).collect(), within.as_ref().map(posting));
         let postings: Vec<_> = postings.iter().collect();
         prop_assert_eq!(&best(within.as_ref(), &postings, after, most, &mut Scratch::default()), &expected);
-        if let Some(category) = category.map(Tag::of).zip(within.as_ref()) {
-            prop_assert_eq!(tagged::best(category, &postings, after, most), Some(expected));
+        if let Some((tag, within)) = category.map(Tag::of).zip(within.as_ref()) {
+            prop_assert_eq!(tagged::best(tag, |created| within.contains(created), &postings, after, most), Some(expected));
         }
     }
 }
