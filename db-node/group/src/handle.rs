@@ -1,7 +1,9 @@
 //! The face of a group: what the gRPC service in front of it may ask.
 
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use agora_machine::Malformed;
@@ -58,6 +60,42 @@ pub struct Query {
     pub query: Bytes,
     /// Where the answer goes.
     pub answer: oneshot::Sender<Result<Bytes, Failure>>,
+}
+
+/// The answer to a command or a query that is under way. Who drops it does without, and the call may not happen then.
+#[derive(Debug)]
+#[must_use = "the call may not happen if nobody waits for it"]
+pub struct Answer {
+    answered: oneshot::Receiver<Result<Bytes, Failure>>,
+    /// What it means if the group ends without a word.
+    if_stopped: fn(String) -> Failure,
+}
+
+impl Answer {
+    fn of(
+        taken: Result<(), Failure>,
+        mut answered: oneshot::Receiver<Result<Bytes, Failure>>,
+        if_stopped: fn(String) -> Failure,
+    ) -> Self {
+        if let Err(failure) = taken {
+            let answer;
+            (answer, answered) = oneshot::channel();
+            // Its receiver is right here.
+            let _ = answer.send(Err(failure));
+        }
+        Answer { answered, if_stopped }
+    }
+}
+
+impl Future for Answer {
+    type Output = Result<Bytes, Failure>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let answered = Pin::new(&mut self.answered).poll(context);
+        answered.map(|answered| {
+            answered.unwrap_or_else(|_| Err((self.if_stopped)("this node is stopping".into())))
+        })
+    }
 }
 
 /// What a node knows of its group; `applied`, `last` and `first` are slots or log indexes.
@@ -174,25 +212,22 @@ impl GroupHandle {
         GroupHandle { check, commands, queries, status, checksum, checksum_places, checksum_turn }
     }
 
-    /// Replicates a command, and returns the state machine's response once it is durable at a majority and applied here.
-    ///
-    /// # Errors
-    /// See [`Failure`]; only `OutcomeUnknown` leaves open whether the command took effect.
-    pub async fn execute(&self, command: Bytes) -> Result<Bytes, Failure> {
-        (self.check)(&command).map_err(|malformed| Failure::Malformed(malformed.0))?;
+    /// Replicates a command from now on. The answer is the state machine's response, once the command is durable at a majority and
+    /// applied here; or a [`Failure`], of which only `OutcomeUnknown` leaves open whether the command took effect.
+    pub fn execute(&self, command: Bytes) -> Answer {
         let (answer, answered) = oneshot::channel();
-        self.commands.try_send(Command { command, answer }).map_err(refused)?;
-        answered.await.unwrap_or_else(|_| Err(Failure::OutcomeUnknown("this node is stopping".into())))
+        let checked = (self.check)(&command).map_err(|malformed| Failure::Malformed(malformed.0));
+        let taken =
+            checked.and_then(|()| self.commands.try_send(Command { command, answer }).map_err(refused));
+        Answer::of(taken, answered, Failure::OutcomeUnknown)
     }
 
-    /// Answers a query from a state that includes every command acknowledged before this call.
-    ///
-    /// # Errors
-    /// See [`Failure`]; a query changes nothing, so all of them may be repeated elsewhere.
-    pub async fn query(&self, query: Bytes) -> Result<Bytes, Failure> {
+    /// Answers a query from a state that includes every command acknowledged before this call. A query changes nothing, so after any
+    /// [`Failure`] it may be repeated elsewhere.
+    pub fn query(&self, query: Bytes) -> Answer {
         let (answer, answered) = oneshot::channel();
-        self.queries.try_send(Query { query, answer }).map_err(refused)?;
-        answered.await.unwrap_or_else(|_| Err(Failure::Unavailable("this node is stopping".into())))
+        let taken = self.queries.try_send(Query { query, answer }).map_err(refused);
+        Answer::of(taken, answered, Failure::Unavailable)
     }
 
     /// What the node knows of its group just now.

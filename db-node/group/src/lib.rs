@@ -20,7 +20,9 @@ mod runtime;
 mod simulation;
 mod state_disk;
 
-pub use handle::{Command, Failure, GroupHandle, GroupStatus, MovedMember, Protocol, Query, RaftMember};
+pub use handle::{
+    Answer, Command, Failure, GroupHandle, GroupStatus, MovedMember, Protocol, Query, RaftMember,
+};
 pub use machine::MachineKind;
 pub use place::AnotherPlace;
 pub use recovery::RecoveryError;

@@ -5,6 +5,7 @@
 
 mod pipeline;
 mod replies;
+mod room;
 mod seats;
 mod status;
 
@@ -16,12 +17,12 @@ use agora_group::GroupHandle;
 use agora_group::raft::Roster;
 use agora_proto::database::database_server::{Database, DatabaseServer};
 use agora_proto::database::{Call, ChangeSeatReply, ChangeSeatRequest, StatusReply, StatusRequest};
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
 use pipeline::Pipeline;
+use room::Room;
 
 /// What a gRPC message may have at most: somewhat more than a call may, so that a call that is too large gets its own
 /// error and does not end the stream that it shares with others.
@@ -65,9 +66,7 @@ pub struct Service {
 struct Shared {
     group: GroupHandle,
     options: ServiceOptions,
-    permits: Arc<Semaphore>,
-    /// A permit for each byte.
-    bytes: Arc<Semaphore>,
+    room: Arc<Room>,
     stream_calls_max: usize,
     stop: CancellationToken,
     streams: TaskTracker,
@@ -77,8 +76,7 @@ impl Service {
     /// A service over this group.
     pub fn new(group: GroupHandle, options: ServiceOptions) -> Self {
         let shared = Shared {
-            permits: Arc::new(Semaphore::new(options.calls_max.min(Semaphore::MAX_PERMITS))),
-            bytes: Arc::new(Semaphore::new(options.call_bytes_max.min(Semaphore::MAX_PERMITS))),
+            room: Room::new(options.calls_max, options.call_bytes_max),
             stream_calls_max: options.calls_max.div_ceil(STREAM_SHARE),
             stop: CancellationToken::new(),
             streams: TaskTracker::new(),

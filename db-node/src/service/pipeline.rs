@@ -8,19 +8,19 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use agora_group::Failure;
+use agora_group::{Answer, Failure, GroupHandle};
 use agora_proto::database::{Call, Reply, call};
 use agora_proto::limits::COMMAND_BYTES;
-use futures::future::BoxFuture;
+use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, Stream, StreamExt};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::{Status, Streaming};
 
 use super::Shared;
-use super::replies::{overloaded, reply};
+use super::replies::reply;
+use super::room::Place;
 
 /// Calls that are read before replies are looked after again.
 const READ_AT_ONCE: usize = 128;
@@ -29,7 +29,7 @@ const READ_AT_ONCE: usize = 128;
 pub struct Pipeline {
     shared: Arc<Shared>,
     incoming: Incoming,
-    under_way: FuturesUnordered<BoxFuture<'static, Reply>>,
+    under_way: FuturesUnordered<UnderWay>,
     /// Replies that needed no waiting. At most as many as are read at once.
     ready: VecDeque<Reply>,
     stop: Pin<Box<WaitForCancellationFutureOwned>>,
@@ -73,9 +73,10 @@ impl Pipeline {
                 }
                 Poll::Ready(Some(Ok(call))) => {
                     let free = self.shared.stream_calls_max.saturating_sub(self.under_way.len());
+                    let id = call.id;
                     match take(&self.shared, call, free) {
-                        Taken::UnderWay(answer) => self.under_way.push(answer),
-                        Taken::Answered(reply) => self.ready.push_back(reply),
+                        Ok(call) => self.under_way.push(call),
+                        Err(failure) => self.ready.push_back(reply(id, Err(failure))),
                     }
                     continue;
                 }
@@ -122,43 +123,32 @@ impl Stream for Pipeline {
     }
 }
 
-enum Taken {
-    UnderWay(BoxFuture<'static, Reply>),
-    Answered(Reply),
+/// A call that the group has been given.
+struct UnderWay {
+    id: u64,
+    answer: Answer,
+    _place: Place,
 }
 
-/// Starts a call, or answers it at once when it is malformed or a bound is reached.
-fn take(shared: &Arc<Shared>, call: Call, free: usize) -> Taken {
-    let id = call.id;
-    let (Some(call::Body::Command(bytes)) | Some(call::Body::Query(bytes))) = &call.body else {
-        return Taken::Answered(reply(
-            id,
-            Err(Failure::Malformed("a call without a command or a query".into())),
-        ));
+impl Future for UnderWay {
+    type Output = Reply;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Reply> {
+        self.answer.poll_unpin(cx).map(|outcome| reply(self.id, outcome))
+    }
+}
+
+/// Starts a call; or tells why not, when it is malformed or a bound is reached.
+fn take(shared: &Shared, call: Call, free: usize) -> Result<UnderWay, Failure> {
+    let (start, bytes): (fn(&GroupHandle, Bytes) -> Answer, _) = match call.body {
+        Some(call::Body::Command(command)) => (GroupHandle::execute, command),
+        Some(call::Body::Query(query)) => (GroupHandle::query, query),
+        None => return Err(Failure::Malformed("a call without a command or a query".into())),
     };
     if bytes.len() > COMMAND_BYTES {
-        let why = format!("{} bytes, but {COMMAND_BYTES} are the most", bytes.len());
-        return Taken::Answered(reply(id, Err(Failure::Malformed(why))));
+        return Err(Failure::Malformed(format!("{} bytes, but {COMMAND_BYTES} are the most", bytes.len())));
     }
-    let permits = if free > 0 { place(shared, bytes.len()) } else { None };
-    let Some(permits) = permits else { return Taken::Answered(overloaded(id)) };
-    let shared = Arc::clone(shared);
-    let answer = async move {
-        let outcome = match call.body {
-            Some(call::Body::Command(command)) => shared.group.execute(command).await,
-            Some(call::Body::Query(query)) => shared.group.query(query).await,
-            None => Err(Failure::Malformed("a call without a command or a query".into())),
-        };
-        drop(permits);
-        reply(id, outcome)
-    };
-    Taken::UnderWay(answer.boxed())
-}
-
-/// Room for a call of this size, if there is any.
-fn place(shared: &Shared, bytes: usize) -> Option<[OwnedSemaphorePermit; 2]> {
-    let call = Arc::clone(&shared.permits).try_acquire_owned().ok()?;
-    let bytes = u32::try_from(bytes).ok()?;
-    let bytes = Arc::clone(&shared.bytes).try_acquire_many_owned(bytes).ok()?;
-    Some([call, bytes])
+    let place = if free > 0 { shared.room.place(bytes.len()) } else { None };
+    let place = place.ok_or(Failure::overloaded())?;
+    Ok(UnderWay { id: call.id, answer: start(&shared.group, bytes), _place: place })
 }

@@ -15,11 +15,6 @@ pub(super) fn reply(id: u64, outcome: Result<Bytes, Failure>) -> Reply {
     Reply { id, body: Some(body) }
 }
 
-/// The reply to a call that was not taken in.
-pub(super) fn overloaded(id: u64) -> Reply {
-    reply(id, Err(Failure::overloaded()))
-}
-
 fn on_the_wire(failure: Failure) -> database::Failure {
     let (kind, detail, retry_after) = match failure {
         Failure::Malformed(why) => (failure::Kind::Malformed, why, Duration::ZERO),
