@@ -1,5 +1,6 @@
 //! One call on its way through its attempts: what is known of its fate, and how long to wait before the next.
 
+use std::borrow::Cow;
 use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
@@ -83,17 +84,13 @@ pub(crate) struct Attempts {
     /// The nodes that have left it open what became of the call: mostly they did not answer in time, and would take as long again.
     pub(crate) silent: Vec<usize>,
     /// What to tell if no attempt succeeds.
-    last: String,
-    pauses: ExponentialBackoff,
+    last: Cow<'static, str>,
+    /// Made when the first one is needed.
+    pauses: Option<Box<ExponentialBackoff>>,
 }
 
 impl Attempts {
     pub(crate) fn new(kind: Kind, on_overload: OnOverload, deadline: Instant) -> Self {
-        let pauses = ExponentialBuilder::default()
-            .with_min_delay(Duration::from_millis(10))
-            .with_max_delay(Duration::from_millis(100))
-            .with_jitter()
-            .without_max_times();
         Attempts {
             kind,
             on_overload,
@@ -104,7 +101,7 @@ impl Attempts {
             just_failed: None,
             silent: Vec::new(),
             last: "no node can be reached".into(),
-            pauses: pauses.build(),
+            pauses: None,
         }
     }
 
@@ -159,11 +156,11 @@ impl Attempts {
             Failed::Overloaded(_) => "overloaded".into(),
         };
         tracing::debug!(node = node.name, why, "asking another node");
-        self.last = why;
+        self.last = why.into();
         self.just_failed = Some(index);
         self.failures += 1;
         if self.failures as usize >= nodes
-            && let Some(pause) = self.pauses.next()
+            && let Some(pause) = self.pauses.get_or_insert_with(pauses).next()
         {
             tokio::time::sleep_until(self.deadline.min(Instant::now() + pause)).await;
         }
@@ -174,11 +171,20 @@ impl Attempts {
         self.kind == Kind::Command && self.in_doubt
     }
 
-    pub(crate) fn give_up(self) -> CallError {
+    pub(crate) fn give_up(&self) -> CallError {
         if self.is_in_doubt() {
-            CallError::OutcomeUnknown(self.last)
+            CallError::OutcomeUnknown(self.last.to_string())
         } else {
-            CallError::Unavailable(self.last)
+            CallError::Unavailable(self.last.to_string())
         }
     }
+}
+
+fn pauses() -> Box<ExponentialBackoff> {
+    let pauses = ExponentialBuilder::default()
+        .with_min_delay(Duration::from_millis(10))
+        .with_max_delay(Duration::from_millis(100))
+        .with_jitter()
+        .without_max_times();
+    Box::new(pauses.build())
 }

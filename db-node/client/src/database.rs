@@ -107,8 +107,8 @@ impl<S: Schema> Database<S> {
         command: &S::Command,
         deadline: std::time::Instant,
     ) -> Result<S::Response, CallError> {
-        let attempts = Attempts::new(Kind::Command, self.on_overload, deadline.into());
-        let response = self.group.call(command.encode_to_vec().into(), attempts).await?;
+        let mut attempts = Attempts::new(Kind::Command, self.on_overload, deadline.into());
+        let response = self.group.call(command.encode_to_vec().into(), &mut attempts).await?;
         S::Response::decode(response)
             .map_err(|error| CallError::OutcomeUnknown(format!("the node's response can't be read: {error}")))
     }
@@ -134,8 +134,8 @@ impl<S: Schema> Database<S> {
         query: &S::Query,
         deadline: std::time::Instant,
     ) -> Result<R, CallError> {
-        let attempts = Attempts::new(Kind::Query, self.on_overload, deadline.into());
-        let response = self.group.call(query.encode_to_vec().into(), attempts).await?;
+        let mut attempts = Attempts::new(Kind::Query, self.on_overload, deadline.into());
+        let response = self.group.call(query.encode_to_vec().into(), &mut attempts).await?;
         R::decode(response)
             .map_err(|error| CallError::Unavailable(format!("the node's response can't be read: {error}")))
     }
@@ -172,14 +172,15 @@ struct Group {
 }
 
 impl Group {
-    async fn call(&self, body: Bytes, attempts: Attempts) -> Result<Bytes, CallError> {
+    /// What is seldom waited for on the way is in boxes: thousands of calls are under way, each as large as the largest of its waits.
+    async fn call(&self, body: Bytes, attempts: &mut Attempts) -> Result<Bytes, CallError> {
         if body.len() > COMMAND_BYTES {
             return Err(CallError::Malformed(format!(
                 "{} bytes, but {COMMAND_BYTES} are the most",
                 body.len()
             )));
         }
-        let _permit = self.place(&attempts).await?;
+        let _permit = self.place(attempts).await?;
         self.start();
         let (late, kind) = (Late::default(), attempts.kind);
         let counts = |response: &Bytes| kind == Kind::Query || (self.is_remembered)(response);
@@ -191,13 +192,12 @@ impl Group {
     }
 
     /// Asks one node after the other.
-    async fn try_nodes(&self, body: Bytes, mut attempts: Attempts, late: &Late) -> Result<Bytes, CallError> {
+    async fn try_nodes(&self, body: Bytes, attempts: &mut Attempts, late: &Late) -> Result<Bytes, CallError> {
         loop {
-            let Some((index, node)) = self.node_for(&attempts).await else {
+            let Some((index, node, began)) = self.node_for(attempts).await else {
                 return Err(attempts.give_up());
             };
-            let began = Instant::now();
-            match self.attempt(&node, body.clone(), &attempts, late).await {
+            match self.attempt(&node, began, body.clone(), attempts, late).await {
                 Ok(response) => {
                     node.answered();
                     // A response that is not remembered tells nothing of an earlier attempt, which may have taken effect.
@@ -208,13 +208,13 @@ impl Group {
                 }
                 Err(Failed::Malformed(why)) => return Err(CallError::Malformed(why)),
                 Err(Failed::Overloaded(retry_after)) => {
-                    let elsewhere = self.elsewhere(index, &attempts);
-                    attempts.overloaded(index, retry_after, elsewhere).await?;
+                    let elsewhere = self.elsewhere(index, attempts);
+                    Box::pin(attempts.overloaded(index, retry_after, elsewhere)).await?;
                 }
                 Err(failed) => {
                     node.failed(began, Instant::now());
                     self.leader.doubt(index);
-                    attempts.failed(index, &node, failed, self.nodes.all().len()).await;
+                    Box::pin(attempts.failed(index, &node, failed, self.nodes.all().len())).await;
                 }
             }
         }
@@ -222,12 +222,11 @@ impl Group {
 
     /// A place among the calls under way.
     async fn place(&self, attempts: &Attempts) -> Result<SemaphorePermit<'_>, CallError> {
-        let place = match attempts.on_overload {
-            OnOverload::Tell => self.calls.try_acquire().ok(),
-            OnOverload::WaitOut => {
-                timeout_at(attempts.deadline, self.calls.acquire()).await.ok().and_then(Result::ok)
-            }
-        };
+        let mut place = self.calls.try_acquire().ok();
+        if place.is_none() && attempts.on_overload == OnOverload::WaitOut {
+            place =
+                Box::pin(timeout_at(attempts.deadline, self.calls.acquire())).await.ok().and_then(Result::ok);
+        }
         place.ok_or(CallError::Overloaded { retry_after: RETRY_AFTER })
     }
 
@@ -248,8 +247,8 @@ impl Group {
         }
     }
 
-    /// The node to ask next; waits for one to be connected if none is. None: the deadline has passed.
-    async fn node_for(&self, attempts: &Attempts) -> Option<(usize, Arc<Node>)> {
+    /// The node to ask next, and what time it is; waits for one to be connected if none is. None: the deadline has passed.
+    async fn node_for(&self, attempts: &Attempts) -> Option<(usize, Arc<Node>, Instant)> {
         let preferred = match (attempts.kind, self.commands) {
             (Kind::Command, Commands::ToTheLeader) => self.leader.index(),
             (Kind::Query, Commands::ToTheLeader) if self.under_way() <= LEADERS_SHARE => self.leader.index(),
@@ -264,9 +263,9 @@ impl Group {
                 return None;
             }
             if let Some((index, node)) = self.choose(now, turn, preferred, attempts) {
-                return Some((index, node));
+                return Some((index, node, now));
             }
-            timeout_at(attempts.deadline, came_up).await.ok()?;
+            Box::pin(timeout_at(attempts.deadline, came_up)).await.ok()?;
         }
     }
 
@@ -297,7 +296,14 @@ impl Group {
         chosen.and_then(|index| Some((index, Arc::clone(all.get(index)?))))
     }
 
-    async fn attempt(&self, node: &Node, body: Bytes, attempts: &Attempts, late: &Late) -> Outcome {
+    async fn attempt(
+        &self,
+        node: &Node,
+        now: Instant,
+        body: Bytes,
+        attempts: &Attempts,
+        late: &Late,
+    ) -> Outcome {
         let Some(pipeline) = node.pipeline() else { return Err(Failed::NotSent) };
         let body = match attempts.kind {
             Kind::Command => call::Body::Command(body),
@@ -307,9 +313,9 @@ impl Group {
         let patience = self.options.attempt_timeout.saturating_mul(1 << doublings);
         let until = match self.options.only_node {
             Some(_) => attempts.deadline,
-            None => attempts.deadline.min(Instant::now() + patience),
+            None => attempts.deadline.min(now + patience),
         };
-        let mut sent = timeout_at(until, pipeline.send(body)).await.unwrap_or(Err(Failed::NotSent))?;
+        let mut sent = pipeline.send(body, until).await?;
         match timeout_at(until, &mut sent).await {
             Ok(outcome) => outcome,
             Err(_) => {

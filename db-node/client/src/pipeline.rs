@@ -11,6 +11,7 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout_at};
 
 /// Calls that wait to be written to the stream. A full queue makes callers wait: that is the connection's own back-pressure.
 const QUEUE: usize = 1024;
@@ -53,12 +54,18 @@ impl Pipeline {
         (Pipeline { calls, waiting: Mutex::new(waiting) }, to_write)
     }
 
-    /// Hands a call to the stream. Until this has returned, the call certainly did not happen.
+    /// Hands a call to the stream, if there is room for it by that time. Until this has returned, the call certainly did not happen.
     ///
     /// # Errors
-    /// The stream is closed.
-    pub(crate) async fn send(self: Arc<Self>, body: call::Body) -> Result<Sent, Failed> {
-        let Ok(place) = self.calls.reserve().await else { return Err(Failed::NotSent) };
+    /// The stream is closed, or has no room.
+    pub(crate) async fn send(self: Arc<Self>, body: call::Body, until: Instant) -> Result<Sent, Failed> {
+        let place = match self.calls.try_reserve() {
+            Ok(place) => place,
+            Err(_) => match Box::pin(timeout_at(until, self.calls.reserve())).await {
+                Ok(Ok(place)) => place,
+                Ok(Err(_)) | Err(_) => return Err(Failed::NotSent),
+            },
+        };
         let (answer, answered) = oneshot::channel();
         let Some(id) = self.register(answer) else { return Err(Failed::NotSent) };
         place.send(Call { id, body: Some(body) });
@@ -151,7 +158,7 @@ mod tests {
     }
 
     async fn send(pipeline: &Arc<Pipeline>) -> Result<Sent, Failed> {
-        Arc::clone(pipeline).send(query()).await
+        Arc::clone(pipeline).send(query(), Instant::now() + Duration::from_secs(1)).await
     }
 
     #[tokio::test]
@@ -172,6 +179,16 @@ mod tests {
         pipeline.close();
         assert_eq!(sent.await, Err(Failed::Lost));
         assert_eq!(send(&pipeline).await.err(), Some(Failed::NotSent));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_waits_for_room_in_the_queue_until_its_time_is_over() {
+        let (pipeline, mut to_write) = pipeline();
+        for _ in 0..QUEUE {
+            drop(send(&pipeline).await.unwrap());
+        }
+        assert_eq!(send(&pipeline).await.err(), Some(Failed::NotSent));
+        assert!(tokio::join!(send(&pipeline), to_write.recv()).0.is_ok());
     }
 
     #[tokio::test]

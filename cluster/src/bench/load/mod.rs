@@ -244,8 +244,9 @@ impl Client {
         match self {
             Client::Customer(client) => client.call(next).await,
             Client::Product(client) => client.call(next).await,
-            Client::Rest(client) => client.call(next).await,
-            Client::Listing(client) => client.call(next).await,
+            // These are so large that the others would pay for it.
+            Client::Rest(client) => Box::pin(client.call(next)).await,
+            Client::Listing(client) => Box::pin(client.call(next)).await,
         }
     }
 }
