@@ -32,6 +32,11 @@ use crate::names::Alias;
 /// How long a process may take to stand still, on a machine that has no time for it.
 const STOPS_WITHIN: Duration = Duration::from_secs(2);
 
+/// For so many milliseconds a product node's allocator keeps memory that was freed. Each piece that it gives back splits a huge page,
+/// and by default it does so after 10: a state that has grown then lies in small pages, which cost its searches a fifteenth of their
+/// speed. In return a node takes up to a quarter more memory. No safe function sets this from within.
+const PURGE_DELAY: (&str, &str) = ("MIMALLOC_PURGE_DELAY", "2000");
+
 /// Where a process is in its life.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Life {
@@ -298,6 +303,9 @@ fn spawn(spec: &Spec) -> io::Result<Child> {
         // And if the launcher is killed while the process stands still, the orphaned group gets SIGHUP and ends.
         .process_group(0)
         .kill_on_drop(true);
+    if spec.role == Role::Product && std::env::var_os(PURGE_DELAY.0).is_none() {
+        command.env(PURGE_DELAY.0, PURGE_DELAY.1);
+    }
     match &spec.cores {
         Some(cores) => cores.meanwhile(|| command.spawn()),
         None => command.spawn(),
