@@ -47,7 +47,9 @@ impl Keywords {
 
     /// In lower case: how they are compared, and searched.
     pub fn lower_case(&self) -> impl Iterator<Item = Cow<'_, str>> {
-        self.iter().map(lower_case)
+        // Asked of all at once, and without a branch for each byte: the lengths of words can't be foreseen.
+        let are_plain = self.0.bytes().fold(true, |all, byte| all & is_plain(byte));
+        self.iter().map(move |word| if are_plain { Cow::Borrowed(word) } else { lower_case(word) })
     }
 
     /// In lower case and sorted: equal for equal sets.
@@ -60,11 +62,12 @@ impl Keywords {
 
 /// A word in lower case, copied only if it has to be.
 pub fn lower_case(word: &str) -> Cow<'_, str> {
-    if word.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase()) {
-        Cow::Borrowed(word)
-    } else {
-        Cow::Owned(word.to_lowercase())
-    }
+    if word.bytes().all(is_plain) { Cow::Borrowed(word) } else { Cow::Owned(word.to_lowercase()) }
+}
+
+/// Whether a byte is a character that lower case leaves as it is.
+fn is_plain(byte: u8) -> bool {
+    byte.is_ascii() & !byte.is_ascii_uppercase()
 }
 
 #[cfg(test)]

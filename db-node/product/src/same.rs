@@ -5,7 +5,7 @@
 //! then on is added to the one with the lower number, the older.
 
 use std::collections::BTreeSet;
-use std::hash::{BuildHasher, Hash, RandomState};
+use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;
 
 use agora_machine::{DenseMap, HashParts};
@@ -81,16 +81,15 @@ impl Likeness {
     /// Of an item in that category.
     pub fn of(category: u32, item: &Item) -> Self {
         // A sum, because the order of keywords makes no difference.
-        let keywords = item.keywords.lower_case().map(hash).fold(0_u64, u64::wrapping_add);
+        let keywords = item.keywords.lower_case().map(|word| QUICK.hash_one(word)).fold(0, u64::wrapping_add);
         let numbers = [item.seller, u64::from(category) << 1 | item.condition as u64, keywords];
-        Likeness(hash((numbers, &item.name)))
+        Likeness(STRONG.hash_one((numbers, &item.name)))
     }
 }
 
-fn hash(part: impl Hash) -> u64 {
-    static KEY: LazyLock<RandomState> = LazyLock::new(RandomState::new);
-    KEY.hash_one(part)
-}
+static STRONG: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+/// For what is hashed again by the strong one, so that nothing tells of its seed.
+static QUICK: LazyLock<foldhash::quality::RandomState> = LazyLock::new(Default::default);
 
 fn are_same(a: &Item, b: &Item) -> bool {
     (a.seller, a.price_cents, a.condition) == (b.seller, b.price_cents, b.condition)

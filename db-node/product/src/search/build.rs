@@ -1,14 +1,22 @@
 //! The index of a state that was just loaded, built in one go, which is several times quicker than item by item.
+//!
+//! What is needed only meanwhile is kept small: memory that a process touches for the first time takes the system a third of a start.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use agora_machine::DenseMap;
+use agora_proto::limits::KEYWORDS;
+use foldhash::fast::RandomState;
 
 use super::SearchIndex;
 use super::posting::{Posting, Tag};
 use super::vocabulary::{Keyword, Vocabulary};
 use crate::item::{Item, ItemKey};
+
+/// The words of so many items are gathered before they are looked up: in a loop that does nothing else, the processor waits for the
+/// places of several at a time.
+const GATHERED: usize = 64;
 
 /// The index over those of these items that are shown.
 ///
@@ -27,11 +35,14 @@ pub fn build(items: &DenseMap<ItemKey, Item>) -> Result<SearchIndex, ItemKey> {
 /// An index without keywords.
 fn by_age(items: &DenseMap<ItemKey, Item>) -> Result<SearchIndex, ItemKey> {
     let mut by_age = Vec::with_capacity(items.len());
-    let mut categories: BTreeMap<u32, Vec<(u64, Tag)>> = BTreeMap::new();
-    for (key, item) in items.iter() {
-        by_age.push((item.created, key.number, key.category, item.is_shown()));
-        if item.is_shown() {
-            categories.entry(key.category).or_default().push((item.created, Tag::of(key.category)));
+    by_age.extend(items.iter().map(|(key, item)| (item.created, key.number, key.category, item.is_shown())));
+    let mut index = SearchIndex::default();
+    for category in by_age.chunk_by(|one, other| one.2 == other.2) {
+        let shown = category.iter().filter(|(.., is_shown)| *is_shown);
+        let list =
+            Posting::of(shown.map(|(created, _, category, _)| (*created, Tag::of(*category))).collect());
+        if !list.is_empty() {
+            index.categories.insert(category[0].2, Arc::new(list));
         }
     }
     by_age.sort_unstable_by_key(|(created, ..)| *created);
@@ -39,37 +50,61 @@ fn by_age(items: &DenseMap<ItemKey, Item>) -> Result<SearchIndex, ItemKey> {
         return Err(ItemKey { category, number });
     }
     by_age.retain(|(.., is_shown)| *is_shown);
-    let mut index = SearchIndex {
-        all: Posting::of(
-            by_age.iter().map(|(created, _, category, _)| (*created, Tag::of(*category))).collect(),
-        ),
-        categories: categories
-            .into_iter()
-            .map(|(key, members)| (key, Arc::new(Posting::of(members))))
-            .collect(),
-        ..SearchIndex::default()
-    };
+    index.all =
+        Posting::of_ascending(by_age.iter().map(|(created, _, category, _)| (*created, Tag::of(*category))));
     let keys =
         by_age.into_iter().map(|(created, number, category, _)| (created, ItemKey { category, number }));
     index.items.extend(keys);
     Ok(index)
 }
 
-/// Creation numbers are gathered first and made posting lists of afterwards, one after the other: to go back and forth between all
-/// lists would take three times as long, waiting for memory.
+/// Which items have which words is noted first, then sorted by counting, and then each list is made by itself: to go back and forth between
+/// all lists would take several times as long, waiting for memory.
 fn by_keyword(items: &DenseMap<ItemKey, Item>) -> Vocabulary {
-    // A quick hash will do: the words were chosen before its seed was.
-    let mut keywords: HashMap<Keyword, Vec<(u64, Tag)>, foldhash::fast::RandomState> = HashMap::default();
-    for (key, item) in items.iter().filter(|(_, item)| item.is_shown()) {
-        let member = (item.created, Tag::of(key.category));
-        for keyword in item.keywords.lower_case() {
-            match keywords.get_mut(&*keyword) {
-                Some(members) => members.push(member),
-                None => drop(keywords.insert(Keyword::from_str(&keyword), vec![member])),
-            }
+    // Words and items are counted out here. Of either there are far fewer than 2^32.
+    let mut words: HashMap<Keyword, u32, RandomState> = HashMap::default();
+    let mut members = Vec::with_capacity(items.len());
+    let mut pairs: Vec<(u32, u32)> = Vec::with_capacity(items.len() * KEYWORDS);
+    let mut shown = items.iter().filter(|(_, item)| item.is_shown()).peekable();
+    let mut gathered = Vec::new();
+    while shown.peek().is_some() {
+        for (key, item) in shown.by_ref().take(GATHERED) {
+            let member = members.len() as u32;
+            gathered.extend(item.keywords.lower_case().map(|keyword| (keyword, member)));
+            members.push((item.created, Tag::of(key.category)));
+        }
+        for (keyword, member) in gathered.drain(..) {
+            let word = words.get(&*keyword).copied().unwrap_or_else(|| {
+                let new = words.len() as u32;
+                words.insert(Keyword::from_str(&keyword), new);
+                new
+            });
+            pairs.push((word, member));
         }
     }
+    let (starts, by_word) = sorted_by_first(words.len(), &pairs);
+    drop(pairs);
     let mut vocabulary = Vocabulary::default();
-    keywords.into_iter().for_each(|(word, members)| vocabulary.insert(word, Posting::of(members)));
+    for (keyword, word) in words {
+        let its = &by_word[starts[word as usize]..starts[word as usize + 1]];
+        vocabulary.insert(keyword, Posting::of(its.iter().map(|item| members[*item as usize]).collect()));
+    }
     vocabulary
+}
+
+/// The second ones of pairs whose first ones are below `firsts`, in the order of those; and before that where each one's begin, and the end.
+fn sorted_by_first(firsts: usize, pairs: &[(u32, u32)]) -> (Vec<usize>, Vec<u32>) {
+    let mut starts = vec![0; firsts + 1];
+    pairs.iter().for_each(|(first, _)| starts[*first as usize] += 1);
+    let mut end = 0;
+    for start in &mut starts {
+        end += *start;
+        *start = end;
+    }
+    let mut seconds = vec![0; pairs.len()];
+    for (first, second) in pairs.iter().rev() {
+        starts[*first as usize] -= 1;
+        seconds[starts[*first as usize]] = *second;
+    }
+    (starts, seconds)
 }

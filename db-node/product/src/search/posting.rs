@@ -116,12 +116,22 @@ impl Posting {
     pub fn of(mut members: Vec<(u64, Tag)>) -> Posting {
         members.sort_unstable_by_key(|(created, _)| *created);
         members.dedup_by_key(|(created, _)| *created);
-        let mut posting = Posting::default();
-        for chunk in members.chunk_by(|a, b| split(a.0).0 == split(b.0).0) {
-            // No chunk is empty.
-            posting.chunks.push(Chunk { base: split(chunk[0].0).0, len: chunk.len(), kept: Kept::Packed });
-            posting.packed.extend(chunk.iter().map(|(created, _)| split(*created).1));
-            posting.tags.extend(chunk.iter().map(|(_, tag)| tag));
+        Posting::of_ascending(members)
+    }
+
+    /// Of these creation numbers, each of which is greater than the one before.
+    pub fn of_ascending(members: impl IntoIterator<Item = (u64, Tag)>) -> Posting {
+        let (mut posting, mut members) = (Posting::default(), members.into_iter().peekable());
+        let (expected, _) = members.size_hint();
+        posting.packed.reserve_exact(expected.min(PREFETCHED * PACKED_MAX));
+        posting.tags.reserve_exact(expected.min(PREFETCHED * PACKED_MAX));
+        while let Some((base, _)) = members.peek().map(|(created, _)| split(*created)) {
+            let before = posting.packed.len();
+            while let Some((created, tag)) = members.next_if(|(created, _)| split(*created).0 == base) {
+                posting.packed.push(split(created).1);
+                posting.tags.push(tag);
+            }
+            posting.chunks.push(Chunk { base, len: posting.packed.len() - before, kept: Kept::Packed });
             posting.fit(posting.chunks.len() - 1);
         }
         posting
