@@ -33,5 +33,5 @@ pub use directory::Directory;
 pub use error::StorageError;
 pub use identity::{DiskId, Identity};
 pub use log::{Log, LogBatch};
-pub use state::{Compaction, KeyValue, StagedState, StateStore, make_sure_of_room};
+pub use state::{Compaction, KeyValue, LargeFile, StagedState, StateStore, make_sure_of_room};
 pub use sync::syncs;

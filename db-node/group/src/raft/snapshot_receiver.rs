@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_proto::raft as pb;
+use agora_storage::LargeFile;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
@@ -23,6 +24,10 @@ use crate::{background, runtime};
 /// reply.
 const NO_ROOM_REST: Duration = Duration::from_secs(5);
 
+/// After so many pieces the file is written to the disk. Left to itself the system would write all of it at once when it sees fit, and
+/// the syncs of every log on that disk would wait for a third of a second.
+const UNSYNCED_PIECES: u64 = if cfg!(test) { 4 << 8 } else { 4 };
+
 /// Receives one snapshot at a time: the first piece of another one takes the place of what was there.
 #[derive(Debug)]
 pub(crate) struct SnapshotReceiver {
@@ -38,7 +43,6 @@ struct Incoming {
     snapshot_id: String,
     next: u64,
     checksum: crc32fast::Hasher,
-    file: File,
     received: Arc<ReceivedFile>,
 }
 
@@ -141,26 +145,25 @@ fn take(
         *incoming = None;
         return Ok(Taken::NoRoom(why));
     }
-    current.file.write_all(&chunk.records).map_err(|error| format!("can't write a snapshot: {error}"))?;
+    append(&current.received.file, chunk).map_err(|error| format!("can't write a snapshot: {error}"))?;
     if !whole {
         return Ok(Taken::More);
     }
-    // No fsync: if this process dies before the snapshot is installed, it is sent again.
+    // It need not be durable: if this process dies before the snapshot is installed, it is sent again.
     Ok(incoming.take().map_or(Taken::StartAgain, |done| Taken::Whole(done.received)))
+}
+
+fn append(mut file: &File, chunk: &pb::SnapshotChunk) -> std::io::Result<()> {
+    file.write_all(&chunk.records)?;
+    if (chunk.number + 1).is_multiple_of(UNSYNCED_PIECES) { file.sync_data() } else { Ok(()) }
 }
 
 fn begin(scratch: &Path, snapshot_id: &str) -> Result<Incoming, String> {
     let path = scratch.join(format!("snapshot-{}", unique()));
     let file =
         File::create_new(&path).map_err(|error| format!("can't create {}: {error}", path.display()))?;
-    let received = Arc::new(ReceivedFile { path });
-    Ok(Incoming {
-        snapshot_id: snapshot_id.into(),
-        next: 0,
-        checksum: crc32fast::Hasher::new(),
-        file,
-        received,
-    })
+    let received = Arc::new(ReceivedFile { path, file: LargeFile(file) });
+    Ok(Incoming { snapshot_id: snapshot_id.into(), next: 0, checksum: crc32fast::Hasher::new(), received })
 }
 
 /// A number that no other file of this process has.
@@ -219,7 +222,7 @@ mod tests {
         let (room, mut incoming) = (Room::new(scratch.path().into()), None);
         take(&room, &mut incoming, &chunk(0, b"one ", b"one "), false).unwrap();
         // So large that there is no room for a state of it, but for a hole in the file.
-        incoming.as_ref().unwrap().file.set_len(8 << 40).unwrap();
+        incoming.as_ref().unwrap().received.file.set_len(8 << 40).unwrap();
         for next in [chunk(1, b"two", b"one two"), chunk(0, b"one ", b"one ")] {
             let refused = take(&room, &mut incoming, &next, false);
             assert!(matches!(refused, Ok(Taken::NoRoom(why)) if why.contains("make room")));

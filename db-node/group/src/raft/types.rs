@@ -88,6 +88,8 @@ pub enum SnapshotRecords {
 pub struct ReceivedFile {
     /// Where it is.
     pub path: PathBuf,
+    /// It is closed after its name is removed.
+    pub file: agora_storage::LargeFile,
 }
 
 impl Drop for ReceivedFile {

@@ -11,9 +11,9 @@ use std::time::Duration;
 const STEP_BYTES: u64 = 4 << 20;
 const PAUSE: Duration = Duration::from_millis(2);
 
-/// A file that is open for writing.
+/// A file that is open for writing. If it has no name any more when this is dropped, a thread of its own frees it in steps.
 #[derive(Debug)]
-pub(super) struct LargeFile(pub(super) File);
+pub struct LargeFile(pub File);
 
 impl Deref for LargeFile {
     type Target = File;
@@ -25,7 +25,9 @@ impl Deref for LargeFile {
 
 impl Drop for LargeFile {
     fn drop(&mut self) {
+        // One that is mostly a hole has nothing to free.
         if steps(self) > 1
+            && self.metadata().is_ok_and(|metadata| metadata.blocks() * 512 > STEP_BYTES)
             && let Ok(file) = self.try_clone()
         {
             // Who drops it may hold a lock. If the system has no thread to give, it goes at once.

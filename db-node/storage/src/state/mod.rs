@@ -33,6 +33,7 @@ use generation::Generation;
 use recent::Changes;
 
 pub use compaction::Compaction;
+pub use large_file::LargeFile;
 pub use room::make_sure_of as make_sure_of_room;
 pub use staged::StagedState;
 
