@@ -32,9 +32,9 @@ use crate::names::Alias;
 /// How long a process may take to stand still, on a machine that has no time for it.
 const STOPS_WITHIN: Duration = Duration::from_secs(2);
 
-/// For so many milliseconds a product node's allocator keeps memory that was freed. Each piece that it gives back splits a huge page,
-/// and by default it does so after 10: a state that has grown then lies in small pages, which cost its searches a fifteenth of their
-/// speed. In return a node takes up to a quarter more memory. No safe function sets this from within.
+/// For so many milliseconds a product node's allocator keeps memory that was freed, and large blocks ten times as long. Each piece that
+/// it gives back splits a huge page, and by default it does so after 10: a state that has grown then lies in small pages, which cost its
+/// searches a fifteenth of their speed. In return a million items take a quarter more memory. No safe function sets this from within.
 const PURGE_DELAY: (&str, &str) = ("MIMALLOC_PURGE_DELAY", "2000");
 
 /// Where a process is in its life.

@@ -21,7 +21,7 @@ pub(crate) fn put(record: Record, bytes: &mut Vec<u8>) {
     debug_assert!(encoded.is_ok(), "a vector that is full: {encoded:?}");
 }
 
-/// The records of a file that came from a peer.
+/// The records of a file that came from a peer. They borrow it, since it is cut short once it is dropped.
 pub(crate) fn open(received: &ReceivedFile) -> Result<impl Iterator<Item = Result<Record, String>>, String> {
     let file = File::open(&received.path).map_err(|error| format!("{}: {error}", received.path.display()))?;
     Ok(records(BufReader::with_capacity(1 << 20, file)))

@@ -153,9 +153,9 @@ fn take(
     Ok(incoming.take().map_or(Taken::StartAgain, |done| Taken::Whole(done.received)))
 }
 
-fn append(mut file: &File, chunk: &pb::SnapshotChunk) -> std::io::Result<()> {
-    file.write_all(&chunk.records)?;
-    if (chunk.number + 1).is_multiple_of(UNSYNCED_PIECES) { file.sync_data() } else { Ok(()) }
+fn append(file: &LargeFile, chunk: &pb::SnapshotChunk) -> std::io::Result<()> {
+    (&file.0).write_all(&chunk.records)?;
+    if (chunk.number + 1).is_multiple_of(UNSYNCED_PIECES) { file.sync() } else { Ok(()) }
 }
 
 fn begin(scratch: &Path, snapshot_id: &str) -> Result<Incoming, String> {

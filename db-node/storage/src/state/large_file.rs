@@ -15,6 +15,16 @@ const PAUSE: Duration = Duration::from_millis(2);
 #[derive(Debug)]
 pub struct LargeFile(pub File);
 
+impl LargeFile {
+    /// Has what was written go to the disk, and waits for that.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn sync(&self) -> std::io::Result<()> {
+        crate::sync::sync_data(self)
+    }
+}
+
 impl Deref for LargeFile {
     type Target = File;
 
@@ -25,7 +35,7 @@ impl Deref for LargeFile {
 
 impl Drop for LargeFile {
     fn drop(&mut self) {
-        // One that is mostly a hole has nothing to free.
+        // However long it is, it may take next to no room.
         if steps(self) > 1
             && self.metadata().is_ok_and(|metadata| metadata.blocks() * 512 > STEP_BYTES)
             && let Ok(file) = self.try_clone()
