@@ -13,7 +13,7 @@ use std::process::{ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use agora_process::{LIFELINE_VARIABLE, Role};
+use agora_process::{LIFELINE_VARIABLE, Role, allocator_setting};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
@@ -31,11 +31,6 @@ use crate::names::Alias;
 
 /// How long a process may take to stand still, on a machine that has no time for it.
 const STOPS_WITHIN: Duration = Duration::from_secs(2);
-
-/// For so many milliseconds a product node's allocator keeps memory that was freed, and large blocks ten times as long. Each piece that
-/// it gives back splits a huge page, and by default it does so after 10: a state that has grown then lies in small pages, which cost its
-/// searches a fifteenth of their speed. In return a million items take a quarter more memory. No safe function sets this from within.
-const PURGE_DELAY: (&str, &str) = ("MIMALLOC_PURGE_DELAY", "2000");
 
 /// Where a process is in its life.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -303,9 +298,7 @@ fn spawn(spec: &Spec) -> io::Result<Child> {
         // And if the launcher is killed while the process stands still, the orphaned group gets SIGHUP and ends.
         .process_group(0)
         .kill_on_drop(true);
-    if spec.role == Role::Product && std::env::var_os(PURGE_DELAY.0).is_none() {
-        command.env(PURGE_DELAY.0, PURGE_DELAY.1);
-    }
+    command.envs(allocator_setting(spec.role));
     match &spec.cores {
         Some(cores) => cores.meanwhile(|| command.spawn()),
         None => command.spawn(),

@@ -13,6 +13,7 @@ mod program;
 mod runtime;
 mod shutdown;
 
+pub use allocator::allocator_setting;
 pub use cluster_file::{
     Admission, ClusterFile, ClusterFileError, DATABASE_NODES_MAX, Endpoint, Financial, Links, Log, Role,
     Seats, can_be_found_at, standard_cluster,

@@ -10,7 +10,7 @@ use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use agora_db_client::{Customer, Database, Options, Product};
-use agora_process::{ClusterFile, Endpoint, FreePorts, Role, standard_cluster};
+use agora_process::{ClusterFile, Endpoint, FreePorts, Role, allocator_setting, standard_cluster};
 use agora_proto::database::StatusReply;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{BroadcastStatus, StatusRequest, status_reply};
@@ -86,7 +86,7 @@ impl Nodes {
 
     pub fn command(&self, role: Role, name: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_db-node"));
-        command.args(self.arguments(role, name));
+        command.args(self.arguments(role, name)).envs(allocator_setting(role));
         command.stdin(Stdio::null()).env("AGORA_LOG", "error,agora_group::broadcast=info,openraft=off");
         command
     }
