@@ -64,9 +64,9 @@ impl Directory {
         if !path.join(LOG).is_dir() {
             return Err(StorageError::damaged(&path, "its log is missing"));
         }
-        let disk = found.disk;
+        let (disk, tells_margin) = (found.disk, found.format >= identity::FORMAT_WITH_MARGINS);
         let state = StateStore::open(Arc::clone(&held), found)?;
-        let log = Log::open(path.join(LOG), held)?;
+        let log = Log::open(path.join(LOG), held, tells_margin)?;
         Ok(Directory { disk, log, state, path })
     }
 

@@ -84,6 +84,53 @@ fn a_changed_byte_of_what_was_durable_is_damage_and_changes_nothing() {
 }
 
 #[test]
+fn a_file_that_has_lost_its_end_is_damage_and_changes_nothing() {
+    for (entries, bytes) in [(100, 20_000), (3, 1 << 20)] {
+        let root = tempfile::tempdir().unwrap();
+        let log = open(root.path()).unwrap();
+        let path = segment(root.path(), 1);
+        let mut ends = vec![end(&path)];
+        for position in 1..=entries {
+            log.write(append([(position, bytes)])).unwrap();
+            log.sync().unwrap();
+            ends.extend((position < 3).then(|| end(&path)));
+        }
+        drop(log);
+        let (good, end) = (fs::read(&path).unwrap(), end(&path));
+        let near_headers = ends.into_iter().flat_map(|end| [0, 1, 6, 9, HEADER_BYTES].map(|more| end + more));
+        for length in (0..end).step_by(299_999).chain(near_headers).chain([1 << 20, end - 1]) {
+            fs::write(&path, &good[..length]).unwrap();
+            refused_as_damaged(root.path());
+            assert!(fs::read(&path).unwrap() == good[..length]);
+        }
+        assert!(refused_as_damaged(root.path()).contains("cut short"));
+        fs::write(&path, &good).unwrap();
+        assert_eq!(open(root.path()).unwrap().last(), Some(entries));
+    }
+}
+
+#[test]
+fn a_crash_that_takes_back_what_a_file_has_grown_since_its_sync_costs_nothing() {
+    let root = tempfile::tempdir().unwrap();
+    let path = segment(root.path(), 1);
+    let length = || fs::metadata(&path).unwrap().len() as usize;
+    for _ in 0..4 {
+        let log = open(root.path()).unwrap();
+        let (synced, durable) = (log.last(), length());
+        while length() == durable {
+            log.write(append([(log.last().unwrap_or(0) + 1, 100_000)])).unwrap();
+        }
+        let written = log.last();
+        assert!(written > synced);
+        drop(log);
+        change(&path, |bytes| bytes.truncate(durable));
+        let log = open(root.path()).unwrap();
+        assert_eq!(log.last(), written);
+        log.write(append([(written.unwrap() + 1, 600_000)])).unwrap();
+    }
+}
+
+#[test]
 fn an_entry_that_changes_under_an_open_log_is_reported_and_not_served() {
     let root = tempfile::tempdir().unwrap();
     let log = open(root.path()).unwrap();
@@ -223,7 +270,7 @@ enum Step {
 /// What happens to what was not durable.
 #[derive(Clone, Debug)]
 enum Crash {
-    CutAt(Index),
+    LostFrom(Index),
     ZeroesFrom(Index, Index),
     Flip(Index),
 }
@@ -239,7 +286,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 fn crash() -> impl Strategy<Value = Crash> {
     prop_oneof![
-        any::<Index>().prop_map(Crash::CutAt),
+        any::<Index>().prop_map(Crash::LostFrom),
         any::<(Index, Index)>().prop_map(|(from, to)| Crash::ZeroesFrom(from, to)),
         any::<Index>().prop_map(Crash::Flip),
     ]
@@ -300,7 +347,8 @@ proptest! {
         let written = end(&path);
         let place = |index: &Index| durable + index.index(written - durable + 1);
         change(&path, |bytes| match &crash {
-            Crash::CutAt(at) => bytes.truncate(place(at)),
+            // It does not get shorter: nothing is written where it is not durably long enough.
+            Crash::LostFrom(at) => bytes[place(at)..].fill(0),
             Crash::ZeroesFrom(from, to) => {
                 let (from, to) = (place(from), place(to));
                 bytes[from.min(to)..from.max(to)].fill(0);

@@ -70,6 +70,16 @@ pub(super) fn was_durable_beyond(bytes: &[u8], offset: usize, segment: u64) -> b
     marks.filter_map(|(start, _)| at(bytes, start, segment)).any(|frame| frame.durable > offset as u64)
 }
 
+/// Whether a segment whose whole frames end at this offset has one, whole or not, that reaches into the last so many bytes.
+pub(super) fn reaches_into_margin(bytes: &[u8], offset: usize, margin: usize) -> bool {
+    let begun = bytes.get(offset..).and_then(|rest| rest.strip_prefix(&MARK)?.first_chunk());
+    let length = begun.map_or(0, |length| u32::from_be_bytes(*length) as usize);
+    let before_margin = bytes.len().saturating_sub(margin);
+    // Neither alone: a torn frame may claim any length, and after a crash some file systems show old bytes where a file has grown.
+    offset.saturating_add(HEADER_BYTES).saturating_add(length) > before_margin
+        && bytes[before_margin..].iter().any(|byte| *byte != 0)
+}
+
 /// Up to where the frames from the start of a segment say that it was durable; at least its first one is.
 pub(super) fn durable(bytes: &[u8], segment: u64) -> usize {
     let first = at(bytes, 0, segment).map_or(0, |first| first.end);

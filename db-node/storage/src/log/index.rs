@@ -100,7 +100,7 @@ impl Index {
                 self.append(position, Place { segment, offset: offset + start as u64, length, checksum })?;
             }
             Op::Purge(upto) => self.purge(upto),
-            Op::End => {}
+            Op::End | Op::Margin(_) => {}
         }
         Ok(())
     }

@@ -58,6 +58,8 @@ struct Inner {
     files: Mutex<Files>,
     /// Held by who removes segments.
     removing: Mutex<()>,
+    /// Whether new segments say that they keep a margin: not in a directory that an earlier version is still to be able to read.
+    tells_margin: bool,
 }
 
 #[derive(Debug)]
@@ -80,22 +82,22 @@ impl Log {
         let failed = StorageError::io(&held.path, "create the log");
         fs::create_dir_all(&directory).map_err(&failed)?;
         let index = Index::default();
-        let (active, end) = begin_segment(&directory, 1, &index).map_err(&failed)?;
+        let (active, end) = begin_segment(&directory, 1, &index, true).map_err(&failed)?;
         sync_directory(&directory)?;
         let segments = BTreeMap::from([(1, Arc::clone(&active))]);
         let files = Files { index, segments, active, end, durable: end, failed: false };
-        Ok(Log::over(directory, held, files))
+        Ok(Log::over(directory, held, files, true))
     }
 
     /// The log that was created there.
-    pub(crate) fn open(directory: PathBuf, held: Arc<Held>) -> Result<Log, StorageError> {
+    pub(crate) fn open(directory: PathBuf, held: Arc<Held>, tells_margin: bool) -> Result<Log, StorageError> {
         let files = recover::recover(&directory, &held.path)?;
-        Ok(Log::over(directory, held, files))
+        Ok(Log::over(directory, held, files, tells_margin))
     }
 
-    fn over(directory: PathBuf, held: Arc<Held>, files: Files) -> Log {
+    fn over(directory: PathBuf, held: Arc<Held>, files: Files, tells_margin: bool) -> Log {
         let (files, removing) = (Mutex::new(files), Mutex::default());
-        Log { inner: Arc::new(Inner { directory, held, files, removing }) }
+        Log { inner: Arc::new(Inner { directory, held, files, removing, tells_margin }) }
     }
 
     /// Makes changes, all or none of which survive a crash; they are durable after the next [`Log::sync`].
@@ -113,6 +115,7 @@ impl Log {
             files.failed |= rolled.is_err();
             rolled?;
         }
+        self.make_room(&mut files, frame.len())?;
         let (number, end) = (files.active.number, files.end);
         frame::seal(&mut frame, number, files.durable);
         files.active.write(&frame, end).map_err(self.failed("write the log"))?;
@@ -165,12 +168,23 @@ impl Log {
         Ok(ops)
     }
 
+    /// Sees to it that a frame of this length may be written, and behind it one that vouches for it or ends the segment. It
+    /// waits for the disk only if hundreds of kilobytes have come since the last sync.
+    fn make_room(&self, files: &mut Files, length: usize) -> Result<(), StorageError> {
+        let end = files.end + (length + frame::HEADER_BYTES + 1) as u64;
+        files.active.grow_for(end).map_err(self.failed("write the log"))?;
+        if files.active.has_room_for(end) { Ok(()) } else { self.sync_active(files) }
+    }
+
     /// Ends the active segment and begins another one. All that was written is durable then.
     fn roll(&self, files: &mut Files) -> Result<(), StorageError> {
         let failed = self.failed("begin a segment of the log");
+        self.make_room(files, 0)?;
         self.sync_active(files)?;
         let number = files.active.number + 1;
-        let (active, end) = begin_segment(&self.inner.directory, number, &files.index).map_err(&failed)?;
+        let (active, end) =
+            begin_segment(&self.inner.directory, number, &files.index, self.inner.tells_margin)
+                .map_err(&failed)?;
         sync_directory(&self.inner.directory)?;
         // From here on it is known that another one follows. That this is known need not be durable.
         let mut last = frame::begin(1);
@@ -255,7 +269,7 @@ impl Log {
     pub fn vouch(&self) {
         let (files, mut empty) = (self.files(), frame::begin(0));
         frame::seal(&mut empty, files.active.number, files.durable);
-        if !files.failed {
+        if !files.failed && files.active.has_room_for(files.end + empty.len() as u64) {
             // Nothing rests on it. A disk that fails does so again at the next write.
             let _ = files.active.write(&empty, files.end);
         }
@@ -347,11 +361,21 @@ impl Log {
 }
 
 /// A new segment with its first frame, durable but for its name in the directory; and where the next frame goes.
-fn begin_segment(directory: &Path, number: u64, index: &Index) -> std::io::Result<(Arc<Segment>, u64)> {
+fn begin_segment(
+    directory: &Path,
+    number: u64,
+    index: &Index,
+    tells_margin: bool,
+) -> std::io::Result<(Arc<Segment>, u64)> {
     let segment = Segment::create(directory, number)?;
     let mut first = frame::begin(1024);
     index.put_summary(&mut first);
+    if tells_margin {
+        ops::put_margin(&mut first, segment::MARGIN_BYTES);
+    }
     frame::seal(&mut first, number, 0);
+    segment.grow_for(first.len() as u64)?;
+    segment.sync()?;
     segment.write(&first, 0)?;
     segment.sync()?;
     Ok((Arc::new(segment), first.len() as u64))

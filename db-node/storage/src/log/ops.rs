@@ -8,6 +8,7 @@ const TRUNCATE: u8 = b't';
 const APPEND: u8 = b'a';
 const PURGE: u8 = b'p';
 const END: u8 = b'e';
+const MARGIN: u8 = b'z';
 
 /// A change, as it is read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +25,8 @@ pub(super) enum Op<'a> {
     Purge(u64),
     /// Another segment follows.
     End,
+    /// No frame reaches into the last so many bytes of the segment's file. Segments of earlier formats don't say so.
+    Margin(u64),
 }
 
 pub(super) fn put_summary(to: &mut Vec<u8>, purged: Option<u64>, bounds: Option<(u64, u64)>) {
@@ -58,6 +61,11 @@ pub(super) fn put_purge(to: &mut Vec<u8>, upto: u64) {
 
 pub(super) fn put_end(to: &mut Vec<u8>) {
     to.push(END);
+}
+
+pub(super) fn put_margin(to: &mut Vec<u8>, bytes: u64) {
+    to.push(MARGIN);
+    to.extend_from_slice(&bytes.to_be_bytes());
 }
 
 fn put_option(to: &mut Vec<u8>, number: Option<u64>) {
@@ -112,6 +120,7 @@ impl<'a> Reader<'a> {
             }
             PURGE => Op::Purge(self.number()?),
             END => Op::End,
+            MARGIN => Op::Margin(self.number()?),
             _ => return None,
         })
     }
@@ -151,6 +160,7 @@ mod tests {
     fn what_was_put_is_read_and_what_is_cut_short_is_refused() {
         let mut payload = Vec::new();
         put_summary(&mut payload, Some(3), Some((4, 9)));
+        put_margin(&mut payload, 6);
         put_meta(&mut payload, "vote", Some(b"x"));
         put_meta(&mut payload, "other", None);
         put_truncate(&mut payload, 7);
@@ -161,6 +171,7 @@ mod tests {
         let start = payload.len() - 1 - 9 - 5;
         let expected = [
             Op::Summary { purged: Some(3), bounds: Some((4, 9)) },
+            Op::Margin(6),
             Op::Meta { name: "vote", value: Some(b"x") },
             Op::Meta { name: "other", value: None },
             Op::Truncate(7),

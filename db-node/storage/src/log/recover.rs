@@ -1,7 +1,7 @@
 //! Finds out what the log holds, from its segments.
 //!
 //! A crash may have come between any two writes, so the last segment may end with frames that are not whole, or may not even
-//! have its first one. Such an end was never acknowledged, and is cut off. Anything else that is not as it was written is
+//! have its first one. Such an end was never acknowledged, and is erased. Anything else that is not as it was written is
 //! damage: then nothing is changed.
 
 use std::collections::BTreeMap;
@@ -31,7 +31,8 @@ pub(super) fn recover(directory: &Path, home: &Path) -> Result<Files, StorageErr
         let is_last = place + 1 == numbers.len();
         if is_last && agora_sabotage::breaks(Promise::Durability) {
             // The end of who leaves out the syncs is a power cut.
-            bytes.truncate(frame::durable(&bytes, *number));
+            let durable = frame::durable(&bytes, *number);
+            bytes.iter_mut().skip(durable).for_each(|byte| *byte = 0);
         }
         let replayed = replay(&bytes, *number, &mut index).map_err(damaged)?;
         let sound = match is_last {
@@ -42,6 +43,10 @@ pub(super) fn recover(directory: &Path, home: &Path) -> Result<Files, StorageErr
         let lost_its_beginning = another_follows && replayed.end == 0;
         if !sound || lost_its_beginning {
             let what = format!("segment {number:016x} of its log is damaged at byte {}", replayed.end);
+            return Err(damaged(what));
+        }
+        if is_last && frame::reaches_into_margin(&bytes, replayed.end, replayed.margin) {
+            let what = format!("segment {number:016x} of its log was cut short, at byte {}", bytes.len());
             return Err(damaged(what));
         }
         if replayed.ended && is_last {
@@ -66,15 +71,17 @@ fn open(
         // The crash came while it was begun: the one before is the last. Were it there again after another crash, the end of that
         // one would be taken for damaged.
         fs::remove_file(segment::path(directory, *begun.key()))?;
-        sync_all(&fs::File::open(directory)?)?;
         begun.remove();
     }
+    // Also if none was removed: the name of the last one may not be durable yet.
+    sync_all(&fs::File::open(directory)?)?;
     let mut segments = BTreeMap::new();
-    for (number, replayed) in &found {
-        segments.insert(*number, Arc::new(Segment::open(directory, *number, replayed.end as u64)?));
+    for number in found.keys() {
+        segments.insert(*number, Arc::new(Segment::open(directory, *number)?));
     }
     let last = segments.last_key_value().map(|(_, last)| Arc::clone(last)).zip(found.last_key_value());
     let Some((active, (_, last))) = last else { return Ok(None) };
+    active.erase_from(last.end as u64)?;
     // What was found was perhaps never synced; what is promised from here on rests on it. And if a sync has failed before, the
     // system takes what it could not write for written: it does so only when it is written again.
     active.write_again(last.durable as u64, last.end - last.durable)?;
@@ -107,17 +114,22 @@ struct Replayed {
     durable: usize,
     /// It says that another segment follows.
     ended: bool,
+    /// It says that no frame reaches into the last so many bytes of its file.
+    margin: usize,
 }
 
 /// Applies the whole frames from the start of a segment.
 fn replay(bytes: &[u8], number: u64, index: &mut Option<Index>) -> Result<Replayed, String> {
-    let mut replayed = Replayed { end: 0, durable: 0, ended: false };
+    let mut replayed = Replayed { end: 0, durable: 0, ended: false, margin: 0 };
     while let Some(frame) = frame::at(bytes, replayed.end, number) {
         let payload = (replayed.end + frame::HEADER_BYTES) as u64;
         for op in ops::read(frame.payload) {
             let op = op?;
             match (&op, &mut *index) {
                 (Op::Summary { purged, bounds }, None) => *index = Some(Index::begin(*purged, *bounds)?),
+                (Op::Margin(bytes), Some(_)) => {
+                    replayed.margin = usize::try_from(*bytes).unwrap_or(usize::MAX)
+                }
                 (_, Some(index)) => {
                     replayed.ended |= op == Op::End;
                     index.apply(op, frame.payload, (number, payload))?;

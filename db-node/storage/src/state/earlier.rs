@@ -1,7 +1,7 @@
 //! States that earlier versions wrote, which are written anew in today's form when their directory is opened.
 //!
 //! Up to format 5 what had changed since the base was in sled record by record, a removed one with an empty value; from format 5 on
-//! with the sum of the checksums of all records. Format 3 had no base. Format 6, which had no batches beside sled, is read as it is.
+//! with the sum of the checksums of all records. Format 3 had no base. Formats 6, which had no batches beside sled, and 7 are read as they are.
 
 use std::path::Path;
 

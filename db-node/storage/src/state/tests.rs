@@ -316,7 +316,7 @@ fn disk_use_stays_bounded_however_often_the_same_records_are_written() {
 fn say_format(root: &Path, format: u32) {
     let identity = fs::read_to_string(root.join("identity")).unwrap();
     let (body, _) = identity.split_once("checksum").unwrap();
-    let mut body = body.replace("format = 7", &format!("format = {format}"));
+    let mut body = body.replace("format = 8", &format!("format = {format}"));
     if format == 3 {
         body = body.replace("state = 1\n", "");
     }
@@ -386,7 +386,7 @@ fn a_directory_of_an_earlier_format_becomes_one_of_todays_when_it_is_opened() {
         let mut expected = write(root.path());
         let state = open(root.path());
         assert!(content(&state) == expected);
-        assert!(fs::read_to_string(root.path().join("identity")).unwrap().contains("format = 7"));
+        assert!(fs::read_to_string(root.path().join("identity")).unwrap().contains("format = 8"));
         assert_eq!(generation::all(root.path()).unwrap().len(), 1);
         state.commit([(key(9), None::<&[u8]>)].into_iter(), b"new").unwrap();
         expected.0.remove(&key(9));
@@ -408,11 +408,30 @@ fn a_directory_of_format_6_stays_one_until_a_batch_lies_beside_sled() {
     change_in_sled(&state, 1);
     assert!(says("format = 6"));
     change_in_bulk(&state, 2);
-    assert!(says("format = 7"));
+    assert!(says("format = 8"));
     state.sync().unwrap();
     let expected = content(&state);
     drop(state);
     assert!(content(&open(root.path())) == expected);
+}
+
+#[test]
+fn a_directory_of_format_7_gets_no_segment_that_its_version_could_not_read() {
+    let second_segment = |format| {
+        let root = tempfile::tempdir().unwrap();
+        drop(open(root.path()));
+        say_format(root.path(), format);
+        let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
+        let log = Directory::open(root.path(), &identity).unwrap().log();
+        for (position, bytes) in [(1, 8 << 20), (2, 1)] {
+            log.write(crate::LogBatch { append: vec![(position, vec![1; bytes])], ..Default::default() })
+                .unwrap();
+        }
+        fs::read(root.path().join("log/0000000000000002.log")).unwrap()
+    };
+    let margin = [&b"z"[..], &4096_u64.to_be_bytes()].concat();
+    let tells_margin = |format| second_segment(format)[..100].windows(margin.len()).any(|op| op == margin);
+    assert_eq!([7, 8].map(tells_margin), [false, true]);
 }
 
 #[test]
