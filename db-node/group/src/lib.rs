@@ -18,6 +18,7 @@ mod rules;
 mod runtime;
 #[cfg(test)]
 mod simulation;
+mod spool;
 mod state_disk;
 
 pub use handle::{

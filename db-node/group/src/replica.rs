@@ -323,9 +323,21 @@ impl Replica {
         }
         let machine = loaded?;
         staged.install(&position)?;
-        store.failed = None;
-        // Freed when others may read again: it may be large.
-        let _old = std::mem::replace(&mut *self.core.state.write(), State::new(machine, Some(position)));
+        self.core.replace(&mut store, machine, position);
+        Ok(())
+    }
+
+    /// As [`Replica::install`], with a state that was loaded already, and has not changed since.
+    pub(crate) fn install_loaded(
+        &self,
+        machine: Box<dyn AnyMachine>,
+        position: Vec<u8>,
+    ) -> Result<(), ReplicaError> {
+        let mut store = self.core.store.lock();
+        let mut staged = store.store.stage()?;
+        machine.frozen().records().try_for_each(|record| staged.put(&record.key, &record.value))?;
+        staged.install(&position)?;
+        self.core.replace(&mut store, machine, position);
         Ok(())
     }
 
@@ -345,6 +357,13 @@ impl Core {
         let state = self.state.read();
         assert!(!state.torn, "the state machine has panicked while it applied commands");
         state
+    }
+
+    /// Puts the state that the store has now in the place of the one in memory.
+    fn replace(&self, store: &mut Store, machine: Box<dyn AnyMachine>, position: Vec<u8>) {
+        store.failed = None;
+        // Freed when others may read again: it may be large.
+        let _old = std::mem::replace(&mut *self.state.write(), State::new(machine, Some(position)));
     }
 
     /// Writes what has changed to the store.

@@ -16,6 +16,7 @@ use super::fatal::Fatal;
 use super::waiting::{Answers, answer_all};
 use super::{position, snapshot_take};
 use crate::replica::ReplicaError;
+use crate::spool;
 use crate::{Failure, Replica};
 
 /// Jobs that wait. When it is full the driver waits: a group commits no faster than it applies.
@@ -71,7 +72,7 @@ fn run(
             let installed = install(replica, applied, (slot, epoch), &file)?;
             // What can't be removed now is removed at the next start. Before anybody is told: the next snapshot comes into a file of
             // this name.
-            let _ = std::fs::remove_file(&file);
+            let _ = spool::remove(&file);
             // Who asked for it is gone only when the node stops.
             let _ = done.send(installed);
         }

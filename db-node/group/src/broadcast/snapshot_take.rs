@@ -3,8 +3,8 @@
 //! The state that was there stays until the new one is complete. A transfer that breaks off goes on where it was, as long as the giver
 //! still has that state and this process lives; the checksum at the end is over all of it.
 
-use std::fs::{File, OpenOptions};
-use std::io::{BufReader, BufWriter, Read, Write};
+use std::fs::File;
+use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -24,6 +24,7 @@ use super::peers::Peers;
 use super::records;
 use super::snapshot_check::Check;
 use crate::room::Room;
+use crate::spool::{self, Spool};
 
 /// A peer that sends nothing for this long is given up.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -108,7 +109,7 @@ impl Taker {
         if let Err(error) = self.room.make_sure(&file) {
             // What has come of it takes room, too.
             self.begun = None;
-            let _ = tokio::fs::remove_file(&file).await;
+            discard(file.clone()).await;
             return Err(TakeError::File(file, error));
         }
         let (giver, epoch, base) = self.fetch(from, &file).await?;
@@ -136,7 +137,7 @@ impl Taker {
             Ok(begun) => begun,
             Err(error) => {
                 // Nothing goes on from there, and others may need the room.
-                let _ = tokio::fs::remove_file(file).await;
+                discard(file.to_owned()).await;
                 return Err(TakeError::File(file.to_owned(), error));
             }
         };
@@ -179,6 +180,11 @@ impl Taker {
     }
 }
 
+/// Removes what has come of a snapshot. What can't be removed now is removed at the next start.
+async fn discard(file: PathBuf) {
+    let _ = tokio::task::spawn_blocking(move || spool::remove(&file)).await;
+}
+
 /// Hands records on to be written, until the end of the snapshot.
 async fn pass_on(parts: &mut Streaming<Part>, to_write: mpsc::Sender<Records>) -> Result<End, TakeError> {
     loop {
@@ -213,19 +219,17 @@ type Written = tokio::task::JoinHandle<std::io::Result<Begun>>;
 fn write(path: PathBuf, room: Room, mut begun: Begun) -> (mpsc::Sender<Records>, Written) {
     let (chunks, mut to_write) = mpsc::channel::<Records>(2);
     let written = tokio::task::spawn_blocking(move || {
-        let file = match begun.check.records() {
-            0 => File::create(&path)?,
-            _ => OpenOptions::new().append(true).open(&path)?,
+        let mut file = match begun.check.records() {
+            0 => Spool::create(&path)?,
+            _ => Spool::reopen(&path)?,
         };
-        let mut file = BufWriter::new(file);
         while let Some(chunk) = to_write.blocking_recv() {
             chunk.records.iter().for_each(|record| begun.check.add(&record.key, &record.value));
             let bytes = chunk.encode_to_vec();
             room.make_sure(&path)?;
-            file.write_all(&(bytes.len() as u64).to_be_bytes())?;
-            file.write_all(&bytes)?;
+            file.append(&(bytes.len() as u64).to_be_bytes())?;
+            file.append(&bytes)?;
         }
-        file.flush()?;
         Ok(begun)
     });
     (chunks, written)

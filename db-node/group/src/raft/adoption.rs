@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::types::{NodeId, Raft, Snapshot, SnapshotData, SnapshotMeta, SnapshotRecords, Vote};
+use super::types::{NodeId, Raft, Snapshot, SnapshotData, SnapshotMeta, SnapshotState, Vote};
 use crate::machine::Nothing;
 
 /// The lowest vote of a term.
@@ -22,8 +22,8 @@ pub(crate) fn yielding_to(vote: Vote, me: NodeId) -> Vote {
 
 /// Whether this vote is the member's afterwards: it is not if a higher one was.
 pub(crate) async fn adopt(raft: &Raft, vote: Vote) -> bool {
-    let records = SnapshotRecords::Machine(Arc::new(Nothing));
-    let snapshot = Box::new(SnapshotData { position: Vec::new(), records });
+    let state = SnapshotState::Own(Arc::new(Nothing));
+    let snapshot = Box::new(SnapshotData { position: Vec::new(), state });
     let nothing = Snapshot { meta: SnapshotMeta::default(), snapshot };
     let reply = raft.install_full_snapshot(vote, nothing).await;
     reply.is_ok_and(|reply| reply.vote == vote)

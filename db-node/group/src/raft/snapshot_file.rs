@@ -2,12 +2,13 @@
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
+use std::path::Path;
 
 use agora_machine::Record;
 use agora_proto::raft as pb;
 use prost::Message;
 
-use super::types::ReceivedFile;
+use crate::machine::{AnyMachine, MachineKind};
 
 /// Largest record that is believed to be one.
 const RECORD_BYTES_MAX: u64 = 16 << 20;
@@ -21,10 +22,13 @@ pub(crate) fn put(record: Record, bytes: &mut Vec<u8>) {
     debug_assert!(encoded.is_ok(), "a vector that is full: {encoded:?}");
 }
 
-/// The records of a file that came from a peer. They borrow it, since it is cut short once it is dropped.
-pub(crate) fn open(received: &ReceivedFile) -> Result<impl Iterator<Item = Result<Record, String>>, String> {
-    let file = File::open(&received.path).map_err(|error| format!("{}: {error}", received.path.display()))?;
-    Ok(records(BufReader::with_capacity(1 << 20, file)))
+/// The state machine that the records in a file make up, or why they make none. Blocks.
+pub(crate) fn load(kind: MachineKind, path: &Path) -> Result<Box<dyn AnyMachine>, String> {
+    let file = File::open(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    let (records, mut unreadable) = (records(BufReader::with_capacity(1 << 20, file)), Ok(()));
+    let loaded =
+        (kind.load)(&mut records.map_while(|record| record.map_err(|why| unreadable = Err(why)).ok()));
+    unreadable.and(loaded.map_err(|corrupt| corrupt.to_string()))
 }
 
 /// The records of such a stream. What is no record ends it with an error.

@@ -1,32 +1,26 @@
-//! Collects the pieces of a snapshot in a file, checks them, and has openraft install the whole.
+//! Collects the pieces of a snapshot in a file, checks them, loads them, and has openraft install the whole.
 
-use std::fs::File;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use agora_proto::raft as pb;
-use agora_storage::LargeFile;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::log_store::LogStore;
-use super::state_machine;
-use super::types::{Raft, ReceivedFile, Snapshot, SnapshotData, SnapshotMeta, SnapshotRecords};
+use super::types::{Raft, Snapshot, SnapshotData, SnapshotMeta, SnapshotState};
 use super::view::Listening;
 use super::wire;
-use crate::machine::MachineKind;
+use super::{snapshot_file, state_machine};
+use crate::machine::{AnyMachine, MachineKind};
 use crate::room::Room;
+use crate::spool::{self, Spool};
 use crate::{background, runtime};
 
 /// A sender hears only after this that there is no room, since it tries again at once. It waits longer than this for a
 /// reply.
 const NO_ROOM_REST: Duration = Duration::from_secs(5);
-
-/// After so many pieces the file is written to the disk. Left to itself the system would write all of it at once when it sees fit, and
-/// the syncs of every log on that disk would wait for a third of a second.
-const UNSYNCED_PIECES: u64 = if cfg!(test) { 4 << 8 } else { 4 };
 
 /// Receives one snapshot at a time: the first piece of another one takes the place of what was there.
 #[derive(Debug)]
@@ -43,7 +37,22 @@ struct Incoming {
     snapshot_id: String,
     next: u64,
     checksum: crc32fast::Hasher,
-    received: Arc<ReceivedFile>,
+    spool: Spool,
+    received: ReceivedFile,
+}
+
+/// A file of length-delimited records that removes itself.
+#[derive(Debug)]
+struct ReceivedFile {
+    path: PathBuf,
+}
+
+impl Drop for ReceivedFile {
+    fn drop(&mut self) {
+        if let Err(error) = spool::remove(&self.path) {
+            tracing::warn!(path = %self.path.display(), %error, "can't remove the file of a snapshot");
+        }
+    }
 }
 
 /// What became of a piece.
@@ -52,7 +61,7 @@ enum Taken {
     StartAgain,
     /// Said here, since openraft takes a disk that is full when it installs a snapshot for the end of this node.
     NoRoom(String),
-    Whole(Arc<ReceivedFile>),
+    Whole(ReceivedFile),
 }
 
 impl SnapshotReceiver {
@@ -87,25 +96,24 @@ impl SnapshotReceiver {
                         .map_err(|malformed| malformed.0)?,
                     snapshot_id,
                 };
-                tracing::info!(snapshot = %meta, "installing a snapshot");
-                let records = SnapshotRecords::File(received);
-                let snapshot = SnapshotData { position: last.position.to_vec(), records };
-                let kind = self.kind;
-                let checked = runtime::blocking(move || {
-                    background::run(|| state_machine::check(kind, &meta, &snapshot))
-                        .map(|()| Snapshot { meta, snapshot: Box::new(snapshot) })
-                });
-                let snapshot = checked.await.map_err(|error| error.to_string())??;
-                let (raft, log) = (raft.clone(), self.log.clone());
+                state_machine::check(&meta, &last.position)?;
+                let (raft, log, kind) = (raft.clone(), self.log.clone(), self.kind);
                 let one_at_a_time = Arc::clone(&self.installing);
                 // It goes on when the peer does not wait for it any more.
                 let installed = runtime::spawn(async move {
                     let _one_at_a_time = one_at_a_time.lock().await;
-                    let _installing = snapshot.meta.last_log_id.map(|covered| log.installing(covered.index));
-                    raft.install_full_snapshot(vote, snapshot).await
+                    tracing::info!(snapshot = %meta, "installing a snapshot");
+                    let machine = load(kind, received).await?;
+                    // If openraft declines it, it is not freed there, where nothing may block.
+                    let share = machine.frozen();
+                    let (position, state) = (last.position.to_vec(), SnapshotState::Received(machine));
+                    let _installing = meta.last_log_id.map(|covered| log.installing(covered.index));
+                    let snapshot = Snapshot { meta, snapshot: Box::new(SnapshotData { position, state }) };
+                    let reply = raft.install_full_snapshot(vote, snapshot).await;
+                    drop(runtime::blocking(move || drop(share)));
+                    reply.map_err(|error| error.to_string())
                 });
-                let installed = installed.await.map_err(|error| error.to_string())?;
-                let reply = installed.map_err(|error| error.to_string())?;
+                let reply = installed.await.map_err(|error| error.to_string())??;
                 Ok(pb::SnapshotReply { start_again: false, vote: Some(wire::vote_to_pb(reply.vote)) })
             }
             (Taken::NoRoom(why), _) => {
@@ -118,6 +126,12 @@ impl SnapshotReceiver {
             _ => Ok(pb::SnapshotReply { start_again: false, vote: None }),
         }
     }
+}
+
+/// Before openraft hears of it: here records that make no state are an error for their sender, and not the end of this node.
+async fn load(kind: MachineKind, received: ReceivedFile) -> Result<Box<dyn AnyMachine>, String> {
+    let loaded = runtime::blocking(move || background::run(|| snapshot_file::load(kind, &received.path)));
+    loaded.await.map_err(|error| error.to_string())?
 }
 
 fn take(
@@ -145,25 +159,18 @@ fn take(
         *incoming = None;
         return Ok(Taken::NoRoom(why));
     }
-    append(&current.received.file, chunk).map_err(|error| format!("can't write a snapshot: {error}"))?;
+    current.spool.append(&chunk.records).map_err(|error| format!("can't write a snapshot: {error}"))?;
     if !whole {
         return Ok(Taken::More);
     }
-    // It need not be durable: if this process dies before the snapshot is installed, it is sent again.
     Ok(incoming.take().map_or(Taken::StartAgain, |done| Taken::Whole(done.received)))
-}
-
-fn append(file: &LargeFile, chunk: &pb::SnapshotChunk) -> std::io::Result<()> {
-    (&file.0).write_all(&chunk.records)?;
-    if (chunk.number + 1).is_multiple_of(UNSYNCED_PIECES) { file.sync() } else { Ok(()) }
 }
 
 fn begin(scratch: &Path, snapshot_id: &str) -> Result<Incoming, String> {
     let path = scratch.join(format!("snapshot-{}", unique()));
-    let file =
-        File::create_new(&path).map_err(|error| format!("can't create {}: {error}", path.display()))?;
-    let received = Arc::new(ReceivedFile { path, file: LargeFile(file) });
-    Ok(Incoming { snapshot_id: snapshot_id.into(), next: 0, checksum: crc32fast::Hasher::new(), received })
+    let spool = Spool::create(&path).map_err(|error| format!("can't create {}: {error}", path.display()))?;
+    let (checksum, received) = (crc32fast::Hasher::new(), ReceivedFile { path });
+    Ok(Incoming { snapshot_id: snapshot_id.into(), next: 0, checksum, spool, received })
 }
 
 /// A number that no other file of this process has.
@@ -222,7 +229,8 @@ mod tests {
         let (room, mut incoming) = (Room::new(scratch.path().into()), None);
         take(&room, &mut incoming, &chunk(0, b"one ", b"one "), false).unwrap();
         // So large that there is no room for a state of it, but for a hole in the file.
-        incoming.as_ref().unwrap().received.file.set_len(8 << 40).unwrap();
+        let path = &incoming.as_ref().unwrap().received.path;
+        std::fs::File::options().write(true).open(path).unwrap().set_len(8 << 40).unwrap();
         for next in [chunk(1, b"two", b"one two"), chunk(0, b"one ", b"one ")] {
             let refused = take(&room, &mut incoming, &next, false);
             assert!(matches!(refused, Ok(Taken::NoRoom(why)) if why.contains("make room")));

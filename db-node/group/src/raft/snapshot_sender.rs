@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use agora_machine::Record;
 use agora_proto::raft as pb;
 use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
@@ -12,8 +11,9 @@ use tokio::time::timeout;
 
 use super::link::{LinkError, Links};
 use super::snapshot_file;
-use super::types::{NodeId, Snapshot, SnapshotData, SnapshotRecords, Vote};
+use super::types::{NodeId, Snapshot, SnapshotState, Vote};
 use super::wire;
+use crate::machine::FrozenState;
 use crate::runtime;
 
 /// About how large a piece is.
@@ -37,12 +37,15 @@ pub(crate) async fn send(
         membership: Some(wire::stored_membership_to_pb(&snapshot.meta.last_membership)),
         position: snapshot.snapshot.position.clone().into(),
     };
-    let SnapshotData { records, .. } = *snapshot.snapshot;
-    let mut cut = runtime::produce(PIECES_AHEAD, move |give| cut_records(&records, give));
+    let state = match snapshot.snapshot.state {
+        SnapshotState::Own(state) => state,
+        SnapshotState::Received(machine) => machine.frozen(),
+    };
+    let mut cut = runtime::produce(PIECES_AHEAD, move |give| cut(&*state, give));
     let mut checksum = crc32fast::Hasher::new();
     let mut number = 0;
     loop {
-        let piece = cut.recv().await.transpose().map_err(LinkError::Failed)?;
+        let piece = cut.recv().await;
         let last = piece.is_none();
         let records = piece.unwrap_or_default();
         checksum.update(&records);
@@ -75,38 +78,19 @@ pub(crate) async fn send(
     }
 }
 
-/// Takes a piece, and says whether more are wanted.
-type Give<'a> = &'a mut dyn FnMut(Result<Vec<u8>, String>) -> bool;
-
-fn cut_records(records: &SnapshotRecords, give: Give<'_>) {
-    match records {
-        SnapshotRecords::Machine(machine) => cut(machine.records().map(Ok), give),
-        SnapshotRecords::File(received) => match snapshot_file::open(received) {
-            Ok(records) => cut(records, give),
-            Err(why) => cut(std::iter::once(Err(why)), give),
-        },
-    }
-}
-
-fn cut(records: impl Iterator<Item = Result<Record, String>>, give: Give<'_>) {
+/// Cuts a state into pieces, for as long as who is given them says that more are wanted.
+fn cut(state: &dyn FrozenState, give: &mut dyn FnMut(Vec<u8>) -> bool) {
     let mut piece = Vec::with_capacity(PIECE_BYTES + 4096);
-    for record in records {
-        match record {
-            Ok(record) => snapshot_file::put(record, &mut piece),
-            Err(why) => {
-                // If nobody takes it, sending has ended for another reason.
-                give(Err(why));
-                return;
-            }
-        }
+    for record in state.records() {
+        snapshot_file::put(record, &mut piece);
         if piece.len() >= PIECE_BYTES {
             let full = std::mem::replace(&mut piece, Vec::with_capacity(PIECE_BYTES + 4096));
-            if !give(Ok(full)) {
+            if !give(full) {
                 return;
             }
         }
     }
     if !piece.is_empty() {
-        give(Ok(piece));
+        give(piece);
     }
 }

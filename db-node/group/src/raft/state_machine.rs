@@ -21,13 +21,12 @@ use tokio::sync::watch;
 
 use super::group_name;
 use super::log_store::{LogStore, failed};
-use super::snapshot_file;
 use super::types::{
-    Entry, LogId, Member, Membership, NodeId, Responses, Snapshot, SnapshotData, SnapshotMeta,
-    SnapshotRecords, StorageError, StoredMembership, TypeConfig,
+    Entry, LogId, Member, Membership, NodeId, Responses, Snapshot, SnapshotData, SnapshotMeta, SnapshotState,
+    StorageError, StoredMembership, TypeConfig,
 };
 use super::wire;
-use crate::machine::{MachineKind, Nothing};
+use crate::machine::Nothing;
 use crate::replica::{Replica, ReplicaError};
 use crate::{background, runtime};
 
@@ -63,8 +62,8 @@ impl Progress {
     }
 
     /// That of a snapshot, which must be the one that it claims to be of.
-    fn of(meta: &SnapshotMeta, data: &SnapshotData) -> Result<Progress, String> {
-        let progress = Progress::decode(&data.position)?;
+    fn of(meta: &SnapshotMeta, position: &[u8]) -> Result<Progress, String> {
+        let progress = Progress::decode(position)?;
         match progress.applied == meta.last_log_id {
             true => Ok(progress),
             false => Err("it is not of the position that it claims".into()),
@@ -239,8 +238,8 @@ impl RaftStateMachine<TypeConfig> for StateMachineStore {
 
     async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotData>, StorageError> {
         // Snapshots arrive through the peer service, which collects them in a file; see `snapshot_receiver`.
-        let records = SnapshotRecords::Machine(Arc::new(Nothing));
-        Ok(Box::new(SnapshotData { position: Vec::new(), records }))
+        let state = SnapshotState::Own(Arc::new(Nothing));
+        Ok(Box::new(SnapshotData { position: Vec::new(), state }))
     }
 
     async fn install_snapshot(
@@ -249,9 +248,9 @@ impl RaftStateMachine<TypeConfig> for StateMachineStore {
         snapshot: Box<SnapshotData>,
     ) -> Result<(), StorageError> {
         let write_failed = |error: String| snapshot_failed(ErrorVerb::Write, error);
-        let progress = Progress::of(meta, &snapshot).map_err(write_failed)?;
+        let progress = Progress::of(meta, &snapshot.position).map_err(write_failed)?;
         let replica = self.replica.clone();
-        let installed = blocking(move || background::run(|| install(&replica, &snapshot))).await;
+        let installed = blocking(move || background::run(|| install(&replica, *snapshot))).await;
         match installed {
             Ok(()) => self.log.covered(progress.applied.map_or(0, |id| id.index)),
             Err(why) => {
@@ -273,36 +272,21 @@ impl RaftStateMachine<TypeConfig> for StateMachineStore {
         let replica = self.replica.clone();
         let copied = blocking(move || Ok(replica.snapshot())).await;
         let (_, machine) = copied.map_err(|error| snapshot_failed(ErrorVerb::Read, error))?;
-        let data =
-            SnapshotData { position: self.progress.encode(), records: SnapshotRecords::Machine(machine) };
+        let data = SnapshotData { position: self.progress.encode(), state: SnapshotState::Own(machine) };
         Ok(Some(Snapshot { meta: self.meta(), snapshot: Box::new(data) }))
     }
 }
 
-/// Makes sure that what came from a peer is a snapshot of such a state machine, by loading it on trial. Once openraft has begun to
-/// install one, an error ends this node.
-pub(crate) fn check(kind: MachineKind, meta: &SnapshotMeta, data: &SnapshotData) -> Result<(), String> {
-    Progress::of(meta, data)?;
-    match &data.records {
-        SnapshotRecords::Machine(_) => Ok(()),
-        SnapshotRecords::File(received) => {
-            let mut unreadable = Ok(());
-            let records = snapshot_file::open(received)?;
-            let loaded = (kind.load)(
-                &mut records.map_while(|record| record.map_err(|why| unreadable = Err(why)).ok()),
-            );
-            unreadable.and(loaded.map(drop).map_err(|corrupt| corrupt.to_string()))
-        }
-    }
+/// Makes sure that a position that came from a peer is that of its snapshot. Once openraft has begun to install one, an error ends
+/// this node.
+pub(crate) fn check(meta: &SnapshotMeta, position: &[u8]) -> Result<(), String> {
+    Progress::of(meta, position).map(drop)
 }
 
-fn install(replica: &Replica, data: &SnapshotData) -> Result<(), ReplicaError> {
-    let position = data.position.clone();
-    match &data.records {
-        SnapshotRecords::Machine(machine) => replica.install(machine.records(), position),
-        SnapshotRecords::File(received) => {
-            replica.try_install(snapshot_file::open(received).map_err(ReplicaError::Unreadable)?, position)
-        }
+fn install(replica: &Replica, SnapshotData { position, state }: SnapshotData) -> Result<(), ReplicaError> {
+    match state {
+        SnapshotState::Own(state) => replica.install(state.records(), position),
+        SnapshotState::Received(machine) => replica.install_loaded(machine, position),
     }
 }
 
@@ -322,8 +306,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         blocking(move || replica.sync()).await.map_err(|error| snapshot_failed(ErrorVerb::Write, error))?;
         self.log.covered(self.meta.last_log_id.map_or(0, |id| id.index));
         self.has_snapshot.store(true, Ordering::Relaxed);
-        let records = SnapshotRecords::Machine(Arc::new(Nothing));
-        let data = SnapshotData { position: Vec::new(), records };
+        let state = SnapshotState::Own(Arc::new(Nothing));
+        let data = SnapshotData { position: Vec::new(), state };
         Ok(Snapshot { meta: self.meta.clone(), snapshot: Box::new(data) })
     }
 }

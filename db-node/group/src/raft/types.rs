@@ -1,13 +1,12 @@
 //! What openraft is told about this group: its node ids, log payloads, responses and snapshots.
 
 use std::fmt;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 pub use super::node_id::NodeId;
 use bytes::Bytes;
 
-use crate::machine::FrozenState;
+use crate::machine::{AnyMachine, FrozenState};
 
 pub(crate) type LogId = openraft::LogId<NodeId>;
 pub(crate) type Vote = openraft::Vote<NodeId>;
@@ -65,46 +64,23 @@ impl fmt::Debug for Responses {
     }
 }
 
-/// A snapshot's data: the position of the state, and where its records are.
-#[derive(Clone)]
+/// A snapshot's data: a state, and its position.
 pub struct SnapshotData {
     /// The state machine's position, encoded.
-    pub position: Vec<u8>,
-    /// The records.
-    pub records: SnapshotRecords,
+    pub(crate) position: Vec<u8>,
+    pub(crate) state: SnapshotState,
 }
 
-/// Where the records of a snapshot are.
-#[derive(Clone)]
-pub enum SnapshotRecords {
-    /// In memory: a consistent copy of the state machine, which shares its structure with the living one.
-    Machine(Arc<dyn FrozenState>),
-    /// In a file, as they came from a peer; removed with the last clone of this.
-    File(Arc<ReceivedFile>),
-}
-
-/// A file of length-delimited records that removes itself.
-#[derive(Debug)]
-pub struct ReceivedFile {
-    /// Where it is.
-    pub path: PathBuf,
-    /// It is closed after its name is removed.
-    pub file: agora_storage::LargeFile,
-}
-
-impl Drop for ReceivedFile {
-    fn drop(&mut self) {
-        if let Err(error) = std::fs::remove_file(&self.path) {
-            tracing::warn!(path = %self.path.display(), %error, "can't remove the file of a snapshot");
-        }
-    }
+/// The state of a snapshot.
+pub(crate) enum SnapshotState {
+    /// A consistent copy of this member's state machine, which shares its structure with the living one.
+    Own(Arc<dyn FrozenState>),
+    /// What a peer has sent, loaded and ready to take the place of this member's.
+    Received(Box<dyn AnyMachine>),
 }
 
 impl fmt::Debug for SnapshotData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.records {
-            SnapshotRecords::Machine(_) => f.write_str("a snapshot in memory"),
-            SnapshotRecords::File(file) => write!(f, "a snapshot in {}", file.path.display()),
-        }
+        f.write_str("the state of a snapshot")
     }
 }
