@@ -29,6 +29,9 @@ fn a_cluster_is_steered_while_it_runs_and_goes_on_from_its_disks() {
     assert_eq!(launcher.ready["ready"], true);
     assert_eq!(launcher.pids().len(), 5);
     sign_up(&launcher);
+    let environment =
+        std::fs::read(format!("/proc/{}/environ", status_of("product-1", &data)["pid"])).unwrap();
+    assert!(text(&environment).contains("MIMALLOC_PURGE_DELAY="));
     let told = asked_themselves(&config, "up");
     assert_eq!(told["replicas"]["product"]["verdict"], "agree", "{told}");
     steer(&data);

@@ -221,12 +221,13 @@ impl Report {
 /// What each operation costs.
 fn table(resources: &[Use]) -> comfy_table::Table {
     let mut table = out::table();
-    table.set_header(["", "processes", "µs of CPU / op", "memory", "fsyncs / op"]);
+    table.set_header(["", "processes", "µs of CPU / op", "of it the busiest", "memory", "fsyncs / op"]);
     for used in resources {
         table.add_row([
             used.part.clone(),
             used.processes.to_string(),
             format!("{:.1}", used.cpu_us_per_op),
+            format!("{} %", used.busiest_percent),
             out::bytes(used.memory_bytes),
             format!("{:.2}", used.syncs_per_op),
         ]);
@@ -272,6 +273,7 @@ mod tests {
             part: "customer nodes".into(),
             processes: 5,
             cpu_us_per_op: 90.0,
+            busiest_percent: 25,
             memory_bytes: 1 << 20,
             syncs_per_op: 0.5,
         };

@@ -39,6 +39,8 @@ pub(crate) struct Use {
     pub processes: usize,
     /// Microseconds of processor time for each operation.
     pub cpu_us_per_op: f64,
+    /// How much of that the one has used that has used most, in percent: it tells how evenly they share the work.
+    pub busiest_percent: u64,
     /// Resident memory in the end, of all of them.
     pub memory_bytes: u64,
     /// Calls of fsync and fdatasync, for each operation.
@@ -101,21 +103,27 @@ impl Snapshot {
     pub fn since(&self, earlier: &Snapshot, ops: u64) -> Vec<Use> {
         let per_op =
             |amount: u64| if ops == 0 { 0.0 } else { (amount as f64 / ops as f64 * 100.0).round() / 100.0 };
-        let mut parts: BTreeMap<&str, (usize, Used)> = BTreeMap::new();
+        let mut parts: BTreeMap<&str, (Vec<u64>, Used)> = BTreeMap::new();
         for (pid, now) in &self.processes {
             let Some(before) = earlier.processes.get(pid) else { continue };
-            let (count, sum) = parts.entry(&now.part).or_insert_with(|| {
-                (0, Used { part: now.part.clone(), cpu_ms: 0, memory_bytes: 0, syncs: 0 })
+            let (each_ms, sum) = parts.entry(&now.part).or_insert_with(|| {
+                (Vec::new(), Used { part: now.part.clone(), cpu_ms: 0, memory_bytes: 0, syncs: 0 })
             });
-            *count += 1;
-            sum.cpu_ms += now.cpu_ms.saturating_sub(before.cpu_ms);
+            let cpu_ms = now.cpu_ms.saturating_sub(before.cpu_ms);
+            each_ms.push(cpu_ms);
+            sum.cpu_ms += cpu_ms;
             sum.memory_bytes += now.memory_bytes;
             sum.syncs += now.syncs.saturating_sub(before.syncs);
         }
-        let uses = parts.into_values().map(|(processes, used)| Use {
+        let uses = parts.into_values().map(|(each_ms, used)| Use {
             part: used.part,
-            processes,
+            processes: each_ms.len(),
             cpu_us_per_op: per_op(used.cpu_ms * 1000),
+            busiest_percent: each_ms
+                .iter()
+                .max()
+                .and_then(|most| (100 * most).checked_div(used.cpu_ms))
+                .unwrap_or(0),
             memory_bytes: used.memory_bytes,
             syncs_per_op: per_op(used.syncs),
         });
@@ -174,8 +182,14 @@ mod tests {
             processes: [(1, used("a", 9, 8)), (2, used("a", 2, 0)), (4, used("b", 9, 9))].into(),
             ..Snapshot::default()
         };
-        let expected =
-            Use { part: "a".into(), processes: 2, cpu_us_per_op: 500.0, memory_bytes: 20, syncs_per_op: 0.1 };
+        let expected = Use {
+            part: "a".into(),
+            processes: 2,
+            cpu_us_per_op: 500.0,
+            busiest_percent: 80,
+            memory_bytes: 20,
+            syncs_per_op: 0.1,
+        };
         assert_eq!(after.since(&before, 10), [expected]);
         assert_eq!(after.since(&before, 0)[0].cpu_us_per_op, 0.0);
         let mut after = after;
