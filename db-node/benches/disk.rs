@@ -27,7 +27,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 const TICK: Duration = Duration::from_millis(100);
 /// How often it is looked: what compacts a log or a state holds two copies for seconds only.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Every so many looks the live data is counted anew, and a line printed. Changes of prices hardly change its size.
+/// Every so many looks the live data is counted anew, and a line printed. It grows meanwhile, by the answers that are remembered, so it is never taken for more than it is.
 const LOOKS_A_LINE: u32 = 60;
 const RATIO_MAX: f64 = 3.0;
 

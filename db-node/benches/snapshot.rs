@@ -26,7 +26,8 @@ use market::Market;
 use nodes::deadline;
 use tokio::time::sleep;
 
-/// After so long what filling left behind is on disk, compacted, and holds up nobody.
+/// After so long what filling or a killed node left behind holds up nobody: it is on disk or removed, and its memory is given back. A
+/// virtual machine's disk may stand still while its host takes back memory.
 const SETTLE: Duration = Duration::from_secs(20);
 /// For so long writes are watched after a snapshot, too: files are removed later.
 const AFTERMATH: Duration = Duration::from_secs(1);
@@ -48,8 +49,8 @@ async fn main() -> ExitCode {
     let lost = market.follower().await;
     market.nodes.kill(&lost);
     market.nodes.delete_data(&lost);
-    // A disk of its own would not keep the others busy with what was removed.
-    sleep(2 * AFTERMATH).await;
+    // On a machine of its own it would not keep the others busy with its memory and with what was removed.
+    sleep(SETTLE).await;
     market.nodes.start(Role::Product, &lost);
     let installed = market.status(&lost, false, |status| status.ready).map(drop);
     let sent =

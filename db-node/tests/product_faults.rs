@@ -98,7 +98,7 @@ impl Writers {
         Arc::clone(&self.writing).write_owned().await
     }
 
-    /// Checks that all that was acknowledged is there, at each node, and that they are equal.
+    /// Checks that all that was acknowledged is there, at each node, and nothing else, and that they are equal.
     async fn end_and_check(mut self) {
         self.go_on().await;
         self.stop.store(true, Ordering::Relaxed);
@@ -106,7 +106,13 @@ impl Writers {
             task.await.unwrap();
         }
         println!("the longest that a client has waited: {:.2?}", *self.longest.lock());
-        self.check(0).await;
+        let acknowledged = self.check(0).await;
+        let query = product::Query { body: Some(product::query::Body::GetTotals(product::GetTotals {})) };
+        match self.database.query(&query, deadline()).await.unwrap().body {
+            // However often a write was refused and sent again on its way.
+            Some(product::response::Body::Totals(totals)) => assert_eq!(totals.items, acknowledged as u64),
+            other => panic!("{other:?}"),
+        }
     }
 
     /// Checks what was acknowledged, but for so many of the first, while nobody writes. Returns how many there are.
