@@ -25,6 +25,7 @@
 mod directory;
 mod error;
 mod identity;
+mod large_file;
 mod log;
 mod state;
 mod sync;
@@ -32,6 +33,7 @@ mod sync;
 pub use directory::Directory;
 pub use error::StorageError;
 pub use identity::{DiskId, Identity};
+pub use large_file::LargeFile;
 pub use log::{Log, LogBatch};
-pub use state::{Compaction, KeyValue, LargeFile, StagedState, StateStore, make_sure_of_room};
+pub use state::{Compaction, KeyValue, StagedState, StateStore, make_sure_of_room};
 pub use sync::syncs;

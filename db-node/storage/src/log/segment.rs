@@ -11,6 +11,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::large_file::LargeFile;
 use crate::sync::sync_data;
 
 /// How far ahead: half as far at least, so that the syncs that come anyway make its length durable in time.
@@ -24,7 +25,8 @@ static ZEROS: [u8; 32 << 10] = [0; 32 << 10];
 #[derive(Debug)]
 pub(super) struct Segment {
     pub(super) number: u64,
-    file: File,
+    /// Once it is purged, nobody waits while its room is given back.
+    file: LargeFile,
     /// The same file, opened once more: the system tells of an error once for each time that a file was opened.
     again: File,
     allocated: AtomicU64,
@@ -57,7 +59,7 @@ impl Segment {
             .truncate(true)
             .open(path(directory, number))?;
         let again = File::open(path(directory, number))?;
-        Ok(Segment { number, file, again, allocated: 0.into(), durable_length: 0.into() })
+        Ok(Segment { number, file: LargeFile(file), again, allocated: 0.into(), durable_length: 0.into() })
     }
 
     /// Opens a segment as it is.
@@ -65,7 +67,7 @@ impl Segment {
         let file = File::options().read(true).write(true).open(path(directory, number))?;
         let again = File::open(path(directory, number))?;
         let allocated = file.metadata()?.len().into();
-        Ok(Segment { number, file, again, allocated, durable_length: 0.into() })
+        Ok(Segment { number, file: LargeFile(file), again, allocated, durable_length: 0.into() })
     }
 
     /// Leaves nothing but zeros behind this offset. Also where there seem to be some: after a sync that failed, the disk may have

@@ -10,9 +10,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::block::{BLOCK_BYTES, Block};
-use super::large_file::LargeFile;
 use super::record;
 use crate::error::StorageError;
+use crate::large_file::LargeFile;
 use crate::sync::sync_data;
 
 const MARK: [u8; 4] = *b"agb1";

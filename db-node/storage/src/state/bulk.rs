@@ -9,7 +9,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use super::large_file::LargeFile;
+use crate::large_file::LargeFile;
 use crate::sync::{sync_all, sync_data};
 
 pub(super) const BULK_FILE: &str = "bulk";

@@ -10,7 +10,6 @@ mod bulk;
 mod compaction;
 mod earlier;
 mod generation;
-mod large_file;
 mod merge;
 mod newest;
 mod recent;
@@ -33,7 +32,6 @@ use generation::Generation;
 use recent::Changes;
 
 pub use compaction::Compaction;
-pub use large_file::LargeFile;
 pub use room::make_sure_of as make_sure_of_room;
 pub use staged::StagedState;
 

@@ -6,10 +6,13 @@
 use std::fs::File;
 use std::ops::Deref;
 use std::os::unix::fs::MetadataExt;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-const STEP_BYTES: u64 = 4 << 20;
-const PAUSE: Duration = Duration::from_millis(2);
+const STEP_BYTES: u64 = 1 << 20;
+/// After a step the disk is left to others for so many times as long as the step took: all members that share it purge their logs at
+/// the same time. But never for longer than `PAUSE_MAX`.
+const PAUSE_TIMES: u32 = 4;
+const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 /// A file that is open for writing. If it has no name any more when this is dropped, a thread of its own frees it in steps.
 #[derive(Debug)]
@@ -41,7 +44,7 @@ impl Drop for LargeFile {
             && let Ok(file) = self.try_clone()
         {
             // Who drops it may hold a lock. If the system has no thread to give, it goes at once.
-            let _ = std::thread::Builder::new().name("state-remover".into()).spawn(move || shrink(&file));
+            let _ = std::thread::Builder::new().name("file-remover".into()).spawn(move || shrink(&file));
         }
     }
 }
@@ -54,8 +57,9 @@ fn steps(file: &File) -> u64 {
 
 fn shrink(file: &File) -> std::io::Result<()> {
     for step in (1..steps(file)).rev() {
+        let begun = Instant::now();
         file.set_len(step * STEP_BYTES)?;
-        std::thread::sleep(PAUSE);
+        std::thread::sleep((PAUSE_TIMES * begun.elapsed()).min(PAUSE_MAX));
     }
     Ok(())
 }
