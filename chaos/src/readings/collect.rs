@@ -11,6 +11,7 @@ use agora_process::{Endpoint, Role};
 use agora_proto::customer::{self, GetUnfinished};
 use agora_proto::product::{GetTotals, Query, query, response};
 use anyhow::{Context, bail};
+use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use super::{Books, Ledger, Part, Readings, ReplicaReading, ReplicaState, SellerReading, Totals};
@@ -89,9 +90,7 @@ impl Collector {
                 readings
             }
         };
-        for role in [Role::Customer, Role::Product] {
-            readings.replicas.push(self.replicas(role).await);
-        }
+        readings.replicas = join_all([Role::Customer, Role::Product].map(|role| self.replicas(role))).await;
         readings
     }
 

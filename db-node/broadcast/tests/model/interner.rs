@@ -1,9 +1,9 @@
 //! Gives equal things the same number, so that the states of a whole group are a few numbers each. Told apart by 128 bits of hash.
 
-use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
+use foldhash::HashMap;
 use parking_lot::RwLock;
 
 pub struct Interner<T> {
@@ -17,7 +17,7 @@ struct Inner<T> {
 
 impl<T> Default for Interner<T> {
     fn default() -> Self {
-        Interner { inner: RwLock::new(Inner { ids: HashMap::new(), things: Vec::new() }) }
+        Interner { inner: RwLock::new(Inner { ids: HashMap::default(), things: Vec::new() }) }
     }
 }
 

@@ -18,12 +18,12 @@ pub mod node;
 #[path = "../world/trace.rs"]
 mod trace;
 
-use std::collections::HashMap;
 use std::hash::Hash;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use agora_broadcast::{Delivery, Epoch, Incarnation, MemberId, Rule};
+use foldhash::HashMap;
 use parking_lot::RwLock;
 use stateright::{Checker, Model, Property};
 

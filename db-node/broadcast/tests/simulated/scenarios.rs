@@ -1,11 +1,6 @@
 //! Golden scenarios: each script in `tests/scenarios` tells one behaviour, and the trace below each step is the proof.
 //!
-//! `UPDATE_GOLDENFILES=1 cargo test -p agora-broadcast --test scenarios` writes the traces anew; read them before you commit.
-
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-#[allow(dead_code, reason = "the simulator uses more of it")]
-mod world;
+//! `UPDATE_GOLDENFILES=1 cargo test -p agora-broadcast --test simulated scenarios::` writes the traces anew; read them before you commit.
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -14,8 +9,9 @@ use std::time::Duration;
 
 use agora_broadcast::{Body, Config, MemberId};
 use bytes::Bytes;
-use world::World;
-use world::trace::Detail;
+
+use crate::world::World;
+use crate::world::trace::Detail;
 
 #[derive(goldenscript::Command)]
 enum Command {
@@ -295,7 +291,7 @@ fn write_for(world: &mut World, time: Duration) -> String {
             let Some(status) = statuses.max_by_key(|status| status.epoch) else { continue };
             known = status.epoch;
             let roster: Vec<_> = status.roster.iter().map(|seat| seat.member.to_string()).collect();
-            let why = status.why.as_ref().map_or("nobody knows why".to_owned(), world::trace::reason);
+            let why = status.why.as_ref().map_or("nobody knows why".to_owned(), crate::world::trace::reason);
             let after = (world.now - begun).as_millis();
             let _ = writeln!(epochs, "after {after} ms: epoch {known}, roster {}: {why}", roster.join(" "));
         }

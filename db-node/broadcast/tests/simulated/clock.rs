@@ -1,16 +1,13 @@
 //! The group's time follows the clocks that agree, and not one that was set wrong.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 // The simulated world is shared by several tests, and this one does not use all of it.
-#![allow(dead_code)]
-
-mod world;
 
 use std::time::Duration;
 
 use agora_broadcast::{Body, MemberId};
 use bytes::Bytes;
-use world::World;
+
+use crate::world::World;
 
 const TEN_MINUTES_MS: i64 = 10 * 60 * 1000;
 

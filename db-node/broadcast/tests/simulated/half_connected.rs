@@ -1,16 +1,13 @@
 //! Members that do not all hear each other. Whoever talks to a majority goes on, and so do those whom it talks to.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 // The simulated world is shared by several tests, and this one does not use all of it.
-#![allow(dead_code)]
-
-mod world;
 
 use std::time::Duration;
 
 use agora_broadcast::MemberId;
 use bytes::Bytes;
-use world::World;
+
+use crate::world::World;
 
 const SEED: u64 = 11;
 

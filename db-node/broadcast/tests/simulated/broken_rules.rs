@@ -3,19 +3,15 @@
 //! Most rules are noticed by random schedules within seconds. Seven are hurt so rarely that a story makes sure of it; told with all
 //! rules kept, each story ends well.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-#[allow(dead_code, reason = "the scenarios use more of it")]
-mod world;
-
 use std::panic::catch_unwind;
 use std::time::{Duration, Instant};
 
 use agora_broadcast::{Body, MemberId, Rule, Standing};
 use bytes::Bytes;
-use world::World;
-use world::plan::Plan;
-use world::shrink::{Failure, failure, try_plan};
+
+use crate::world::World;
+use crate::world::plan::Plan;
+use crate::world::shrink::{Failure, failure, try_plan};
 
 /// Far more than it has ever taken.
 const MOST_SCHEDULES: u64 = 20_000;
@@ -74,7 +70,7 @@ schedules_notice! {
 fn taking_a_snapshot_of_a_later_epoch() {
     // It takes thousands of schedules to come upon one that notices. This one does; when a change of the protocol has it take long,
     // it is time for the one that is told then.
-    schedules_from_notice(191_604_292_832_476, Rule::SnapshotOfNoLaterEpoch);
+    schedules_from_notice(191_604_292_835_277, Rule::SnapshotOfNoLaterEpoch);
 }
 
 fn ms(time: u64) -> Duration {

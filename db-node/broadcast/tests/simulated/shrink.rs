@@ -1,13 +1,9 @@
 //! A schedule that fails is made much shorter, and still fails in the same way: what is left tells why.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-#[allow(dead_code, reason = "the scenarios use more of it")]
-mod world;
-
 use agora_broadcast::Rule;
-use world::plan::Plan;
-use world::shrink::{Shrunk, shrink, try_plan};
+
+use crate::world::plan::Plan;
+use crate::world::shrink::{Shrunk, shrink, try_plan};
 
 /// A schedule with a good many deeds in which the broken rule hurts an invariant. (That nothing moves on any more takes long to see.)
 fn long_failing_plan(rule: Rule) -> Plan {

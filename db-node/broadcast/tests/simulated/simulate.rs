@@ -3,11 +3,6 @@
 //!
 //! `AGORA_SEED=n` replays one schedule and prints its last events; `AGORA_SEEDS=n` runs that many fresh ones.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-#[allow(dead_code, reason = "other tests use more of it")]
-mod world;
-
 use std::io::Write as _;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,9 +10,10 @@ use std::time::Duration;
 
 use agora_broadcast::{Member, MemberId, Rule};
 use bytes::Bytes;
-use world::World;
-use world::schedule::run;
-use world::trace::Detail;
+
+use crate::world::World;
+use crate::world::schedule::run;
+use crate::world::trace::Detail;
 
 const DEFAULT_SEEDS: u64 = 300;
 /// A snapshot takes so long at most, in which logs are purged many times over.

@@ -1,0 +1,13 @@
+//! Whole groups in the simulator of `tests/world`. They are one program, since the simulator takes long to compile.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+mod broken_rules;
+mod clock;
+mod half_connected;
+mod scenarios;
+mod shrink;
+mod simulate;
+#[allow(dead_code, reason = "the example uses more of it")]
+#[path = "../world/mod.rs"]
+mod world;
