@@ -79,9 +79,10 @@ pub(crate) const FORMAT_WITH_MARGINS: u32 = 8;
 /// The first one that can be read. This file did not name a generation then, because there was one only.
 const FORMAT_WITHOUT_GENERATIONS: u32 = 3;
 
-/// Names that may lie in a directory that is not yet a data directory: what a start leaves that died at once.
+/// Names that may lie in a directory that is not yet a data directory: what a start leaves that died at once, and what a new file
+/// system has.
 pub(crate) fn may_precede_identity(name: &std::ffi::OsStr) -> bool {
-    name == NEW_NAME || name == crate::directory::LOCK
+    name == NEW_NAME || name == crate::directory::LOCK || name == "lost+found"
 }
 
 fn text(Found { identity, disk, state, phase, .. }: &Found) -> String {

@@ -54,6 +54,14 @@ fn what_was_written_is_there_after_reopening() {
 }
 
 #[test]
+fn a_disk_that_was_just_formatted_is_empty() {
+    let disk = tempfile::tempdir().unwrap();
+    fs::create_dir(disk.path().join("lost+found")).unwrap();
+    let first = open(disk.path()).unwrap().disk();
+    assert_eq!(open(disk.path()).unwrap().disk(), first);
+}
+
+#[test]
 fn a_directory_keeps_its_disk_id_and_its_successor_gets_another() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("node");

@@ -218,7 +218,9 @@ impl Log {
                 removed => removed.map_err(self.failed("remove a segment of the log"))?,
             }
             sync_directory(&self.inner.directory)?;
-            self.files().segments.remove(&number);
+            if let Some(segment) = self.files().segments.remove(&number) {
+                segment.note_removed();
+            }
         }
         Ok(())
     }

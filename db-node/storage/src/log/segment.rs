@@ -9,6 +9,7 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::large_file::LargeFile;
@@ -25,8 +26,9 @@ static ZEROS: [u8; 32 << 10] = [0; 32 << 10];
 #[derive(Debug)]
 pub(super) struct Segment {
     pub(super) number: u64,
-    /// Once it is purged, nobody waits while its room is given back.
-    file: LargeFile,
+    file: File,
+    /// The same file once it is removed for good: nobody waits while its room is given back.
+    removed: OnceLock<LargeFile>,
     /// The same file, opened once more: the system tells of an error once for each time that a file was opened.
     again: File,
     allocated: AtomicU64,
@@ -59,7 +61,14 @@ impl Segment {
             .truncate(true)
             .open(path(directory, number))?;
         let again = File::open(path(directory, number))?;
-        Ok(Segment { number, file: LargeFile(file), again, allocated: 0.into(), durable_length: 0.into() })
+        Ok(Segment {
+            number,
+            file,
+            removed: OnceLock::new(),
+            again,
+            allocated: 0.into(),
+            durable_length: 0.into(),
+        })
     }
 
     /// Opens a segment as it is.
@@ -67,7 +76,7 @@ impl Segment {
         let file = File::options().read(true).write(true).open(path(directory, number))?;
         let again = File::open(path(directory, number))?;
         let allocated = file.metadata()?.len().into();
-        Ok(Segment { number, file: LargeFile(file), again, allocated, durable_length: 0.into() })
+        Ok(Segment { number, file, removed: OnceLock::new(), again, allocated, durable_length: 0.into() })
     }
 
     /// Leaves nothing but zeros behind this offset. Also where there seem to be some: after a sync that failed, the disk may have
@@ -135,6 +144,13 @@ impl Segment {
         let mut bytes = vec![0; length];
         self.file.read_exact_at(&mut bytes, offset)?;
         Ok(bytes)
+    }
+
+    /// Its removal is durable. Before that it must not shrink: it might come back.
+    pub(super) fn note_removed(&self) {
+        if let Ok(file) = self.file.try_clone() {
+            self.removed.get_or_init(|| LargeFile(file));
+        }
     }
 
     /// Bytes on disk.
