@@ -30,6 +30,7 @@ use crate::plan;
 use crate::prober::{Checksums, Prober};
 use crate::process::{Life, Place, Process};
 
+pub use members::Removed;
 pub use relocate::Moved;
 pub(crate) use start::lock_path;
 

@@ -119,6 +119,15 @@ pub enum ClusterError {
         /// How many there are.
         members: usize,
     },
+    /// A node's data directory is a whole disk.
+    #[error(
+        "a disk is mounted at {}, so what is there can't be set aside: with the node stopped, move it away, or mount an empty disk there",
+        path.display()
+    )]
+    MountPoint {
+        /// The directory.
+        path: PathBuf,
+    },
     /// Nobody could find a node there.
     #[error(
         "{address} is no address at which others find a node: give an IP address of one machine, and a port"

@@ -26,7 +26,7 @@ mod status;
 mod verify;
 
 pub use cli::run;
-pub use cluster::{Cluster, GRACE, Moved};
+pub use cluster::{Cluster, GRACE, Moved, Removed};
 pub use control::{ControlError, RunningCluster, Server as ControlServer, serve as serve_control};
 pub use cores::Cores;
 pub use dispatch::dispatch;

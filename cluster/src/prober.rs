@@ -29,6 +29,24 @@ pub enum Checksums {
     Skip,
     /// Yes.
     Compute,
+    /// Yes, and of these positions, for which nodes wait a little if they are not there yet.
+    At {
+        /// A slot of the customer group.
+        customer: u64,
+        /// A log index of the product group.
+        product: u64,
+    },
+}
+
+impl Checksums {
+    fn request(self, role: Role) -> StatusRequest {
+        let checksum_at = match self {
+            Checksums::At { customer, .. } if role == Role::Customer => customer,
+            Checksums::At { product, .. } => product,
+            Checksums::Skip | Checksums::Compute => 0,
+        };
+        StatusRequest { checksum: self != Checksums::Skip, checksum_at }
+    }
 }
 
 /// Asks processes how they are, over connections that it keeps.
@@ -54,7 +72,7 @@ impl Prober {
     pub async fn ready(&self, role: Role, address: SocketAddr) -> Result<(), String> {
         match role {
             Role::Customer | Role::Product => {
-                let status = self.node_status(address, Checksums::Skip).await?;
+                let status = self.node_status(address).await?;
                 let reason = || format!("not ready: {}", status.not_ready_because);
                 if status.ready { Ok(()) } else { Err(reason()) }
             }
@@ -77,7 +95,7 @@ impl Prober {
             }
             return Ok(Vec::new());
         }
-        let mut reply = self.node_status(status.address, checksums).await?;
+        let mut reply = self.node_status_by(status.address, checksums.request(status.role)).await?;
         let moved = match &mut reply.group {
             Some(Group::Broadcast(group)) => std::mem::take(&mut group.moved),
             _ => Vec::new(),
@@ -87,15 +105,18 @@ impl Prober {
     }
 
     /// What a database node says of itself.
-    pub async fn node_status(
+    pub async fn node_status(&self, address: SocketAddr) -> Result<StatusReply, String> {
+        self.node_status_by(address, StatusRequest::default()).await
+    }
+
+    async fn node_status_by(
         &self,
         address: SocketAddr,
-        checksums: Checksums,
+        request: StatusRequest,
     ) -> Result<StatusReply, String> {
         let mut client = self.node(address)?;
-        let checksum = checksums == Checksums::Compute;
-        let patience = if checksum { CHECKSUM_PATIENCE } else { PATIENCE };
-        let reply = tokio::time::timeout(patience, client.status(StatusRequest { checksum })).await;
+        let patience = if request.checksum { CHECKSUM_PATIENCE } else { PATIENCE };
+        let reply = tokio::time::timeout(patience, client.status(request)).await;
         match reply {
             Ok(Ok(reply)) => Ok(reply.into_inner()),
             Ok(Err(status)) if status.message().is_empty() => Err(format!("gRPC status {}", status.code())),

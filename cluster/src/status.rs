@@ -1,5 +1,6 @@
 //! What is known of a cluster at a moment: each process as the operating system sees it and as it speaks of itself.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -17,6 +18,21 @@ pub struct ClusterStatus {
     pub data: PathBuf,
     /// Its processes, in the cluster file's order.
     pub processes: Vec<ProcessStatus>,
+}
+
+impl ClusterStatus {
+    /// The node of a database that has applied most, if any has told.
+    pub fn furthest(&self, role: Role) -> Option<&ProcessStatus> {
+        let told = self.processes.iter().filter(|node| node.role == role && node.applied.is_some());
+        told.max_by_key(|node| node.applied)
+    }
+
+    /// The names of a database's nodes: those of the cluster file, and voters that were added with another machine's file.
+    pub fn members(&self, role: Role) -> BTreeSet<&str> {
+        let listed = self.processes.iter().filter(|node| node.role == role).map(|node| &node.name);
+        let voters = self.furthest(role).and_then(|node| node.voters.as_ref());
+        listed.chain(voters.into_iter().flatten()).map(String::as_str).collect()
+    }
 }
 
 /// Whether a process runs.
@@ -75,6 +91,8 @@ pub struct ProcessStatus {
     pub leader: Option<String>,
     /// What this product node is to its group: leader, follower, candidate, learner.
     pub raft_role: Option<String>,
+    /// The product group's voters, as this node knows them.
+    pub voters: Option<Vec<String>>,
     /// The customer group's epoch, as this node knows it.
     pub epoch: Option<u64>,
     /// Who started that epoch.
@@ -125,6 +143,7 @@ impl ProcessStatus {
             term: None,
             leader: None,
             raft_role: None,
+            voters: None,
             epoch: None,
             epoch_coordinator: None,
             epoch_reason: None,
@@ -165,6 +184,7 @@ impl ProcessStatus {
                 self.term = Some(raft.term);
                 self.leader = said(raft.leader);
                 self.raft_role = said(raft.role);
+                self.voters = Some(raft.voters);
                 self.committed = Some(raft.committed);
             }
             Some(Group::Broadcast(broadcast)) => {

@@ -39,8 +39,7 @@ pub enum Verdict {
 /// Compares the nodes of one group. The status must have been taken with checksums.
 pub fn compare(status: &ClusterStatus, role: Role) -> Verdict {
     let told = |node: &'_ ProcessStatus| Some((node.name.clone(), node.applied?, node.checksum.clone()?));
-    let group = || status.processes.iter().filter(|node| node.role == role);
-    let nodes: Vec<_> = group().filter_map(told).collect();
+    let nodes: Vec<_> = status.processes.iter().filter(|node| node.role == role).filter_map(told).collect();
     let Some((first_name, first_applied, first_checksum)) = nodes.first() else { return Verdict::Silent };
     for (index, (name, applied, checksum)) in nodes.iter().enumerate() {
         let other = nodes.iter().take(index).find(|(_, a, c)| a == applied && c != checksum);
@@ -52,8 +51,8 @@ pub fn compare(status: &ClusterStatus, role: Role) -> Verdict {
     if nodes.iter().any(|(_, applied, _)| applied != first_applied) {
         return Verdict::Moving;
     }
-    let silent: Vec<_> =
-        group().filter(|node| node.checksum.is_none()).map(|node| node.name.clone()).collect();
+    let is_silent = |member: &&str| nodes.iter().all(|(name, ..)| name != member);
+    let silent: Vec<_> = status.members(role).into_iter().filter(is_silent).map(str::to_owned).collect();
     if nodes.len() == 1 && !silent.is_empty() {
         return Verdict::Alone { silent };
     }
@@ -89,6 +88,17 @@ mod tests {
         let verdict = compare(&status, Role::Product);
         let silent = vec!["b".into()];
         assert_eq!(verdict, Verdict::Agree { nodes: 2, silent, applied: 7, checksum: "x".into() });
+    }
+
+    #[test]
+    fn a_voter_that_the_cluster_file_does_not_name_is_not_overlooked() {
+        let mut status = group(&[("a", 7, "x"), ("b", 7, "x")]);
+        status
+            .processes
+            .iter_mut()
+            .for_each(|node| node.voters = Some(["a", "b", "c"].map(Into::into).into()));
+        let Verdict::Agree { nodes: 2, silent, .. } = compare(&status, Role::Product) else { panic!() };
+        assert_eq!(silent, ["c"]);
     }
 
     #[test]

@@ -116,6 +116,8 @@ fn a_product_node_is_added_and_the_leader_removed_under_load_and_nothing_is_lost
     // If the leader was silent for a moment, this one may lead.
     assert!(new["raft_role"] == "follower" || new["raft_role"] == "leader", "{new}");
     load.goes_on();
+    // They never rest, and the one that is not needed for a majority lags behind.
+    all_hold_the_same("product", 4, &data);
     let removed = remove("product-leader", &data);
     let removed = removed.split_once(':').unwrap().0.to_owned();
     assert!(data.join(format!("{removed}.removed-1")).is_dir() && !data.join(&removed).exists());

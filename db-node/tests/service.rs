@@ -157,11 +157,11 @@ async fn calls_under_way_are_answered_before_a_stopping_node_closes_its_streams(
 async fn a_status_names_members_and_tells_the_checksum_if_asked() {
     let group = Scripted::start(100).await;
     let mut client = group.client().await;
-    let status = client.status(StatusRequest { checksum: false }).await.unwrap().into_inner();
+    let status = client.status(StatusRequest::default()).await.unwrap().into_inner();
     assert_eq!((status.node.as_str(), status.ready, status.applied), ("customer-1", true, 7));
     assert_eq!((status.disk_bytes, status.syncs, status.checksum.as_str()), (12_345, 67, ""));
-    let status = client.status(StatusRequest { checksum: true }).await.unwrap().into_inner();
-    assert_eq!(status.checksum, "00000abc");
+    let status = client.status(StatusRequest { checksum: true, checksum_at: 9 }).await.unwrap().into_inner();
+    assert_eq!((status.applied, status.checksum.as_str()), (9, "00000abc"));
 }
 
 #[tokio::test]

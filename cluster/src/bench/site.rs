@@ -46,7 +46,7 @@ impl Site {
 
     /// The cluster that runs on this data directory.
     pub async fn running_on(data: &Path) -> anyhow::Result<Self> {
-        call(data, &Request::Status { checksums: false }).await?;
+        call(data, &Request::Status { checksums: false, at: None }).await?;
         let site = Self::of_file(&data.join("cluster.toml"))?;
         Ok(Site { hold: Hold::Launched(data.to_owned()), ..site })
     }
@@ -89,10 +89,14 @@ impl Site {
     pub async fn status(&self) -> anyhow::Result<Option<ClusterStatus>> {
         match &self.hold {
             Hold::Own(own) => Ok(Some(own.cluster.status(Checksums::Skip).await)),
-            Hold::Launched(data) => match call(data, &Request::Status { checksums: false }).await? {
-                Response::Status(status) => Ok(Some(status)),
-                Response::Done(_) | Response::Told(_) | Response::Error(_) | Response::Stopping => Ok(None),
-            },
+            Hold::Launched(data) => {
+                match call(data, &Request::Status { checksums: false, at: None }).await? {
+                    Response::Status(status) => Ok(Some(status)),
+                    Response::Done(_) | Response::Told(_) | Response::Error(_) | Response::Stopping => {
+                        Ok(None)
+                    }
+                }
+            }
             Hold::Distant => Ok(None),
         }
     }

@@ -19,16 +19,18 @@ use crate::prober::Checksums;
 use crate::status::{ClusterStatus, Condition, ProcessStatus};
 use crate::verify::{Verdict, compare};
 
-/// Replicas that are on the move may take this long to be at the same position when they are asked.
+/// Replicas that are on the move are asked again for so long, and once at least.
 const COMPARE_WITHIN: Duration = Duration::from_secs(10);
-const COMPARE_EVERY: Duration = Duration::from_millis(100);
+/// They are asked for where they will be so much later; each time that they miss it, for twice as much later, up to what nodes wait.
+const AHEAD: Duration = Duration::from_millis(200);
+const AHEAD_MAX: Duration = Duration::from_millis(1600);
 
 #[derive(Debug, Args)]
 pub struct StatusArgs {
     /// Print JSON; with --verify, what it says of each database under `replicas`.
     #[arg(long)]
     json: bool,
-    /// Also compare the replicas of each database by the checksums of their states; exit code 1 if they
+    /// Also compare the replicas of each database by the checksums of their states, also while they are written to; exit code 1 if they
     /// differ, or could not be compared. Nodes that do not answer are named, and left out.
     #[arg(long)]
     verify: bool,
@@ -96,25 +98,42 @@ async fn fetch(source: &Source<'_>, checksums: Checksums) -> anyhow::Result<Clus
             return Ok(ask((*file).clone(), checksums).await);
         }
     };
-    let checksums = checksums == Checksums::Compute;
-    match call(data, &Request::Status { checksums }).await? {
+    match call(data, &Request::status(checksums)).await? {
         Response::Status(status) => Ok(status),
         other => bail!("the launcher answers something else: {other:?}"),
     }
 }
 
-/// Asks until the nodes of each database are found at the same position.
+/// Asks until the nodes of each database have told their checksums at the same position.
 async fn compared(source: &Source<'_>) -> anyhow::Result<(ClusterStatus, Vec<(Role, Verdict)>)> {
-    let deadline = Instant::now() + COMPARE_WITHIN;
+    let (deadline, mut ahead) = (Instant::now() + COMPARE_WITHIN, AHEAD);
+    let mut verdicts = [Role::Customer, Role::Product].map(|role| (role, Verdict::Moving));
     loop {
-        let status = fetch(source, Checksums::Compute).await?;
-        let verdicts = [Role::Customer, Role::Product].map(|role| (role, compare(&status, role)));
-        let moving = verdicts.iter().any(|(_, verdict)| *verdict == Verdict::Moving);
-        if !moving || Instant::now() >= deadline {
+        let is_last = Instant::now() >= deadline;
+        let status = fetch(source, where_they_will_be(source, ahead).await?).await?;
+        for (role, verdict) in &mut verdicts {
+            let now = compare(&status, *role);
+            if *verdict == Verdict::Moving || matches!(now, Verdict::Differ { .. }) {
+                *verdict = now;
+            }
+        }
+        if is_last || verdicts.iter().all(|(_, verdict)| *verdict != Verdict::Moving) {
             return Ok((status, verdicts.to_vec()));
         }
-        tokio::time::sleep(COMPARE_EVERY).await;
+        ahead = (2 * ahead).min(AHEAD_MAX);
     }
+}
+
+/// Watches for so long how the groups get on, and counts on as much again.
+async fn where_they_will_be(source: &Source<'_>, after: Duration) -> anyhow::Result<Checksums> {
+    let before = fetch(source, Checksums::Skip).await?;
+    tokio::time::sleep(after).await;
+    let now = fetch(source, Checksums::Skip).await?;
+    let [customer, product] = [Role::Customer, Role::Product].map(|role| {
+        let [before, now] = [&before, &now].map(|status| status.furthest(role).and_then(|node| node.applied));
+        now.map_or(0, |now| now.saturating_add(now.saturating_sub(before.unwrap_or(now))))
+    });
+    Ok(Checksums::At { customer, product })
 }
 
 pub(crate) fn describe(verdict: &Verdict) -> String {

@@ -36,7 +36,8 @@ pub async fn tell(data: &Path) {
     let mut told: BTreeMap<String, String> = BTreeMap::new();
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
-        let Ok(Response::Status(status)) = call(data, &Request::Status { checksums: false }).await else {
+        let Ok(Response::Status(status)) = call(data, &Request::Status { checksums: false, at: None }).await
+        else {
             continue;
         };
         let is_node = |process: &&ProcessStatus| {

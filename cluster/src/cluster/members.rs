@@ -23,7 +23,6 @@ use super::replace::set_aside;
 use super::{Cluster, GRACE, run_directory};
 use crate::error::ClusterError;
 use crate::plan;
-use crate::prober::Checksums;
 use crate::process::{Life, Place, Process, Spec};
 
 /// A pause before the group is asked again.
@@ -36,6 +35,15 @@ const DECIDES_WITHIN: Duration = Duration::from_secs(60);
 const WITHDRAWN_WITHIN: Duration = Duration::from_secs(10);
 /// So many ports above the last node's are tried.
 const PORTS_TRIED: u16 = 200;
+
+/// A node that its group has let go.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Removed {
+    /// Its name.
+    pub name: String,
+    /// What a person has to see to, if it was not stopped, or its data not set aside.
+    pub left_to_do: Option<String>,
+}
 
 impl Cluster {
     /// Adds a node to the product database: starts it with an empty data directory, has the group take it in, and waits until it
@@ -103,11 +111,11 @@ impl Cluster {
     }
 
     /// Removes a node from the product database: has the group let it go, if it is dead, too, then stops it and sets its data
-    /// directory aside. Tells its name.
+    /// directory aside, if it is on this machine.
     ///
     /// # Errors
     /// It is no node of the product database, or the group refuses: then nothing has happened. Or the group does not decide in time.
-    pub async fn remove_node(&self, name: &str) -> Result<String, ClusterError> {
+    pub async fn remove_node(&self, name: &str) -> Result<Removed, ClusterError> {
         let _one_at_a_time = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeUnderWay)?;
         let file = self.file();
         // One that the group has taken in may be in no file that is left.
@@ -137,13 +145,18 @@ impl Cluster {
         self.write(left)?;
         let _nobody_starts_it = self.inner.setting_aside.lock().await;
         let process = self.processes().into_iter().find(|process| process.spec.name == name);
-        if let Some(process) = process.filter(|process| process.spec.place == Place::Here) {
-            // As long as it lives it is one of the cluster's: whoever stops that meanwhile ends it, too.
-            process.end(GRACE).await?;
-            set_aside(&file.data_of(&name), "removed")?;
-        }
+        let left_to_do = match process.filter(|process| process.spec.place == Place::Here) {
+            Some(process) => {
+                // As long as it lives it is one of the cluster's: whoever stops that meanwhile ends it, too.
+                process.end(GRACE).await?;
+                set_aside(&file.data_of(&name), "removed")
+                    .err()
+                    .map(|why| format!("it is stopped, but {why}"))
+            }
+            None => Some("it is not on this machine: if it still runs, stop it where it does".to_owned()),
+        };
         self.exclude(&name);
-        Ok(name)
+        Ok(Removed { name, left_to_do })
     }
 
     /// Has the group take a new node in. If the group does not say that it has, and may have, that is taken back.
@@ -176,11 +189,10 @@ impl Cluster {
     }
 
     /// Who has a seat in the product group, by what any of its nodes says: others may have changed that, with other files.
-    async fn known_members(&self) -> Vec<RaftMember> {
+    pub(super) async fn known_members(&self) -> Vec<RaftMember> {
         let nodes = self.processes().into_iter().filter(|node| node.spec.role == Role::Product);
-        let statuses = join_all(
-            nodes.map(async |node| self.inner.prober.node_status(node.spec.address, Checksums::Skip).await),
-        );
+        let statuses =
+            join_all(nodes.map(async |node| self.inner.prober.node_status(node.spec.address).await));
         let members = |status: StatusReply| match status.group {
             Some(Group::Raft(raft)) => raft.members,
             _ => Vec::new(),
@@ -214,7 +226,7 @@ impl Cluster {
         let until = Instant::now() + LISTENS_WITHIN;
         loop {
             let Spec { name, address, .. } = &process.spec;
-            let Err(why) = self.inner.prober.node_status(*address, Checksums::Skip).await else {
+            let Err(why) = self.inner.prober.node_status(*address).await else {
                 return Ok(());
             };
             if matches!(process.life(), Life::Down { .. }) {

@@ -20,7 +20,6 @@ use agora_proto::database::MovedMember;
 use super::Cluster;
 use crate::error::ClusterError;
 use crate::plan;
-use crate::prober::Checksums;
 use crate::process::{Place, Process, Spec};
 
 /// No group lets a node go if fewer are left.
@@ -55,6 +54,8 @@ pub enum Moved {
         new: String,
         /// Where that is.
         address: SocketAddr,
+        /// What a person has to see to for the one that went.
+        left_to_do: Option<String>,
     },
 }
 
@@ -71,8 +72,9 @@ impl fmt::Display for Moved {
                      group has taken it in"
                 )
             }
-            Moved::Anew { old, new, address } => {
-                write!(f, "{new}: added at {address}, and votes, in the place of {old}, which was removed")
+            Moved::Anew { old, new, address, left_to_do } => {
+                write!(f, "{new}: added at {address}, and votes, in the place of {old}, which was removed")?;
+                left_to_do.iter().try_for_each(|left| write!(f, "; {left}"))
             }
         }
     }
@@ -167,7 +169,7 @@ impl Cluster {
         }
         let new = self.add_node_at(Role::Product, None, Some(address), within).await?;
         match self.remove_node(&old).await {
-            Ok(_) => Ok(Moved::Anew { old, new, address }),
+            Ok(removed) => Ok(Moved::Anew { old, new, address, left_to_do: removed.left_to_do }),
             Err(why) => Err(ClusterError::HalfMoved { old, new, why: Box::new(why) }),
         }
     }
@@ -176,7 +178,7 @@ impl Cluster {
     async fn check_gone(&self, old: &Process) -> Result<(), ClusterError> {
         let (name, address) = (&old.spec.name, self.address_of(old));
         for _ in 0..ASKED_WHETHER_GONE {
-            match self.inner.prober.node_status(address, Checksums::Skip).await {
+            match self.inner.prober.node_status(address).await {
                 Ok(status) if status.node == *name => {
                     return Err(ClusterError::StillRuns { name: name.clone(), address });
                 }

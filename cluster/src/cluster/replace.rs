@@ -1,10 +1,14 @@
 //! Replacing a database node: it gets an empty data directory, and its group takes it in as the new member that it then is.
 
+use std::fs::{DirBuilder, DirEntry};
+use std::io::ErrorKind;
 use std::net::SocketAddr;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agora_process::Role;
+use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use super::{Cluster, GRACE};
@@ -12,6 +16,7 @@ use crate::error::ClusterError;
 use crate::plan;
 use crate::prober::Checksums;
 use crate::process::{Place, Process, Spec};
+use crate::status::ClusterStatus;
 
 /// How long a group may take to get ready before one of its nodes is taken away: several times what a change of members takes.
 const SETTLES_WITHIN: Duration = Duration::from_secs(3);
@@ -82,9 +87,10 @@ impl Cluster {
         let until = Instant::now() + SETTLES_WITHIN;
         loop {
             let status = self.status(Checksums::Skip).await;
-            let group = || status.processes.iter().filter(|process| process.role == role);
-            let ready = group().filter(|process| process.name != name && process.ready).count();
-            let members = group().count();
+            let group = status.processes.iter().filter(|process| process.role == role);
+            let ready = group.filter(|process| process.name != name && process.ready).count()
+                + self.ready_unlisted(&status, role).await;
+            let members = status.members(role).len();
             if ready > members / 2 {
                 return Ok(());
             }
@@ -94,12 +100,36 @@ impl Cluster {
             sleep(ASK_AGAIN).await;
         }
     }
+
+    /// How many are ready of the members that were added with another machine's file.
+    async fn ready_unlisted(&self, status: &ClusterStatus, role: Role) -> usize {
+        let mut unlisted = status.members(role);
+        unlisted.retain(|member| status.processes.iter().all(|process| process.name != *member));
+        if unlisted.is_empty() {
+            return 0;
+        }
+        let known =
+            self.known_members().await.into_iter().filter(|member| unlisted.remove(member.name.as_str()));
+        let addresses: Vec<SocketAddr> = known.filter_map(|member| member.address.parse().ok()).collect();
+        let told = join_all(addresses.into_iter().map(|address| self.inner.prober.ready(role, address)));
+        told.await.iter().flatten().count()
+    }
 }
 
-/// Renames a directory to what it was, why it is set aside, and the lowest number that is free.
+/// Renames a directory to what it was, why it is set aside, and the lowest number that is free. Of a link it is the target that is
+/// renamed, and made anew: the node stays on its disk.
 pub(super) fn set_aside(directory: &Path, why: &str) -> Result<(), ClusterError> {
     if !directory.exists() {
         return Ok(());
+    }
+    if directory.is_symlink() {
+        let target = directory.canonicalize().map_err(ClusterError::io("follow", directory))?;
+        set_aside(&target, why)?;
+        return DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&target)
+            .map_err(ClusterError::io("create", &target));
     }
     let numbered = |number: u32| {
         let mut name = directory.as_os_str().to_owned();
@@ -108,12 +138,46 @@ pub(super) fn set_aside(directory: &Path, why: &str) -> Result<(), ClusterError>
     };
     let free = (1..=u32::MAX).map(numbered).find(|path| !path.exists());
     let aside = free.unwrap_or_else(|| numbered(0));
-    std::fs::rename(directory, &aside).map_err(ClusterError::io("set aside", directory))
+    match std::fs::rename(directory, &aside) {
+        // As where a new disk is mounted.
+        Err(_) if is_blank(directory) => Ok(()),
+        Err(error) if error.kind() == ErrorKind::ResourceBusy => {
+            Err(ClusterError::MountPoint { path: directory.to_owned() })
+        }
+        renamed => renamed.map_err(ClusterError::io("set aside", directory)),
+    }
+}
+
+/// Whether there is no more in it than in a new file system.
+fn is_blank(directory: &Path) -> bool {
+    let is_nothing =
+        |entry: std::io::Result<DirEntry>| entry.is_ok_and(|entry| entry.file_name() == "lost+found");
+    directory.read_dir().is_ok_and(|mut entries| entries.all(is_nothing))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_whose_directory_is_a_link_stays_where_that_leads() {
+        let root = tempfile::tempdir().unwrap();
+        let (link, target) = (root.path().join("product-1"), root.path().join("disk/node"));
+        std::fs::create_dir_all(target.join("log")).unwrap();
+        std::os::unix::fs::symlink(&target, &link).unwrap();
+        set_aside(&link, "replaced").unwrap();
+        assert!(link.is_symlink() && link.read_dir().unwrap().next().is_none());
+        assert!(root.path().join("disk/node.replaced-1/log").is_dir());
+    }
+
+    #[test]
+    fn only_a_new_disk_need_not_be_set_aside() {
+        let disk = tempfile::tempdir().unwrap();
+        std::fs::create_dir(disk.path().join("lost+found")).unwrap();
+        assert!(is_blank(disk.path()));
+        std::fs::create_dir(disk.path().join("log")).unwrap();
+        assert!(!is_blank(disk.path()));
+    }
 
     #[test]
     fn a_directory_is_set_aside_under_a_name_that_is_free() {

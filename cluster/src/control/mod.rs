@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::run_directory;
 use crate::error::ClusterError;
+use crate::prober::Checksums;
 use crate::status::ClusterStatus;
 
 pub use client::{ControlError, call, stop};
@@ -37,6 +38,9 @@ pub enum Request {
         /// Also the checksums of the databases' states.
         #[serde(default)]
         checksums: bool,
+        /// The slot of the customer group and the log index of the product group that they are to be of.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        at: Option<(u64, u64)>,
     },
     /// End a process at once.
     Kill {
@@ -94,6 +98,17 @@ pub enum Request {
     },
     /// Stop the whole cluster, and the launcher.
     Stop,
+}
+
+impl Request {
+    /// The wish for a status with these checksums.
+    pub fn status(checksums: Checksums) -> Request {
+        let at = match checksums {
+            Checksums::At { customer, product } => Some((customer, product)),
+            Checksums::Skip | Checksums::Compute => None,
+        };
+        Request::Status { checksums: checksums != Checksums::Skip, at }
+    }
 }
 
 /// The answer, one line of JSON.
@@ -183,7 +198,7 @@ mod tests {
         assert_eq!(request, Request::Kill { name: "product-leader".into() });
         assert_eq!(serde_json::to_string(&request).unwrap(), line);
         let status: Request = serde_json::from_str(r#"{"do":"status"}"#).unwrap();
-        assert_eq!(status, Request::Status { checksums: false });
+        assert_eq!(status, Request::Status { checksums: false, at: None });
         let line = r#"{"do":"replace-node","name":"customer-2","address":"10.0.0.9:7102"}"#;
         let request: Request = serde_json::from_str(line).unwrap();
         let address = Some(([10, 0, 0, 9], 7102).into());

@@ -120,8 +120,7 @@ impl RunningCluster {
 }
 
 async fn ask(data: &Path, checksums: Checksums) -> Result<ClusterStatus, ControlError> {
-    let checksums = matches!(checksums, Checksums::Compute);
-    match call(data, &Request::Status { checksums }).await? {
+    match call(data, &Request::status(checksums)).await? {
         Response::Status(status) => Ok(status),
         other => Err(ControlError::Refused(format!("the launcher answers something else: {other:?}"))),
     }

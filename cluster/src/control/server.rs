@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Request, Response, Way};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Removed};
 use crate::error::ClusterError;
 use crate::prober::Checksums;
 use crate::status::{ClusterStatus, Condition, ProcessStatus};
@@ -105,8 +105,12 @@ async fn answer(stream: UnixStream, cluster: &Cluster, stop: &CancellationToken)
 
 async fn carry_out(cluster: &Cluster, request: Request) -> Response {
     let done = match request {
-        Request::Status { checksums } => {
-            let checksums = if checksums { Checksums::Compute } else { Checksums::Skip };
+        Request::Status { checksums, at } => {
+            let checksums = match (checksums, at) {
+                (false, _) => Checksums::Skip,
+                (true, None) => Checksums::Compute,
+                (true, Some((customer, product))) => Checksums::At { customer, product },
+            };
             return Response::Status(cluster.status(checksums).await);
         }
         Request::Kill { name } => cluster.kill(&name).await,
@@ -121,7 +125,12 @@ async fn carry_out(cluster: &Cluster, request: Request) -> Response {
             return moved.map_or_else(refusal, |moved| Response::Told(moved.to_string()));
         }
         Request::AddNode { database, name } => cluster.add_node(database, name, ADD_WITHIN).await,
-        Request::RemoveNode { name } => cluster.remove_node(&name).await,
+        Request::RemoveNode { name } => match cluster.remove_node(&name).await {
+            Ok(Removed { name, left_to_do: Some(left) }) => {
+                return Response::Told(format!("{name}: removed; {left}"));
+            }
+            removed => removed.map(|removed| removed.name),
+        },
         Request::Stop => Ok(cluster.file().cluster.clone()),
     };
     done.map_or_else(refusal, Response::Done)

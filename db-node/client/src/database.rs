@@ -146,7 +146,7 @@ impl<S: Schema> Database<S> {
     /// # Errors
     /// `Unavailable`: there is no such node, or it did not answer in time.
     pub async fn status(&self, node: usize, checksum: bool) -> Result<StatusReply, CallError> {
-        self.group.status(node, StatusRequest { checksum }).await
+        self.group.status(node, StatusRequest { checksum, checksum_at: 0 }).await
     }
 
     /// The leader's index, if the group has one and it is known just now. A hint.

@@ -107,6 +107,6 @@ async fn ask(channel: Channel) -> Option<RaftStatus> {
 /// What a node says of its group, if it answers.
 pub(crate) async fn ask_for_group(channel: Channel) -> Option<Group> {
     let mut client = DatabaseClient::new(channel);
-    let asked = client.status(StatusRequest { checksum: false });
+    let asked = client.status(StatusRequest::default());
     tokio::time::timeout(ANSWER_WITHIN, asked).await.ok()?.ok()?.into_inner().group
 }

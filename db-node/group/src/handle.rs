@@ -191,7 +191,7 @@ pub struct GroupHandle {
     commands: mpsc::Sender<Command>,
     queries: mpsc::Sender<Query>,
     status: watch::Receiver<GroupStatus>,
-    checksum: Arc<dyn Fn() -> (u64, u32) + Send + Sync>,
+    checksum: Arc<dyn Fn(u64) -> (u64, u32) + Send + Sync>,
     /// A place for each checksum that is asked for.
     checksum_places: Arc<Semaphore>,
     /// Held while one is computed.
@@ -200,13 +200,13 @@ pub struct GroupHandle {
 
 impl GroupHandle {
     /// A handle over the queues that a group's driver reads. The queues' capacities are the bound on what waits.
-    /// `checksum` computes, on a blocking thread, (last applied position, checksum of the state at it).
+    /// `checksum` computes, on a blocking thread, what [`GroupHandle::checksum_at`] returns.
     pub fn new(
         check: fn(&[u8]) -> Result<(), Malformed>,
         commands: mpsc::Sender<Command>,
         queries: mpsc::Sender<Query>,
         status: watch::Receiver<GroupStatus>,
-        checksum: Arc<dyn Fn() -> (u64, u32) + Send + Sync>,
+        checksum: Arc<dyn Fn(u64) -> (u64, u32) + Send + Sync>,
     ) -> Self {
         let (checksum_places, checksum_turn) = (Arc::new(Semaphore::new(CHECKSUMS)), Arc::default());
         GroupHandle { check, commands, queries, status, checksum, checksum_places, checksum_turn }
@@ -241,13 +241,21 @@ impl GroupHandle {
     /// # Errors
     /// Too many ask, or the computation was cut off because the node stops.
     pub async fn checksum(&self) -> Result<(u64, u32), Failure> {
+        self.checksum_at(0).await
+    }
+
+    /// The same at this position, if this node gets there within a few seconds and is not beyond it; otherwise where it is.
+    ///
+    /// # Errors
+    /// As [`GroupHandle::checksum`].
+    pub async fn checksum_at(&self, position: u64) -> Result<(u64, u32), Failure> {
         let _place = self.checksum_places.try_acquire().map_err(|_| Failure::overloaded())?;
         let turn = Arc::clone(&self.checksum_turn).lock_owned().await;
         let checksum = Arc::clone(&self.checksum);
         let computed = runtime::blocking(move || {
             // It ends with the computation, which goes on if nobody waits for it any more.
             let _turn = turn;
-            checksum()
+            checksum(position)
         })
         .await;
         computed.map_err(|_| Failure::Unavailable("this node is stopping".into()))
@@ -275,7 +283,7 @@ mod tests {
         let is_computed = AtomicBool::new(false);
         let (all_have_asked, go_on) = std::sync::mpsc::channel::<()>();
         let go_on = parking_lot::Mutex::new(go_on);
-        let checksum = move || {
+        let checksum = move |_| {
             assert!(!is_computed.swap(true, Ordering::SeqCst), "two at a time");
             // Until the other end is dropped.
             let _ = go_on.lock().recv();

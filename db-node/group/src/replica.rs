@@ -55,6 +55,13 @@ const GATHER: Duration = Duration::from_millis(200);
 const LAG_COMMANDS_MAX: usize = 16_384;
 /// How many records are handed over at a time from the thread that reads the store to the one that loads the machine.
 const LOAD_RECORDS: usize = 1024;
+/// How long a position is waited for, of which a checksum is wanted.
+const AWAITED_FOR: Duration = Duration::from_secs(3);
+
+/// Tells the slot or log index that a position stands for.
+pub(crate) type IndexOf = fn(Option<&[u8]>) -> u64;
+/// A state that no longer changes, with its position.
+type Snapshot = (Option<Vec<u8>>, Arc<dyn FrozenState>);
 
 /// A replica of a state machine. Cheap to clone; all clones are the same replica. All methods block for a moment.
 #[derive(Clone, Debug)]
@@ -70,6 +77,15 @@ struct Core {
     state: RwLock<State>,
     /// Held while changes are on their way from memory to the store, so that they arrive in order.
     store: Mutex<Store>,
+    awaited: Mutex<Option<Awaited>>,
+}
+
+/// Somebody waits for the state as it will be at an index.
+#[derive(Debug)]
+struct Awaited {
+    index: u64,
+    index_of: IndexOf,
+    copy: SyncSender<Snapshot>,
 }
 
 struct State {
@@ -85,6 +101,10 @@ struct State {
 impl State {
     fn new(machine: Box<dyn AnyMachine>, position: Option<Vec<u8>>) -> Self {
         State { machine, position, unsaved_commands: 0, unsaved: false, torn: false }
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        (self.position.clone(), self.machine.frozen())
     }
 
     fn query_all(&self, local_now: Timestamp, queries: &[Query]) -> Vec<Result<Bytes, Malformed>> {
@@ -171,6 +191,7 @@ impl Replica {
             kind,
             state: RwLock::new(state),
             store: Mutex::new(Store { store, failed: None }),
+            awaited: Mutex::default(),
         });
         let saver = Arc::new(Saver::spawn(Arc::clone(&core)));
         Ok(Replica { core, saver, _compactor: compactor })
@@ -203,6 +224,12 @@ impl Replica {
         state.unsaved = true;
         state.unsaved_commands += batch.len();
         let lag = state.unsaved_commands;
+        let is_reached =
+            |awaited: &mut Awaited| (awaited.index_of)(state.position.as_deref()) >= awaited.index;
+        if let Some(awaited) = self.core.awaited.lock().take_if(is_reached) {
+            // Who waited may have given up just now.
+            let _ = awaited.copy.try_send(state.snapshot());
+        }
         drop(state);
         let saver_awake = self.saver.wake();
         if lag > LAG_COMMANDS_MAX || !saver_awake {
@@ -274,9 +301,8 @@ impl Replica {
     }
 
     /// A consistent copy of the state with its position, taken in constant time.
-    pub fn snapshot(&self) -> (Option<Vec<u8>>, Arc<dyn FrozenState>) {
-        let state = self.core.whole();
-        (state.position.clone(), state.machine.frozen())
+    pub fn snapshot(&self) -> Snapshot {
+        self.core.whole().snapshot()
     }
 
     /// Replaces the state, in memory and in the store, durably and as a whole.
@@ -345,6 +371,26 @@ impl Replica {
     pub fn checksum(&self) -> (Option<Vec<u8>>, u32) {
         let (position, state) = self.snapshot();
         (position, state.checksum())
+    }
+
+    /// The checksum at this index, for which it waits a few seconds. If it is past, or does not come, that at another one: which, is
+    /// told with it. Not to be called by two at a time.
+    pub(crate) fn checksum_at(&self, index: u64, index_of: IndexOf) -> (u64, u32) {
+        let (copy, copied) = mpsc::sync_channel(1);
+        let state = self.core.whole();
+        let is_ahead = index > index_of(state.position.as_deref());
+        *self.core.awaited.lock() = Some(Awaited { index, index_of, copy }).filter(|_| is_ahead);
+        let at_once = (!is_ahead).then(|| state.snapshot());
+        drop(state);
+        let awaited = at_once.or_else(|| copied.recv_timeout(AWAITED_FOR).ok());
+        *self.core.awaited.lock() = None;
+        let (position, state) = awaited.unwrap_or_else(|| self.snapshot());
+        (index_of(position.as_deref()), state.checksum())
+    }
+
+    /// The index that somebody waits for: who applies has a batch end there.
+    pub(crate) fn awaited(&self) -> Option<u64> {
+        self.core.awaited.lock().as_ref().map(|awaited| awaited.index)
     }
 }
 
@@ -485,12 +531,37 @@ mod tests {
     use super::*;
     use crate::simulation::machine::{Counters, add, number};
 
+    fn counters(root: &std::path::Path) -> Replica {
+        let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
+        let store = Directory::open(root, &identity).unwrap().state();
+        Replica::open(MachineKind::of::<Counters>(), store).unwrap()
+    }
+
+    #[test]
+    fn a_checksum_is_of_the_index_that_is_asked_for_unless_that_is_past() {
+        let root = tempfile::tempdir().unwrap();
+        let replica = counters(root.path());
+        let index_of: IndexOf = |position| position.map_or(0, |position| position[0].into());
+        let sum_after = |index| {
+            replica.apply(&[(Timestamp(1), add("c", 1))], vec![index]).unwrap();
+            replica.checksum().1
+        };
+        std::thread::scope(|scope| {
+            let asked = scope.spawn(|| replica.checksum_at(2, index_of));
+            while replica.awaited().is_none() && !asked.is_finished() {
+                std::thread::yield_now();
+            }
+            let [_, second, third] = [1, 2, 3].map(sum_after);
+            assert_ne!(second, third);
+            assert_eq!((asked.join().unwrap(), replica.awaited()), ((2, second), None));
+            assert_eq!(replica.checksum_at(2, index_of), (3, third));
+        });
+    }
+
     #[test]
     fn each_query_gets_its_own_response_also_when_time_runs_out_on_the_way() {
         let root = tempfile::tempdir().unwrap();
-        let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
-        let store = Directory::open(root.path(), &identity).unwrap().state();
-        let replica = Replica::open(MachineKind::of::<Counters>(), store).unwrap();
+        let replica = counters(root.path());
         let all = 0..4 * QUERIES_TOGETHER as u64 + 3;
         let commands: Vec<_> = all.clone().map(|n| (Timestamp(1), add(&format!("c{n}"), n))).collect();
         replica.apply(&commands, vec![1]).unwrap();

@@ -20,7 +20,7 @@ pub(super) async fn status(shared: &Shared, request: StatusRequest) -> Result<St
     reply.database = shared.options.database.into();
     (reply.disk_bytes, reply.syncs) = (disk.bytes, disk.syncs);
     if request.checksum {
-        let computed = shared.group.checksum().await;
+        let computed = shared.group.checksum_at(request.checksum_at).await;
         let (applied, checksum) = computed.map_err(|failure| match failure {
             Failure::Overloaded { .. } => Status::resource_exhausted("enough checksums are being computed"),
             failure => Status::unavailable(failure.to_string()),

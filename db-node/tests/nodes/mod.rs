@@ -87,7 +87,10 @@ impl Nodes {
     pub fn command(&self, role: Role, name: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_db-node"));
         command.args(self.arguments(role, name)).envs(allocator_setting(role));
-        command.stdin(Stdio::null()).env("AGORA_LOG", "error,agora_group::broadcast=info,openraft=off");
+        command.stdin(Stdio::null()).env(
+            "AGORA_LOG",
+            "error,agora_group::broadcast=info,agora_group::raft::election=info,openraft=off",
+        );
         command
     }
 
@@ -215,7 +218,7 @@ impl Nodes {
         let asked = async {
             let endpoint = Address::from_shared(format!("http://{address}")).ok()?;
             let mut client = DatabaseClient::new(endpoint.connect().await.ok()?);
-            Some(client.status(StatusRequest { checksum }).await.ok()?.into_inner())
+            Some(client.status(StatusRequest { checksum, checksum_at: 0 }).await.ok()?.into_inner())
         };
         tokio::time::timeout(Duration::from_secs(5), asked).await.ok()?
     }

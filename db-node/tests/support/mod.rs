@@ -39,7 +39,8 @@ impl Scripted {
         let (queries_in, queries) = mpsc::channel(1000);
         let status = GroupStatus { applied: 7, last: 8, first: 1, committed: 7, ..GroupStatus::default() };
         let (_, status) = watch::channel(status);
-        let group = GroupHandle::new(check, commands_in, queries_in, status, Arc::new(|| (7, 0xabc)));
+        let group =
+            GroupHandle::new(check, commands_in, queries_in, status, Arc::new(|at| (at.max(7), 0xabc)));
         let options = ServiceOptions {
             node: "customer-1".into(),
             database: "customer",

@@ -65,7 +65,8 @@ fn run(
         let mut next = Some(first);
         while let Some(Job::Apply { delivery, answers }) = next {
             batch.add(&delivery, answers);
-            next = if batch.commands.len() < BATCH_COMMANDS { jobs.try_recv().ok() } else { None };
+            let takes_more = batch.commands.len() < BATCH_COMMANDS && replica.awaited() != Some(batch.slot.0);
+            next = if takes_more { jobs.try_recv().ok() } else { None };
         }
         batch.apply(replica, applied)?;
         if let Some(Job::Install { slot, epoch, file, done }) = next {

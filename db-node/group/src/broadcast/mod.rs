@@ -252,10 +252,7 @@ fn number(index: usize) -> Result<u16, StartError> {
     u16::try_from(index).map_err(|_| StartError::Members)
 }
 
-fn checksum(replica: &Replica) -> Arc<dyn Fn() -> (u64, u32) + Send + Sync> {
+fn checksum(replica: &Replica) -> Arc<dyn Fn(u64) -> (u64, u32) + Send + Sync> {
     let replica = replica.clone();
-    Arc::new(move || {
-        let (position, checksum) = replica.checksum();
-        (position::slot(position.as_deref()).0, checksum)
-    })
+    Arc::new(move |slot| replica.checksum_at(slot, |position| position::slot(position).0))
 }

@@ -22,7 +22,8 @@ use super::view::{Metrics, View};
 const INTERVAL: Duration = Duration::from_millis(100);
 /// How long a step may take before it is looked at anew. openraft finishes or drops it by itself.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
-/// Who lacks no more entries than this has caught up: as many as are under way on a busy group.
+/// Who lacks no more entries than this has caught up: one that is not needed for a majority gets them later, many at once, and a
+/// busy group makes as many in a fraction of a second, or in a few seconds if they are full.
 const LAG_MAX: u64 = 256;
 
 /// A change to the membership.

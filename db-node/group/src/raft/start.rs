@@ -436,10 +436,7 @@ pub(crate) async fn start_with(
         }),
     };
     let summed = replica.clone();
-    let sum = move || {
-        let (position, checksum) = summed.checksum();
-        (applied_index(position.as_deref()), checksum)
-    };
+    let sum = move |index| summed.checksum_at(index, applied_index);
     let handle =
         GroupHandle::new(replica.kind().check, command_queue, query_queue, status.clone(), Arc::new(sum));
     let sync = Box::new(move || replica.sync().map(drop));

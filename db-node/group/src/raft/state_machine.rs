@@ -162,32 +162,8 @@ impl StateMachineStore {
         }
     }
 
-    fn publish(&self) {
-        let name = self.progress.applied.map_or(group_name::NONE, |_| group_name::told(self.progress.group));
-        self.group.store(name, Ordering::Relaxed);
-        self.applied.send_replace(self.progress.applied.map_or(0, |id| id.index));
-    }
-}
-
-impl Drop for StateMachineStore {
-    fn drop(&mut self) {
-        // openraft lets go of a state machine that has failed.
-        self.log.not_installed();
-    }
-}
-
-impl RaftStateMachine<TypeConfig> for StateMachineStore {
-    type SnapshotBuilder = SnapshotBuilder;
-
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
-        Ok((self.progress.applied, self.progress.membership.clone()))
-    }
-
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Responses>, StorageError>
-    where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
-    {
+    /// Applies entries as one batch.
+    async fn apply_together(&mut self, entries: Vec<Entry>) -> Result<Vec<Responses>, StorageError> {
         let mut commands: Vec<(Timestamp, Bytes)> = Vec::new();
         let mut counts = Vec::new();
         for entry in entries {
@@ -224,6 +200,43 @@ impl RaftStateMachine<TypeConfig> for StateMachineStore {
         let mut responses = responses.into_iter();
         self.publish();
         Ok(counts.into_iter().map(|count| Responses(responses.by_ref().take(count).collect())).collect())
+    }
+
+    fn publish(&self) {
+        let name = self.progress.applied.map_or(group_name::NONE, |_| group_name::told(self.progress.group));
+        self.group.store(name, Ordering::Relaxed);
+        self.applied.send_replace(self.progress.applied.map_or(0, |id| id.index));
+    }
+}
+
+impl Drop for StateMachineStore {
+    fn drop(&mut self) {
+        // openraft lets go of a state machine that has failed.
+        self.log.not_installed();
+    }
+}
+
+impl RaftStateMachine<TypeConfig> for StateMachineStore {
+    type SnapshotBuilder = SnapshotBuilder;
+
+    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
+        Ok((self.progress.applied, self.progress.membership.clone()))
+    }
+
+    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Responses>, StorageError>
+    where
+        I: IntoIterator<Item = Entry> + OptionalSend,
+        I::IntoIter: OptionalSend,
+    {
+        let (mut entries, mut responses) = (entries.into_iter().collect::<Vec<_>>(), Vec::new());
+        let awaited = self.replica.awaited();
+        if let Some(at) = entries.iter().position(|entry| Some(entry.log_id.index) == awaited) {
+            responses = self.apply_together(entries.drain(..=at).collect()).await?;
+        }
+        if !entries.is_empty() {
+            responses.extend(self.apply_together(entries).await?);
+        }
+        Ok(responses)
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {

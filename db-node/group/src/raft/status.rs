@@ -19,7 +19,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// After this time without an answer from a majority a leader does not count on it.
 const UNANSWERED_MAX: Duration = Duration::from_secs(2);
 
-/// How many log entries behind the group a node may be that serves: less than a second's work.
+/// How many log entries behind the group a node may be that serves: a second's work if they are little, several if they are full.
 const LAG_MAX: u64 = 1_000;
 
 /// The status at the moment.
