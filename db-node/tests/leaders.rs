@@ -159,17 +159,23 @@ async fn a_leader_that_dies_is_replaced() {
 async fn a_leader_that_is_told_to_stop_hands_over_first() {
     let mut nodes = start();
     let database = nodes.product();
-    let mut waits = Vec::new();
-    for round in 0..rounds() {
+    let (mut waits, mut handed_over) = (Vec::new(), 0);
+    // An election would be nearly as quick, so it is the log that tells. On a busy machine a leader may give up waiting for its successor.
+    while waits.len() < rounds() || 2 * handed_over <= waits.len() {
+        let round = waits.len();
+        assert!(round < rounds() + 8, "only {handed_over} of {round} leaders have handed over");
         let leader = leader(&database).await;
         let writer = Writer::start(&database, round);
         register_item(&database, &format!("before {round}")).await;
+        let logged = nodes.log(&leader).len();
         nodes.signal(&leader, "-TERM");
-        tokio::task::block_in_place(|| nodes.ended(&leader));
+        assert!(tokio::task::block_in_place(|| nodes.ended(&leader)).success());
+        handed_over += usize::from(nodes.log(&leader)[logged..].contains("handed_over=true"));
         register_item(&database, &format!("after {round}")).await;
         waits.push(writer.longest().await);
         nodes.start(Role::Product, &leader);
     }
+    println!("{handed_over} of {} leaders have handed over", waits.len());
     report("the longest write while the leader was told to stop, and stopped", waits, &WHEN_TOLD_TO_STOP);
 }
 

@@ -8,25 +8,33 @@
 
 mod nodes;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use agora_db_client::{Database, Options, Product};
-use agora_process::Role;
+use agora_process::{Endpoint, Role};
 use agora_proto::common::ItemId;
+use agora_proto::database::database_client::DatabaseClient;
+use agora_proto::database::failure::Kind;
 use agora_proto::database::status_reply::Group;
+use agora_proto::database::{Call, Reply, call, reply};
 use agora_proto::product;
-use nodes::items::{item, register_item};
+use futures::future::join_all;
+use nodes::items::{item, register_item, registration};
 use nodes::links::{Cut, Links};
 use nodes::{Nodes, PATIENCE, deadline, limits, seed};
 use parking_lot::Mutex;
+use prost::Message;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
-use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
+use tokio::sync::{OwnedRwLockWriteGuard, RwLock, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Channel;
 
 const NODES: usize = 5;
 const WRITERS: usize = 8;
@@ -209,6 +217,96 @@ async fn agree_on_readiness(database: &Database<Product>) -> String {
 async fn answers(only_it: &Database<Product>, within: Duration) -> bool {
     let nothing = product::query::Body::GetItems(product::GetItems { ids: Vec::new() });
     only_it.query(&product::Query { body: Some(nothing) }, Instant::now() + within).await.is_ok()
+}
+
+/// The names of all items of a seller.
+async fn listed(database: &Database<Product>, seller_id: u64) -> BTreeSet<String> {
+    let (mut names, mut after) = (BTreeSet::new(), None);
+    loop {
+        let page = product::ListItemsOfSeller { seller_id, limit: 100, after };
+        let query = product::Query { body: Some(product::query::Body::ListItemsOfSeller(page)) };
+        let page = match database.query(&query, deadline()).await.unwrap().body {
+            Some(product::response::Body::ItemPage(page)) => page,
+            other => panic!("{other:?}"),
+        };
+        names.extend(page.items.into_iter().map(|item| item.name));
+        after = page.next_item;
+        if after.is_none() {
+            return names;
+        }
+    }
+}
+
+/// What a node itself has said of commands, by the names of their items.
+#[derive(Default)]
+struct Told {
+    acknowledged: BTreeSet<String>,
+    refused: BTreeSet<String>,
+}
+
+/// Lists items at one node for ever, whatever it says, and sends none of them again, as a client would.
+async fn write_once_each(node: &Endpoint, told: &Mutex<Told>) {
+    let name = |id: u64| format!("{} {id}", node.name);
+    let channel = Channel::from_shared(format!("http://{}", node.address)).unwrap().connect().await.unwrap();
+    let (calls, outgoing) = mpsc::channel(1);
+    let mut replies =
+        DatabaseClient::new(channel).pipeline(ReceiverStream::new(outgoing)).await.unwrap().into_inner();
+    let send = async {
+        for id in 0.. {
+            let body = Some(call::Body::Command(registration(1, &name(id)).encode_to_vec().into()));
+            calls.send(Call { id, body }).await.unwrap();
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let listen = async {
+        while let Some(Reply { id, body }) = replies.message().await.unwrap() {
+            match body.unwrap() {
+                reply::Body::Response(_) => assert!(told.lock().acknowledged.insert(name(id))),
+                reply::Body::Failure(failure) if failure.kind() == Kind::OutcomeUnknown => {}
+                reply::Body::Failure(_) => assert!(told.lock().refused.insert(name(id))),
+            }
+        }
+    };
+    tokio::join!(send, listen);
+}
+
+/// Two followers go on taking commands while the other three nodes are dead. They refuse some, and carry out others once those
+/// are back.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_was_refused_has_not_happened() {
+    let mut nodes = Nodes::new(1, NODES);
+    names(&nodes).iter().for_each(|name| nodes.start(Role::Product, name));
+    let database = nodes.product();
+    let leader = agree_on_readiness(&database).await;
+    let mut all = nodes.file.product.clone();
+    all.sort_by_key(|node| node.name == leader);
+    let victims: Vec<&str> = all[2..].iter().map(|node| node.name.as_str()).collect();
+    let told = [Mutex::<Told>::default(), Mutex::default()];
+    let both_tell_more = async |count: fn(&Told) -> usize| {
+        let (before, until) = (told.each_ref().map(|told| count(&told.lock())), deadline());
+        while told.iter().zip(before).any(|(told, before)| count(&told.lock()) < before + 10) {
+            assert!(Instant::now() < until, "they tell of too few");
+            sleep(Duration::from_millis(5)).await;
+        }
+    };
+    let faults = async {
+        both_tell_more(|told| told.acknowledged.len()).await;
+        nodes.kill_all(&victims);
+        both_tell_more(|told| told.refused.len()).await;
+        victims.iter().for_each(|name| nodes.start(Role::Product, name));
+        both_tell_more(|told| told.acknowledged.len()).await;
+    };
+    tokio::select! {
+        _ = join_all(all.iter().zip(&told).map(|(node, told)| write_once_each(node, told))) => unreachable!(),
+        () = faults => {}
+    }
+    agree(&database).await;
+    let there = listed(&database, 1).await;
+    for Told { acknowledged, refused } in told.map(Mutex::into_inner) {
+        println!("{} acknowledged, {} refused", acknowledged.len(), refused.len());
+        assert_eq!(acknowledged.difference(&there).next(), None, "acknowledged, and lost");
+        assert_eq!(refused.intersection(&there).next(), None, "refused, and it has happened");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -7,9 +7,9 @@ use agora_proto::product;
 use super::accounts::idempotency;
 use super::deadline;
 
-pub async fn register_item(database: &Database<Product>, name: &str) -> product::ItemRegistered {
+pub fn registration(seller_id: u64, name: &str) -> product::Command {
     let item = product::RegisterItem {
-        seller_id: 1,
+        seller_id,
         name: name.into(),
         category: 3,
         condition: product::Condition::New.into(),
@@ -18,8 +18,11 @@ pub async fn register_item(database: &Database<Product>, name: &str) -> product:
         keywords: vec!["all".into(), format!("{} long", name.len())],
     };
     let body = Some(product::command::Body::RegisterItem(item));
-    let command = product::Command { idempotency: idempotency(name), body };
-    match database.execute(&command, deadline()).await.unwrap().body {
+    product::Command { idempotency: idempotency(name), body }
+}
+
+pub async fn register_item(database: &Database<Product>, name: &str) -> product::ItemRegistered {
+    match database.execute(&registration(1, name), deadline()).await.unwrap().body {
         Some(product::response::Body::ItemRegistered(registered)) => registered,
         other => panic!("{other:?}"),
     }

@@ -1,7 +1,5 @@
 //! The group's time follows the clocks that agree, and not one that was set wrong.
 
-// The simulated world is shared by several tests, and this one does not use all of it.
-
 use std::time::Duration;
 
 use agora_broadcast::{Body, MemberId};

@@ -1,7 +1,5 @@
 //! Members that do not all hear each other. Whoever talks to a majority goes on, and so do those whom it talks to.
 
-// The simulated world is shared by several tests, and this one does not use all of it.
-
 use std::time::Duration;
 
 use agora_broadcast::MemberId;

@@ -280,23 +280,28 @@ fn a_member_whose_disk_fails_ends_and_the_others_go_on() {
     });
 }
 
-/// The first seed, of a number of them, with which clients of groups on such disks see what may not be.
-fn found_out(first: u64, seeds: u64, disks: Disks) -> Option<u64> {
-    (first..first + seeds).find(|seed| catch_unwind(|| simulate(*seed, disks)).is_err())
+/// The first seed, of a number of them, with which a group on such disks is caught by a check that says one of these. That it comes to a
+/// stop, or that openraft notices something, shows nothing of the checks.
+fn found_out(first: u64, seeds: u64, disks: Disks, by: &[&str]) -> Option<u64> {
+    let is_by_a_check = |why: &String| by.iter().any(|says| why.contains(says));
+    (first..first + seeds).find(|seed| {
+        catch_unwind(|| simulate(*seed, disks))
+            .is_err_and(|why| why.downcast_ref().is_some_and(is_by_a_check))
+    })
 }
 
 #[test]
 fn disks_that_only_pretend_to_sync_are_found_out() {
     let first = seed();
     // The first ones mostly do; that none of these does is no bad luck.
-    let found_out = found_out(first, 10 * SEEDS, Disks::Pretending);
+    let found_out = found_out(first, 10 * SEEDS, Disks::Pretending, &["not linearizable", "other states"]);
     assert!(found_out.is_some(), "what was acknowledged got lost, and nobody noticed");
 }
 
 #[test]
 fn a_leader_that_does_not_wait_for_its_own_disk_is_found_out() {
     // About one schedule in twenty-five shows it. This one does; when a change makes other schedules of the seeds, a later one will.
-    let found_out = found_out(205, 100, Disks::NotWaitedFor);
+    let found_out = found_out(216, 100, Disks::NotWaitedFor, &["a gap in the log", "not linearizable"]);
     let Some(seed) = found_out else {
         panic!("a leader counted on what its disk did not have, and nobody noticed")
     };
