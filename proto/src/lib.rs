@@ -43,6 +43,7 @@ mod code;
 mod codec;
 mod idempotency;
 mod item_id;
+pub mod keyword;
 pub mod limits;
 mod money;
 mod purpose;

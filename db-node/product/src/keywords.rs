@@ -2,23 +2,23 @@
 
 use std::borrow::Cow;
 
+use agora_proto::keyword::{are_same, folded};
 use serde::{Deserialize, Serialize};
 use smallstr::SmallString;
 
 /// What stands between two keywords. No keyword contains it, because control characters are refused.
 const SEPARATOR: char = '\n';
 
-/// Keywords as their seller wrote them, none equal to another without regard to case.
+/// Keywords as their seller wrote them, in which each counts once ([`agora_proto::keyword`]).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Keywords(SmallString<[u8; 32]>);
 
 impl Keywords {
-    /// Of these words, which were validated; of words that are equal without regard to case the first stays.
+    /// Of these words, which were validated; of words that are the same the first stays.
     pub fn distinct(words: &[String]) -> Self {
         let mut distinct = Keywords::default();
         for word in words {
-            let lower = lower_case(word);
-            if distinct.lower_case().all(|seen| seen != lower) {
+            if !distinct.iter().any(|seen| are_same(seen, word)) {
                 if !distinct.is_empty() {
                     distinct.0.push(SEPARATOR);
                 }
@@ -45,29 +45,28 @@ impl Keywords {
         .filter(|word| !word.is_empty())
     }
 
-    /// In lower case: how they are compared, and searched.
-    pub fn lower_case(&self) -> impl Iterator<Item = Cow<'_, str>> {
+    /// How they are compared, and searched.
+    pub fn folded(&self) -> impl Iterator<Item = Cow<'_, str>> {
         // Asked of all at once, and without a branch for each byte: the lengths of words can't be foreseen.
         let are_plain = self.0.bytes().fold(true, |all, byte| all & is_plain(byte));
-        self.iter().map(move |word| if are_plain { Cow::Borrowed(word) } else { lower_case(word) })
+        self.iter().enumerate().filter_map(move |(before, word)| match are_plain {
+            true => Some(Cow::Borrowed(word)),
+            // An item that was listed by earlier rules may have words that were not the same then.
+            false => (!self.iter().take(before).any(|seen| are_same(seen, word))).then(|| folded(word)),
+        })
     }
 
-    /// In lower case and sorted: equal for equal sets.
+    /// Folded and sorted: equal for equal sets.
     pub fn as_set(&self) -> Vec<Cow<'_, str>> {
-        let mut set: Vec<_> = self.lower_case().collect();
+        let mut set: Vec<_> = self.folded().collect();
         set.sort_unstable();
         set
     }
 }
 
-/// A word in lower case, copied only if it has to be.
-pub fn lower_case(word: &str) -> Cow<'_, str> {
-    if word.bytes().all(is_plain) { Cow::Borrowed(word) } else { Cow::Owned(word.to_lowercase()) }
-}
-
-/// Whether a byte is a character that lower case leaves as it is.
+/// Whether a byte is a character that folding leaves as it is, wherever it stands.
 fn is_plain(byte: u8) -> bool {
-    byte.is_ascii() & !byte.is_ascii_uppercase()
+    byte.is_ascii() & !byte.is_ascii_uppercase() & (byte != b' ')
 }
 
 #[cfg(test)]
@@ -83,6 +82,13 @@ mod tests {
         let some = keywords(&["Red", "SHOE", "red", "shoe", "ÄRMEL", "ärmel"]);
         assert_eq!(some.iter().collect::<Vec<_>>(), ["Red", "SHOE", "ÄRMEL"]);
         assert_eq!(some.as_set(), ["red", "shoe", "ärmel"]);
+    }
+
+    #[test]
+    fn words_that_were_stored_as_two_count_once() {
+        for (stored, word) in [("Straße\nSTRASSE", "strasse"), ("lamp\n lamp", "lamp")] {
+            assert_eq!(Keywords(stored.into()).as_set(), [word]);
+        }
     }
 
     #[test]

@@ -17,7 +17,8 @@ use crate::{listing, validate};
 const PREFETCHED: usize = 64;
 
 impl StateMachine for ProductDb {
-    const RULES: u32 = 1;
+    // By the first ones, keywords were the same if they were in lower case.
+    const RULES: u32 = 2;
 
     fn check(command: &[u8]) -> Result<(), Malformed> {
         request::command(command).map(|_| ())

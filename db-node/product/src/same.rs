@@ -81,7 +81,7 @@ impl Likeness {
     /// Of an item in that category.
     pub fn of(category: u32, item: &Item) -> Self {
         // A sum, because the order of keywords makes no difference.
-        let keywords = item.keywords.lower_case().map(|word| QUICK.hash_one(word)).fold(0, u64::wrapping_add);
+        let keywords = item.keywords.folded().map(|word| QUICK.hash_one(word)).fold(0, u64::wrapping_add);
         let numbers = [item.seller, u64::from(category) << 1 | item.condition as u64, keywords];
         Likeness(STRONG.hash_one((numbers, &item.name)))
     }

@@ -47,6 +47,19 @@ fn case_makes_no_difference_and_a_repeated_keyword_counts_once() {
 }
 
 #[test]
+fn a_word_is_found_however_it_is_typed_also_after_a_start() {
+    let mut shop = Shop::default();
+    shop.register(item(1, "a", &["Straße", " lamp", "caf\u{e9}"]));
+    shop.register(item(1, "a", &["STRASSE", "lamp", "cafe\u{301}"]));
+    for _ in 0..2 {
+        for word in ["STRASSE", "straße", "lamp", "Lamp ", "CAFE\u{301}"] {
+            assert_eq!(shop.found(None, &[word], 10), [id(1, 1)], "{word}");
+        }
+        shop.db = StateMachine::load(shop.db.records()).unwrap();
+    }
+}
+
+#[test]
 fn without_keywords_all_of_the_category_or_everything_shows_newest_first() {
     let shop = shop();
     assert_eq!(shop.found(Some(1), &[], 2), [id(1, 4), id(1, 3), id(1, 2), id(1, 1)]);

@@ -1,6 +1,7 @@
 //! What a buyer finds: search by category and keywords, and one item by its id.
 
 use agora_proto::common::{Code, ItemId};
+use agora_proto::keyword::folded;
 use agora_proto::limits::{CATEGORY_MAX, KEYWORD_CHARS, KEYWORDS};
 use agora_proto::product::{self, GetItems, Search, SearchCursor, query};
 use axum::Json;
@@ -56,7 +57,7 @@ fn read(query: &RawQuery) -> Result<(Search, Vec<u8>), Problem> {
 }
 
 fn asked_for(category: Option<u32>, keywords: &[String]) -> Vec<u8> {
-    let mut keywords: Vec<_> = keywords.iter().map(|keyword| keyword.to_lowercase()).collect();
+    let mut keywords: Vec<_> = keywords.iter().map(|keyword| folded(keyword)).collect();
     keywords.sort();
     format!("{category:?} {keywords:?}").into_bytes()
 }

@@ -70,7 +70,7 @@ fn by_keyword(items: &DenseMap<ItemKey, Item>) -> Vocabulary {
     while shown.peek().is_some() {
         for (key, item) in shown.by_ref().take(GATHERED) {
             let member = members.len() as u32;
-            gathered.extend(item.keywords.lower_case().map(|keyword| (keyword, member)));
+            gathered.extend(item.keywords.folded().map(|keyword| (keyword, member)));
             members.push((item.created, Tag::of(key.category)));
         }
         for (keyword, member) in gathered.drain(..) {

@@ -1,6 +1,6 @@
 //! The search index: which items are on sale, by category and by keyword, in the order of their creation.
 //!
-//! Each category, each keyword (in lower case) and all items together have a posting list. A search within a category
+//! Each category, each keyword (folded) and all items together have a posting list. A search within a category
 //! picks from the lists of rare keywords by their tags (`tagged`), and meets those of others with the category's, chunk by chunk
 //! (`ranked`); so there is no list for each pair of a category and a keyword, which would double the index.
 //!
@@ -82,7 +82,7 @@ impl SearchIndex {
         let tag = Tag::of(key.category);
         self.all.insert(item.created, tag);
         Arc::make_mut(self.categories.entry(key.category).or_default()).insert(item.created, tag);
-        for keyword in item.keywords.lower_case() {
+        for keyword in item.keywords.folded() {
             match self.keywords.get_mut(&keyword) {
                 Some(list) => list.insert(item.created, tag),
                 None => self.keywords.insert(keyword[..].into(), Posting::of(vec![(item.created, tag)])),
@@ -101,7 +101,7 @@ impl SearchIndex {
                 self.categories.remove(&key.category);
             }
         }
-        for keyword in item.keywords.lower_case() {
+        for keyword in item.keywords.folded() {
             if let Some(posting) = self.keywords.get_mut(&keyword) {
                 posting.remove(item.created, tag_of);
                 if posting.is_empty() {
@@ -155,7 +155,7 @@ impl SearchIndex {
         let mut words = Vec::with_capacity(searches.len() * KEYWORDS);
         let mut ends = Vec::with_capacity(searches.len());
         for wanted in searches {
-            words.extend(wanted.keywords.lower_case());
+            words.extend(wanted.keywords.folded());
             ends.push(words.len());
         }
         let (lists, mut start) = (self.keywords.get_many(&words), 0);

@@ -16,7 +16,7 @@ use super::posting::Posting;
 /// Enough for the words of a language.
 const BUCKETS: u64 = 1 << 16;
 
-/// In lower case. It lies in its table, unless it is unusually long.
+/// Folded. It lies in its table, unless it is unusually long.
 pub type Keyword = SmallString<[u8; 16]>;
 
 type Entry = (Keyword, Arc<Posting>);

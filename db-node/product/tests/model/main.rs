@@ -166,7 +166,7 @@ fn rules_that_change_get_another_number() {
         });
     }
     let [a, b, c, d, ..] = made;
-    assert_eq!((ProductDb::RULES, u32::from_be_bytes([a, b, c, d])), (1, 0xb689_8353));
+    assert_eq!((ProductDb::RULES, u32::from_be_bytes([a, b, c, d])), (2, 0xb689_8353));
 }
 
 /// Histories reach what they are for; otherwise the comparison above would be of refusals.

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use agora_product::bounds::{FORGET_ALONG, SWEEP_MOST};
 use agora_proto::common::{Code, ItemId};
+use agora_proto::keyword::folded;
 use agora_proto::limits::*;
 use agora_proto::product::response::Body;
 use agora_proto::product::*;
@@ -65,7 +66,7 @@ pub struct Marketplace {
 }
 
 fn lower(words: &[String]) -> BTreeSet<String> {
-    words.iter().map(|word| word.to_lowercase()).collect()
+    words.iter().map(|word| folded(word).into_owned()).collect()
 }
 
 fn has_bad_text(text: &str, most: usize) -> bool {
@@ -185,7 +186,7 @@ impl Marketplace {
         let id = ItemId { category, number };
         let mut distinct: Vec<String> = Vec::new();
         for word in keywords {
-            if !lower(&distinct).contains(&word.to_lowercase()) {
+            if !lower(&distinct).contains(&*folded(&word)) {
                 distinct.push(word);
             }
         }
