@@ -229,14 +229,16 @@ impl Recent {
         self.end.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn check(&self, end: &End) -> Result<(), StorageError> {
+        let failed = || std::io::Error::other("an earlier change of it has failed");
+        if end.failed { Err(StorageError::io(&self.directory, "write the state")(failed())) } else { Ok(()) }
+    }
+
     /// Makes changes, all or none.
     pub(super) fn apply(&self, changes: &Changes) -> Result<(), StorageError> {
         agora_sabotage::room().map_err(StorageError::io(&self.directory, "write the state"))?;
         let mut end = self.end();
-        if end.failed {
-            let failed = std::io::Error::other("an earlier change of it has failed");
-            return Err(StorageError::io(&self.directory, "write the state")(failed));
-        }
+        self.check(&end)?;
         let mut next = end.clone();
         next.position = changes.position.clone().or(next.position);
         let appended = self.append(changes, &mut next);
@@ -278,6 +280,8 @@ impl Recent {
         let pieces = self.end().pieces;
         self.sync_file()?;
         let mut end = self.end();
+        // The system tells of an error once: a change that synced at the same time may have been the one that was told.
+        self.check(&end)?;
         end.synced = end.synced.max(pieces);
         Ok(())
     }
