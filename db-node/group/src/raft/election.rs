@@ -29,7 +29,7 @@ use agora_proto::raft::raft_request::Body as Request;
 use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::ServerState;
 use parking_lot::Mutex;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::adoption::{self, for_nobody};
 use super::log_progress::WRITES;
@@ -48,6 +48,8 @@ const STEP_TIMEOUT: Duration = Duration::from_millis(150);
 const TURN: Duration = Duration::from_millis(15);
 /// So often patience doubles at most.
 const DOUBLINGS_MAX: u32 = 4;
+/// So often a step's time doubles because peers are far away, or silent: a leader could not lead who takes longer to answer.
+const OVERDUE_MAX: u32 = 2;
 
 /// Takes part in elections.
 #[derive(Clone)]
@@ -68,7 +70,8 @@ impl Election {
     pub(crate) async fn run(self) {
         let mut changes = self.view.leader_changes();
         let mut links = self.view.links.changes();
-        let mut attempts = 0;
+        // Elections that brought nobody to power, and tries that took all of their time: answers may need more.
+        let (mut attempts, mut overdue) = (0, 0);
         let mut patience = patience(attempts);
         loop {
             runtime::select! {
@@ -83,6 +86,9 @@ impl Election {
             if self.view.leader().is_some() && self.view.since_leader_change() > patience {
                 attempts = 0;
             }
+            if !self.leader_is_lost(SILENCE) {
+                overdue = 0;
+            }
             if !self.is_due(patience) {
                 continue;
             }
@@ -90,10 +96,13 @@ impl Election {
             if !self.is_due(patience) {
                 continue;
             }
-            let step = STEP_TIMEOUT * 2_u32.pow(attempts);
+            let (step, begun) = (STEP_TIMEOUT * 2_u32.pow(attempts.max(overdue)), Instant::now());
             if self.is_wanted(step).await {
                 self.stand(step, || self.is_due(patience)).await;
                 attempts = (attempts + 1).min(DOUBLINGS_MAX);
+            }
+            if begun.elapsed() >= step {
+                overdue = (overdue + 1).min(OVERDUE_MAX);
             }
             patience = self::patience(attempts);
             sleep(runtime::random_below(TURN * 2)).await;
@@ -177,6 +186,12 @@ impl Election {
         }
     }
 
+    /// Whether a majority still follows this vote, and says so in time. Nobody waits for a disk to answer.
+    pub(crate) async fn is_followed(&self, vote: Vote, limit: Duration) -> bool {
+        let vote = Some(wire::vote_to_pb(vote));
+        self.ask_all(Request::ConfirmLeader(pb::ConfirmLeader { vote }), limit).await
+    }
+
     /// Asks all voters, and returns whether a majority agrees.
     async fn ask_all(&self, request: Request, limit: Duration) -> bool {
         let membership = self.view.metrics().membership_config.membership().clone();
@@ -192,6 +207,9 @@ impl Election {
             let Some((voter, reply)) = replies.next().await else { return false };
             match reply {
                 Ok(Ok(Reply::PreVote(reply) | Reply::Release(reply))) if reply.granted => {
+                    agreed.insert(voter);
+                }
+                Ok(Ok(Reply::ConfirmLeader(reply))) if reply.confirmed => {
                     agreed.insert(voter);
                 }
                 Ok(Ok(Reply::PreVote(reply))) if reply.removed => self.view.note_removal(),

@@ -1,10 +1,12 @@
-//! What a leader does to stay one, and to leave in good order: it speaks up at short intervals, gives up when its disk fails, and
-//! before it stops it hands over.
+//! What a leader does to stay one, and to leave in good order: it speaks up at short intervals, gives up when its disk fails or no
+//! majority answers, and before it stops it hands over.
 
 use std::time::Duration;
 
-use tokio::time::{MissedTickBehavior, interval};
+use openraft::ServerState;
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
+use super::adoption::{adopt, for_nobody};
 use super::election::Election;
 use super::log_store::LogStore;
 use super::proposer::Proposer;
@@ -14,6 +16,9 @@ use super::view::View;
 /// How often a leader speaks up. To a follower that has not answered yet it does so when the answer has come, or is given
 /// up: a leader that hears nobody is soon a silent one, too, and is replaced.
 const HEARTBEAT: Duration = Duration::from_millis(100);
+/// When no majority has taken anything from a leader for so long it asks whether there is one, and waits so long for the answers.
+const DOUBTS_AFTER: Duration = Duration::from_secs(1);
+const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
 
 /// Speaks up while this node leads, until openraft stops.
 pub(crate) async fn run(view: View) {
@@ -23,6 +28,28 @@ pub(crate) async fn run(view: View) {
         ticks.tick().await;
         if view.leads() && view.raft.trigger().heartbeat().await.is_err() {
             return;
+        }
+    }
+}
+
+/// Steps down when no majority answers, until openraft stops. Those that still hear such a leader would agree to no election, and
+/// the others may be no majority without them (Ongaro, "Consensus: Bridging Theory and Practice", 6.2; etcd's CheckQuorum).
+///
+/// That nothing is acknowledged is only a reason to ask: followers may be waiting for their disks.
+pub(crate) async fn check_quorum(view: View, election: Election) {
+    while view.metrics().running_state.is_ok() {
+        sleep(DOUBTS_AFTER / 2).await;
+        let vote = {
+            let metrics = view.metrics();
+            let since_ack = metrics.millis_since_quorum_ack.map(Duration::from_millis);
+            let unanswered = since_ack.unwrap_or_else(|| view.since_leader_change());
+            (metrics.state == ServerState::Leader && unanswered > DOUBTS_AFTER).then_some(metrics.vote)
+        };
+        if let Some(vote) = vote
+            && !election.is_followed(vote, ANSWERED_WITHIN).await
+            && adopt(&view.raft, for_nobody(vote.leader_id.term + 1)).await
+        {
+            tracing::warn!(node = %view.me, "no majority answers: this node leads no more");
         }
     }
 }

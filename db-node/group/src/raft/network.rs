@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
+use futures::future::BoxFuture;
 use openraft::error::{
     Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
 };
@@ -14,6 +15,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetwork, RaftNetworkFactory};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -63,6 +65,18 @@ pub(crate) struct Peer {
     needed: bool,
     /// Open while the peer is still to be told that more is committed. Dropping it cancels that.
     news: Option<oneshot::Sender<()>>,
+    /// Never locked: it only lets this be shared between threads, as openraft wants it.
+    under_way: Mutex<Option<UnderWay>>,
+}
+
+/// An append as it was sent, and the reply.
+type Exchange = (AppendEntriesRequest<TypeConfig>, AppendEntriesResponse<NodeId>);
+
+/// Entries that were sent, and are not answered yet.
+struct UnderWay {
+    after: Option<LogId>,
+    last: LogId,
+    exchange: BoxFuture<'static, Result<Exchange, RpcError>>,
 }
 
 impl Network {
@@ -112,6 +126,30 @@ impl Network {
 }
 
 impl Peer {
+    /// Sends an append, unless its first entries are under way: then it is their answer that counts. openraft gives up waiting after a
+    /// second and asks again; on a link that takes longer for them, each copy would wait behind the one before, and none be in time.
+    async fn exchange(
+        &mut self,
+        mut request: AppendEntriesRequest<TypeConfig>,
+    ) -> Result<Exchange, RpcError> {
+        let (network, target, after) = (self.network.clone(), self.target, request.prev_log_id);
+        let last = request.entries.last().map(|entry| entry.log_id);
+        let exchange =
+            async move { network.append(target, &mut request).await.map(|reply| (request, reply)) };
+        let Some(last) = last else { return exchange.await };
+        let slot = self.under_way.get_mut();
+        slot.take_if(|sent| sent.after != after || sent.last > last);
+        let sent = slot.get_or_insert_with(|| UnderWay { after, last, exchange: Box::pin(exchange) });
+        let (outcome, upto) = ((&mut sent.exchange).await, sent.last);
+        *slot = None;
+        outcome.map(|(request, reply)| match reply {
+            AppendEntriesResponse::Success if upto < last => {
+                (request, AppendEntriesResponse::PartialSuccess(Some(upto)))
+            }
+            reply => (request, reply),
+        })
+    }
+
     /// Whether these entries may wait a little: the peer has all before them, and the other followers are enough for a majority.
     fn may_wait(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
         let (Some(raft), Some(last)) = (self.network.raft.get(), self.network.log.last()) else {
@@ -208,15 +246,15 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
     async fn new_client(&mut self, target: NodeId, _: &Member) -> Peer {
         let follower = self.thrift.follower(target);
-        let (committed, told, news) = (None, None, None);
-        Peer { network: self.clone(), target, follower, committed, told, needed: false, news }
+        let (committed, told, news, under_way) = Default::default();
+        Peer { network: self.clone(), target, follower, committed, told, needed: false, news, under_way }
     }
 }
 
 impl RaftNetwork<TypeConfig> for Peer {
     async fn append_entries(
         &mut self,
-        mut request: AppendEntriesRequest<TypeConfig>,
+        request: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<NodeId>, RpcError> {
         let is_news = request.entries.is_empty() && request.leader_commit > self.committed;
@@ -240,7 +278,7 @@ impl RaftNetwork<TypeConfig> for Peer {
             }
         }
         self.follower.asked();
-        let reply = self.network.append(self.target, &mut request).await?;
+        let (request, reply) = self.exchange(request).await?;
         self.follower.answered();
         // openraft takes it for granted that the leader has what it sends on its disk, and commits what it hears that enough
         // followers have. So it hears of that when it is true.
@@ -278,6 +316,8 @@ impl RaftNetwork<TypeConfig> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<NodeId>, StreamingError<TypeConfig, Fatal<NodeId>>> {
+        // Its answer would be of a log that the peer has no more.
+        *self.under_way.get_mut() = None;
         let links = &self.network.links;
         if !links.is_up(self.target) {
             // A peer may be away for days: no copy of the state is kept for it meanwhile, and openraft would have one made for each

@@ -40,7 +40,7 @@ use crate::place::AnotherPlace;
 use crate::replica::{Replica, ReplicaError};
 use crate::{Unapplied, rules, runtime};
 
-/// How long an append has to be answered before it is sent again. openraft calls this its heartbeat's interval; the real
+/// How long openraft waits for the answer to an append before it asks again (`network` sends entries only once). openraft calls this its heartbeat's interval; the real
 /// one is shorter (see `leadership`), because on a busy machine answers may well take longer than heartbeats should.
 const APPEND_TIMEOUT: Duration = Duration::from_millis(1000);
 /// How long a vote request has to be answered: the vote is written first, which takes some disks long. openraft would also hold
@@ -405,6 +405,7 @@ pub(crate) async fn start_with(
     background.spawn(confirm);
     background.spawn(election.clone().run());
     background.spawn(leadership::run(view.clone()));
+    background.spawn(leadership::check_quorum(view.clone(), election.clone()));
     background.spawn(leadership::with_others(view.clone(), log.clone()));
     background.spawn(leadership::end_with_disk(view.clone(), log.clone()));
     background.spawn(founding::run(view.clone(), members.clone()));

@@ -12,6 +12,7 @@ use agora_proto::raft as pb;
 use futures::future::BoxFuture;
 use futures::stream::StreamExt;
 use parking_lot::Mutex;
+use prost::Message;
 use tokio::sync::mpsc;
 use tokio::time::{interval, sleep};
 use tokio_stream::wrappers::ReceiverStream;
@@ -41,6 +42,10 @@ struct State {
     /// From whom to whom nothing gets.
     cut: BTreeSet<(usize, usize)>,
     day: usize,
+    /// What each message takes besides.
+    distance: Duration,
+    /// What each byte of a request to a member takes besides.
+    narrow: BTreeMap<usize, Duration>,
 }
 
 impl std::fmt::Debug for Network {
@@ -73,6 +78,16 @@ impl Network {
         self.0.lock().day = day;
     }
 
+    /// From now on each message takes so much longer.
+    pub(super) fn set_distance(&self, distance: Duration) {
+        self.0.lock().distance = distance;
+    }
+
+    /// From now on only so many bytes of requests a second get to a member on each stream.
+    pub(super) fn narrow(&self, to: usize, bytes_a_second: u32) {
+        self.0.lock().narrow.insert(to, Duration::from_secs(1) / bytes_a_second);
+    }
+
     fn is_cut(&self, from: usize, to: usize) -> bool {
         self.0.lock().cut.contains(&(from, to))
     }
@@ -86,7 +101,8 @@ impl Network {
 
     async fn travel(&self, from: usize, to: usize) {
         let longest = DELAYS_MAX[self.0.lock().day % DELAYS_MAX.len()];
-        sleep(executor::random_below(longest).unwrap_or(longest)).await;
+        let distance = self.0.lock().distance;
+        sleep(distance + executor::random_below(longest).unwrap_or(longest)).await;
         while self.is_cut(from, to) {
             sleep(LOOK_AGAIN).await;
         }
@@ -117,7 +133,10 @@ impl Dial for From {
             let (to_service, arriving) = mpsc::channel(QUEUE);
             let (to_link, replies) = mpsc::channel(QUEUE);
             let there = Pipe { network: network.clone(), from, to, broken: broken.clone() };
-            executor::spawn_on(None, there.carry(requests, to_service, Ok::<_, Status>));
+            executor::spawn_on(
+                None,
+                there.carry(requests, to_service, Ok::<_, Status>, Message::encoded_len),
+            );
             let answer = async move { service.answer(ReceiverStream::new(arriving)) };
             let answers = executor::spawn_on(Some(to), answer);
             let back = Pipe { network: network.clone(), from: to, to: from, broken: broken.clone() };
@@ -125,7 +144,7 @@ impl Dial for From {
                 if let Ok(answers) = answers.await {
                     let carried =
                         |reply: Result<pb::RaftReply, Status>| reply.map_err(|status| status.to_string());
-                    back.carry(answers, to_link, carried).await;
+                    back.carry(answers, to_link, carried, |_| 0).await;
                 }
             });
             executor::spawn_on(None, give_up(network, (from, to), broken));
@@ -143,12 +162,18 @@ struct Pipe {
 }
 
 impl Pipe {
-    async fn carry<A, B>(self, from: mpsc::Receiver<A>, to: mpsc::Sender<B>, carried: impl Fn(A) -> B) {
+    async fn carry<A, B>(
+        self,
+        from: mpsc::Receiver<A>,
+        to: mpsc::Sender<B>,
+        carried: impl Fn(A) -> B,
+        bytes: fn(&A) -> usize,
+    ) {
         let broken = self.broken.clone();
         tokio::select! {
             biased;
             () = broken.cancelled() => {},
-            () = self.carry_on(from, to, carried) => {},
+            () = self.carry_on(from, to, carried, bytes) => {},
         }
         // Where one direction has ended the other one is of no use.
         broken.cancel();
@@ -159,6 +184,7 @@ impl Pipe {
         mut from: mpsc::Receiver<A>,
         to: mpsc::Sender<B>,
         carried: impl Fn(A) -> B,
+        bytes: fn(&A) -> usize,
     ) {
         while let Some(first) = from.recv().await {
             let mut together = vec![first];
@@ -167,6 +193,10 @@ impl Pipe {
             }
             self.network.travel(self.from, self.to).await;
             for one in together {
+                let each_byte = self.network.0.lock().narrow.get(&self.to).copied();
+                if let Some(each_byte) = each_byte {
+                    sleep(each_byte * u32::try_from(bytes(&one)).unwrap()).await;
+                }
                 if to.send(carried(one)).await.is_err() {
                     return;
                 }

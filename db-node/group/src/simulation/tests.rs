@@ -153,6 +153,69 @@ fn a_follower_that_was_cut_off_disturbs_nobody_when_it_is_back() {
     });
 }
 
+/// Writes at a member until that succeeds, which it has to within this time.
+async fn is_written(world: &World, at: usize, within: Duration) {
+    let (handle, begun) = (world.handle(at).unwrap(), Instant::now());
+    while !matches!(world.call(&handle, "a", Call::Add).await, Outcome::Answered(_)) {
+        assert!(begun.elapsed() < within, "nothing is written: {:?}", world.statuses());
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Three of five hear each other, but one of them hears the leader as well, which hears no other.
+#[test]
+fn a_leader_without_a_majority_makes_way_for_those_that_are_one() {
+    executor::run(seed(), async {
+        let (world, leader) = with_a_leader(5).await;
+        let [loyal, one, other, dead] = [1, 2, 3, 4].map(|next| (leader + next) % 5);
+        world.kill(dead);
+        for away in [one, other] {
+            world.network.cut(leader, away);
+            world.network.cut(away, leader);
+        }
+        for at in [loyal, one, other] {
+            is_written(&world, at, Duration::from_secs(15)).await;
+        }
+        world.network.mend();
+        world.start(dead).await;
+        world.settle().await;
+    });
+}
+
+/// An answer takes longer than a candidate waits for it at first.
+#[test]
+fn members_that_are_far_apart_elect_a_leader() {
+    executor::run(seed(), async {
+        let (world, leader) = with_a_leader(3).await;
+        world.network.set_distance(Duration::from_millis(100));
+        world.kill(leader);
+        is_written(&world, (leader + 1) % 3, Duration::from_secs(15)).await;
+        world.start(leader).await;
+        world.settle().await;
+    });
+}
+
+/// Each message with what it lacks takes longer than openraft waits for an answer.
+#[test]
+fn a_follower_catches_up_over_a_narrow_link() {
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(3).await;
+        let behind = (leader + 1) % 3;
+        world.kill(behind);
+        for _ in 0..200 {
+            is_written(&world, leader, PATIENCE).await;
+        }
+        world.network.narrow(behind, 1000);
+        world.start(behind).await;
+        let (begun, applied) = (Instant::now(), |at| world.handle(at).unwrap().status().applied);
+        while applied(behind) < applied(leader) {
+            assert!(begun.elapsed() < PATIENCE, "it stays behind: {:?}", world.statuses());
+            sleep(Duration::from_millis(50)).await;
+        }
+        println!("caught up after {:?}", begun.elapsed());
+    });
+}
+
 /// By its old disk and its old file it is a member, and asks for elections until it hears that it is none.
 #[test]
 fn a_member_that_was_removed_disturbs_nobody_when_it_is_back() {
@@ -300,8 +363,8 @@ fn disks_that_only_pretend_to_sync_are_found_out() {
 
 #[test]
 fn a_leader_that_does_not_wait_for_its_own_disk_is_found_out() {
-    // About one schedule in twenty-five shows it. This one does; when a change makes other schedules of the seeds, a later one will.
-    let found_out = found_out(216, 100, Disks::NotWaitedFor, &["a gap in the log", "not linearizable"]);
+    // About one schedule in thirty shows it. This one does; when a change makes other schedules of the seeds, a later one will.
+    let found_out = found_out(275, 200, Disks::NotWaitedFor, &["a gap in the log", "not linearizable"]);
     let Some(seed) = found_out else {
         panic!("a leader counted on what its disk did not have, and nobody noticed")
     };
