@@ -19,6 +19,8 @@ const HEARTBEAT: Duration = Duration::from_millis(100);
 /// When no majority has taken anything from a leader for so long it asks whether there is one, and waits so long for the answers.
 const DOUBTS_AFTER: Duration = Duration::from_secs(1);
 const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
+/// It waits twice as long after each time that it has stepped down in vain, up to this.
+const ANSWERED_WITHIN_MAX: Duration = Duration::from_secs(64);
 
 /// Speaks up while this node leads, until openraft stops.
 pub(crate) async fn run(view: View) {
@@ -35,21 +37,27 @@ pub(crate) async fn run(view: View) {
 /// Steps down when no majority answers, until openraft stops. Those that still hear such a leader would agree to no election, and
 /// the others may be no majority without them (Ongaro, "Consensus: Bridging Theory and Practice", 6.2; etcd's CheckQuorum).
 ///
-/// That nothing is acknowledged is only a reason to ask: followers may be waiting for their disks.
+/// That nothing is acknowledged is only a reason to ask: followers may be waiting for their disks. On a narrow link the question itself
+/// waits, behind what a follower lacks; then the group gets nowhere until this node leads again, and is more patient.
 pub(crate) async fn check_quorum(view: View, election: Election) {
+    let (mut limit, mut applied) = (ANSWERED_WITHIN, None);
     while view.metrics().running_state.is_ok() {
         sleep(DOUBTS_AFTER / 2).await;
         let vote = {
             let metrics = view.metrics();
+            if applied < metrics.last_applied {
+                (limit, applied) = (ANSWERED_WITHIN, metrics.last_applied);
+            }
             let since_ack = metrics.millis_since_quorum_ack.map(Duration::from_millis);
             let unanswered = since_ack.unwrap_or_else(|| view.since_leader_change());
             (metrics.state == ServerState::Leader && unanswered > DOUBTS_AFTER).then_some(metrics.vote)
         };
         if let Some(vote) = vote
-            && !election.is_followed(vote, ANSWERED_WITHIN).await
+            && !election.is_followed(vote, limit).await
             && adopt(&view.raft, for_nobody(vote.leader_id.term + 1)).await
         {
             tracing::warn!(node = %view.me, "no majority answers: this node leads no more");
+            limit = (2 * limit).min(ANSWERED_WITHIN_MAX);
         }
     }
 }

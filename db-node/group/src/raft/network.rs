@@ -316,8 +316,6 @@ impl RaftNetwork<TypeConfig> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<NodeId>, StreamingError<TypeConfig, Fatal<NodeId>>> {
-        // Its answer would be of a log that the peer has no more.
-        *self.under_way.get_mut() = None;
         let links = &self.network.links;
         if !links.is_up(self.target) {
             // A peer may be away for days: no copy of the state is kept for it meanwhile, and openraft would have one made for each

@@ -216,6 +216,25 @@ fn a_follower_catches_up_over_a_narrow_link() {
     });
 }
 
+/// The leader's question whether it has a majority waits behind those messages, too.
+#[test]
+fn a_follower_behind_a_narrow_link_makes_a_majority_in_the_end() {
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(3).await;
+        let (behind, dead) = ((leader + 1) % 3, (leader + 2) % 3);
+        world.kill(behind);
+        for _ in 0..200 {
+            is_written(&world, leader, PATIENCE).await;
+        }
+        world.network.narrow(behind, 400);
+        world.start(behind).await;
+        world.kill(dead);
+        let begun = Instant::now();
+        is_written(&world, leader, 4 * PATIENCE).await;
+        println!("written after {:?}, in term {:?}", begun.elapsed(), world.term(leader));
+    });
+}
+
 /// By its old disk and its old file it is a member, and asks for elections until it hears that it is none.
 #[test]
 fn a_member_that_was_removed_disturbs_nobody_when_it_is_back() {
