@@ -22,6 +22,7 @@
 //!
 //! It knows no protocol and no marketplace. All functions block: async callers use a thread of their own.
 
+mod database;
 mod directory;
 mod error;
 mod identity;

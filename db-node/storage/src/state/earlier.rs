@@ -8,8 +8,9 @@ use std::path::Path;
 use super::base::Base;
 use super::block::{self, Block};
 use super::generation::{self, Generation};
-use super::recent::{Changes, open_existing, or_damaged};
+use super::recent::Changes;
 use super::{merge, room};
+use crate::database::{Database, STATE};
 use crate::error::StorageError;
 use crate::identity::{self, Found};
 
@@ -74,38 +75,35 @@ struct Changed {
 }
 
 fn changed(directory: &Path, number: u64) -> Result<Changed, StorageError> {
-    let failed = StorageError::database(directory);
     let lost = || StorageError::damaged(directory, "its state has lost its content");
-    let database = open_existing(&generation::path(directory, number), directory)?;
-    or_damaged(directory, || {
-        let marker = database.get(MARKER).map_err(&failed)?.ok_or_else(lost)?;
-        let tree = match database.get(TREE_NUMBER).map_err(&failed)? {
-            Some(number) => u64::from_be_bytes(number.as_ref().try_into().map_err(|_| lost())?),
-            None => 0,
-        };
-        let name = format!("state-{tree}");
-        if !database.tree_names().iter().any(|found| found == name.as_bytes()) {
-            return Err(lost());
+    let database = Database::open(&generation::path(directory, number), directory, &STATE)?;
+    let marker = database.with(|sled| sled.get(MARKER))?.ok_or_else(lost)?;
+    let tree = match database.with(|sled| sled.get(TREE_NUMBER))? {
+        Some(number) => u64::from_be_bytes(number.as_ref().try_into().map_err(|_| lost())?),
+        None => 0,
+    };
+    let name = format!("state-{tree}");
+    if !database.with(|sled| Ok(sled.tree_names()))?.iter().any(|found| found == name.as_bytes()) {
+        return Err(lost());
+    }
+    let tree = database.with(|sled| sled.open_tree(name))?;
+    let (mut records, mut position, mut sum) = (Block::default(), None, 0_u64);
+    let mut found = tree.iter();
+    while let Some((key, value)) = database.with(|_| found.next().transpose())? {
+        if key != SUM {
+            sum = sum.wrapping_add(checksum(&key, &value));
         }
-        let tree = database.open_tree(name).map_err(&failed)?;
-        let (mut records, mut position, mut sum) = (Block::default(), None, 0_u64);
-        for record in &tree {
-            let (key, value) = record.map_err(&failed)?;
-            if key != SUM {
-                sum = sum.wrapping_add(checksum(&key, &value));
-            }
-            match key.split_first() {
-                Some((&RECORD, key)) => records.put(key, &value),
-                _ if key == POSITION => position = Some(value.to_vec()),
-                _ => {}
-            }
+        match key.split_first() {
+            Some((&RECORD, key)) => records.put(key, &value),
+            _ if key == POSITION => position = Some(value.to_vec()),
+            _ => {}
         }
-        let expected = tree.get(SUM).map_err(&failed)?;
-        if marker == WITH_SUM && expected.is_none_or(|expected| expected != sum.to_be_bytes()) {
-            return Err(StorageError::damaged(directory, "its state is not as it was written"));
-        }
-        Ok(Changed { records, position })
-    })?
+    }
+    let expected = database.with(|_| tree.get(SUM))?;
+    if marker == WITH_SUM && expected.is_none_or(|expected| expected != sum.to_be_bytes()) {
+        return Err(StorageError::damaged(directory, "its state is not as it was written"));
+    }
+    Ok(Changed { records, position })
 }
 
 fn checksum(key: &[u8], value: &[u8]) -> u64 {

@@ -6,56 +6,36 @@
 //! sled passes over what it can't read of its file. So batches are cut into numbered pieces, each with a checksum of all pieces up
 //! to it. What may be missing then is the end, as after a crash. A large batch is one piece, which says where it lies (`bulk`).
 
-use std::fs::File;
-use std::panic::{self, AssertUnwindSafe};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
 
 use super::block::Block;
 use super::bulk::Bulk;
 use super::newest::newest;
 use super::record;
+use crate::database::{Database, PIECE_BYTES, STATE, UNSYNCED_PIECES};
 use crate::error::StorageError;
-use crate::sync::sync_data;
 
-/// What sled calls the file that a database is in.
-const DATABASE_FILE: &str = "db";
-/// How the names of files end that sled has not finished.
-const UNFINISHED: &str = "generating";
 /// Of the tree with the pieces, by their numbers.
 const TREE: &str = "batches";
 /// A record by which a database that is complete is told from one that is new or has lost its content. Its value is the number of
 /// pieces that there were then.
 const MARKER: &[u8] = b"\0complete";
 
-/// A batch is cut into pieces of this size. sled keeps some sixteen of them in a page, and a page of 128 KiB in a file of its own,
-/// which it never syncs: none may get so large.
-const PIECE_BYTES: usize = 4 << 10;
 /// What a piece has besides its records is hardly ever more.
 const PIECE_HEADER_BYTES: usize = 512;
-/// Pieces that may be appended before the file is synced. sled moves pages that are durable to the end of its file, and writes over
-/// where they were once the system has passed the copies on, which a power failure would take. It has written another segment of
-/// 512 KiB by then; for a piece it writes less than 12 KiB.
-const UNSYNCED_PIECES: u64 = 40;
 /// A batch of so many bytes lies beside sled. In there, too, it could not be written without a sync.
 pub(super) const BULK_BYTES: usize = UNSYNCED_PIECES as usize * PIECE_BYTES;
 /// What a piece says of itself.
 const HAS_POSITION: u8 = 1;
 const IS_EXTENT: u8 = 2;
-/// How much stays in sled's cache: only what was appended last is ever needed.
-const CACHE_BYTES: u64 = 16 << 20;
-/// How long an earlier database of this process may take to let go of its file.
-const LETTING_GO: Duration = Duration::from_secs(5);
 
 /// The database. All clones are the same.
 #[derive(Clone, Debug)]
 pub(super) struct Recent {
-    database: sled::Db,
+    database: Database,
     tree: sled::Tree,
     end: Arc<Mutex<End>>,
-    /// The file that the database is in.
-    file: Arc<File>,
     bulk: Arc<Bulk>,
     /// The data directory, for errors.
     directory: Arc<Path>,
@@ -157,23 +137,21 @@ fn checksum(before: u32, bytes: &[u8]) -> u32 {
 impl Recent {
     /// A database without changes, in a directory of its own in this data directory.
     pub(super) fn create(path: &Path, directory: &Path) -> Result<Recent, StorageError> {
-        let database = open_database(path, directory)?;
-        Self::over(database, path, directory)
+        Self::over(Database::create(path, directory, &STATE)?, path, directory)
     }
 
     /// Marks it as complete: the base beside it is written. If sled later cuts off the end of a damaged file, the mark goes before
     /// anything that belongs to the base.
     pub(super) fn complete(&self) -> Result<(), StorageError> {
         let pieces = self.end().pieces.to_be_bytes();
-        self.sled(|| self.database.insert(MARKER, &pieces)).map(drop)
+        self.database.with(|sled| sled.insert(MARKER, &pieces)).map(drop)
     }
 
     /// The database that is there.
     pub(super) fn open(path: &Path, directory: &Path) -> Result<Recent, StorageError> {
-        let database = open_existing(path, directory)?;
-        let recent = Self::over(database, path, directory)?;
+        let recent = Self::over(Database::open(path, directory, &STATE)?, path, directory)?;
         let lost = || StorageError::damaged(directory, "its state has lost its content");
-        let marker = recent.sled(|| recent.database.get(MARKER))?.ok_or_else(lost)?;
+        let marker = recent.database.with(|sled| sled.get(MARKER))?.ok_or_else(lost)?;
         let complete = u64::from_be_bytes(marker.as_ref().try_into().map_err(|_| lost())?);
         let end = recent.last()?;
         if end.pieces < complete {
@@ -183,25 +161,15 @@ impl Recent {
         Ok(recent)
     }
 
-    fn over(database: sled::Db, path: &Path, directory: &Path) -> Result<Recent, StorageError> {
-        let file = File::options().read(true).write(true).open(path.join(DATABASE_FILE));
-        let file = file.map_err(StorageError::io(directory, "open the state"))?;
+    fn over(database: Database, path: &Path, directory: &Path) -> Result<Recent, StorageError> {
         let bulk = Arc::new(Bulk::open(path).map_err(StorageError::io(directory, "open the state"))?);
-        let opened = or_damaged(directory, || database.open_tree(TREE))?;
-        let tree = opened.map_err(StorageError::database(directory))?;
-        Ok(Recent {
-            database,
-            tree,
-            end: Arc::default(),
-            file: Arc::new(file),
-            bulk,
-            directory: directory.into(),
-        })
+        let tree = database.with(|sled| sled.open_tree(TREE))?;
+        Ok(Recent { database, tree, end: Arc::default(), bulk, directory: directory.into() })
     }
 
     /// The end of the last batch that is complete. What there is behind it goes: a crash has cut it off.
     fn last(&self) -> Result<End, StorageError> {
-        while let Some((number, piece)) = self.sled(|| self.tree.last())? {
+        while let Some((number, piece)) = self.database.with(|_| self.tree.last())? {
             let pieces =
                 number.as_ref().try_into().ok().and_then(|number| u64::from_be_bytes(number).checked_add(1));
             match (pieces, Piece::from_bytes(&piece)) {
@@ -214,7 +182,7 @@ impl Recent {
                         failed: false,
                     });
                 }
-                (Some(_), Some(_)) => drop(self.sled(|| self.tree.remove(&number))?),
+                (Some(_), Some(_)) => drop(self.database.with(|_| self.tree.remove(&number))?),
                 _ => return Err(self.not_as_written()),
             }
         }
@@ -264,10 +232,10 @@ impl Recent {
             let (bytes, checksum) = piece.to_bytes(end.checksum);
             // Large batches that sled has not synced would be much for the log to make up for after a crash.
             if is_extent || end.pieces >= end.synced + UNSYNCED_PIECES {
-                self.sync_file()?;
+                self.database.sync()?;
                 end.synced = end.pieces;
             }
-            self.sled(|| self.tree.insert(end.pieces.to_be_bytes(), bytes))?;
+            self.database.with(|_| self.tree.insert(end.pieces.to_be_bytes(), bytes))?;
             (end.pieces, end.checksum) = (end.pieces + 1, checksum);
             if following == 0 {
                 return Ok(());
@@ -278,20 +246,12 @@ impl Recent {
     /// Makes everything before this call durable. Blocks.
     pub(super) fn sync(&self) -> Result<(), StorageError> {
         let pieces = self.end().pieces;
-        self.sync_file()?;
+        self.database.sync()?;
         let mut end = self.end();
         // The system tells of an error once: a change that synced at the same time may have been the one that was told.
         self.check(&end)?;
         end.synced = end.synced.max(pieces);
         Ok(())
-    }
-
-    fn sync_file(&self) -> Result<(), StorageError> {
-        let failed = StorageError::io(&self.directory, "sync the state");
-        agora_sabotage::sync().map_err(&failed)?;
-        self.sled(|| self.database.flush())?;
-        // sled leaves it at having the pages written back, without what else a power failure would take.
-        sync_data(&self.file).inspect_err(|_| forget_unwritten(&self.file)).map_err(failed)
     }
 
     /// The position that was set last.
@@ -323,7 +283,7 @@ impl Recent {
         let (mut bytes, mut before) = (Vec::with_capacity(usize::try_from(most).unwrap_or_default()), 0);
         let mut found = self.tree.range(..pieces.to_be_bytes());
         for number in 0..pieces {
-            let next = self.sled(|| found.next().transpose())?;
+            let next = self.database.with(|_| found.next().transpose())?;
             let (key, value) = next.ok_or_else(|| self.not_as_written())?;
             let piece = Piece::from_bytes(&value).ok_or_else(|| self.not_as_written())?;
             before = checksum(before, &value[size_of::<u32>()..]);
@@ -342,82 +302,16 @@ impl Recent {
     /// Bytes on disk.
     pub(super) fn bytes(&self) -> Result<u64, StorageError> {
         let bulk = self.bulk.bytes().map_err(StorageError::io(&self.directory, "measure the state"))?;
-        Ok(bulk + self.sled(|| self.database.size_on_disk())?)
+        Ok(bulk + self.database.with(sled::Db::size_on_disk)?)
     }
-
-    fn sled<T>(&self, act: impl FnOnce() -> sled::Result<T>) -> Result<T, StorageError> {
-        let done = or_damaged(&self.directory, act)?.inspect_err(|_| forget_unwritten(&self.file));
-        done.map_err(StorageError::database(&self.directory))
-    }
-}
-
-/// After a write that failed the system takes its own copy of the file for what is on the disk, and the next start
-/// would rely on what never got there. Without that copy it finds what a power failure would have left.
-fn forget_unwritten(file: &File) {
-    #[cfg(target_os = "linux")]
-    {
-        use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
-        // Nothing can be done if that fails, too: the node ends by the error that led here.
-        let _ = posix_fadvise(file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
-    }
-    #[cfg(not(target_os = "linux"))]
-    let _ = file;
-}
-
-/// sled panics over much of what it does not expect in its file.
-pub(super) fn or_damaged<T>(directory: &Path, act: impl FnOnce() -> T) -> Result<T, StorageError> {
-    panic::catch_unwind(AssertUnwindSafe(act)).map_err(|panic| {
-        let text = panic.downcast_ref::<String>().map(String::as_str);
-        let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no reason is known");
-        StorageError::damaged(directory, format!("its state can't be read ({text})"))
-    })
-}
-
-/// The database that is there.
-pub(super) fn open_existing(path: &Path, directory: &Path) -> Result<sled::Db, StorageError> {
-    if !path.join(DATABASE_FILE).is_file() {
-        return Err(StorageError::damaged(directory, "its state is missing"));
-    }
-    remove_unfinished(path).map_err(StorageError::io(directory, "clear up in the state"))?;
-    open_database(path, directory)
-}
-
-/// At each start sled notes in a file what it has found, and goes on from there at the next one. If it is cut off meanwhile, or the disk
-/// is full, it would take the unfinished file for the latest note, and refuse the whole database for it. It can do without.
-fn remove_unfinished(path: &Path) -> std::io::Result<()> {
-    for entry in path.read_dir()? {
-        let file = entry?.path();
-        if file.extension().is_some_and(|extension| extension == UNFINISHED) {
-            std::fs::remove_file(file)?;
-        }
-    }
-    Ok(())
-}
-
-fn open_database(path: &Path, directory: &Path) -> Result<sled::Db, StorageError> {
-    // Syncs are asked for by whoever needs them; sled's own timer would only add to them.
-    let config = sled::Config::new().path(path).cache_capacity(CACHE_BYTES).flush_every_ms(None);
-    let begun = Instant::now();
-    loop {
-        match or_damaged(directory, || config.open())? {
-            // The data directory's own lock is held, so it is an earlier database of this very process that still lets go of
-            // its file: sled does so on a thread of its own.
-            Err(sled::Error::Io(error)) if is_lock(&error) && begun.elapsed() < LETTING_GO => {
-                std::thread::sleep(Duration::from_millis(1));
-            }
-            opened => return opened.map_err(StorageError::database(directory)),
-        }
-    }
-}
-
-/// sled has no kind of its own for this.
-fn is_lock(error: &std::io::Error) -> bool {
-    error.to_string().contains("could not acquire lock")
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs::File;
+
     use super::*;
+    use crate::database::DATABASE_FILE;
     use crate::state::bulk::BULK_FILE;
     use crate::state::{KeyValue, block};
 
