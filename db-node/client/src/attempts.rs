@@ -79,7 +79,7 @@ pub(crate) struct Attempts {
     /// Whether an attempt left open whether the call took effect.
     in_doubt: bool,
     overloads: u32,
-    pub(crate) failures: u32,
+    failures: u32,
     pub(crate) just_failed: Option<usize>,
     /// The nodes that have left it open what became of the call: mostly they did not answer in time, and would take as long again.
     pub(crate) silent: Vec<usize>,

@@ -309,7 +309,8 @@ impl Group {
             Kind::Command => call::Body::Command(body),
             Kind::Query => call::Body::Query(body),
         };
-        let doublings = attempts.failures.saturating_sub(1).min(10);
+        // Those that have failed at once are no sign that nodes need more time.
+        let doublings = attempts.silent.len().saturating_sub(1).min(10);
         let patience = self.options.attempt_timeout.saturating_mul(1 << doublings);
         let until = match self.options.only_node {
             Some(_) => attempts.deadline,
@@ -464,6 +465,17 @@ mod tests {
         let deadline = began + Duration::from_secs(3);
         let answered = database.execute(&customer::Command::default(), deadline.into()).await;
         assert_eq!((answered, began.elapsed()), (Ok(customer::Response::default()), SLOW));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_node_gets_no_more_time_because_others_have_refused() {
+        let database = client_of(1, |before| match before {
+            0..4 => Act::Fail(failure::Kind::Unavailable),
+            4 => Act::SaySilent,
+            _ => Act::AnswerAfter(Duration::ZERO),
+        });
+        let deadline = Instant::now() + Duration::from_secs(3);
+        database.execute(&customer::Command::default(), deadline.into()).await.unwrap();
     }
 
     #[tokio::test(start_paused = true)]

@@ -44,6 +44,11 @@ impl Nodes {
         self.all.read().iter().position(|node| node.name == name && !node.was_let_go())
     }
 
+    /// Has the next members that are told of count, since whenever they are said to be there.
+    pub(crate) fn believe_any_age(&self) {
+        *self.since.lock() = 0;
+    }
+
     /// Takes over who the members are, if that is news. Returns those to connect to.
     pub(crate) fn learn(&self, since: u64, members: &[RaftMember]) -> Vec<Arc<Node>> {
         let mut known_since = self.since.lock();
