@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_process::ClusterFile;
-use agora_storage::{Directory, Identity};
+use agora_process::{ClusterFile, LogStore};
+use agora_storage::{Directory, Identity, Medium};
 use anyhow::{Context, anyhow};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -88,7 +88,11 @@ pub(crate) async fn open(kind: Kind, name: &str, file: &ClusterFile) -> anyhow::
     let identity =
         Identity { cluster: file.cluster.clone(), node: name.into(), database: kind.name().into() };
     let path = file.data_of(name);
-    Ok(tokio::task::spawn_blocking(move || Directory::open(path, &identity)).await??)
+    let medium = match (kind, file.log.product) {
+        (Kind::Product, LogStore::Sled) => Medium::Sled,
+        (Kind::Product, LogStore::Files) | (Kind::Customer, _) => Medium::Files,
+    };
+    Ok(tokio::task::spawn_blocking(move || Directory::open_with(path, &identity, medium)).await??)
 }
 
 /// Serves until told to stop, or until the member can't go on.

@@ -11,11 +11,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use agora_db_client::{CallError, Database, Options, Product};
-use agora_process::Role;
+use agora_process::{LogStore, Role};
 use agora_proto::product;
 use futures::future::join_all;
 use nodes::items::register_item;
-use nodes::{Nodes, deadline};
+use nodes::{Nodes, chosen_log, deadline};
 use tokio::task::JoinHandle;
 
 /// Set to how often it shall be measured.
@@ -35,7 +35,11 @@ fn rounds() -> usize {
 }
 
 fn start() -> Nodes {
-    let mut nodes = Nodes::new(NODES, NODES);
+    start_with(chosen_log().unwrap_or_default())
+}
+
+fn start_with(store: LogStore) -> Nodes {
+    let mut nodes = Nodes::with(NODES, NODES, |file| file.log.product = store);
     for member in nodes.file.product.clone() {
         nodes.start(Role::Product, &member.name);
     }
@@ -227,8 +231,14 @@ async fn a_node_whose_data_is_deleted_is_taken_in_again() {
 /// kill -9 leaves what the system has not written yet, so that no crash test would miss a sync.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_write_by_itself_costs_the_leader_and_two_others_a_sync() {
+    for store in [LogStore::Files, LogStore::Sled] {
+        count_syncs(store).await;
+    }
+}
+
+async fn count_syncs(store: LogStore) {
     const WRITES: u64 = 200;
-    let nodes = start();
+    let nodes = start_with(store);
     let database = nodes.product();
     leader(&database).await;
     let syncs = async || {
@@ -240,13 +250,16 @@ async fn each_write_by_itself_costs_the_leader_and_two_others_a_sync() {
         register_item(&database, &number.to_string()).await;
     }
     let made = syncs().await - before;
-    assert!(made >= 3 * WRITES, "{made} syncs for {WRITES} writes");
+    assert!(made >= 3 * WRITES, "{made} syncs for {WRITES} writes to {store:?}");
+    let segments = nodes.file.data_of("product-1").join("log").read_dir().unwrap();
+    let in_sled = segments.map(|segment| segment.unwrap().path().join("db").is_file()).collect::<Vec<_>>();
+    assert_eq!(in_sled, [store == LogStore::Sled]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_changed_bit_in_the_last_entry_is_damage_and_no_torn_write() {
     const LAST: &str = "what was acknowledged last";
-    let mut nodes = start();
+    let mut nodes = start_with(LogStore::Files);
     let database = nodes.product();
     let leader = leader(&database).await;
     register_item(&database, LAST).await;

@@ -4,6 +4,9 @@
 //!
 //! `AGORA_KILLS` says how often nodes are killed while they write: `AGORA_KILLS=200 cargo test -p agora-db-node --test
 //! product_faults while_they_write -- --nocapture`.
+//!
+//! Every other node keeps its log in sled; with `AGORA_PRODUCT_LOG=sled` or `files` all keep it there. With `AGORA_WAIT_MAX=10`
+//! a test fails if a client has waited for longer than so many seconds.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
 
 mod nodes;
@@ -14,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use agora_db_client::{Database, Options, Product};
-use agora_process::{Endpoint, Role};
+use agora_process::{Endpoint, LogStore, Role};
 use agora_proto::common::ItemId;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::failure::Kind;
@@ -24,7 +27,7 @@ use agora_proto::product;
 use futures::future::join_all;
 use nodes::items::{item, register_item, registration};
 use nodes::links::{Cut, Links};
-use nodes::{Nodes, PATIENCE, deadline, limits, seed};
+use nodes::{Nodes, PATIENCE, chosen_log, deadline, limits, seed};
 use parking_lot::Mutex;
 use prost::Message;
 use rand::rngs::StdRng;
@@ -46,6 +49,9 @@ const KILLS_IF_NOT_SET: usize = 3;
 const WRITE: Duration = Duration::from_millis(20);
 /// A node that can answer a read does so within a few milliseconds.
 const READ: Duration = Duration::from_millis(200);
+
+/// Seconds. An ordinary test run, beside others that take the processors, only prints how long clients wait.
+const WAIT_MAX: &str = "AGORA_WAIT_MAX";
 
 fn names(nodes: &Nodes) -> Vec<String> {
     nodes.file.product.iter().map(|node| node.name.clone()).collect()
@@ -113,7 +119,14 @@ impl Writers {
         for task in std::mem::take(&mut self.tasks) {
             task.await.unwrap();
         }
-        println!("the longest that a client has waited: {:.2?}", *self.longest.lock());
+        let longest = *self.longest.lock();
+        println!("the longest that a client has waited: {longest:.2?}");
+        if let Ok(seconds) = std::env::var(WAIT_MAX) {
+            assert!(
+                longest.as_secs_f64() <= seconds.parse().unwrap(),
+                "a client has waited for {longest:.2?}"
+            );
+        }
         let acknowledged = self.check(0).await;
         let query = product::Query { body: Some(product::query::Body::GetTotals(product::GetTotals {})) };
         match self.database.query(&query, deadline()).await.unwrap().body {
@@ -161,14 +174,19 @@ async fn agree(database: &Database<Product>) {
     }
 }
 
+fn start_all(nodes: &mut Nodes) {
+    for (node, name) in names(nodes).iter().enumerate() {
+        nodes.keep_log_in(name, chosen_log().unwrap_or([LogStore::Files, LogStore::Sled][node % 2]));
+        nodes.start(Role::Product, name);
+    }
+}
+
 async fn at_work() -> (Nodes, Writers) {
     at_work_on(Nodes::new(1, NODES)).await
 }
 
 async fn at_work_on(mut nodes: Nodes) -> (Nodes, Writers) {
-    for name in names(&nodes) {
-        nodes.start(Role::Product, &name);
-    }
+    start_all(&mut nodes);
     let writers = Writers::start(&nodes);
     writers.go_on().await;
     agree_on_readiness(&writers.database).await;
@@ -275,7 +293,7 @@ async fn write_once_each(node: &Endpoint, told: &Mutex<Told>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_refused_has_not_happened() {
     let mut nodes = Nodes::new(1, NODES);
-    names(&nodes).iter().for_each(|name| nodes.start(Role::Product, name));
+    start_all(&mut nodes);
     let database = nodes.product();
     let leader = agree_on_readiness(&database).await;
     let mut all = nodes.file.product.clone();
@@ -360,8 +378,10 @@ async fn any_two_nodes_may_stand_still_and_go_on_later() {
     let (nodes, writers) = at_work().await;
     let mut random = StdRng::seed_from_u64(seed());
     let mut names = names(&nodes);
-    for _ in 0..2 {
+    for with_the_leader in [true, false] {
+        let leader = leader(&writers.database).await;
         names.shuffle(&mut random);
+        names.sort_by_key(|name| (*name == leader) != with_the_leader);
         names[..2].iter().for_each(|name| nodes.signal(name, "-STOP"));
         writers.go_on().await;
         names[..2].iter().for_each(|name| nodes.signal(name, "-CONT"));

@@ -34,7 +34,7 @@ pub struct ClusterFile {
     /// How much is taken in at a time, before callers are told to come back.
     #[serde(default)]
     pub admission: Admission,
-    /// How much log customer nodes keep for those of them that are away.
+    /// How the database nodes keep their logs.
     #[serde(default)]
     pub log: Log,
     /// How often customer nodes were moved to another address, by their names; those that never were are left out. Of two files
@@ -183,8 +183,8 @@ impl Admission {
     }
 }
 
-/// How much of its log a customer node keeps above what its state covers. A node that was away for longer than that is sent the
-/// whole state.
+/// How much of its log a customer node keeps above what its state covers, and in what a product node keeps its own. A node that was
+/// away for longer than the others' logs reach is sent the whole state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Log {
@@ -192,11 +192,32 @@ pub struct Log {
     pub keep_slots: u64,
     /// Mebibytes that are kept, at most.
     pub keep_mebibytes: usize,
+    /// Nodes of one group may differ in this, and it may change from one start to the next.
+    #[serde(skip_serializing_if = "LogStore::is_default")]
+    pub product: LogStore,
+}
+
+/// In what a product node keeps its log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum LogStore {
+    /// Plain files, which are faster.
+    #[default]
+    Files,
+    /// sled, as the state.
+    Sled,
+}
+
+impl LogStore {
+    /// Then it is not written down, and earlier versions can read the file.
+    fn is_default(&self) -> bool {
+        *self == LogStore::default()
+    }
 }
 
 impl Default for Log {
     fn default() -> Self {
-        Log { keep_slots: 100_000, keep_mebibytes: 64 }
+        Log { keep_slots: 100_000, keep_mebibytes: 64, product: LogStore::default() }
     }
 }
 

@@ -15,8 +15,8 @@ mod shutdown;
 
 pub use allocator::allocator_setting;
 pub use cluster_file::{
-    Admission, ClusterFile, ClusterFileError, DATABASE_NODES_MAX, Endpoint, Financial, Links, Log, Role,
-    Seats, can_be_found_at, standard_cluster,
+    Admission, ClusterFile, ClusterFileError, DATABASE_NODES_MAX, Endpoint, Financial, Links, Log, LogStore,
+    Role, Seats, can_be_found_at, standard_cluster,
 };
 pub use free_ports::FreePorts;
 pub use lifeline::{LIFELINE_VARIABLE, ORPHANS_END_WITHIN, is_launched, watch_lifeline};

@@ -8,7 +8,7 @@ use agora_group::raft::{RaftOptions, Running, start};
 use agora_group::{Failure, GroupHandle, MachineKind, Protocol};
 use agora_product::ProductDb;
 use agora_proto::product::command;
-use agora_storage::{Directory, Identity};
+use agora_storage::{Directory, Identity, Medium};
 use bytes::Bytes;
 use prost::Message;
 use tokio::net::TcpListener;
@@ -62,7 +62,12 @@ pub async fn addresses() -> Vec<(String, SocketAddr)> {
 pub fn open(root: &Path, me: usize, members: &[(String, SocketAddr)]) -> Directory {
     let identity =
         Identity { cluster: "bench".into(), node: members[me].0.clone(), database: "product".into() };
-    Directory::open(root.join(me.to_string()), &identity).expect("a directory")
+    let medium = match std::env::var("AGORA_PRODUCT_LOG").as_deref() {
+        Ok("sled") => Medium::Sled,
+        Ok("files") | Err(_) => Medium::Files,
+        Ok(other) => panic!("AGORA_PRODUCT_LOG is files or sled, not {other}"),
+    };
+    Directory::open_with(root.join(me.to_string()), &identity, medium).expect("a directory")
 }
 
 pub async fn member(directory: Directory, me: usize, members: &[(String, SocketAddr)]) -> Member {

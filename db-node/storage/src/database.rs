@@ -7,12 +7,12 @@
 use std::fs::File;
 use std::io;
 use std::panic::{self, AssertUnwindSafe};
-use std::path::Path;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::{PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use crate::error::StorageError;
-use crate::sync::sync_data;
+use crate::sync::{sync_all, sync_data};
 
 /// What is written is cut into pieces of this size. sled keeps some sixteen of them in a page, and a page of 128 KiB in a file of its own,
 /// which it never syncs: none may get so large.
@@ -24,6 +24,8 @@ pub(crate) const UNSYNCED_PIECES: u64 = 40;
 
 /// What sled calls the file that a database is in.
 pub(crate) const DATABASE_FILE: &str = "db";
+/// And the one with its settings, which it writes once and never syncs.
+const SETTINGS_FILE: &str = "conf";
 /// How the names of files end that sled has not finished.
 const UNFINISHED: &str = "generating";
 /// How much stays in sled's cache: only what was appended last is ever needed.
@@ -40,15 +42,18 @@ pub(crate) struct Part {
 }
 
 pub(crate) static STATE: Part = Part { name: "state", to_open: "open the state", to_sync: "sync the state" };
+pub(crate) static LOG: Part = Part { name: "log", to_open: "open the log", to_sync: "sync the log" };
 
-/// A database. All clones are the same.
-#[derive(Clone, Debug)]
+/// A database. Its trees are to be dropped before it.
+#[derive(Debug)]
 pub(crate) struct Database {
-    sled: sled::Db,
+    /// None once it is closed. Who flushes has it alone: sled would never wake them if the write that they wait for is begun by
+    /// another thread, and fails.
+    sled: RwLock<Option<sled::Db>>,
     /// The file that it is in.
-    file: Arc<File>,
+    file: File,
     /// The data directory, for errors.
-    home: Arc<Path>,
+    home: PathBuf,
     part: &'static Part,
 }
 
@@ -59,11 +64,18 @@ impl Database {
             return Err(StorageError::damaged(home, format!("its {} is missing", part.name)));
         }
         clear_up(path).map_err(StorageError::io(home, part.to_open))?;
-        Self::create(path, home, part)
+        Self::start(path, home, part)
     }
 
     /// An empty database in a directory of its own.
     pub(crate) fn create(path: &Path, home: &Path, part: &'static Part) -> Result<Database, StorageError> {
+        let database = Self::start(path, home, part)?;
+        let settings = File::open(path.join(SETTINGS_FILE)).and_then(|file| sync_all(&file));
+        settings.map_err(StorageError::io(home, part.to_sync))?;
+        Ok(database)
+    }
+
+    fn start(path: &Path, home: &Path, part: &'static Part) -> Result<Database, StorageError> {
         // Syncs are asked for by whoever needs them; sled's own timer would only add to them.
         let config = sled::Config::new().path(path).cache_capacity(CACHE_BYTES).flush_every_ms(None);
         let begun = Instant::now();
@@ -78,13 +90,22 @@ impl Database {
             }
         };
         let file = File::options().read(true).write(true).open(path.join(DATABASE_FILE));
-        let file = Arc::new(file.map_err(StorageError::io(home, part.to_open))?);
-        Ok(Database { sled, file, home: home.into(), part })
+        let file = file.map_err(StorageError::io(home, part.to_open))?;
+        Ok(Database { sled: Some(sled).into(), file, home: home.into(), part })
     }
 
     /// Does something with it, or with one of its trees.
     pub(crate) fn with<T>(&self, act: impl FnOnce(&sled::Db) -> sled::Result<T>) -> Result<T, StorageError> {
-        let done = or_damaged(&self.home, self.part, || act(&self.sled))?;
+        self.carry_out(self.sled.read().unwrap_or_else(PoisonError::into_inner).as_ref(), act)
+    }
+
+    fn carry_out<T>(
+        &self,
+        sled: Option<&sled::Db>,
+        act: impl FnOnce(&sled::Db) -> sled::Result<T>,
+    ) -> Result<T, StorageError> {
+        let closed = || Err(io::Error::other("it is closed").into());
+        let done = or_damaged(&self.home, self.part, || sled.map_or_else(closed, act))?;
         done.map_err(|error| {
             forget_unwritten(&self.file);
             StorageError::database(&self.home)(error)
@@ -95,9 +116,24 @@ impl Database {
     pub(crate) fn sync(&self) -> Result<(), StorageError> {
         let failed = StorageError::io(&self.home, self.part.to_sync);
         agora_sabotage::sync().map_err(&failed)?;
-        self.with(|sled| sled.flush())?;
+        self.carry_out(self.sled.write().unwrap_or_else(PoisonError::into_inner).as_ref(), |sled| {
+            sled.flush()
+        })?;
         // sled leaves it at having the pages written back, without what else a power failure would take.
         sync_data(&self.file).inspect_err(|_| forget_unwritten(&self.file)).map_err(failed)
+    }
+
+    /// The length of the file that it is in.
+    pub(crate) fn file_bytes(&self) -> io::Result<u64> {
+        Ok(self.file.metadata()?.len())
+    }
+}
+
+impl Drop for Database {
+    fn drop(&mut self) {
+        // sled syncs once more, on which nothing rests, and panics if the disk fails.
+        let sled = self.sled.get_mut().unwrap_or_else(PoisonError::into_inner).take();
+        let _ = or_damaged(&self.home, self.part, || drop(sled));
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::error::StorageError;
 use crate::identity::{self, DiskId, Found, Identity, Phase};
-use crate::log::Log;
+use crate::log::{Log, Medium};
 use crate::state::{FIRST_GENERATION, StateStore};
 
 pub(crate) const LOCK: &str = "lock";
@@ -35,6 +35,18 @@ impl Directory {
     /// # Errors
     /// It is in use, damaged, foreign or no data directory; or the file system refused. Then nothing was changed.
     pub fn open(path: impl AsRef<Path>, identity: &Identity) -> Result<Directory, StorageError> {
+        Self::open_with(path, identity, Medium::default())
+    }
+
+    /// The same with a log that goes on in this medium. What it has in another one stays there until it is purged.
+    ///
+    /// # Errors
+    /// As of [`Directory::open`].
+    pub fn open_with(
+        path: impl AsRef<Path>,
+        identity: &Identity,
+        medium: Medium,
+    ) -> Result<Directory, StorageError> {
         let path = path.as_ref();
         fs::create_dir_all(path).map_err(StorageError::io(path, "create the directory"))?;
         let found = identity::read(path)?;
@@ -53,12 +65,12 @@ impl Directory {
         let held = Arc::new(lock(path)?);
         // Read again: another process may have created it while this one waited for nothing but the lock.
         match identity::read(path)? {
-            Some(found) if found.phase == Phase::Complete => Self::open_existing(held, found),
-            _ => Self::create(held, identity),
+            Some(found) if found.phase == Phase::Complete => Self::open_existing(held, found, medium),
+            _ => Self::create(held, identity, medium),
         }
     }
 
-    fn open_existing(held: Arc<Held>, found: Found) -> Result<Directory, StorageError> {
+    fn open_existing(held: Arc<Held>, found: Found, medium: Medium) -> Result<Directory, StorageError> {
         let path = held.path.clone();
         remove(&path, SCRATCH)?;
         if !path.join(LOG).is_dir() {
@@ -66,11 +78,11 @@ impl Directory {
         }
         let (disk, tells_margin) = (found.disk, found.format >= identity::FORMAT_WITH_MARGINS);
         let state = StateStore::open(Arc::clone(&held), found)?;
-        let log = Log::open(path.join(LOG), held, tells_margin)?;
+        let log = Log::open(path.join(LOG), held, medium, tells_margin)?;
         Ok(Directory { disk, log, state, path })
     }
 
-    fn create(held: Arc<Held>, identity: &Identity) -> Result<Directory, StorageError> {
+    fn create(held: Arc<Held>, identity: &Identity, medium: Medium) -> Result<Directory, StorageError> {
         let path = held.path.clone();
         let disk = DiskId::random();
         let (identity, format) = (identity.clone(), identity::FORMAT);
@@ -82,7 +94,7 @@ impl Directory {
         }
         found.phase = Phase::Complete;
         let state = StateStore::create(Arc::clone(&held), found.clone())?;
-        let log = Log::create(path.join(LOG), held)?;
+        let log = Log::create(path.join(LOG), held, medium)?;
         identity::write(&path, &found)?;
         Ok(Directory { disk, log, state, path })
     }

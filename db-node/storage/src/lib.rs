@@ -1,4 +1,4 @@
-//! A durable log in files of its own, and a state store over a dense file and sled.
+//! A durable log in files or in sled, and a state store over a dense file and sled.
 //!
 //! A node's data directory holds an identity file, a lock, the segments of the log in `log/`, whose fdatasync is what an
 //! acknowledged write waits for, and a state in `state-N/`, which is written without waiting because the log can rebuild
@@ -6,8 +6,7 @@
 //! large batch, where it lies in `bulk`. When that has become much,
 //! base and changes are written together as the base of `state-N+1/`.
 //!
-//! The log is not in sled because sled's flush is no fsync on Linux (it starts and awaits the write-back of a range, but
-//! commits neither the file's size nor the disk's own cache), and because a tree is much work for a queue. A base is not in
+//! The log is in plain files unless sled is asked for ([`Medium`]), which makes each sync take about twice as long. A base is not in
 //! sled because sled takes almost three times as much for the same records even if it gets them in order, and gives nothing
 //! back.
 //!
@@ -35,6 +34,6 @@ pub use directory::Directory;
 pub use error::StorageError;
 pub use identity::{DiskId, Identity};
 pub use large_file::LargeFile;
-pub use log::{Log, LogBatch};
+pub use log::{Log, LogBatch, Medium};
 pub use state::{Compaction, KeyValue, StagedState, StateStore, make_sure_of_room};
 pub use sync::syncs;

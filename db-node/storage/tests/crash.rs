@@ -1,6 +1,6 @@
 //! kill -9 in the middle of writing, again and again: what was acknowledged is there each time, and nothing is torn.
 //!
-//! A process of its own writes to the log of a data directory, and says after each sync how far it has come. `AGORA_KILLS`
+//! A process of its own writes to the log of a data directory, in files and in sled, and says after each sync how far it has come. `AGORA_KILLS`
 //! says how often it is killed: `AGORA_KILLS=200 cargo test -p agora-storage --test crash -- --nocapture`.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
 
@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use agora_storage::{Directory, Identity, LogBatch};
+use agora_storage::{Directory, Identity, LogBatch, Medium};
 
 /// Set in the process that writes: where to.
 const WRITER: &str = "AGORA_CRASH_TEST_DIRECTORY";
@@ -18,9 +18,9 @@ const KILLS_IF_NOT_SET: u32 = 5;
 /// Entries that the log keeps, about; what is older is purged.
 const KEEP: u64 = 500;
 
-fn open(path: &Path) -> Directory {
+fn open(path: &Path, medium: Medium) -> Directory {
     let identity = Identity { cluster: "agora".into(), node: "product-1".into(), database: "product".into() };
-    Directory::open(path, &identity).unwrap()
+    Directory::open_with(path, &identity, medium).unwrap()
 }
 
 /// An entry that tells whether it is torn, some of them of several pieces. A position has another entry each time that it
@@ -37,8 +37,8 @@ fn number(bytes: &[u8]) -> u64 {
 }
 
 /// What the writing process does until it is killed.
-fn write_until_killed(path: &Path) -> ! {
-    let directory = open(path);
+fn write_until_killed(path: &Path, medium: Medium) -> ! {
+    let directory = open(path, medium);
     let log = directory.log();
     let mut round = log.meta("round").map_or(0, |bytes| number(&bytes)) + 1;
     let mut next = log.last().or(log.purged()).unwrap_or(0) + 1;
@@ -68,17 +68,26 @@ fn write_until_killed(path: &Path) -> ! {
 }
 
 #[test]
-fn the_log_is_intact_after_each_kill_9() {
+fn a_log_in_files_is_intact_after_each_kill_9() {
+    kill_again_and_again(Medium::Files);
+}
+
+#[test]
+fn a_log_in_sled_is_intact_after_each_kill_9() {
+    kill_again_and_again(Medium::Sled);
+}
+
+fn kill_again_and_again(medium: Medium) {
     if let Some(path) = std::env::var_os(WRITER) {
-        write_until_killed(Path::new(&path));
+        write_until_killed(Path::new(&path), medium);
     }
     let kills = std::env::var(KILLS).map_or(KILLS_IF_NOT_SET, |text| text.parse().unwrap());
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("node");
     let mut reached = 0;
     for kill in 0..kills {
-        let (last, round) = run_and_kill(&path, kill);
-        let directory = open(&path);
+        let (last, round) = run_and_kill(&path, medium, kill);
+        let directory = open(&path, medium);
         let log = directory.log();
         let (first, found) = (log.first().unwrap(), log.last().unwrap());
         assert!(found >= last, "kill {kill}: {last} was durable, but the log ends at {found}");
@@ -98,13 +107,14 @@ fn the_log_is_intact_after_each_kill_9() {
         assert!((round..=round + 1).contains(&newest), "kill {kill}: entries of {newest}, not of {round}");
         reached = found;
     }
-    println!("{kills} kills, {reached} positions written: the log was intact each time");
+    println!("{medium:?}: {kills} kills, {reached} positions written: the log was intact each time");
 }
 
 /// Lets a process write, kills it at some moment, and returns the last position that it said was durable, and its round.
-fn run_and_kill(path: &Path, kill: u32) -> (u64, u64) {
+fn run_and_kill(path: &Path, medium: Medium, kill: u32) -> (u64, u64) {
+    let test = format!("a_log_in_{medium:?}_is_intact_after_each_kill_9").to_lowercase();
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--nocapture", "--exact", "the_log_is_intact_after_each_kill_9"])
+        .args(["--nocapture", "--exact", &test])
         .env(WRITER, path)
         .stdout(Stdio::piped())
         .spawn()

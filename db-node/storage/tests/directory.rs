@@ -1,8 +1,9 @@
 //! What happens to a data directory that is reopened, foreign, damaged or in use.
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
+use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use agora_storage::{Directory, Identity, LogBatch, StorageError};
 
@@ -106,6 +107,20 @@ fn a_directory_of_other_things_is_refused_and_left_alone() {
     assert_eq!(fs::read_dir(root.path()).unwrap().count(), 1);
 }
 
+/// With their content. sled makes notes whenever it is opened: in its database, and in files of their own.
+fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut found = BTreeMap::new();
+    for path in directory.read_dir().unwrap().map(|entry| entry.unwrap().path()) {
+        match path.file_stem().and_then(|stem| stem.to_str()) {
+            _ if path.is_dir() => found.extend(files(&path)),
+            Some("snap") => {}
+            Some("db") => drop(found.insert(path, Vec::new())),
+            _ => drop(found.insert(path.clone(), fs::read(path).unwrap())),
+        }
+    }
+    found
+}
+
 #[test]
 fn a_lost_identity_or_database_is_damage_and_never_a_fresh_start() {
     for lost in ["identity", "log", "state-1", "log/0000000000000001.log", "state-1/db", "state-1/base"] {
@@ -117,7 +132,9 @@ fn a_lost_identity_or_database_is_damage_and_never_a_fresh_start() {
         } else {
             fs::remove_file(path).unwrap()
         }
+        let before = files(root.path());
         let refused = open(root.path()).unwrap_err();
+        assert!(files(root.path()) == before, "without {lost} something was changed");
         let told = matches!(refused, StorageError::Damaged { .. } | StorageError::NotADataDirectory { .. });
         assert!(told, "without {lost}: {refused}");
         tells_ways_out(&refused, root.path());

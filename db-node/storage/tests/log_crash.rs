@@ -176,6 +176,9 @@ fn a_crash_while_a_segment_is_begun_costs_nothing() {
     let said = end(&first);
     change(&first, |bytes| bytes[said - 21..].fill(0));
     open(root.path()).unwrap();
+    // From now on it does.
+    fs::remove_file(segment(root.path(), 2)).unwrap();
+    refused_as_damaged(root.path());
 }
 
 #[test]

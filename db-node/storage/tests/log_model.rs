@@ -1,7 +1,7 @@
-//! The log against a model in a plain vector: random appends, truncations, purges and reopenings.
+//! The log against a model in a plain vector: random appends, truncations, purges and reopenings, each with either medium.
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
-use agora_storage::{Directory, Identity, LogBatch, StorageError};
+use agora_storage::{Directory, Identity, LogBatch, Medium, StorageError};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
@@ -12,12 +12,16 @@ enum Step {
     Purge(usize),
     PurgeBeyond { before: Vec<usize>, beyond: u64, after: Vec<usize> },
     Gap(u64),
-    Reopen,
+    Reopen(Medium),
 }
 
 fn sizes() -> impl Strategy<Value = Vec<usize>> {
     let size = prop_oneof![8 => 0_usize..40, 8 => 8000_usize..20_000, 1 => Just(3_000_000)];
     proptest::collection::vec(size, 0..6)
+}
+
+fn medium() -> impl Strategy<Value = Medium> {
+    prop_oneof![Just(Medium::Files), Just(Medium::Sled)]
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -28,7 +32,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (sizes(), 0_u64..20, sizes())
             .prop_map(|(before, beyond, after)| Step::PurgeBeyond { before, beyond, after }),
         1 => (1_u64..9).prop_map(Step::Gap),
-        2 => Just(Step::Reopen),
+        2 => medium().prop_map(Step::Reopen),
     ]
 }
 
@@ -80,9 +84,9 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
-    fn the_log_does_what_a_vector_does(steps in proptest::collection::vec(step(), 1..25)) {
+    fn the_log_does_what_a_vector_does(first in medium(), steps in proptest::collection::vec(step(), 1..25)) {
         let root = tempfile::tempdir().unwrap();
-        let mut directory = Directory::open(root.path(), &identity()).unwrap();
+        let mut directory = Directory::open_with(root.path(), &identity(), first).unwrap();
         let mut model = Model { next: 1, ..Model::default() };
         for step in steps {
             model.writes += 1;
@@ -125,10 +129,10 @@ proptest! {
                     let told = matches!(refused, Err(StorageError::Gap { .. }));
                     prop_assert!(told, "a gap was not refused");
                 },
-                Step::Reopen => {
+                Step::Reopen(medium) => {
                     model.writes -= 1;
                     drop((log, directory));
-                    directory = Directory::open(root.path(), &identity()).unwrap();
+                    directory = Directory::open_with(root.path(), &identity(), medium).unwrap();
                 },
             }
             check(&directory, &model)?;

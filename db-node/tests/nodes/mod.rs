@@ -10,7 +10,7 @@ use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use agora_db_client::{Customer, Database, Options, Product};
-use agora_process::{ClusterFile, Endpoint, FreePorts, Role, allocator_setting, standard_cluster};
+use agora_process::{ClusterFile, Endpoint, FreePorts, LogStore, Role, allocator_setting, standard_cluster};
 use agora_proto::database::StatusReply;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{BroadcastStatus, StatusRequest, status_reply};
@@ -38,6 +38,11 @@ pub fn seed() -> u64 {
     seed
 }
 
+/// In what product nodes keep their logs, if `AGORA_PRODUCT_LOG` says so: `files` or `sled`.
+pub fn chosen_log() -> Option<LogStore> {
+    std::env::var("AGORA_PRODUCT_LOG").ok().map(|name| clap::ValueEnum::from_str(&name, false).unwrap())
+}
+
 pub struct Nodes {
     root: TempDir,
     pub file: ClusterFile,
@@ -56,6 +61,7 @@ impl Nodes {
         let mut file = standard_cluster(root.path().join("data"), || ports.next().unwrap());
         file.customer.truncate(customer);
         file.product.truncate(product);
+        file.log.product = chosen_log().unwrap_or_default();
         change(&mut file);
         let nodes = Nodes { root, file, running: BTreeMap::new(), _ports: ports };
         std::fs::write(nodes.config(), nodes.file.to_toml().unwrap()).unwrap();
@@ -68,6 +74,17 @@ impl Nodes {
 
     fn own_config(&self, name: &str) -> PathBuf {
         self.root.path().join(format!("{name}.toml"))
+    }
+
+    fn config_of(&self, name: &str) -> PathBuf {
+        Some(self.own_config(name)).filter(|own| own.exists()).unwrap_or_else(|| self.config())
+    }
+
+    /// Has a product node keep its log in this from its next start on.
+    pub fn keep_log_in(&self, name: &str, store: LogStore) {
+        let mut file = ClusterFile::read(&self.config_of(name)).unwrap();
+        file.log.product = store;
+        self.give_file(name, &file);
     }
 
     /// Gives a node a cluster file of its own, which it reads instead of the common one when it starts.
@@ -95,9 +112,7 @@ impl Nodes {
     }
 
     pub fn arguments(&self, role: Role, name: &str) -> Vec<String> {
-        let own = self.own_config(name);
-        let file = if own.exists() { own } else { self.config() };
-        let config = file.display().to_string();
+        let config = self.config_of(name).display().to_string();
         [&role.to_string(), "--name", name, "--config", &config].map(str::to_owned).into()
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use agora_process::LogStore;
 use serde::Serialize;
 use statrs::statistics::{Data, OrderStatistics};
 
@@ -37,6 +38,9 @@ pub(crate) struct Conditions {
     /// So many writes a second were made beside the calls that were measured.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub writes_beside: Option<u64>,
+    /// In what the product nodes kept their logs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub log: Option<LogStore>,
     /// The only node that was called.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
@@ -59,6 +63,7 @@ impl Conditions {
         items
             + &beside
             + &told(" at ", &self.node, "")
+            + if self.log == Some(LogStore::Sled) { ", log in sled" } else { "" }
             + &told(", ", &self.down, " dead")
             + &told(", ", &self.slow, " slow")
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use agora_process::{ClusterFile, Endpoint, Shutdown};
+use agora_process::{ClusterFile, Endpoint, LogStore, Shutdown};
 use anyhow::{Context, bail};
 use clap::{ArgGroup, Args};
 use futures::future::{OptionFuture, join_all};
@@ -84,6 +84,9 @@ pub struct LoadArgs {
     /// The messages of this customer node to the others come late, by up to 25 ms each. On a cluster of its own.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["data", "config"])]
     slow: Option<String>,
+    /// In what the product nodes keep their logs. On a cluster of its own.
+    #[arg(long, value_name = "STORE", default_value = "files", conflicts_with_all = ["data", "config"])]
+    log: LogStore,
     /// Measure the cluster that runs on this data directory [default: one of its own, on free ports]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
@@ -100,6 +103,9 @@ pub struct LoadArgs {
     /// Measure a second cluster in the same way, which has so many items instead of --items.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=5_000_000), group = "other", requires = "items")]
     against_items: Option<u32>,
+    /// Measure a second cluster in the same way, which has this instead of --log.
+    #[arg(long, value_name = "STORE", group = "other")]
+    against_log: Option<LogStore>,
     /// Write that one's result as JSON into this file, for `bench compare`.
     #[arg(long, value_name = "FILE", requires = "other")]
     against_json: Option<PathBuf>,
@@ -190,13 +196,13 @@ fn lines(reports: &[Report], runs: usize) -> Vec<String> {
 async fn on_sites(args: &LoadArgs, shutdown: &Shutdown) -> anyhow::Result<Vec<Vec<Report>>> {
     let other = args.against.as_deref().map(super::program).transpose()?;
     let mut sites = vec![match (&args.data, &args.config) {
-        (None, None) => start(args, None, shutdown).await?,
+        (None, None) => start(args, None, args.log, shutdown).await?,
         (Some(data), _) => Site::running_on(data).await?,
         (None, Some(config)) => Site::of_file(config)?,
     }];
     let measured = async {
-        if other.is_some() || args.against_items.is_some() {
-            sites.push(start(args, other, shutdown).await?);
+        if other.is_some() || args.against_items.is_some() || args.against_log.is_some() {
+            sites.push(start(args, other, args.against_log.unwrap_or(args.log), shutdown).await?);
         }
         tokio::select! {
             measured = measure_all(args, &sites, &shutdown.stop) => measured,
@@ -209,9 +215,15 @@ async fn on_sites(args: &LoadArgs, shutdown: &Shutdown) -> anyhow::Result<Vec<Ve
 }
 
 /// A cluster of its own, of this program or of another one, with a slow node if there is to be one.
-async fn start(args: &LoadArgs, program: Option<PathBuf>, shutdown: &Shutdown) -> anyhow::Result<Site> {
+async fn start(
+    args: &LoadArgs,
+    program: Option<PathBuf>,
+    log: LogStore,
+    shutdown: &Shutdown,
+) -> anyhow::Result<Site> {
     let site = Site::start_changed(shutdown, |options| {
         options.program = program;
+        options.file.log.product = log;
         let Some(slow) = &args.slow else { return };
         let mut view = options.file.clone();
         view.links.delay_ms_max = SLOW_MS_MAX;
@@ -341,8 +353,14 @@ async fn measure(
     let ops = outcome.latencies.count();
     let (uses, disk_bytes_per_op) = (after.since(&before, ops), after.disk_bytes_since(&before, ops));
     let (target, op) = (args.target, args.op);
-    let conditions =
-        Conditions { items, writes_beside, node, down: args.down.clone(), slow: args.slow.clone() };
+    let conditions = Conditions {
+        items,
+        writes_beside,
+        log: Some(site.file.log.product).filter(|log| *log != LogStore::default()),
+        node,
+        down: args.down.clone(),
+        slow: args.slow.clone(),
+    };
     Ok(Report::new(Measured {
         target,
         op,

@@ -1,7 +1,7 @@
 //! openraft's own tests of storage, against this log and state machine.
 
 use agora_machine::{Changes, CorruptRecord, Malformed, Record, StateMachine, Timestamp};
-use agora_storage::{Directory, Identity};
+use agora_storage::{Directory, Identity, Medium};
 use bytes::Bytes;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine};
 use openraft::testing::{StoreBuilder, Suite};
@@ -45,13 +45,13 @@ impl StateMachine for Nothing {
     }
 }
 
-struct Builder;
+struct Builder(Medium);
 
 impl StoreBuilder<TypeConfig, LogStore, StateMachineStore, tempfile::TempDir> for Builder {
     async fn build(&self) -> Result<(tempfile::TempDir, LogStore, StateMachineStore), StorageError> {
         let root = tempfile::tempdir().unwrap();
         let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
-        let directory = Directory::open(root.path(), &identity).unwrap();
+        let directory = Directory::open_with(root.path(), &identity, self.0).unwrap();
         let log = LogStore::open(directory.log()).unwrap();
         let replica = Replica::open(MachineKind::of::<Nothing>(), directory.state()).unwrap();
         let machine = StateMachineStore::new(replica, log.clone(), watch::channel(0).0).unwrap();
@@ -60,8 +60,13 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachineStore, tempfile::TempDir> fo
 }
 
 #[test]
-fn openrafts_storage_suite_passes() {
-    Suite::test_all(Builder).unwrap();
+fn openrafts_storage_suite_passes_with_the_log_in_files() {
+    Suite::test_all(Builder(Medium::Files)).unwrap();
+}
+
+#[test]
+fn openrafts_storage_suite_passes_with_the_log_in_sled() {
+    Suite::test_all(Builder(Medium::Sled)).unwrap();
 }
 
 fn entry(index: u64) -> Entry {
@@ -71,7 +76,7 @@ fn entry(index: u64) -> Entry {
 /// openraft's suite truncates all or nothing.
 #[tokio::test]
 async fn what_comes_before_a_truncation_stays_and_goes_on() {
-    let (_root, mut log, _machine) = Builder.build().await.unwrap();
+    let (_root, mut log, _machine) = Builder(Medium::default()).build().await.unwrap();
     log.blocking_append((0..10).map(entry)).await.unwrap();
     log.truncate(entry(7).log_id).await.unwrap();
     assert_eq!(log.get_log_state().await.unwrap().last_log_id, Some(entry(6).log_id));
@@ -82,7 +87,7 @@ async fn what_comes_before_a_truncation_stays_and_goes_on() {
 /// openraft ends a member whose replication can't read the log, even if that replication was replaced.
 #[tokio::test]
 async fn a_replication_that_outlived_its_entries_finds_nothing() {
-    let (_root, mut log, _machine) = Builder.build().await.unwrap();
+    let (_root, mut log, _machine) = Builder(Medium::default()).build().await.unwrap();
     log.blocking_append((0..10).map(entry)).await.unwrap();
     let mut replication = log.get_log_reader().await;
     log.truncate(entry(7).log_id).await.unwrap();
@@ -95,7 +100,7 @@ async fn a_replication_that_outlived_its_entries_finds_nothing() {
 
 #[tokio::test]
 async fn a_state_from_which_the_log_does_not_go_on_is_refused() {
-    let (_root, mut log, _machine) = Builder.build().await.unwrap();
+    let (_root, mut log, _machine) = Builder(Medium::default()).build().await.unwrap();
     log.blocking_append((0..10).map(entry)).await.unwrap();
     log.purge(entry(2).log_id).await.unwrap();
     let empty = tempfile::tempdir().unwrap();
@@ -108,7 +113,7 @@ async fn a_state_from_which_the_log_does_not_go_on_is_refused() {
 
 #[tokio::test]
 async fn a_log_that_ends_before_the_state_goes_on_behind_it() {
-    let (_root, mut log, mut machine) = Builder.build().await.unwrap();
+    let (_root, mut log, mut machine) = Builder(Medium::default()).build().await.unwrap();
     let later = |index| Entry { log_id: LogId::new(LeaderId::new(7, 1.into()), index), ..entry(index) };
     log.blocking_append((0..10).map(later)).await.unwrap();
     machine.apply([entry(15)]).await.unwrap();
@@ -121,7 +126,7 @@ async fn a_log_that_ends_before_the_state_goes_on_behind_it() {
 /// openraft has the log purged while a snapshot that covers it is still being installed.
 #[tokio::test]
 async fn the_log_forgets_what_a_snapshot_covers_only_when_that_is_installed() {
-    let (_root, mut log, _machine) = Builder.build().await.unwrap();
+    let (_root, mut log, _machine) = Builder(Medium::default()).build().await.unwrap();
     log.blocking_append((0..10).map(entry)).await.unwrap();
     let installing = log.installing(7);
     log.purge(entry(2).log_id).await.unwrap();

@@ -1,20 +1,22 @@
 //! The log: contiguous entries of opaque bytes by position, and a few named values beside them, changed together.
 //!
-//! It lies in segments: files that are only ever written at their end, a frame for each batch of changes. A frame counts as a
-//! whole or not at all, by its checksum. What the log holds, and where, is kept in memory, and found again at the start
-//! by reading the segments; one fdatasync makes all frames before it durable. A segment begins with all that is known
-//! besides entries, so those before it can go once their entries are purged.
+//! It lies in segments, which are files or sled databases, and only ever written at their end: a frame for each batch of changes. A
+//! frame counts as a whole or not at all, by its checksum. What the log holds, and where, is kept in memory, and found again at the
+//! start by reading the segments; one fdatasync makes all frames before it durable. A segment begins with all that is known besides
+//! entries, so those before it can go once their entries are purged.
 
+mod file_segment;
 mod frame;
 mod index;
 mod ops;
 mod recover;
 mod segment;
+mod sled_segment;
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::ops::RangeBounds;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use agora_sabotage::Promise;
@@ -23,14 +25,13 @@ use crate::directory::Held;
 use crate::error::StorageError;
 use crate::identity::sync_directory;
 use index::Index;
-use segment::Segment;
+pub use segment::Medium;
+use segment::{Address, Segment};
 
 /// The largest entry.
 const ENTRY_BYTES_MAX: usize = 256 << 20;
 /// The largest batch. A member that was away for long writes all that others have kept for it, up to a gibibyte, at once.
 const BATCH_BYTES_MAX: usize = 2 << 30;
-/// A segment takes no more frames once it has this many bytes.
-const SEGMENT_BYTES: u64 = 8 << 20;
 
 /// Changes to the log that take effect as a whole, in the order of the fields; only the removal of purged entries may lag.
 #[derive(Clone, Debug, Default)]
@@ -55,7 +56,9 @@ pub struct Log {
 struct Inner {
     directory: PathBuf,
     held: Arc<Held>,
-    files: Mutex<Files>,
+    /// Of new segments.
+    medium: Medium,
+    segments: Mutex<Segments>,
     /// Held by who removes segments.
     removing: Mutex<()>,
     /// Whether new segments say that they keep a margin: not in a directory that an earlier version is still to be able to read.
@@ -63,12 +66,12 @@ struct Inner {
 }
 
 #[derive(Debug)]
-struct Files {
+struct Segments {
     index: Index,
     /// By number, without gaps. All but the last are complete and durable.
-    segments: BTreeMap<u64, Arc<Segment>>,
+    all: BTreeMap<u64, Arc<dyn Segment>>,
     /// The last of them, and where its next frame goes.
-    active: Arc<Segment>,
+    active: Arc<dyn Segment>,
     end: u64,
     /// Up to where the last one is durable.
     durable: u64,
@@ -78,26 +81,36 @@ struct Files {
 
 impl Log {
     /// A new log in a directory of its own.
-    pub(crate) fn create(directory: PathBuf, held: Arc<Held>) -> Result<Log, StorageError> {
-        let failed = StorageError::io(&held.path, "create the log");
-        fs::create_dir_all(&directory).map_err(&failed)?;
+    pub(crate) fn create(directory: PathBuf, held: Arc<Held>, medium: Medium) -> Result<Log, StorageError> {
+        fs::create_dir_all(&directory).map_err(StorageError::io(&held.path, "create the log"))?;
         let index = Index::default();
-        let (active, end) = begin_segment(&directory, 1, &index, true).map_err(&failed)?;
-        sync_directory(&directory)?;
-        let segments = BTreeMap::from([(1, Arc::clone(&active))]);
-        let files = Files { index, segments, active, end, durable: end, failed: false };
-        Ok(Log::over(directory, held, files, true))
+        let address = Address { home: held.path.clone(), directory: directory.clone(), number: 1, medium };
+        let (active, end) = begin_segment(address, &index, true)?;
+        let all = BTreeMap::from([(1, Arc::clone(&active))]);
+        let segments = Segments { index, all, active, end, durable: end, failed: false };
+        Ok(Log::over(directory, held, segments, medium, true))
     }
 
-    /// The log that was created there.
-    pub(crate) fn open(directory: PathBuf, held: Arc<Held>, tells_margin: bool) -> Result<Log, StorageError> {
-        let files = recover::recover(&directory, &held.path)?;
-        Ok(Log::over(directory, held, files, tells_margin))
+    /// The log that was created there. It goes on in this medium, whichever it has so far.
+    pub(crate) fn open(
+        directory: PathBuf,
+        held: Arc<Held>,
+        medium: Medium,
+        tells_margin: bool,
+    ) -> Result<Log, StorageError> {
+        let segments = recover::recover(&directory, &held.path)?;
+        Ok(Log::over(directory, held, segments, medium, tells_margin))
     }
 
-    fn over(directory: PathBuf, held: Arc<Held>, files: Files, tells_margin: bool) -> Log {
-        let (files, removing) = (Mutex::new(files), Mutex::default());
-        Log { inner: Arc::new(Inner { directory, held, files, removing, tells_margin }) }
+    fn over(
+        directory: PathBuf,
+        held: Arc<Held>,
+        segments: Segments,
+        medium: Medium,
+        tells_margin: bool,
+    ) -> Log {
+        let (segments, removing) = (Mutex::new(segments), Mutex::default());
+        Log { inner: Arc::new(Inner { directory, held, medium, segments, removing, tells_margin }) }
     }
 
     /// Makes changes, all or none of which survive a crash; they are durable after the next [`Log::sync`].
@@ -106,28 +119,28 @@ impl Log {
     /// `Gap` if the entries are not contiguous, `TooLarge`, or the disk failed. Nothing was changed, unless it was the
     /// removal of purged entries that failed: then the next purge goes on with it.
     pub fn write(&self, batch: LogBatch) -> Result<(), StorageError> {
-        let mut files = self.files();
-        self.check_disk(&files)?;
-        let mut frame = self.checked(&files.index, &batch)?;
-        if files.end >= SEGMENT_BYTES {
-            let rolled = self.roll(&mut files);
+        let mut segments = self.segments();
+        self.check_disk(&segments)?;
+        let mut frame = self.checked(&segments.index, &batch)?;
+        if segments.active.is_full(segments.end) || segments.active.medium() != self.inner.medium {
+            let rolled = self.roll(&mut segments);
             // What is left of a half begun segment must not be followed by frames in the one before.
-            files.failed |= rolled.is_err();
+            segments.failed |= rolled.is_err();
             rolled?;
         }
-        self.make_room(&mut files, frame.len())?;
-        let (number, end) = (files.active.number, files.end);
-        frame::seal(&mut frame, number, files.durable);
-        files.active.write(&frame, end).map_err(self.failed("write the log"))?;
+        self.make_room(&mut segments, frame.len())?;
+        let (number, end) = (segments.active.number(), segments.end);
+        frame::seal(&mut frame, number, segments.durable);
+        segments.active.write(&frame, end)?;
         let ops = frame::payload(&frame);
         for op in ops::read(ops) {
             // These can't fail: they were checked before they were put there.
             let op = op.map_err(|why| self.damaged(&why))?;
             let at = (number, end + frame::HEADER_BYTES as u64);
-            files.index.apply(op, ops, at).map_err(|why| self.damaged(&why))?;
+            segments.index.apply(op, ops, at).map_err(|why| self.damaged(&why))?;
         }
-        files.end += frame.len() as u64;
-        drop(files);
+        segments.end += frame.len() as u64;
+        drop(segments);
         if batch.purge_upto.is_some() { self.remove_purged() } else { Ok(()) }
     }
 
@@ -170,29 +183,23 @@ impl Log {
 
     /// Sees to it that a frame of this length may be written, and behind it one that vouches for it or ends the segment. It
     /// waits for the disk only if hundreds of kilobytes have come since the last sync.
-    fn make_room(&self, files: &mut Files, length: usize) -> Result<(), StorageError> {
-        let end = files.end + (length + frame::HEADER_BYTES + 1) as u64;
-        files.active.grow_for(end).map_err(self.failed("write the log"))?;
-        if files.active.has_room_for(end) { Ok(()) } else { self.sync_active(files) }
+    fn make_room(&self, segments: &mut Segments, length: usize) -> Result<(), StorageError> {
+        let end = segments.end + (length + frame::HEADER_BYTES + 1) as u64;
+        if segments.active.grow_for(end)? { Ok(()) } else { self.sync_active(segments) }
     }
 
     /// Ends the active segment and begins another one. All that was written is durable then.
-    fn roll(&self, files: &mut Files) -> Result<(), StorageError> {
-        let failed = self.failed("begin a segment of the log");
-        self.make_room(files, 0)?;
-        self.sync_active(files)?;
-        let number = files.active.number + 1;
-        let (active, end) =
-            begin_segment(&self.inner.directory, number, &files.index, self.inner.tells_margin)
-                .map_err(&failed)?;
-        sync_directory(&self.inner.directory)?;
-        // From here on it is known that another one follows. That this is known need not be durable.
-        let mut last = frame::begin(1);
-        ops::put_end(&mut last);
-        frame::seal(&mut last, files.active.number, files.durable);
-        files.active.write(&last, files.end).map_err(&failed)?;
-        files.segments.insert(number, Arc::clone(&active));
-        (files.active, files.end, files.durable) = (active, end, end);
+    fn roll(&self, segments: &mut Segments) -> Result<(), StorageError> {
+        self.make_room(segments, 0)?;
+        self.sync_active(segments)?;
+        let number = segments.active.number() + 1;
+        let Inner { directory, held, medium, tells_margin, .. } = &*self.inner;
+        let address =
+            Address { home: held.path.clone(), directory: directory.clone(), number, medium: *medium };
+        let (active, end) = begin_segment(address, &segments.index, *tells_margin)?;
+        end_segment(&*segments.active, segments.end)?;
+        segments.all.insert(number, Arc::clone(&active));
+        (segments.active, segments.end, segments.durable) = (active, end, end);
         Ok(())
     }
 
@@ -200,52 +207,43 @@ impl Log {
     /// waits for it.
     fn remove_purged(&self) -> Result<(), StorageError> {
         let _removing = self.inner.removing.lock().unwrap_or_else(PoisonError::into_inner);
-        let files = self.files();
-        let needed = files.index.first_segment().unwrap_or(files.active.number).min(files.active.number);
-        let purged: Vec<u64> = files.segments.range(..needed).map(|(number, _)| *number).collect();
+        let segments = self.segments();
+        let needed =
+            segments.index.first_segment().unwrap_or(segments.active.number()).min(segments.active.number());
+        let purged: Vec<_> = segments.all.range(..needed).map(|(_, segment)| Arc::clone(segment)).collect();
         if purged.is_empty() {
             return Ok(());
         }
         // Were the purge lost and the segments gone, the log would seem damaged.
-        let (active, end) = (Arc::clone(&files.active), files.end);
-        drop(files);
-        let outcome = active.sync_apart();
-        self.synced(&mut self.files(), active.number, end, outcome)?;
-        for number in purged {
-            match fs::remove_file(segment::path(&self.inner.directory, number)) {
-                // An earlier attempt came so far, and no further.
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-                removed => removed.map_err(self.failed("remove a segment of the log"))?,
-            }
-            sync_directory(&self.inner.directory)?;
-            if let Some(segment) = self.files().segments.remove(&number) {
-                segment.note_removed();
-            }
+        let (active, end) = (Arc::clone(&segments.active), segments.end);
+        drop(segments);
+        let outcome = active.sync_apart(end);
+        self.synced(&mut self.segments(), active.number(), end, outcome)?;
+        for segment in purged {
+            segment.remove()?;
+            self.segments().all.remove(&segment.number());
         }
         Ok(())
     }
 
-    fn sync_active(&self, files: &mut Files) -> Result<(), StorageError> {
-        let synced = files.active.sync();
-        self.synced(files, files.active.number, files.end, synced)
+    fn sync_active(&self, segments: &mut Segments) -> Result<(), StorageError> {
+        let synced = segments.active.sync(segments.end);
+        self.synced(segments, segments.active.number(), segments.end, synced)
     }
 
     /// Takes note of a sync of a segment that covered all up to `upto`.
     fn synced(
         &self,
-        files: &mut Files,
+        segments: &mut Segments,
         number: u64,
         upto: u64,
-        outcome: std::io::Result<()>,
+        outcome: Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        if let Err(error) = outcome {
-            files.failed = true;
-            return Err(self.failed("sync the log")(error));
-        }
+        outcome.inspect_err(|_| segments.failed = true)?;
         // The system tells of an error once. Whoever syncs at the same time as the one who was told hears that all is well.
-        self.check_disk(files)?;
-        if files.active.number == number {
-            files.durable = files.durable.max(upto);
+        self.check_disk(segments)?;
+        if segments.active.number() == number {
+            segments.durable = segments.durable.max(upto);
         }
         Ok(())
     }
@@ -258,22 +256,22 @@ impl Log {
         if agora_sabotage::breaks(Promise::Durability) {
             return Ok(());
         }
-        let files = self.files();
-        self.check_disk(&files)?;
-        let (active, end) = (Arc::clone(&files.active), files.end);
-        drop(files);
-        let outcome = active.sync();
-        self.synced(&mut self.files(), active.number, end, outcome)
+        let segments = self.segments();
+        self.check_disk(&segments)?;
+        let (active, end) = (Arc::clone(&segments.active), segments.end);
+        drop(segments);
+        let outcome = active.sync(end);
+        self.synced(&mut self.segments(), active.number(), end, outcome)
     }
 
     /// Says behind the last frame how much is durable, in an empty one that the next takes the place of. Without either, damage to
     /// what was acknowledged last looks like a write that a crash has torn, and is cut off. For who has nothing to write for a while.
     pub fn vouch(&self) {
-        let (files, mut empty) = (self.files(), frame::begin(0));
-        frame::seal(&mut empty, files.active.number, files.durable);
-        if !files.failed && files.active.has_room_for(files.end + empty.len() as u64) {
+        let (segments, mut empty) = (self.segments(), frame::begin(0));
+        frame::seal(&mut empty, segments.active.number(), segments.durable);
+        if !segments.failed {
             // Nothing rests on it. A disk that fails does so again at the next write.
-            let _ = files.active.write(&empty, files.end);
+            let _ = segments.active.vouch(&empty, segments.end);
         }
     }
 
@@ -289,8 +287,7 @@ impl Log {
         let mut entries: Vec<(u64, Vec<u8>)> = Vec::new();
         // What is to be read is looked up first: a segment that is purged meanwhile stays readable while it is held.
         for (position, place, segment) in self.places(&range, max_bytes) {
-            let read = segment.read(place.offset, place.length as usize);
-            let bytes = read.map_err(self.failed("read the log"))?;
+            let bytes = segment.read(place.offset, place.length as usize)?;
             if crc32fast::hash(&bytes) != place.checksum {
                 let what = format!("the entry at log position {position} does not match its checksum");
                 return Err(self.damaged(&what));
@@ -304,12 +301,12 @@ impl Log {
         &self,
         range: &impl RangeBounds<u64>,
         max_bytes: usize,
-    ) -> Vec<(u64, index::Place, Arc<Segment>)> {
-        let files = self.files();
+    ) -> Vec<(u64, index::Place, Arc<dyn Segment>)> {
+        let segments = self.segments();
         let mut bytes = 0;
         let mut found = Vec::new();
-        for (position, place) in files.index.within(range) {
-            let Some(segment) = files.segments.get(&place.segment) else { break };
+        for (position, place) in segments.index.within(range) {
+            let Some(segment) = segments.all.get(&place.segment) else { break };
             found.push((position, place, Arc::clone(segment)));
             bytes += place.length as usize;
             if bytes >= max_bytes {
@@ -321,40 +318,40 @@ impl Log {
 
     /// The first position that is still there; None if the log is empty.
     pub fn first(&self) -> Option<u64> {
-        self.files().index.first()
+        self.segments().index.first()
     }
 
     /// The last position; None if the log is empty.
     pub fn last(&self) -> Option<u64> {
-        self.files().index.last()
+        self.segments().index.last()
     }
 
     /// The last position that was purged.
     pub fn purged(&self) -> Option<u64> {
-        self.files().index.purged()
+        self.segments().index.purged()
     }
 
     /// A named value.
     pub fn meta(&self, name: &str) -> Option<Vec<u8>> {
-        self.files().index.meta(name).map(<[u8]>::to_vec)
+        self.segments().index.meta(name).map(<[u8]>::to_vec)
     }
 
     /// Bytes on disk.
     pub fn disk_bytes(&self) -> u64 {
-        self.files().segments.values().map(|segment| segment.allocated()).sum()
+        self.segments().all.values().map(|segment| segment.disk_bytes()).sum()
     }
 
-    fn files(&self) -> MutexGuard<'_, Files> {
-        self.inner.files.lock().unwrap_or_else(PoisonError::into_inner)
+    fn segments(&self) -> MutexGuard<'_, Segments> {
+        self.inner.segments.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn check_disk(&self, files: &Files) -> Result<(), StorageError> {
+    fn check_disk(&self, segments: &Segments) -> Result<(), StorageError> {
         let again = || std::io::Error::other("its disk has failed before");
-        if files.failed { Err(self.failed("write the log")(again())) } else { Ok(()) }
-    }
-
-    fn failed(&self, action: &'static str) -> impl Fn(std::io::Error) -> StorageError + use<> {
-        StorageError::io(&self.inner.held.path, action)
+        if segments.failed {
+            Err(StorageError::io(&self.inner.held.path, "write the log")(again()))
+        } else {
+            Ok(())
+        }
     }
 
     fn damaged(&self, what: &str) -> StorageError {
@@ -362,23 +359,36 @@ impl Log {
     }
 }
 
-/// A new segment with its first frame, durable but for its name in the directory; and where the next frame goes.
+/// A new segment with its first frame, durable; and where the next frame goes.
 fn begin_segment(
-    directory: &Path,
-    number: u64,
+    address: Address,
     index: &Index,
     tells_margin: bool,
-) -> std::io::Result<(Arc<Segment>, u64)> {
-    let segment = Segment::create(directory, number)?;
+) -> Result<(Arc<dyn Segment>, u64), StorageError> {
+    let segment = address.clone().create()?;
     let mut first = frame::begin(1024);
     index.put_summary(&mut first);
-    if tells_margin {
-        ops::put_margin(&mut first, segment::MARGIN_BYTES);
+    if tells_margin && address.medium == Medium::Files {
+        ops::put_margin(&mut first, file_segment::MARGIN_BYTES);
     }
-    frame::seal(&mut first, number, 0);
-    segment.grow_for(first.len() as u64)?;
-    segment.sync()?;
+    frame::seal(&mut first, address.number, 0);
+    let end = first.len() as u64;
+    if !segment.grow_for(end)? {
+        segment.sync(0)?;
+    }
     segment.write(&first, 0)?;
-    segment.sync()?;
-    Ok((Arc::new(segment), first.len() as u64))
+    segment.sync(end)?;
+    sync_directory(&address.directory)?;
+    Ok((segment, end))
+}
+
+/// Says behind the last frame of a segment, which is durable, that another one follows: from here on its loss is noticed.
+fn end_segment(segment: &dyn Segment, end: u64) -> Result<(), StorageError> {
+    let mut last = frame::begin(1);
+    ops::put_end(&mut last);
+    frame::seal(&mut last, segment.number(), end);
+    if !segment.grow_for(end + last.len() as u64)? {
+        segment.sync(end)?;
+    }
+    segment.finish(&last, end)
 }

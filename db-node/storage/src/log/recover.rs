@@ -4,44 +4,79 @@
 //! have its first one. Such an end was never acknowledged, and is erased. Anything else that is not as it was written is
 //! damage: then nothing is changed.
 
-use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
 use agora_sabotage::Promise;
 
-use super::Files;
-use super::frame;
 use super::index::Index;
 use super::ops::{self, Op};
-use super::segment::{self, Segment};
+use super::segment::{Address, Contents, Segment};
+use super::{Segments, end_segment, frame, sled_segment};
 use crate::error::StorageError;
-use crate::sync::sync_all;
+use crate::identity::sync_directory;
 
-pub(super) fn recover(directory: &Path, home: &Path) -> Result<Files, StorageError> {
-    let failed = StorageError::io(home, "read the log");
+pub(super) fn recover(directory: &Path, home: &Path) -> Result<Segments, StorageError> {
     let damaged = |what: String| StorageError::damaged(home, what);
-    let numbers = numbers(directory, home)?;
-    let mut index = None;
-    let mut ends = BTreeMap::new();
-    let mut another_follows = false;
-    for (place, number) in numbers.iter().enumerate() {
-        let mut bytes = fs::read(segment::path(directory, *number)).map_err(&failed)?;
-        let is_last = place + 1 == numbers.len();
+    let (mut there, mut remains) = (Vec::new(), Vec::new());
+    for address in Address::list(directory, home)? {
+        match address.clone().open()? {
+            Some(segment) => there.push(segment),
+            None => remains.push(address),
+        }
+    }
+    let (index, mut found) = replay_all(there, home)?;
+    if let Some(position) = index.first_missing() {
+        return Err(damaged(format!("log position {position} is missing")));
+    }
+    remains.iter().try_for_each(sled_segment::remove_remains)?;
+    if let Some((begun, _)) = found.pop_if(|(_, last)| last.end == 0) {
+        // The crash came while it was begun: the one before is the last. Were it there again after another crash, the end of that
+        // one would be taken for damaged.
+        begun.remove()?;
+    }
+    // Also if none was removed: the name of the last one may not be durable yet.
+    sync_directory(directory)?;
+    let (active, last) = found.last().ok_or_else(|| damaged("its log is missing".into()))?;
+    let (active, end) = (Arc::clone(active), last.end as u64);
+    // What was found was perhaps never synced; what is promised from here on rests on it.
+    active.resume(last.durable as u64, end)?;
+    if let [.., (before, Replayed { ended: false, end, .. }), _] = &found[..] {
+        // The crash came before it said that the last one follows.
+        before.resume(*end as u64, *end as u64)?;
+        end_segment(&**before, *end as u64)?;
+    }
+    let all = found.into_iter().map(|(segment, _)| (segment.number(), segment)).collect();
+    Ok(Segments { index, all, active, end, durable: end, failed: false })
+}
+
+type Found = Vec<(Arc<dyn Segment>, Replayed)>;
+
+/// Applies the frames of all segments, if they are a log that a crash may have left.
+fn replay_all(segments: Vec<Arc<dyn Segment>>, home: &Path) -> Result<(Index, Found), StorageError> {
+    let damaged = |what: String| StorageError::damaged(home, what);
+    let is_missing_after =
+        |number: u64| damaged(format!("the segment of its log after {number:016x} is missing"));
+    if let Some(pair) = segments.windows(2).find(|pair| pair[0].number() + 1 != pair[1].number()) {
+        return Err(is_missing_after(pair[0].number()));
+    }
+    let (count, mut index, mut found) = (segments.len(), None, Found::new());
+    for segment in segments {
+        let (number, is_last) = (segment.number(), found.len() + 1 == count);
+        let Contents { mut bytes, durable } = segment.contents()?;
         if is_last && agora_sabotage::breaks(Promise::Durability) {
             // The end of who leaves out the syncs is a power cut.
-            let durable = frame::durable(&bytes, *number);
+            let durable = frame::durable(&bytes, number).max(durable);
             bytes.iter_mut().skip(durable).for_each(|byte| *byte = 0);
         }
-        let replayed = replay(&bytes, *number, &mut index).map_err(damaged)?;
+        let replayed = replay(&bytes, number, &mut index).map_err(damaged)?;
         let sound = match is_last {
-            true => !frame::was_durable_beyond(&bytes, replayed.end, *number),
+            true => !frame::was_durable_beyond(&bytes, replayed.end, number),
             false => replayed.end > 0 && frame::is_end_of_complete_segment(&bytes, replayed.end),
         };
         // The segment before says that this one follows only once its first frame is durable.
-        let lost_its_beginning = another_follows && replayed.end == 0;
-        if !sound || lost_its_beginning {
+        let lost_its_beginning = found.last().is_some_and(|(_, before)| before.ended) && replayed.end == 0;
+        if !sound || lost_its_beginning || replayed.end < durable {
             let what = format!("segment {number:016x} of its log is damaged at byte {}", replayed.end);
             return Err(damaged(what));
         }
@@ -50,61 +85,11 @@ pub(super) fn recover(directory: &Path, home: &Path) -> Result<Files, StorageErr
             return Err(damaged(what));
         }
         if replayed.ended && is_last {
-            return Err(damaged(format!("the segment of its log after {number:016x} is missing")));
+            return Err(is_missing_after(number));
         }
-        another_follows = replayed.ended;
-        ends.insert(*number, replayed);
+        found.push((segment, replayed));
     }
-    let index = index.ok_or_else(|| damaged("its log is missing".into()))?;
-    if let Some(position) = index.first_missing() {
-        return Err(damaged(format!("log position {position} is missing")));
-    }
-    open(directory, index, ends).map_err(&failed)?.ok_or_else(|| damaged("its log is missing".into()))
-}
-
-fn open(
-    directory: &Path,
-    index: Index,
-    mut found: BTreeMap<u64, Replayed>,
-) -> std::io::Result<Option<Files>> {
-    if let Some(begun) = found.last_entry().filter(|last| last.get().end == 0) {
-        // The crash came while it was begun: the one before is the last. Were it there again after another crash, the end of that
-        // one would be taken for damaged.
-        fs::remove_file(segment::path(directory, *begun.key()))?;
-        begun.remove();
-    }
-    // Also if none was removed: the name of the last one may not be durable yet.
-    sync_all(&fs::File::open(directory)?)?;
-    let mut segments = BTreeMap::new();
-    for number in found.keys() {
-        segments.insert(*number, Arc::new(Segment::open(directory, *number)?));
-    }
-    let last = segments.last_key_value().map(|(_, last)| Arc::clone(last)).zip(found.last_key_value());
-    let Some((active, (_, last))) = last else { return Ok(None) };
-    active.erase_from(last.end as u64)?;
-    // What was found was perhaps never synced; what is promised from here on rests on it. And if a sync has failed before, the
-    // system takes what it could not write for written: it does so only when it is written again.
-    active.write_again(last.durable as u64, last.end - last.durable)?;
-    active.sync()?;
-    let end = last.end as u64;
-    Ok(Some(Files { index, segments, active, end, durable: end, failed: false }))
-}
-
-/// The numbers of all segments, which have no gap.
-fn numbers(directory: &Path, home: &Path) -> Result<Vec<u64>, StorageError> {
-    let failed = StorageError::io(home, "read the log's directory");
-    let mut numbers = Vec::new();
-    for entry in fs::read_dir(directory).map_err(&failed)? {
-        let path = entry.map_err(&failed)?.path();
-        let unknown = || StorageError::damaged(home, format!("{} is no segment of its log", path.display()));
-        numbers.push(segment::number(&path).ok_or_else(unknown)?);
-    }
-    numbers.sort_unstable();
-    if let Some(pair) = numbers.windows(2).find(|pair| pair[0] + 1 != pair[1]) {
-        let what = format!("the segment of its log after {:016x} is missing", pair[0]);
-        return Err(StorageError::damaged(home, what));
-    }
-    Ok(numbers)
+    Ok((index.ok_or_else(|| damaged("its log is missing".into()))?, found))
 }
 
 struct Replayed {

@@ -1,160 +1,141 @@
-//! A segment's file. It is filled with zeros a little ahead of what is written, so that a sync has only data to write, and
-//! not the file's size and the place of its blocks as well.
-//!
-//! Nothing is written within a margin from its end, as far as that end is durable, and it never gets shorter. So no crash leaves a file
-//! with a frame in its margin: such a one was cut short, and may have lost what was acknowledged.
+//! A segment: a run of frames that is only ever written at its end, and goes as a whole. It lies in a file or in sled, and one log
+//! may have some of each.
 
-use std::fs::File;
-use std::io;
-use std::ops::Range;
-use std::os::unix::fs::FileExt;
+use std::fmt::Debug;
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Arc;
 
-use crate::large_file::LargeFile;
-use crate::sync::sync_data;
+use super::file_segment::FileSegment;
+use super::sled_segment::SledSegment;
+use crate::error::StorageError;
 
-/// How far ahead: half as far at least, so that the syncs that come anyway make its length durable in time.
-const AHEAD_BYTES: u64 = 1 << 20;
-/// How long the margin is.
-pub(super) const MARGIN_BYTES: u64 = 4 << 10;
-/// So many are written at a time. Linux keeps what one call wrote as one piece of its cache, and walks through all of that piece at
-/// each later write into it, and at each sync.
-static ZEROS: [u8; 32 << 10] = [0; 32 << 10];
+/// A segment takes no more frames once it has this many bytes.
+pub(super) const SEGMENT_BYTES: u64 = 8 << 20;
 
-#[derive(Debug)]
-pub(super) struct Segment {
-    pub(super) number: u64,
-    file: File,
-    /// The same file once it is removed for good: nobody waits while its room is given back.
-    removed: OnceLock<LargeFile>,
-    /// The same file, opened once more: the system tells of an error once for each time that a file was opened.
-    again: File,
-    allocated: AtomicU64,
-    /// No crash leaves it shorter than this.
-    durable_length: AtomicU64,
+/// What a log keeps its entries and named values in.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Medium {
+    /// Plain files. A sync is one write and one fdatasync.
+    #[default]
+    Files,
+    /// sled databases. A sync wakes sled's threads and waits for the disk twice, and entries take three times their size.
+    Sled,
 }
 
-const EXTENSION: &str = "log";
+/// Frames by their offsets. Only syncs and reads may happen beside anything else.
+pub(super) trait Segment: Debug + Send + Sync {
+    /// Its place among the others, from 1 on.
+    fn number(&self) -> u64;
+    /// What it lies in.
+    fn medium(&self) -> Medium;
+    /// All that there is of it, for a start.
+    fn contents(&self) -> Result<Contents, StorageError>;
+    /// Makes it go on behind `end`, and durable up to there, as it was up to `durable` for certain.
+    fn resume(&self, durable: u64, end: u64) -> Result<(), StorageError>;
+
+    /// Has it grow so that it is ahead of what is to end there. Tells whether that may be written at once, and not only after a sync.
+    fn grow_for(&self, end: u64) -> Result<bool, StorageError>;
+    /// Writes a frame there, where it has grown for one.
+    fn write(&self, frame: &[u8], offset: u64) -> Result<(), StorageError>;
+    /// Writes its last frame so that kill -9 does not take it, though a power failure may.
+    fn finish(&self, frame: &[u8], offset: u64) -> Result<(), StorageError>;
+    /// Leaves proof that it is durable as far as this empty frame says, which the next frame may take the place of.
+    fn vouch(&self, frame: &[u8], offset: u64) -> Result<(), StorageError>;
+    /// Makes durable what was written, which are whole frames up to this offset at least.
+    fn sync(&self, upto: u64) -> Result<(), StorageError>;
+    /// The same for somebody else at the same time. Both hear of an error.
+    fn sync_apart(&self, upto: u64) -> Result<(), StorageError>;
+    /// Bytes that were written.
+    fn read(&self, offset: u64, length: usize) -> Result<Vec<u8>, StorageError>;
+
+    /// Whether the frame behind this offset is for the next segment.
+    fn is_full(&self, end: u64) -> bool;
+    /// Bytes on disk.
+    fn disk_bytes(&self) -> u64;
+    /// Removes it for good, or what an earlier attempt has left of it. Who holds it may go on reading.
+    fn remove(&self) -> Result<(), StorageError>;
+}
+
+/// What is found of a segment.
+pub(super) struct Contents {
+    /// Its frames, the last of which may not be whole, and perhaps zeros.
+    pub(super) bytes: Vec<u8>,
+    /// Up to where it was durable, as far as anything but its frames tells.
+    pub(super) durable: usize,
+}
 
 /// Where a segment is.
-pub(super) fn path(directory: &Path, number: u64) -> PathBuf {
-    directory.join(format!("{number:016x}.{EXTENSION}"))
+#[derive(Clone, Debug)]
+pub(super) struct Address {
+    /// The data directory, for errors.
+    pub(super) home: PathBuf,
+    /// The log's directory.
+    pub(super) directory: PathBuf,
+    pub(super) number: u64,
+    pub(super) medium: Medium,
 }
 
-/// The number of the segment in a file of this name.
-pub(super) fn number(path: &Path) -> Option<u64> {
-    let name = path.file_stem()?.to_str().filter(|name| name.len() == 16)?;
-    let number = u64::from_str_radix(name, 16).ok()?;
-    (path.extension()? == EXTENSION && number > 0).then_some(number)
+impl Medium {
+    fn extension(self) -> &'static str {
+        match self {
+            Medium::Files => "log",
+            Medium::Sled => "sled",
+        }
+    }
 }
 
-impl Segment {
-    /// Creates a segment; what an earlier attempt has left is overwritten.
-    pub(super) fn create(directory: &Path, number: u64) -> io::Result<Segment> {
-        agora_sabotage::room()?;
-        let file = File::options()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .open(path(directory, number))?;
-        let again = File::open(path(directory, number))?;
-        Ok(Segment {
-            number,
-            file,
-            removed: OnceLock::new(),
-            again,
-            allocated: 0.into(),
-            durable_length: 0.into(),
+impl Address {
+    /// Of all that lies in a log's directory, by number.
+    pub(super) fn list(directory: &Path, home: &Path) -> Result<Vec<Address>, StorageError> {
+        let failed = StorageError::io(home, "read the log's directory");
+        let mut all = Vec::new();
+        for entry in fs::read_dir(directory).map_err(&failed)? {
+            let path = entry.map_err(&failed)?.path();
+            let unknown =
+                || StorageError::damaged(home, format!("{} is no segment of its log", path.display()));
+            let (number, medium) = Self::parse(&path).ok_or_else(unknown)?;
+            all.push(Address { home: home.to_owned(), directory: directory.to_owned(), number, medium });
+        }
+        all.sort_unstable_by_key(|address| address.number);
+        Ok(all)
+    }
+
+    fn parse(path: &Path) -> Option<(u64, Medium)> {
+        let name = path.file_stem()?.to_str().filter(|name| name.len() == 16)?;
+        let number = u64::from_str_radix(name, 16).ok().filter(|number| *number > 0)?;
+        let extension = path.extension()?;
+        let medium = [Medium::Files, Medium::Sled].into_iter().find(|it| it.extension() == extension)?;
+        Some((number, medium))
+    }
+
+    pub(super) fn path(&self) -> PathBuf {
+        self.directory.join(format!("{:016x}.{}", self.number, self.medium.extension()))
+    }
+
+    /// An empty segment there.
+    pub(super) fn create(self) -> Result<Arc<dyn Segment>, StorageError> {
+        agora_sabotage::room().map_err(self.failed("begin a segment of the log"))?;
+        Ok(match self.medium {
+            Medium::Files => Arc::new(FileSegment::create(self)?),
+            Medium::Sled => Arc::new(SledSegment::create(self)?),
         })
     }
 
-    /// Opens a segment as it is.
-    pub(super) fn open(directory: &Path, number: u64) -> io::Result<Segment> {
-        let file = File::options().read(true).write(true).open(path(directory, number))?;
-        let again = File::open(path(directory, number))?;
-        let allocated = file.metadata()?.len().into();
-        Ok(Segment { number, file, removed: OnceLock::new(), again, allocated, durable_length: 0.into() })
+    /// The segment that is there; none if there is only what a crash has left of its creation or removal.
+    pub(super) fn open(self) -> Result<Option<Arc<dyn Segment>>, StorageError> {
+        Ok(match self.medium {
+            Medium::Files => Some(Arc::new(FileSegment::open(self)?)),
+            Medium::Sled => SledSegment::open(self)?.map(|segment| Arc::new(segment) as _),
+        })
     }
 
-    /// Leaves nothing but zeros behind this offset. Also where there seem to be some: after a sync that failed, the disk may have
-    /// something else than the system says.
-    pub(super) fn erase_from(&self, end: u64) -> io::Result<()> {
-        self.write_zeros(end..self.allocated())
+    pub(super) fn failed(&self, action: &'static str) -> impl Fn(std::io::Error) -> StorageError {
+        move |source| StorageError::io(&self.home, action)(source)
     }
+}
 
-    /// Has it grow so that it is ahead of what is to end there. One at a time.
-    pub(super) fn grow_for(&self, end: u64) -> io::Result<()> {
-        let allocated = self.allocated();
-        if end + AHEAD_BYTES / 2 > allocated {
-            agora_sabotage::room()?;
-            let length = allocated.max(end) + AHEAD_BYTES;
-            self.write_zeros(allocated..length)?;
-            self.allocated.store(length, Ordering::Release);
-        }
-        Ok(())
-    }
-
-    fn write_zeros(&self, range: Range<u64>) -> io::Result<()> {
-        let piece = |at: u64| &ZEROS[..(range.end - at).min(ZEROS.len() as u64) as usize];
-        range.clone().step_by(ZEROS.len()).try_for_each(|at| self.file.write_all_at(piece(at), at))
-    }
-
-    /// Whether what ends there may be written. It may once the segment has grown for it, and was synced after that.
-    pub(super) fn has_room_for(&self, end: u64) -> bool {
-        end + MARGIN_BYTES <= self.durable_length.load(Ordering::Relaxed)
-    }
-
-    /// Writes there, where it has room. One at a time.
-    pub(super) fn write(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        debug_assert!(self.has_room_for(offset + bytes.len() as u64), "a write into the margin");
-        if let Err(full) = agora_sabotage::room() {
-            // What still fits is written, as on a disk that is full.
-            self.file.write_all_at(&bytes[..bytes.len() / 2], offset)?;
-            return Err(full);
-        }
-        self.file.write_all_at(bytes, offset)
-    }
-
-    /// Writes what is there once more, in its place.
-    pub(super) fn write_again(&self, offset: u64, length: usize) -> io::Result<()> {
-        self.file.write_all_at(&self.read(offset, length)?, offset)
-    }
-
-    pub(super) fn sync(&self) -> io::Result<()> {
-        self.sync_by(&self.file)
-    }
-
-    /// The same for somebody else at the same time. Both hear of an error.
-    pub(super) fn sync_apart(&self) -> io::Result<()> {
-        self.sync_by(&self.again)
-    }
-
-    fn sync_by(&self, file: &File) -> io::Result<()> {
-        let length = self.allocated();
-        agora_sabotage::sync()?;
-        sync_data(file)?;
-        self.durable_length.fetch_max(length, Ordering::Relaxed);
-        Ok(())
-    }
-
-    pub(super) fn read(&self, offset: u64, length: usize) -> io::Result<Vec<u8>> {
-        let mut bytes = vec![0; length];
-        self.file.read_exact_at(&mut bytes, offset)?;
-        Ok(bytes)
-    }
-
-    /// Its removal is durable. Before that it must not shrink: it might come back.
-    pub(super) fn note_removed(&self) {
-        if let Ok(file) = self.file.try_clone() {
-            self.removed.get_or_init(|| LargeFile(file));
-        }
-    }
-
-    /// Bytes on disk.
-    pub(super) fn allocated(&self) -> u64 {
-        self.allocated.load(Ordering::Acquire)
-    }
+/// Of a removal: what is gone already needs none.
+pub(super) fn unless_gone(removed: std::io::Result<()>) -> std::io::Result<()> {
+    removed.or_else(|error| if error.kind() == std::io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }

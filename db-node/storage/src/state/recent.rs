@@ -33,8 +33,8 @@ const IS_EXTENT: u8 = 2;
 /// The database. All clones are the same.
 #[derive(Clone, Debug)]
 pub(super) struct Recent {
-    database: Database,
     tree: sled::Tree,
+    database: Arc<Database>,
     end: Arc<Mutex<End>>,
     bulk: Arc<Bulk>,
     /// The data directory, for errors.
@@ -164,7 +164,7 @@ impl Recent {
     fn over(database: Database, path: &Path, directory: &Path) -> Result<Recent, StorageError> {
         let bulk = Arc::new(Bulk::open(path).map_err(StorageError::io(directory, "open the state"))?);
         let tree = database.with(|sled| sled.open_tree(TREE))?;
-        Ok(Recent { database, tree, end: Arc::default(), bulk, directory: directory.into() })
+        Ok(Recent { tree, database: database.into(), end: Arc::default(), bulk, directory: directory.into() })
     }
 
     /// The end of the last batch that is complete. What there is behind it goes: a crash has cut it off.
