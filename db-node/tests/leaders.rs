@@ -81,11 +81,13 @@ async fn leader(database: &Database<Product>) -> String {
                 && let Some(agora_proto::database::status_reply::Group::Raft(raft)) = status.group
                 && status.ready
             {
-                leaders.push(raft.leader);
+                leaders.push((raft.leader, raft.group));
             }
         }
         if leaders.len() == NODES && leaders.iter().all(|leader| *leader == leaders[0]) {
-            return leaders.remove(0);
+            let (leader, group) = leaders.remove(0);
+            assert_ne!(group, 0, "clients tell foundings apart by it");
+            return leader;
         }
         assert!(Instant::now() < until, "no leader that all follow: {leaders:?}");
         tokio::time::sleep(Duration::from_millis(5)).await;

@@ -309,7 +309,7 @@ impl Group {
             Kind::Command => call::Body::Command(body),
             Kind::Query => call::Body::Query(body),
         };
-        // Those that have failed at once are no sign that nodes need more time.
+        // Those that were refused or broke off are no sign that nodes need more time.
         let doublings = attempts.silent.len().saturating_sub(1).min(10);
         let patience = self.options.attempt_timeout.saturating_mul(1 << doublings);
         let until = match self.options.only_node {

@@ -49,53 +49,59 @@ impl Leader {
     }
 }
 
-/// What a node's status adds to what is known.
-#[derive(Debug, PartialEq, Eq)]
-enum News {
-    Leads(usize),
-    NobodyLeads,
-    /// The group was founded anew, and counts its terms and its log from the beginning.
-    FoundedAnew,
-    Nothing,
-}
-
-/// What has been heard of terms: a node that is cut off from the others goes on telling of an old leader.
+/// Which founding of the group is followed, and how far it is known to have come.
 #[derive(Default)]
-struct Terms {
-    /// The latest in which somebody was known to lead.
-    latest: u64,
-    /// The nodes that have told of the leader of an earlier one since anybody has told of that one's.
-    behind: BTreeSet<usize>,
+struct Followed {
+    /// 0 as long as no node has told one.
+    name: u64,
+    /// The latest in which somebody was known to lead: a node that is cut off from the others goes on telling of an old leader.
+    term: u64,
+    /// The nodes that have told another name when they were last asked.
+    strangers: BTreeSet<usize>,
 }
 
-impl Terms {
-    /// Weighs what one of so many nodes has said, if anything: its term, and who leads in it.
-    fn weigh(
+impl Followed {
+    /// Takes in what the node in this place has said, if anything. Tells whether that was who leads.
+    fn hear(
         &mut self,
         asked: usize,
-        said: Option<(u64, Option<usize>)>,
-        nodes: usize,
-        hint: Option<usize>,
-    ) -> News {
-        match said {
-            Some((term, Some(leader))) if term >= self.latest => {
-                *self = Terms { latest: term, ..Terms::default() };
-                News::Leads(leader)
-            }
-            Some((_, Some(_))) => {
-                self.behind.insert(asked);
-                // Of any majority one has voted in the latest term.
-                if 2 * self.behind.len() <= nodes {
-                    return News::Nothing;
-                }
-                *self = Terms::default();
-                News::FoundedAnew
-            }
-            Some((term, None)) if term > self.latest => News::NobodyLeads,
-            // That a follower is unwell says nothing of its leader.
-            _ if hint == Some(asked) => News::NobodyLeads,
-            _ => News::Nothing,
+        told: Option<RaftStatus>,
+        leader: &Leader,
+        nodes: &Nodes,
+        came: impl Fn(Arc<Node>),
+    ) -> bool {
+        let told = told.filter(|raft| self.is_or_becomes(raft.group, asked, nodes));
+        if let Some(raft) = &told {
+            nodes.learn(raft.members_since, &raft.members).into_iter().for_each(came);
         }
+        match told.map(|raft| (raft.term, nodes.place_of(&raft.leader))) {
+            Some((term, Some(leads))) if term >= self.term => {
+                self.term = term;
+                leader.learn(Some(leads));
+                return true;
+            }
+            Some((term, None)) if term > self.term => leader.learn(None),
+            _ if leader.index() == Some(asked) => leader.learn(None),
+            // That a follower is unwell says nothing of its leader.
+            _ => {}
+        }
+        false
+    }
+
+    /// Whether a node that tells this name is of the group. One that was founded anew is followed once most nodes belong to it.
+    fn is_or_becomes(&mut self, name: u64, asked: usize, nodes: &Nodes) -> bool {
+        if [0, self.name].contains(&name) {
+            self.strangers.remove(&asked);
+            return true;
+        }
+        self.strangers.insert(asked);
+        let present = nodes.all().iter().filter(|node| !node.was_let_go()).count();
+        let is_followed = self.name == 0 || 2 * self.strangers.len() > present;
+        if is_followed {
+            *self = Followed { name, ..Followed::default() };
+            nodes.believe_any_age();
+        }
+        is_followed
     }
 }
 
@@ -109,7 +115,7 @@ pub(crate) async fn watch(
     stop: CancellationToken,
 ) {
     let watched = async {
-        let mut terms = Terms::default();
+        let mut followed = Followed::default();
         for turn in 0_usize.. {
             let all = nodes.all();
             let present: Vec<_> = all.iter().enumerate().filter(|(_, node)| !node.was_let_go()).collect();
@@ -119,18 +125,8 @@ pub(crate) async fn watch(
                     Ok(channel) => ask(channel).await,
                     Err(_) => None,
                 };
-                let said = told.map(|raft| {
-                    nodes.learn(raft.members_since, &raft.members).into_iter().for_each(&came);
-                    (raft.term, nodes.place_of(&raft.leader))
-                });
-                match terms.weigh(asked, said, present.len(), leader.index()) {
-                    News::Leads(index) => {
-                        leader.learn(Some(index));
-                        pause = ASK_AGAIN;
-                    }
-                    News::NobodyLeads => leader.learn(None),
-                    News::FoundedAnew => nodes.believe_any_age(),
-                    News::Nothing => {}
+                if followed.hear(asked, told, &leader, &nodes, &came) {
+                    pause = ASK_AGAIN;
                 }
             }
             tokio::select! {
@@ -161,27 +157,62 @@ pub(crate) async fn ask_for_group(channel: Channel) -> Option<Group> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
+    use agora_proto::database::RaftMember;
+
     use super::*;
 
-    #[test]
-    fn a_leader_is_forgotten_if_it_is_unwell_itself_or_a_later_term_has_begun() {
-        let mut terms = Terms::default();
-        let mut weigh = |asked, said| terms.weigh(asked, said, 5, Some(2));
-        assert_eq!(weigh(0, Some((7, Some(2)))), News::Leads(2));
-        for unwell in [None, Some((7, None)), Some((3, None))] {
-            assert_eq!((weigh(1, unwell), weigh(2, unwell)), (News::Nothing, News::NobodyLeads));
+    struct Client(Followed, Leader, Nodes);
+
+    impl Client {
+        /// Of three nodes, which are called by their places.
+        fn new() -> Client {
+            let nodes = (0..3).map(|n| Arc::new(Node::new(n.to_string(), ([127, 0, 0, 1], n).into())));
+            Client(Followed::default(), Leader::unknown(), Nodes::new(nodes.collect(), BTreeMap::new()))
         }
-        assert_eq!(weigh(1, Some((8, None))), News::NobodyLeads);
+
+        /// Whom it takes for the leader afterwards.
+        fn hears(&mut self, asked: usize, told: Option<RaftStatus>) -> Option<usize> {
+            self.0.hear(asked, told, &self.1, &self.2, drop);
+            self.1.index()
+        }
+    }
+
+    fn status(term: u64, leader: &str) -> Option<RaftStatus> {
+        Some(RaftStatus { term, leader: leader.into(), ..RaftStatus::default() })
     }
 
     #[test]
-    fn an_earlier_term_is_believed_of_a_majority_only() {
-        let mut terms = Terms::default();
-        let mut weigh = |asked, term| terms.weigh(asked, Some((term, Some(4))), 5, None);
-        for _ in 0..3 {
-            assert_eq!(weigh(0, 7), News::Leads(4));
-            assert_eq!([3, 4, 3].map(|cut_off| weigh(cut_off, 1)), [const { News::Nothing }; 3]);
+    fn a_leader_is_forgotten_if_it_is_unwell_itself_or_a_later_term_has_begun() {
+        let mut client = Client::new();
+        for unwell in [None, status(7, ""), status(3, "1")] {
+            assert_eq!(client.hears(0, status(7, "2")), Some(2));
+            assert_eq!(client.hears(1, unwell.clone()), Some(2));
+            assert_eq!(client.hears(2, unwell), None);
         }
-        assert_eq!([0, 1].map(|asked| weigh(asked, 1)), [News::FoundedAnew, News::Leads(4)]);
+        client.hears(0, status(7, "2"));
+        assert_eq!(client.hears(1, status(8, "")), None);
+    }
+
+    #[test]
+    fn a_group_that_was_founded_anew_is_followed_whatever_is_left_of_the_old_one() {
+        let of = |group, members_since, term, leader: &str, names: &str| {
+            let member = |name: char| RaftMember {
+                name: name.into(),
+                address: "127.0.0.1:9".into(),
+                votes: true,
+                seat: 0,
+            };
+            let members = names.chars().map(member).collect();
+            status(term, leader).map(|status| RaftStatus { group, members_since, members, ..status })
+        };
+        let (old, new) = (of(11, 50_000, 7, "0", "012"), of(22, 9, 1, "3", "0123"));
+        let mut client = Client::new();
+        assert_eq!(client.hears(0, old.clone()), Some(0));
+        assert_eq!(client.hears(1, new.clone()), Some(0), "one of three");
+        assert_eq!(client.hears(0, old.clone()), Some(0));
+        assert_eq!(client.hears(2, new), Some(3));
+        assert_eq!(client.hears(0, old), Some(3));
     }
 }

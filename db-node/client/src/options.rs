@@ -8,7 +8,7 @@ use std::time::Duration;
 pub struct Options {
     /// Calls under way at a time; beyond it a call fails at once with `Overloaded`, or waits if it is a patient one.
     pub calls_max: usize,
-    /// How long one node may take to answer before another one is asked too. Doubles with each repeat after the first.
+    /// How long one node may take to answer before another one is asked too. Doubles with each further node that leaves the call's fate open.
     pub attempt_timeout: Duration,
     /// How long it may take to open a stream to a node.
     pub connect_timeout: Duration,

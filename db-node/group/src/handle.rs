@@ -157,6 +157,8 @@ pub enum Protocol {
         members: Vec<RaftMember>,
         /// One more than the log position of these members, if that is applied; else 0.
         members_since: u64,
+        /// What the group is called, which is different for each founding; 0 if that is not known.
+        group: u64,
     },
 }
 

@@ -79,8 +79,9 @@ fn describe(status: &GroupStatus, file: &BTreeMap<usize, String>) -> StatusReply
                 })
                 .collect(),
         }),
-        Protocol::Raft { term, leader, role, voters, learners, members, members_since } => {
+        Protocol::Raft { term, leader, role, voters, learners, members, members_since, group } => {
             status_reply::Group::Raft(RaftStatus {
+                group: *group,
                 members_since: *members_since,
                 members: members
                     .iter()

@@ -33,7 +33,8 @@ impl Directory {
     /// Opens the data directory of a node, or creates it if there is nothing there.
     ///
     /// # Errors
-    /// It is in use, damaged, foreign or no data directory; or the file system refused. Then nothing was changed.
+    /// It is in use, damaged, foreign or no data directory; or the file system refused. Then nothing was changed, but for what sled
+    /// writes whenever it is opened.
     pub fn open(path: impl AsRef<Path>, identity: &Identity) -> Result<Directory, StorageError> {
         Self::open_with(path, identity, Medium::default())
     }

@@ -27,6 +27,11 @@ pub(crate) fn told(name: u64) -> u64 {
     if name == NONE { NOT_KNOWN } else { name }
 }
 
+/// The name, or [`NONE`] if it is not known.
+pub(crate) fn known(name: u64) -> u64 {
+    if name == NOT_KNOWN { NONE } else { name }
+}
+
 /// Whether these are certainly two groups.
 pub(crate) fn differ(one: u64, other: u64) -> bool {
     let is_recovered = (one | other) & RECOVERED != 0;

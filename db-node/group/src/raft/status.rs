@@ -7,6 +7,7 @@ use openraft::ServerState;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use super::group_name;
 use super::log_store::LogStore;
 use super::types::{Member, Membership, NodeId};
 use super::view::{Metrics, SILENCE, View};
@@ -27,7 +28,7 @@ pub(crate) fn current(view: &View, log: &LogStore, applied: &watch::Receiver<u64
     let (first, last, committed) = log.positions();
     let applied = *applied.borrow();
     let metrics = view.metrics();
-    let (mut protocol, mut not_ready_because) = (protocol(&metrics), why_not_ready(view, &metrics));
+    let (mut protocol, mut not_ready_because) = (protocol(view, &metrics), why_not_ready(view, &metrics));
     // openraft says so only when the vote for somebody else is on disk, and a disk may stand still.
     if metrics.state == ServerState::Leader
         && log.vote() > Some(metrics.vote)
@@ -103,7 +104,7 @@ fn why_behind(view: &View, metrics: &Metrics) -> Option<String> {
     }
 }
 
-fn protocol(metrics: &Metrics) -> Protocol {
+fn protocol(view: &View, metrics: &Metrics) -> Protocol {
     let stored = &metrics.membership_config;
     let applied = *stored.log_id() <= metrics.last_applied;
     let members_since = stored.log_id().filter(|_| applied).map_or(0, |id| id.index + 1);
@@ -126,6 +127,7 @@ fn protocol(metrics: &Metrics) -> Protocol {
         learners: seats(&mut membership.learner_ids()),
         members: members(membership),
         members_since,
+        group: group_name::known(view.links.group()),
     }
 }
 

@@ -204,7 +204,7 @@ impl Log {
     }
 
     /// Removes the segments of which nothing is left, the oldest first: whatever interrupts it, the rest is without gaps. Nobody else
-    /// waits for it.
+    /// waits for it, but in sled for one sync.
     fn remove_purged(&self) -> Result<(), StorageError> {
         let _removing = self.inner.removing.lock().unwrap_or_else(PoisonError::into_inner);
         let segments = self.segments();

@@ -2,7 +2,7 @@
 //!
 //! A crash may have come between any two writes, so the last segment may end with frames that are not whole, or may not even
 //! have its first one. Such an end was never acknowledged, and is erased. Anything else that is not as it was written is
-//! damage: then nothing is changed.
+//! damage: then nothing is erased or removed.
 
 use std::path::Path;
 use std::sync::Arc;
