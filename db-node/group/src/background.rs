@@ -1,6 +1,6 @@
 //! Long work that is to leave the processors to those who serve: loading a snapshot.
 //!
-//! That takes six threads. Where members share a machine, a write would wait behind them at each of the dozen threads that it passes.
+//! That takes two threads. Where members share a machine, a write would wait behind them at each of the dozen threads that it passes.
 
 /// In steps of niceness. That leaves a thread all the time that nobody wants, and an eighth of what one gets that serves: it
 /// never stands still.

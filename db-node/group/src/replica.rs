@@ -12,7 +12,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use agora_machine::{CorruptRecord, Malformed, Record, Timestamp};
-use agora_storage::{StateStore, StorageError};
+use agora_storage::{Block, StateStore, StorageError};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -53,8 +53,8 @@ const QUERIES_TOGETHER: usize = 16;
 const GATHER: Duration = Duration::from_millis(200);
 /// How many commands the store may lag behind memory; whoever applies more helps to write.
 const LAG_COMMANDS_MAX: usize = 16_384;
-/// How many records are handed over at a time from the thread that reads the store to the one that loads the machine.
-const LOAD_RECORDS: usize = 1024;
+/// How many blocks the thread that reads the store may be ahead of the one that loads the machine.
+const BLOCKS_AHEAD: usize = 32;
 /// How long a position is waited for, of which a checksum is wanted.
 const AWAITED_FOR: Duration = Duration::from_secs(3);
 
@@ -458,69 +458,25 @@ fn save_when_woken(core: &Core, woken: &Receiver<()>, stopped: &Receiver<()>) {
 
 /// Loads all records: one thread reads the store while this one builds the machine.
 fn load(kind: MachineKind, store: &dyn StateDisk) -> Result<Box<dyn AnyMachine>, ReplicaError> {
-    let records = store.records();
-    let (full, filled) = mpsc::sync_channel::<Result<Vec<Record>, StorageError>>(8);
-    // The receiver goes with the closure: who still sends when loading has failed would wait forever.
+    let mut blocks = store.blocks();
+    let (full, filled) = mpsc::sync_channel(BLOCKS_AHEAD);
+    // The receiver goes with the closure: who still sends when loading has ended would wait forever.
     std::thread::scope(move |scope| {
-        scope.spawn(move || read_all(records, &full));
+        scope.spawn(move || {
+            blocks.try_for_each(|block| {
+                let goes_on = block.is_ok();
+                (full.send(block).is_ok() && goes_on).then_some(())
+            })
+        });
         let mut failure = None;
-        let mut records =
-            filled.iter().map_while(|chunk| chunk.map_err(|error| failure = Some(error)).ok()).flatten();
+        let blocks = filled.iter().map_while(|block| block.map_err(|error| failure = Some(error)).ok());
+        let mut records = blocks.flat_map(Block::into_records).map(|(key, value)| Record { key, value });
         let loaded = (kind.load)(&mut records);
         match failure {
             Some(failure) => Err(failure.into()),
             None => Ok(loaded?),
         }
     })
-}
-
-fn read_all(
-    records: impl Iterator<Item = Result<(Vec<u8>, Vec<u8>), StorageError>>,
-    full: &SyncSender<Result<Vec<Record>, StorageError>>,
-) {
-    let mut chunk = Chunk::default();
-    for record in records {
-        match record {
-            Ok((key, value)) => chunk.push(&key, &value),
-            Err(error) => {
-                // If nobody takes it, loading has failed for another reason.
-                let _ = full.send(Err(error));
-                return;
-            }
-        }
-        if chunk.ends.len() == LOAD_RECORDS && full.send(Ok(std::mem::take(&mut chunk).records())).is_err() {
-            return;
-        }
-    }
-    let _ = full.send(Ok(chunk.records()));
-}
-
-/// Records that are handed over together, in one piece of memory: to have two for each made by one thread and freed by another
-/// takes longer than to read them.
-#[derive(Default)]
-struct Chunk {
-    bytes: Vec<u8>,
-    /// Where each record's key and value end.
-    ends: Vec<(usize, usize)>,
-}
-
-impl Chunk {
-    fn push(&mut self, key: &[u8], value: &[u8]) {
-        self.bytes.extend_from_slice(key);
-        let key_end = self.bytes.len();
-        self.bytes.extend_from_slice(value);
-        self.ends.push((key_end, self.bytes.len()));
-    }
-
-    fn records(self) -> Vec<Record> {
-        let (bytes, mut start) = (Bytes::from(self.bytes), 0);
-        let record = |(key_end, end)| {
-            let record = Record { key: bytes.slice(start..key_end), value: bytes.slice(key_end..end) };
-            start = end;
-            record
-        };
-        self.ends.into_iter().map(record).collect()
-    }
 }
 
 #[cfg(test)]

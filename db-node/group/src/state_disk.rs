@@ -3,10 +3,10 @@
 use std::fmt::Debug;
 
 use agora_machine::Changes;
-use agora_storage::{Compaction, KeyValue, StagedState, StateStore, StorageError};
+use agora_storage::{Block, Compaction, StagedState, StateStore, StorageError};
 
 /// Records that are found again.
-pub(crate) type Found = Box<dyn Iterator<Item = Result<KeyValue, StorageError>> + Send>;
+pub(crate) type Found = Box<dyn Iterator<Item = Result<Block, StorageError>> + Send>;
 
 /// A durable store of records, with the position that they lead to.
 pub(crate) trait StateDisk: Debug + Send + Sync {
@@ -16,8 +16,8 @@ pub(crate) trait StateDisk: Debug + Send + Sync {
     fn sync(&self) -> Result<(), StorageError>;
     /// See [`StateStore::position`].
     fn position(&self) -> Option<Vec<u8>>;
-    /// See [`StateStore::records`].
-    fn records(&self) -> Found;
+    /// See [`StateStore::blocks`].
+    fn blocks(&self) -> Found;
     /// See [`StateStore::stage`].
     fn stage(&self) -> Result<Box<dyn Staged>, StorageError>;
     /// See [`StateStore::is_worth_compaction`].
@@ -47,8 +47,8 @@ impl StateDisk for StateStore {
         StateStore::position(self)
     }
 
-    fn records(&self) -> Found {
-        Box::new(StateStore::records(self))
+    fn blocks(&self) -> Found {
+        Box::new(StateStore::blocks(self))
     }
 
     fn stage(&self) -> Result<Box<dyn Staged>, StorageError> {

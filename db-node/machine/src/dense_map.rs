@@ -5,6 +5,7 @@
 //! gone take no room, and the values lie in its leaves themselves. Clones share all until they change it, leaf by leaf.
 
 use std::marker::PhantomData;
+use std::mem::take;
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
@@ -33,6 +34,9 @@ impl Serial for u64 {
 
 /// Places in a node of the trie.
 const WIDTH: u128 = u64::BITS as u128;
+
+/// Who goes through a node has the child fetched that comes so many later.
+const ITERATED_AHEAD: usize = 6;
 
 /// A key's block, its leaf's place in that, and its own place in the leaf.
 fn path(key: impl Serial) -> (u128, u32, u32) {
@@ -122,6 +126,10 @@ impl<K: Serial, V: Clone> DenseMap<K, V> {
         self.len += usize::from(is_new);
     }
 
+    pub(crate) fn appender(&mut self) -> Appender<'_, K, V> {
+        Appender { map: self, at: (0, 0), taken: 0, values: Vec::new() }
+    }
+
     /// Removes a key; its value is returned.
     pub fn remove(&mut self, key: &K) -> Option<V> {
         let (block, leaf, place) = path(*key);
@@ -152,30 +160,54 @@ impl<K: Serial, V: Clone> DenseMap<K, V> {
 /// Keys that come in their order are taken in leaf by leaf, which is several times quicker than one by one.
 impl<K: Serial, V: Clone> Extend<(K, V)> for DenseMap<K, V> {
     fn extend<I: IntoIterator<Item = (K, V)>>(&mut self, entries: I) {
-        let mut entries = entries.into_iter().peekable();
-        let mut values = Vec::new();
-        while let Some((key, value)) = entries.next() {
-            let (block, leaf, place) = path(key);
-            if self.blocks.get(&block).is_some_and(|leaves| leaves.get(leaf).is_some()) {
-                self.insert(key, value);
-                continue;
+        let mut appender = self.appender();
+        entries.into_iter().for_each(|(key, value)| appender.insert(key, value));
+    }
+}
+
+/// Inserts into a map, leaf by leaf as long as keys come in their order. All is in when it is dropped.
+pub(crate) struct Appender<'a, K: Serial, V: Clone> {
+    map: &'a mut DenseMap<K, V>,
+    /// The block and the place of a leaf that the map lacks.
+    at: (u128, u32),
+    /// What that leaf has so far.
+    taken: u64,
+    values: Vec<Option<V>>,
+}
+
+impl<K: Serial, V: Clone> Appender<'_, K, V> {
+    #[inline]
+    pub(crate) fn insert(&mut self, key: K, value: V) {
+        let (block, leaf, place) = path(key);
+        if self.values.is_empty() || self.at != (block, leaf) || self.taken >> place != 0 {
+            self.finish_leaf();
+            if self.map.blocks.get(&block).is_some_and(|leaves| leaves.get(leaf).is_some()) {
+                return self.map.insert(key, value);
             }
-            let mut taken = 1_u64 << place;
-            values.push(value);
-            while let Some((key, value)) = entries.next_if(|(key, _)| {
-                let (its_block, its_leaf, its_place) = path(*key);
-                (its_block, its_leaf) == (block, leaf) && taken >> its_place == 0
-            }) {
-                taken |= 1 << path(key).2;
-                values.push(value);
-            }
-            self.len += values.len();
-            let node = Node { taken, children: values.drain(..).map(Some).collect() };
-            match self.blocks.get_mut(&block) {
-                None => drop(self.blocks.insert(block, Node::one(leaf, node))),
-                Some(leaves) => drop(leaves.insert(leaf, node)),
-            }
+            self.at = (block, leaf);
+            self.values.reserve_exact(WIDTH as usize);
         }
+        self.taken |= 1 << place;
+        self.values.push(Some(value));
+    }
+
+    fn finish_leaf(&mut self) {
+        if self.values.is_empty() {
+            return;
+        }
+        self.map.len += self.values.len();
+        let node = Node { taken: take(&mut self.taken), children: take(&mut self.values).into() };
+        let (block, leaf) = self.at;
+        match self.map.blocks.get_mut(&block) {
+            None => drop(self.map.blocks.insert(block, Node::one(leaf, node))),
+            Some(leaves) => drop(leaves.insert(leaf, node)),
+        }
+    }
+}
+
+impl<K: Serial, V: Clone> Drop for Appender<'_, K, V> {
+    fn drop(&mut self) {
+        self.finish_leaf();
     }
 }
 
@@ -261,7 +293,9 @@ impl<T: Clone> Node<T> {
     /// The children with their numbers, if this is the node's own.
     fn iter(&self, number: u128) -> impl Iterator<Item = (u128, &T)> {
         let mut left = self.taken;
+        let mut ahead = self.children.iter().skip(ITERATED_AHEAD);
         self.children.iter().map_while(Option::as_ref).map(move |child| {
+            ahead.next().inspect(|child| prefetch(*child));
             let place = left.trailing_zeros();
             left &= left - 1;
             (number * WIDTH + u128::from(place), child)

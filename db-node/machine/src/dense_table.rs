@@ -84,14 +84,15 @@ where
     /// # Errors
     /// A record can't be read; those before it are in.
     pub fn load(&mut self, records: impl Iterator<Item = Record>) -> Result<(), CorruptRecord> {
-        let row = |record: &Record| {
-            Ok((decode_key(record)?, decode(&record.value).map_err(|why| record.corrupt(why))?))
-        };
-        let mut loaded = Ok(());
-        self.rows.extend(
-            records.map_while(|record| row(&record).map_err(|error| loaded = Err(error)).ok()).fuse(),
-        );
-        loaded
+        let mut rows = self.rows.appender();
+        for record in records {
+            let key = decode_key(&record)?;
+            match decode(&record.value) {
+                Ok(row) => rows.insert(key, row),
+                Err(why) => return Err(record.corrupt(why)),
+            }
+        }
+        Ok(())
     }
 }
 

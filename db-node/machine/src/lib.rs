@@ -20,7 +20,7 @@ pub use answers::{ANSWER_OVERHEAD_BYTES, ANSWERS_BYTES_MAX, Answers, AnswersLoad
 pub use changes::{Change, Changes, WriteChange};
 pub use dense_map::{DenseMap, Serial};
 pub use dense_table::DenseTable;
-pub use hash_parts::HashParts;
+pub use hash_parts::{HashParts, Partitioned};
 pub use prefetch::prefetch;
 pub use record::{CorruptRecord, Record, TableId, decode, encode};
 pub use state_machine::{Malformed, StateMachine, Timestamp};

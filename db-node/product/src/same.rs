@@ -8,13 +8,9 @@ use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;
 
-use agora_machine::{DenseMap, HashParts};
+use agora_machine::{DenseMap, HashParts, Partitioned};
 
 use crate::item::{Item, ItemKey};
-
-/// So many items are hashed before they are inserted: in a loop that does nothing else, the processor waits for the places of several
-/// at a time.
-const HASHED_AHEAD: usize = 1024;
 
 /// The offered items by what makes them the same.
 ///
@@ -109,18 +105,20 @@ struct Index {
 
 impl Index {
     fn build(items: &Items) -> Self {
-        let offered = items.iter().filter(|(_, item)| item.is_offered());
-        let mut entries =
-            offered.map(|(key, item)| (Likeness::of(key.category, item), item.price_cents, key));
-        let mut index = Index { first: HashParts::with_capacity(items.len()), others: BTreeSet::new() };
-        let mut hashed: Vec<Entry> = Vec::with_capacity(HASHED_AHEAD);
-        loop {
-            hashed.extend(entries.by_ref().take(HASHED_AHEAD));
-            if hashed.is_empty() {
-                return index;
-            }
-            hashed.drain(..).for_each(|entry| index.insert(entry));
+        let mut offered = Partitioned::with_capacity(items.len());
+        for (key, item) in items.iter().filter(|(_, item)| item.is_offered()) {
+            let likeness = Likeness::of(key.category, item);
+            offered.push(likeness.0, (likeness, key));
         }
+        let mut others = BTreeSet::new();
+        let first = offered.into_table(|part, (likeness, key)| {
+            if part.find(likeness.0, |(other, _)| *other == likeness).is_none() {
+                part.insert_unique(likeness.0, (likeness, key), |(other, _)| other.0);
+            } else {
+                others.extend(items.get(&key).map(|item| (likeness, item.price_cents, key)));
+            }
+        });
+        Index { first, others }
     }
 
     fn first(&self, likeness: Likeness) -> Option<ItemKey> {

@@ -24,7 +24,7 @@ pub mod table {
     pub const SELLERS: TableId = TableId(4);
     pub const VOTES: TableId = TableId(5);
     pub const RESERVATIONS: TableId = TableId(6);
-    /// The last, so that all else is loaded and being indexed while they are read.
+    /// The last: a load takes all that follows the other tables for answers.
     pub const ANSWERS: TableId = TableId(7);
 }
 

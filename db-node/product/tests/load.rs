@@ -90,3 +90,15 @@ fn two_items_in_one_place_of_the_order_are_refused() {
     let key = damaged[first + 1].key.clone();
     assert_eq!(ProductDb::load(damaged.into_iter()).unwrap_err().key, key);
 }
+
+#[test]
+fn of_items_that_are_alike_the_right_one_is_added_to_after_a_load() {
+    let priced = |price_cents| RegisterItem { price_cents, ..shoe() };
+    let mut shop = Shop::default();
+    let _ = [300, 100, 200].map(|price| shop.register(priced(price)));
+    let before = shop.db.clone();
+    shop.db = ProductDb::load(before.records()).unwrap();
+    let _ = [100, 200, 300].map(|price| shop.register(priced(price)));
+    let items = |db: &ProductDb| db.records().filter(|record| record.key[0] == 3).count();
+    assert_eq!((items(&before), items(&shop.db)), (3, 3));
+}

@@ -35,5 +35,5 @@ pub use error::StorageError;
 pub use identity::{DiskId, Identity};
 pub use large_file::LargeFile;
 pub use log::{Log, LogBatch, Medium};
-pub use state::{Compaction, KeyValue, StagedState, StateStore, make_sure_of_room};
+pub use state::{Block, Compaction, KeyValue, StagedState, StateStore, make_sure_of_room};
 pub use sync::syncs;

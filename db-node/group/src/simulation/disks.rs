@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_machine::{Change, Changes};
-use agora_storage::{Compaction, KeyValue, LogBatch, StorageError};
+use agora_storage::{Block, Compaction, LogBatch, StorageError};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rand::Rng;
@@ -281,9 +281,10 @@ impl StateDisk for MemoryState {
         self.0.lock().current.position.clone()
     }
 
-    fn records(&self) -> Found {
-        let records: Vec<KeyValue> = self.0.lock().current.records.clone().into_iter().collect();
-        Box::new(records.into_iter().map(Ok))
+    fn blocks(&self) -> Found {
+        let mut block = Block::default();
+        self.0.lock().current.records.iter().for_each(|(key, value)| block.put(key, value));
+        Box::new(std::iter::once(Ok(block)))
     }
 
     fn stage(&self) -> Result<Box<dyn Staged>, StorageError> {

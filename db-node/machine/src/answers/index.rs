@@ -1,7 +1,9 @@
 //! Where the answer of a key is: a hash table from the key's first bytes to its position, and nothing else, so that it stays
 //! small beside the answers.
 
-use crate::hash_parts::HashParts;
+use hashbrown::HashTable;
+
+use crate::hash_parts::{HashParts, Partitioned};
 
 /// Where an answer begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,13 +42,25 @@ fn prefix(key: &[u8]) -> u64 {
     key.first_chunk().map_or(0, |prefix| u64::from_be_bytes(*prefix))
 }
 
+impl Entry {
+    fn of(key: &[u8], position: Position) -> Entry {
+        Entry { prefix: prefix(key), position: position.packed() }
+    }
+
+    fn enter(self, part: &mut HashTable<Entry>) {
+        part.insert_unique(self.prefix, self, |entry| entry.prefix);
+    }
+}
+
 impl Index {
     /// What an entry takes: itself and a byte of control, in a table that is two thirds full on average.
     pub(super) const ENTRY_BYTES: u64 = (size_of::<Entry>() as u64 + 1) * 3 / 2;
 
-    /// One with room for so many answers.
-    pub(super) fn with_capacity(answers: usize) -> Index {
-        Index { entries: HashParts::with_capacity(answers) }
+    /// Of about so many answers: `each` calls its argument with the key and the position of each.
+    pub(super) fn of(answers: usize, each: impl FnOnce(&mut dyn FnMut(&[u8], Position))) -> Index {
+        let mut entries = Partitioned::with_capacity(answers);
+        each(&mut |key, position| entries.push(prefix(key), Entry::of(key, position)));
+        Index { entries: entries.into_table(|part, entry| entry.enter(part)) }
     }
 
     /// The position of this key; `matches` tells whether it is the one at a position.
@@ -60,9 +74,7 @@ impl Index {
     }
 
     pub(super) fn insert(&mut self, key: &[u8], position: Position) {
-        let prefix = prefix(key);
-        let entry = Entry { prefix, position: position.packed() };
-        self.entries.of_mut(prefix).insert_unique(prefix, entry, |entry| entry.prefix);
+        Entry::of(key, position).enter(self.entries.of_mut(prefix(key)));
     }
 
     pub(super) fn remove(&mut self, key: &[u8], position: Position) {

@@ -205,9 +205,8 @@ impl Answers {
 
     fn build_index(&mut self) {
         if self.index.is_none() {
-            let mut index = Index::with_capacity(usize::try_from(self.count).unwrap_or_default());
-            self.each(|key, position, _| index.insert(key, position));
-            self.index = Some(index);
+            let count = usize::try_from(self.count).unwrap_or_default();
+            self.index = Some(Index::of(count, |note| self.each(|key, position, _| note(key, position))));
         }
     }
 
@@ -346,11 +345,12 @@ impl AnswersLoader {
             return Err(corrupt("the oldest answer does not begin there"));
         }
         let (mut count, mut bytes) = (0, 0);
-        let mut index = Index::with_capacity(rows);
-        answers.each(|key, position, response| {
-            index.insert(key, position);
-            count += 1;
-            bytes += counted(response);
+        let index = Index::of(rows, |note| {
+            answers.each(|key, position, response| {
+                note(key, position);
+                count += 1;
+                bytes += counted(response);
+            });
         });
         (answers.count, answers.bytes, answers.index) = (count, bytes, Some(index));
         answers.unsaved = Unsaved { anything: false, removed_from: first, written_from: last };

@@ -2,20 +2,20 @@
 //!
 //! What is needed only meanwhile is kept small: memory that a process touches for the first time takes the system a third of a start.
 
-use std::collections::HashMap;
+use std::hash::BuildHasher;
 use std::sync::Arc;
 
-use agora_machine::DenseMap;
+use agora_machine::{DenseMap, prefetch};
 use agora_proto::limits::KEYWORDS;
 use foldhash::fast::RandomState;
+use hashbrown::HashTable;
 
 use super::SearchIndex;
 use super::posting::{Posting, Tag};
 use super::vocabulary::{Keyword, Vocabulary};
 use crate::item::{Item, ItemKey};
 
-/// The words of so many items are gathered before they are looked up: in a loop that does nothing else, the processor waits for the
-/// places of several at a time.
+/// The words of so many items are fetched from memory together before they are looked up, and so many members ahead of a list's.
 const GATHERED: usize = 64;
 
 /// The index over those of these items that are shown.
@@ -23,13 +23,8 @@ const GATHERED: usize = 64;
 /// # Errors
 /// An item that has another one's place in the order of creation.
 pub fn build(items: &DenseMap<ItemKey, Item>) -> Result<SearchIndex, ItemKey> {
-    // Keywords are the most work by far, so they have a thread to themselves.
-    std::thread::scope(|scope| {
-        let keywords = scope.spawn(|| by_keyword(items));
-        let index = by_age(items);
-        let keywords = keywords.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        Ok(SearchIndex { keywords, ..index? })
-    })
+    let index = by_age(items)?;
+    Ok(SearchIndex { keywords: by_keyword(items), ..index })
 }
 
 /// An index without keywords.
@@ -62,7 +57,7 @@ fn by_age(items: &DenseMap<ItemKey, Item>) -> Result<SearchIndex, ItemKey> {
 /// all lists would take several times as long, waiting for memory.
 fn by_keyword(items: &DenseMap<ItemKey, Item>) -> Vocabulary {
     // Words and items are counted out here. Of either there are far fewer than 2^32.
-    let mut words: HashMap<Keyword, u32, RandomState> = HashMap::default();
+    let mut words = Words::default();
     let mut members = Vec::with_capacity(items.len());
     let mut pairs: Vec<(u32, u32)> = Vec::with_capacity(items.len() * KEYWORDS);
     let mut shown = items.iter().filter(|(_, item)| item.is_shown()).peekable();
@@ -70,26 +65,52 @@ fn by_keyword(items: &DenseMap<ItemKey, Item>) -> Vocabulary {
     while shown.peek().is_some() {
         for (key, item) in shown.by_ref().take(GATHERED) {
             let member = members.len() as u32;
-            gathered.extend(item.keywords.folded().map(|keyword| (keyword, member)));
+            gathered
+                .extend(item.keywords.folded().map(|keyword| (words.prefetch(&keyword), keyword, member)));
             members.push((item.created, Tag::of(key.category)));
         }
-        for (keyword, member) in gathered.drain(..) {
-            let word = words.get(&*keyword).copied().unwrap_or_else(|| {
-                let new = words.len() as u32;
-                words.insert(Keyword::from_str(&keyword), new);
-                new
-            });
-            pairs.push((word, member));
-        }
+        pairs
+            .extend(gathered.drain(..).map(|(hash, keyword, member)| (words.number(hash, &keyword), member)));
     }
-    let (starts, by_word) = sorted_by_first(words.len(), &pairs);
+    let (starts, by_word) = sorted_by_first(words.numbers.len(), &pairs);
     drop(pairs);
     let mut vocabulary = Vocabulary::default();
-    for (keyword, word) in words {
-        let its = &by_word[starts[word as usize]..starts[word as usize + 1]];
-        vocabulary.insert(keyword, Posting::of(its.iter().map(|item| members[*item as usize]).collect()));
+    let mut words: Vec<_> = words.numbers.into_iter().collect();
+    words.sort_unstable_by_key(|(_, word)| *word);
+    let mut ahead = by_word.iter().skip(GATHERED);
+    for ((keyword, _), range) in words.into_iter().zip(starts.windows(2)) {
+        let its = by_word[range[0]..range[1]].iter().map(|item| {
+            ahead.next().inspect(|later| prefetch(&members[**later as usize]));
+            members[*item as usize]
+        });
+        vocabulary.insert(keyword, Posting::of(its.collect()));
     }
     vocabulary
+}
+
+/// Words, counted out as they come.
+#[derive(Default)]
+struct Words {
+    numbers: HashTable<(Keyword, u32)>,
+    hasher: RandomState,
+}
+
+impl Words {
+    /// The hash of a word, whose number is on its way from memory then.
+    fn prefetch(&self, word: &str) -> u64 {
+        let hash = self.hasher.hash_one(word);
+        self.numbers.find(hash, |_| true).inspect(|candidate| prefetch(*candidate));
+        hash
+    }
+
+    fn number(&mut self, hash: u64, word: &str) -> u32 {
+        if let Some((_, number)) = self.numbers.find(hash, |(known, _)| known == word) {
+            return *number;
+        }
+        let new = self.numbers.len() as u32;
+        self.numbers.insert_unique(hash, (word.into(), new), |(word, _)| self.hasher.hash_one(word.as_str()));
+        new
+    }
 }
 
 /// The second ones of pairs whose first ones are below `firsts`, in the order of those; and before that where each one's begin, and the end.

@@ -1,6 +1,8 @@
 //! Blocks of records: how a state is read. To give each of millions of records memory of its own would take longer than all else
 //! that a compaction does.
 
+use bytes::Bytes;
+
 use super::{KeyValue, record};
 use crate::error::StorageError;
 
@@ -9,7 +11,7 @@ pub(super) const BLOCK_BYTES: usize = 64 << 10;
 
 /// Whole records, which are put at its end and taken from its front.
 #[derive(Debug, Default)]
-pub(super) struct Block {
+pub struct Block {
     bytes: Vec<u8>,
     /// What is before has been taken.
     at: usize,
@@ -38,7 +40,8 @@ impl Block {
         self.bytes.len() >= BLOCK_BYTES
     }
 
-    pub(super) fn put(&mut self, key: &[u8], value: &[u8]) {
+    /// Appends a record.
+    pub fn put(&mut self, key: &[u8], value: &[u8]) {
         record::put(key, value, &mut self.bytes);
     }
 
@@ -49,6 +52,14 @@ impl Block {
 
     pub(super) fn take(&mut self) -> Option<(&[u8], &[u8])> {
         record::take(&self.bytes, &mut self.at)
+    }
+
+    /// The keys and values that are left. They share its memory, all of which stays as long as one of them does.
+    pub fn into_records(self) -> impl Iterator<Item = (Bytes, Bytes)> {
+        let (bytes, mut at) = (Bytes::from(self.bytes), self.at);
+        std::iter::from_fn(move || {
+            record::take(&bytes, &mut at).map(|(key, value)| (bytes.slice_ref(key), bytes.slice_ref(value)))
+        })
     }
 }
 

@@ -31,6 +31,7 @@ use compaction::Follower;
 use generation::Generation;
 use recent::Changes;
 
+pub use block::Block;
 pub use compaction::Compaction;
 pub use room::make_sure_of as make_sure_of_room;
 pub use staged::StagedState;
@@ -176,7 +177,12 @@ impl StateStore {
 
     /// All records as they are now, in the order of their keys.
     pub fn records(&self) -> impl Iterator<Item = Result<KeyValue, StorageError>> + Send + use<> {
-        block::records(self.generation().blocks(&self.inner.held.path))
+        block::records(self.blocks())
+    }
+
+    /// The same in blocks of some 64 KiB, which is quicker.
+    pub fn blocks(&self) -> impl Iterator<Item = Result<Block, StorageError>> + Send + use<> {
+        self.generation().blocks(&self.inner.held.path)
     }
 
     /// Replaces the whole state, atomically and durably. Blocks.
