@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use agora_checker::check::check_history;
+use agora_checker::history::{self, EVENTS_MAX, Event};
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
-use crate::check::check_history;
 use crate::faults::{CustomerNodes, Kind, Reach};
-use crate::history::{self, EVENTS_MAX, Event};
 use crate::report::{Ending, Program, Report, print, print_checks};
 use crate::say::say;
 use crate::workload::{Idlers, Size};

@@ -4,15 +4,13 @@
 //! a plan drawn from a seed; stop that, wait until all is well; read what there is; check it against the history.
 //!
 //! Invariants:
-//! - Checkers ([`check`]) read the history and the final readings, and nothing else. They know no cluster and no clock.
+//! - Checkers ([`agora_checker`]) read the history and the final readings, and nothing else. They know no cluster and no clock.
 //! - The workload does not know of the faults, nor the faults of the workload.
 //! - At no time is more taken down than the marketplace promises to survive.
 
-pub mod check;
 mod cli;
+mod collect;
 pub mod faults;
-pub mod history;
-pub mod readings;
 pub mod report;
 mod run;
 mod say;

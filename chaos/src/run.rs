@@ -6,20 +6,22 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use agora_checker::check::{Check, check_history, check_readings};
+use agora_checker::history::Recorder;
+use agora_checker::people::People;
+use agora_checker::readings::Readings;
 use agora_process::Shutdown;
 use anyhow::Context;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::check::{Check, check_history, check_readings};
 use crate::cli::RunArguments;
+use crate::collect::Collector;
 use crate::faults::{Bar, Happening, Injector, Kind, Plan, Reach, Timeline, bars, observe};
-use crate::history::Recorder;
-use crate::readings::{Collector, Readings};
 use crate::report::{Availability, Course, Ending, Program, Report, doubts};
 use crate::say::say;
 use crate::subject::Subject;
-use crate::workload::{People, Place, Workload};
+use crate::workload::{Place, Workload};
 use progress::Progress;
 use stage::{Data, Stage};
 

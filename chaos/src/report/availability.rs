@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use agora_checker::history::{Action, Answer, Event, Outcome};
 use serde::Serialize;
 
 use crate::faults::{Bar, Fault};
-use crate::history::{Action, Answer, Event, Outcome};
 
 const MILLISECOND_NS: u64 = 1_000_000;
 

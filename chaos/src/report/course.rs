@@ -1,8 +1,7 @@
 //! How a run went, in equal steps of time: successes and errors in each.
 
+use agora_checker::history::{Answer, Event, Outcome};
 use serde::Serialize;
-
-use crate::history::{Answer, Event, Outcome};
 
 /// Steps of a run, however long it is.
 const STEPS: u64 = 1_200;

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use agora_checker::check::Check;
 use clap::ValueEnum;
 
 use super::Report;
 use super::availability::{KINDS, SHARED};
 use super::picture::{Picture, escaped};
-use crate::check::Check;
 use crate::faults::Happening;
 
 const STYLE: &str = "body{font-family:sans-serif;max-width:1200px;margin:2em auto;padding:0 1em;color:#222}\
@@ -181,10 +181,10 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::check::check_history;
     use crate::faults::{CustomerNodes, Entry, Fault, Kind, Plan, Reach, bars};
-    use crate::history::Event;
     use crate::report::{Availability, Course, Ending, Program};
+    use agora_checker::check::check_history;
+    use agora_checker::history::Event;
 
     /// What a kept history would have: a price is set, and a buyer sees the one before.
     fn stale_read() -> Vec<Event> {

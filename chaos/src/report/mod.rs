@@ -12,11 +12,11 @@ use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::time::Duration;
 
+use agora_checker::check::Check;
+use agora_checker::readings::Readings;
 use serde::Serialize;
 
-use crate::check::Check;
 use crate::faults::{Bar, CustomerNodes, Entry, Happening, Plan};
-use crate::readings::Readings;
 
 pub use availability::{Availability, FaultGap, Gap};
 pub use course::{Counts, Course};

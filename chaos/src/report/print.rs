@@ -1,11 +1,11 @@
 //! The report on the terminal.
 
+use agora_checker::check::{Check, EVIDENCE_MAX};
 use comfy_table::presets::UTF8_FULL_CONDENSED;
 use comfy_table::{ContentArrangement, Table};
 
 use super::Report;
 use super::availability::{FaultGap, KINDS, SHARED};
-use crate::check::{Check, EVIDENCE_MAX};
 use crate::say::say;
 
 /// Prints what people want to know of a run.

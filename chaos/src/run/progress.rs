@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_checker::history::Recorder;
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::faults::Entry;
-use crate::history::Recorder;
 use crate::say::say;
 
 const REFRESH: Duration = Duration::from_millis(200);

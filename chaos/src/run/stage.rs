@@ -3,12 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use agora_checker::readings::Books;
 use agora_cluster::{Cluster, Ports, RunningCluster, StartOptions};
 use agora_process::Shutdown;
 use anyhow::Context;
 
+use crate::collect::Collector;
 use crate::faults::{Network, Plan};
-use crate::readings::{Books, Collector};
 use crate::subject::Subject;
 
 /// How long a running cluster may take to be well before it is broken.

@@ -1,5 +1,6 @@
 //! How sellers and buyers come to the marketplace.
 
+use agora_checker::history::{Action, Answer};
 use agora_clients::model::NewAccount;
 use agora_clients::{BuyerClient, Client, ClientOptions, Role, SellerClient, Start};
 use anyhow::Context;
@@ -7,7 +8,6 @@ use anyhow::Context;
 use super::driver::Driver;
 use super::names::PASSWORD;
 use super::{Person, Place, client_options};
-use crate::history::{Action, Answer};
 
 fn options(driver: &Driver) -> ClientOptions {
     ClientOptions { start: Start::At(driver.client as usize), ..client_options() }

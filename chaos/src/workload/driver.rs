@@ -3,14 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use agora_checker::history::{Action, Answer, Event, Outcome, Recorder};
 use agora_clients::model::Session;
 use agora_clients::{Error, Failure};
 use agora_proto::Purpose;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio_util::sync::CancellationToken;
-
-use crate::history::{Action, Answer, Event, Outcome, Recorder};
 
 /// How long a change whose outcome is unknown is repeated before its outcome stays unknown.
 const PATIENCE: Duration = Duration::from_secs(90);

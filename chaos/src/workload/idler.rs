@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
+use agora_checker::history::{Action, Answer};
 use agora_clients::{BuyerClient, SellerClient};
 use tokio_util::sync::CancellationToken;
 
 use super::driver::Driver;
 use super::{Person, Place, account};
-use crate::history::{Action, Answer};
 
 /// Just soon enough, and just too late. Should the call arrive late while the marketplace is being broken, the checker knows.
 const IN_TIME: Duration = Duration::from_secs(295);

@@ -16,11 +16,12 @@ mod shopper;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_checker::history::Recorder;
+use agora_checker::people::{People, Person};
 use agora_clients::ClientOptions;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::history::Recorder;
 use driver::Driver;
 use idler::{Idler, Idles};
 use market::Market;
@@ -64,26 +65,6 @@ pub struct Place {
     pub seed: u64,
     /// Tells the names of this run from those of others on the same marketplace: a few letters.
     pub run: String,
-}
-
-/// Who took part: their ids and usernames.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct People {
-    /// Sellers.
-    pub sellers: Vec<Person>,
-    /// Buyers of both kinds.
-    pub buyers: Vec<Person>,
-}
-
-/// One who took part.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Person {
-    /// Its number in the history.
-    pub client: u32,
-    /// Its id at the marketplace.
-    pub user_id: u64,
-    /// Its name there.
-    pub username: String,
 }
 
 /// How clients are set up: patient, because a call without an answer is an operation about which nothing can be said.

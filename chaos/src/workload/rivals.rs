@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use agora_checker::history::{Action, Answer, CartSeen, ItemSeen, LISTED_MAX, Offer, Units};
 use agora_clients::model::{Condition, NewItem, Page};
 use agora_clients::{BuyerClient, Cents, ItemId, SellerClient};
 use rand::seq::{IndexedRandom, IteratorRandom};
@@ -11,7 +12,6 @@ use tokio_util::sync::CancellationToken;
 use super::driver::{Done, Driver};
 use super::market::Market;
 use super::{Person, Place, account};
-use crate::history::{Action, Answer, CartSeen, ItemSeen, LISTED_MAX, Offer, Units};
 
 /// Items that rivals fight for: few, so that their calls meet.
 const ITEMS: usize = 3;

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use agora_checker::history::{Action, Answer, CartSeen, Units};
 use agora_clients::BuyerClient;
 use rand::Rng;
 use rand::seq::IteratorRandom;
@@ -11,7 +12,6 @@ use tokio_util::sync::CancellationToken;
 use super::driver::{Done, Driver};
 use super::market::Market;
 use super::{Person, Place, account};
-use crate::history::{Action, Answer, CartSeen, Units};
 
 #[derive(Debug)]
 pub(super) struct Saver {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use agora_checker::history::{Action, Answer, ItemSeen, LISTED_MAX, Offer};
 use agora_clients::model::{Condition, NewItem, Page};
 use agora_clients::{Cents, ItemId, SellerClient};
 use rand::Rng;
@@ -11,7 +12,6 @@ use tokio_util::sync::CancellationToken;
 use super::driver::{Done, Driver};
 use super::market::{ATTIC, CATEGORIES, KEYWORDS, Known, Market, Supply};
 use super::{Person, Place, account};
-use crate::history::{Action, Answer, ItemSeen, LISTED_MAX, Offer};
 
 /// Items that a seller begins with: one in two does not run out.
 const FIRST_ITEMS: usize = 6;

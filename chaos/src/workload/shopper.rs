@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use agora_checker::history::{Action, Answer, CartSeen, ItemSeen, Units};
 use agora_clients::BuyerClient;
 use agora_clients::model::{Page, Search, Vote};
 use rand::Rng;
@@ -12,7 +13,6 @@ use super::driver::{Done, Driver};
 use super::market::{CATEGORIES, KEYWORDS, Market};
 use super::names::card;
 use super::{Person, Place, account};
-use crate::history::{Action, Answer, CartSeen, ItemSeen, Units};
 
 #[derive(Debug)]
 pub(super) struct Shopper {

@@ -3,6 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use agora_checker::history::{ItemSeen, PurchaseSeen};
+use agora_checker::people::People;
+use agora_checker::readings::{
+    Books, Ledger, Part, Readings, ReplicaReading, ReplicaState, SellerReading, Totals,
+};
 use agora_clients::model::Page;
 use agora_clients::{BuyerClient, SellerClient};
 use agora_cluster::{Checksums, ClusterStatus, Verdict, compare};
@@ -14,10 +19,8 @@ use anyhow::{Context, bail};
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
-use super::{Books, Ledger, Part, Readings, ReplicaReading, ReplicaState, SellerReading, Totals};
-use crate::history::{ItemSeen, PurchaseSeen};
 use crate::subject::Subject;
-use crate::workload::{PASSWORD, People, Place, client_options};
+use crate::workload::{PASSWORD, Place, client_options};
 
 /// A reservation may outlive its purchase by a minute; sweeps take a few seconds more.
 const RESERVATIONS_WITHIN: Duration = Duration::from_secs(90);

@@ -12,4 +12,4 @@ pub use action::{Action, LISTED_MAX, Offer, Units};
 pub use answer::{Answer, CartSeen, ItemSeen, PurchaseSeen};
 pub use event::{Event, Outcome};
 pub use kept::{KeptError, read};
-pub use recorder::{EVENTS_MAX, Recorder};
+pub use recorder::{Counts, EVENTS_MAX, Recorder};

@@ -39,9 +39,12 @@ struct State {
 
 /// How many operations ended how.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Counts {
+pub struct Counts {
+    /// Those that were done.
     pub ok: u64,
+    /// Those that were not.
     pub fail: u64,
+    /// Those of which that is not known.
     pub info: u64,
 }
 
@@ -109,7 +112,8 @@ impl Recorder {
         &self.full
     }
 
-    pub(crate) fn counts(&self) -> Counts {
+    /// Of the operations so far.
+    pub fn counts(&self) -> Counts {
         self.state.lock().counts
     }
 

@@ -7,8 +7,8 @@ use agora_clients::{Cents, ItemId};
 
 use super::Check;
 use crate::history::{Action, Answer, Event, PurchaseSeen, Units};
+use crate::people::People;
 use crate::readings::Readings;
-use crate::workload::People;
 
 pub(super) fn check(history: &[Event], readings: &Readings, people: &People) -> Check {
     let mut check = Check::new(

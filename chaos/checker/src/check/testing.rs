@@ -6,8 +6,8 @@ use agora_clients::model::{Feedback, PurchaseLine, Rating, RegisteredItem, Saved
 use agora_clients::{Cents, ItemId};
 
 use crate::history::{Action, Answer, CartSeen, Event, ItemSeen, Offer, Outcome, PurchaseSeen, Units};
+use crate::people::{People, Person};
 use crate::readings::SellerReading;
-use crate::workload::{People, Person};
 
 /// Each operation lasts from one of these to the next.
 const STEP_NS: u64 = 1_000;

@@ -1,7 +1,5 @@
 //! What the marketplace says of itself when all is quiet again.
 
-mod collect;
-
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -9,8 +7,6 @@ use agora_clients::model::Rating;
 use serde::Serialize;
 
 use crate::history::{ItemSeen, PurchaseSeen};
-
-pub use collect::Collector;
 
 /// The final state, as far as checkers look at it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
@@ -66,7 +62,8 @@ impl Readings {
         self.unread.iter().all(|unread| unread.part != part)
     }
 
-    fn miss(&mut self, part: Part, why: String) {
+    /// Notes that a part could not be read, and why.
+    pub fn miss(&mut self, part: Part, why: String) {
         self.unread.push(Unread { part, why });
     }
 
@@ -147,7 +144,7 @@ pub struct Books {
 
 impl Books {
     /// What has come about since, if nothing has gone that was there: then others were at work.
-    fn since(&self, before: &Books) -> Option<Books> {
+    pub fn since(&self, before: &Books) -> Option<Books> {
         let totals = self.totals.since(&before.totals)?;
         Some(Books { totals, ledger: self.ledger.since(&before.ledger)? })
     }

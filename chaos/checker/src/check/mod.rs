@@ -29,13 +29,13 @@ mod votes;
 use serde::Serialize;
 
 use crate::history::Event;
+use crate::people::People;
 use crate::readings::{Part, Readings};
-use crate::workload::People;
 
 /// Most violations that one check tells of. The first ones say it all.
 const VIOLATIONS_MAX: usize = 20;
 /// Most operations that are shown with a violation.
-pub(crate) const EVIDENCE_MAX: usize = 40;
+pub const EVIDENCE_MAX: usize = 40;
 
 /// What a check found.
 #[derive(Clone, Debug, PartialEq, Serialize)]

@@ -8,8 +8,8 @@ use agora_clients::{Cents, ItemId};
 use super::Check;
 use super::range::Range;
 use crate::history::{Action, Answer, Event, ItemSeen};
+use crate::people::People;
 use crate::readings::Readings;
-use crate::workload::People;
 
 /// An item as its seller knows it.
 #[derive(Debug, Default)]
