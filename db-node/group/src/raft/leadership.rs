@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures::future::join_all;
 use openraft::ServerState;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
@@ -21,6 +22,9 @@ const DOUBTS_AFTER: Duration = Duration::from_secs(1);
 const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
 /// It waits twice as long after each time that it has stepped down in vain, up to this.
 const ANSWERED_WITHIN_MAX: Duration = Duration::from_secs(64);
+
+/// Who is to lead next should answer within this time.
+const SUCCESSOR_ANSWERS_WITHIN: Duration = Duration::from_millis(100);
 
 /// Speaks up while this node leads, until openraft stops.
 pub(crate) async fn run(view: View) {
@@ -93,17 +97,24 @@ pub(crate) async fn hand_over(view: &View, election: &Election, proposer: &Propo
     if !view.leads() {
         return;
     }
+    // Before commands wait. One that is paused or cut off still has its link, and in a quiet group all of the log.
+    let followers: Vec<NodeId> =
+        view.metrics().membership_config.voter_ids().filter(|voter| view.links.is_up(*voter)).collect();
+    let ask = async |node| (view.links.answers(node, SUCCESSOR_ANSWERS_WITHIN).await, node);
+    let asked = join_all(followers.into_iter().map(ask)).await;
     // Released at the end of this function.
     let _nothing_under_way = proposer.pause().await;
-    if let Some(successor) = successor(view) {
+    if let Some(successor) = successor(view, asked) {
         election.hand_over_to(successor).await;
     }
 }
 
-/// The voter that can be reached and has the most of the log.
-fn successor(view: &View) -> Option<NodeId> {
+/// The one of these that has the most of the log; if there are several, one that has answered.
+fn successor(view: &View, asked: Vec<(bool, NodeId)>) -> Option<NodeId> {
     let metrics = view.metrics();
     let progress = metrics.replication.as_ref()?;
-    let reachable = metrics.membership_config.voter_ids().filter(|voter| view.links.is_up(*voter));
-    reachable.max_by_key(|voter| progress.get(voter).copied().flatten())
+    let reachable = asked.into_iter().filter(|(_, node)| view.links.is_up(*node));
+    reachable
+        .max_by_key(|(answered, node)| (progress.get(node).copied().flatten(), *answered))
+        .map(|(_, node)| node)
 }

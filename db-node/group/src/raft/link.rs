@@ -384,6 +384,12 @@ impl Links {
         links.filter_map(|link| link.clock.lock().and_then(|heard| heard.now_ms()))
     }
 
+    /// Whether this node answers within that time.
+    pub(crate) async fn answers(&self, node: NodeId, within: Duration) -> bool {
+        let probe = self.request(node, Request::Probe(pb::Probe {}));
+        matches!(timeout(within, probe).await, Ok(Ok(Reply::Probe(_))))
+    }
+
     pub(crate) fn is_up(&self, node: NodeId) -> bool {
         self.to(node).is_some_and(|link| link.peer() == Some(node))
     }

@@ -26,7 +26,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_proto::raft as pb;
 use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
 use futures::future::join_all;
@@ -278,8 +277,7 @@ impl Roster {
             if *node == self.view.me {
                 return (true, true);
             }
-            let probe = self.view.links.request(*node, Request::Probe(pb::Probe {}));
-            let answers = matches!(timeout(PROBE_TIMEOUT, probe).await, Ok(Ok(Reply::Probe(_))));
+            let answers = self.view.links.answers(*node, PROBE_TIMEOUT).await;
             (answers, answers && has_caught_up(&self.view.metrics(), *node))
         });
         let looked_at = join_all(asked).await;

@@ -15,7 +15,7 @@ use super::disks::Disks;
 use super::history::{Call, Outcome};
 use super::world::{Summary, World};
 use super::{executor, faults};
-use crate::handle::Failure;
+use crate::handle::{Failure, Protocol};
 
 /// So many seeds are tried if the environment does not say.
 const SEEDS: u64 = 24;
@@ -94,7 +94,10 @@ fn groups_keep_their_promises_whatever_happens_to_them() {
         failed += seen.failed;
     }
     println!("{answered} of {operations} calls answered, states compared at {states} places");
-    println!("{added} members added, {removed} removed, {failed} ended by their disks");
+    println!(
+        "{added} members were to be added, {removed} were removed or refused, {failed} ended by their disks"
+    );
+    assert!(states > 0, "no states were compared");
     assert!(answered * 4 > operations, "the group hardly ever answered");
 }
 
@@ -179,6 +182,72 @@ fn a_leader_without_a_majority_makes_way_for_those_that_are_one() {
         world.network.mend();
         world.start(dead).await;
         world.settle().await;
+    });
+}
+
+#[test]
+fn a_leader_without_a_majority_makes_way_within_four_seconds() {
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(5).await;
+        (2..5).for_each(|next| world.network.cut((leader + next) % 5, leader));
+        (2..5).for_each(|next| world.network.cut(leader, (leader + next) % 5));
+        // Or the one that hears all would tell it of its successor.
+        (2..4).for_each(|next| world.kill((leader + next) % 5));
+        sleep(Duration::from_millis(500)).await;
+        assert!(world.leads(leader));
+        sleep(Duration::from_millis(3500)).await;
+        assert!(!world.leads(leader), "{:?}", world.statuses());
+    });
+}
+
+/// In a quiet group a follower that has just been paused seems as good as any.
+#[test]
+fn a_leader_hands_over_to_a_follower_that_answers() {
+    for silent in 1..5 {
+        executor::run(QUIET, async move {
+            let (world, leader) = with_a_leader(5).await;
+            sleep(Duration::from_secs(1)).await;
+            executor::pause((leader + silent) % 5);
+            let stopping = Rc::clone(&world);
+            let stopped = executor::spawn_on(None, async move { stopping.stop(leader).await });
+            // Sooner than anybody would miss the leader.
+            sleep(Duration::from_millis(400)).await;
+            assert!((0..5).any(|at| world.leads(at)), "{:?}", world.statuses());
+            stopped.await.unwrap();
+        });
+    }
+}
+
+#[test]
+fn a_new_member_gets_no_vote_before_it_has_caught_up() {
+    const WRITES: u64 = 600;
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(3).await;
+        for _ in 0..WRITES {
+            is_written(&world, leader, PATIENCE).await;
+        }
+        world.network.narrow(3, 2000);
+        world.add().await;
+        let (begun, mut has_learnt) = (Instant::now(), Duration::ZERO);
+        loop {
+            let Some(Protocol::Raft { voters, learners, .. }) =
+                world.handle(leader).unwrap().status().protocol
+            else {
+                panic!("{:?}", world.statuses())
+            };
+            if voters.contains(&3) {
+                break;
+            }
+            assert!(begun.elapsed() < PATIENCE, "it gets no vote: {:?}", world.statuses());
+            let step = Duration::from_millis(50);
+            sleep(step).await;
+            has_learnt += step * u32::from(learners.contains(&3));
+        }
+        // A status is up to 100 ms old. In that time hardly anything gets through this link.
+        sleep(Duration::from_millis(150)).await;
+        let last = world.handle(3).unwrap().status().last;
+        println!("it has learnt for {has_learnt:?}, and has the log up to {last}");
+        assert!(has_learnt > Duration::from_secs(2) && last >= WRITES - 256, "{:?}", world.statuses());
     });
 }
 

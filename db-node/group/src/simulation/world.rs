@@ -1,7 +1,7 @@
 //! A simulated group with its clients, and what is found out about it.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -40,6 +40,8 @@ pub(super) struct World {
     histories: RefCell<BTreeMap<&'static str, Vec<Operation>>>,
     /// By log index, the checksum of the state there, and whose it was first.
     states: RefCell<BTreeMap<u64, (u32, usize)>>,
+    /// The indexes at which more than one member had a state.
+    compared: RefCell<BTreeSet<u64>>,
     time: Cell<u64>,
     /// How many members have ended because their disks had failed.
     pub(super) failed: Cell<usize>,
@@ -98,6 +100,7 @@ impl World {
             scratch: tempfile::tempdir().unwrap(),
             histories: RefCell::default(),
             states: RefCell::default(),
+            compared: RefCell::default(),
             time: Cell::new(0),
             failed: Cell::new(0),
             stopping: Cell::new(false),
@@ -348,6 +351,7 @@ impl World {
             let Ok((index, sum)) = handle.checksum().await else { continue };
             let (first, whose) = *self.states.borrow_mut().entry(index).or_insert((sum, at));
             assert_eq!(sum, first, "members {at} and {whose} have other states at {index}");
+            self.compared.borrow_mut().extend((whose != at).then_some(index));
         }
     }
 
@@ -400,7 +404,7 @@ impl World {
         }
         let all = || histories.values().flatten();
         let answered = all().filter(|operation| matches!(operation.outcome, Outcome::Answered(_))).count();
-        let (states, gone) = (self.states.borrow().len(), self.with_standing(Standing::Gone).len());
+        let (states, gone) = (self.compared.borrow().len(), self.with_standing(Standing::Gone).len());
         let added = self.count() - self.founders;
         let failed = self.failed.get();
         Summary { operations: all().count(), answered, states, added, removed: gone, failed }
