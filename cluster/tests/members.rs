@@ -161,10 +161,10 @@ fn product_nodes_are_replaced_under_load_and_count_and_nothing_is_lost_with_thei
     let load = Load::on(&launcher, item);
     load.goes_on();
     let mut old: Vec<String> = (1..=3).map(|n| format!("product-{n}")).collect();
-    for _ in 0..2 {
-        // The leader if it still has its first disk.
-        let leads = |name: &&String| status_of(name, &data)["raft_role"] == "leader";
-        let next = old.iter().find(leads).unwrap_or(&old[0]).clone();
+    for role in ["follower", "leader"] {
+        // Any other one, if none that has this role still has its first disk.
+        let has_role = |name: &&String| status_of(name, &data)["raft_role"] == role;
+        let next = old.iter().find(has_role).unwrap_or(&old[0]).clone();
         let told = replace(&[&next], &data);
         let (replaced, what) = told.split_once(": ").unwrap();
         assert!(what.starts_with("replaced, and taken in"), "{told}");

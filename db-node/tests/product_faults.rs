@@ -421,6 +421,8 @@ async fn a_follower_and_then_the_leader_too_may_be_cut_off_one_way_and_both_ways
 async fn disks_may_be_slow_or_stand_still() {
     const SLOW: Duration = Duration::from_millis(40);
     const STANDS_STILL: Duration = Duration::from_millis(1500);
+    /// A node looks what is wrong with its machine every 50 ms.
+    const NOTICED_WITHIN: Duration = Duration::from_millis(60);
     if !agora_sabotage::ARMED {
         println!("SKIPPED: a disk is slowed down only in builds with the feature `chaos/sabotage`");
         return;
@@ -436,6 +438,11 @@ async fn disks_may_be_slow_or_stand_still() {
         let lame: Vec<_> = lame.collect();
         println!("{by:?} more for each sync of {lame:?}");
         lame.iter().for_each(|name| nodes.slow_down_disk(name, by));
+        sleep(NOTICED_WITHIN).await;
+        let begun = Instant::now();
+        let id = register_item(&writers.database, &format!("{count} {by:?}")).await.id.unwrap();
+        writers.acknowledged.lock().push(id);
+        assert!(count < NODES || begun.elapsed() >= by, "the disks are not slow, or nobody waits for them");
         writers.go_on().await;
         writers.go_on().await;
         lame.iter().for_each(|name| nodes.slow_down_disk(name, Duration::ZERO));

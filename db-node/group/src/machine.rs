@@ -101,15 +101,43 @@ impl FrozenState for Nothing {
 mod tests {
     use super::*;
 
+    /// A state machine of which there is nothing but an index.
+    #[derive(Clone, Default)]
     struct Indexed(&'static str);
 
-    impl FrozenState for Indexed {
+    impl StateMachine for Indexed {
+        const RULES: u32 = 1;
+
+        fn check(_: &[u8]) -> Result<(), Malformed> {
+            Ok(())
+        }
+
+        fn apply(&mut self, _: Timestamp, _: &[u8]) -> Bytes {
+            Bytes::new()
+        }
+
+        fn query(&self, _: Timestamp, _: &[u8]) -> Result<Bytes, Malformed> {
+            Ok(Bytes::new())
+        }
+
+        fn maintenance(&self, _: Timestamp) -> Option<Bytes> {
+            None
+        }
+
+        fn take_changes(&mut self) -> Changes {
+            Changes::default()
+        }
+
         fn records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
             Box::new(std::iter::empty())
         }
 
         fn indexes(&self) -> Box<dyn Iterator<Item = Record> + '_> {
             Box::new(std::iter::once(Record { key: "word".into(), value: self.0.into() }))
+        }
+
+        fn load(_: impl Iterator<Item = Record>) -> Result<Self, CorruptRecord> {
+            Ok(Indexed::default())
         }
     }
 

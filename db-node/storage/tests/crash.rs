@@ -84,13 +84,20 @@ fn kill_again_and_again(medium: Medium) {
     let kills = std::env::var(KILLS).map_or(KILLS_IF_NOT_SET, |text| text.parse().unwrap());
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("node");
-    let mut reached = 0;
+    let mut farthest = 0;
     for kill in 0..kills {
         let (last, round) = run_and_kill(&path, medium, kill);
         let directory = open(&path, medium);
         let log = directory.log();
         let (first, found) = (log.first().unwrap(), log.last().unwrap());
         assert!(found >= last, "kill {kill}: {last} was durable, but the log ends at {found}");
+        assert_eq!(first, log.purged().unwrap_or(0) + 1, "kill {kill}: more is gone than was purged");
+        farthest = farthest.max(found);
+        // The writer may have been some entries farther, which were cut off since.
+        assert!(
+            first <= (farthest + 8).saturating_sub(KEEP).max(1),
+            "kill {kill}: it is purged up to {first}"
+        );
         let entries = log.read(.., usize::MAX).unwrap();
         assert_eq!(entries.len() as u64, found - first + 1, "kill {kill}: no gap");
         let mut newest = 0;
@@ -105,9 +112,8 @@ fn kill_again_and_again(medium: Medium) {
         }
         // What was written last may be there before anybody says so.
         assert!((round..=round + 1).contains(&newest), "kill {kill}: entries of {newest}, not of {round}");
-        reached = found;
     }
-    println!("{medium:?}: {kills} kills, {reached} positions written: the log was intact each time");
+    println!("{medium:?}: {kills} kills, {farthest} positions written: the log was intact each time");
 }
 
 /// Lets a process write, kills it at some moment, and returns the last position that it said was durable, and its round.

@@ -154,6 +154,36 @@ fn a_crash_in_the_middle_of_a_batch_leaves_all_before_it_and_nothing_of_it() {
     }
 }
 
+/// As after a change of leaders. Whatever sled has of it counts only when the batch is whole.
+#[test]
+fn a_crash_while_entries_are_cut_off_and_replaced_leaves_the_old_ones_or_the_new_ones() {
+    let root = tempdir().unwrap();
+    let log = open(root.path()).unwrap();
+    (0..6).for_each(|_| append(&log, 5000));
+    log.sync().unwrap();
+    let (old, before) = (content(&log), copy_of(root.path()));
+    let append = vec![(4, vec![0xaa; 20_000]), (5, vec![0xbb; 20_000])];
+    log.write(LogBatch { truncate_after: Some(3), purge_upto: Some(1), append, ..LogBatch::default() })
+        .unwrap();
+    log.sync().unwrap();
+    let (new, after) = (content(&log), copy_of(root.path()));
+    assert!(content(&open(copy_of(after.path()).path()).unwrap()) == new && new != old);
+    let [durable, written] = [&before, &after].map(|root| length(&segment(root.path(), 1).join("db")));
+    let found = (0..=8).map(|eighths| {
+        // The sync has not come to its end: the witness is as it was.
+        let left = copy_of(after.path());
+        fs::copy(segment(before.path(), 1).join("durable"), segment(left.path(), 1).join("durable")).unwrap();
+        change(&segment(left.path(), 1).join("db"), |bytes| {
+            bytes.truncate(durable + (written - durable) * eighths / 8)
+        });
+        let found = content(&open(left.path()).unwrap());
+        assert!(found == old || found == new, "{eighths} eighths of it are there");
+        found == new
+    });
+    let are_new: Vec<bool> = found.collect();
+    assert!(are_new.is_sorted() && !are_new[0] && are_new[8], "{are_new:?}");
+}
+
 #[test]
 fn a_crash_while_a_segment_is_begun_or_removed_costs_nothing() {
     let root = tempdir().unwrap();

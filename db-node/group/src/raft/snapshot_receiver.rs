@@ -253,6 +253,16 @@ mod tests {
     }
 
     #[test]
+    fn a_piece_of_another_snapshot_starts_all_again_though_it_would_fit() {
+        let scratch = tempfile::tempdir().unwrap();
+        let (room, mut incoming) = (Room::new(scratch.path().into()), None);
+        take(&room, &mut incoming, &chunk(0, b"one ", b"one "), false).unwrap();
+        let other = pb::SnapshotChunk { snapshot_id: "other".into(), ..chunk(1, b"two", b"one two") };
+        assert!(matches!(take(&room, &mut incoming, &other, true), Ok(Taken::StartAgain)));
+        assert_eq!((incoming.is_none(), files(scratch.path())), (true, 0));
+    }
+
+    #[test]
     fn another_snapshot_takes_the_place_of_a_half_one() {
         let scratch = tempfile::tempdir().unwrap();
         let (room, mut incoming) = (Room::new(scratch.path().into()), None);
