@@ -1,14 +1,14 @@
 //! Chaos can fail: databases that break one promise each are found out, within a stated time of faults. Needs the feature
 //! `sabotage`, without which no process breaks a promise on demand:
-//! `cargo test -p chaos --features sabotage --test it_can_fail`.
-
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! `cargo test -p chaos --features sabotage --test runs it_can_fail::`.
 
 use std::process::Command;
 use std::time::Duration;
 
 use agora_chaos::faults::{CustomerNodes, Fault, Kind, Plan, Reach};
 use serde_json::Value;
+
+use crate::seed;
 
 /// So many runs there are before a breach counts as overlooked, and for so long processes may take to be ready again in each of them.
 /// With the same patience each time a machine that is busy otherwise would be too late each time.
@@ -29,14 +29,6 @@ fn tries(seeds: impl Iterator<Item = u64>) -> impl Iterator<Item = Try> {
 /// Runs chaos on a sabotaged cluster for so many seconds. One of these checks must find the breach.
 fn is_found(breach: &str, plan: &str, seconds: u64, by: &[&str]) {
     is_found_with(breach, plan, seconds, seed().., &[], by);
-}
-
-fn seed() -> u64 {
-    let seed = std::env::var("AGORA_SEED").ok().and_then(|seed| seed.parse().ok());
-    // One seed unless another is asked for.
-    let seed = seed.unwrap_or(21);
-    println!("AGORA_SEED={seed}");
-    seed
 }
 
 /// On a machine that is busy otherwise too little may happen in the time, or nothing may be found but that processes

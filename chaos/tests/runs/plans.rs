@@ -1,8 +1,6 @@
 //! Each plan in short, with all of its faults, on a cluster that keeps its promises. The plans that only a build with the feature
-//! `sabotage` has are here too; frontends and replica-kill, which need none, are in `run.rs`.
-//! `cargo test -p chaos --features sabotage --test plans`
-
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! `sabotage` has are here too; frontends and replica-kill, which need none, are in `program.rs`.
+//! `cargo test -p chaos --features sabotage --test runs plans::`
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Stdio};
@@ -11,12 +9,7 @@ use std::time::Duration;
 use agora_chaos::faults::{CustomerNodes, Fault, Kind, Plan, Reach, Target};
 use serde_json::Value;
 
-/// The seed to begin with: one unless another is asked for, since what is new is for longer runs to find.
-fn seed() -> u64 {
-    let seed = std::env::var("AGORA_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(21);
-    println!("AGORA_SEED={seed}");
-    seed
-}
+use crate::seed;
 
 /// Runs the plan for so many seconds: long enough for its beginning, which has each of its faults once.
 fn holds(plan: &str, seconds: u64, faults: &[&str], more: &[&str]) {

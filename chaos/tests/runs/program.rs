@@ -1,11 +1,5 @@
 //! A whole run of the program: a cluster, clients, faults, checks; and what it writes.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-#[allow(dead_code, reason = "each test program uses a part of it")]
-#[path = "../../cluster/tests/common/tool.rs"]
-mod tool;
-
 use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
@@ -14,7 +8,8 @@ use agora_cluster::{Cluster, Ports, StartOptions};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
-use tool::{Tool, told_to_hurry};
+
+use crate::tool::{Tool, told_to_hurry};
 
 /// Generous: the machine may be busy.
 const PATIENCE: Duration = Duration::from_secs(180);
@@ -153,11 +148,8 @@ fn a_hundred_clients_see_no_error_while_frontends_die_one_after_the_other() {
     assert!(figures["ok"].as_u64().unwrap() > 100 && text.contains("killed"), "{text}");
 }
 
-/// The short runs here have few faults. This one's kill somebody; others are drawn by `AGORA_SEED`.
 fn seed() -> String {
-    let seed = std::env::var("AGORA_SEED").unwrap_or_else(|_| "21".to_owned());
-    println!("AGORA_SEED={seed}");
-    seed
+    crate::seed().to_string()
 }
 
 /// Twice, because the second run finds what the first one has left.
