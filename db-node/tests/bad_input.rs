@@ -175,51 +175,81 @@ async fn nobody_has_moved(address: SocketAddr, introduction: &Introduction<'_>) 
 /// What a peer of the product group may not say.
 async fn nonsense_from_a_peer(address: SocketAddr, hello: raft::RaftRequest) {
     use raft_request::Body;
-    let impossible = raft::Vote { term: u64::MAX, node: 0, committed: true };
+    let Some(Body::Hello(raft::Hello { from: node, .. })) = hello.body else { unreachable!() };
+    let leads = raft::Vote { term: 1000, node, committed: true };
+    let impossible = raft::Vote { term: u64::MAX, ..leads };
+    let id = |term, index| Some(raft::LogId { term, node, index });
+    let append = |vote, prev, leader_commit| {
+        Some(Body::Append(raft::AppendEntries { vote: Some(vote), prev, leader_commit, entries: vec![] }))
+    };
     // A whole snapshot, of whatever position and records, with the right checksum.
     let whole_snapshot = |position: &raft::AppliedPosition, records: &'static str, checksum| {
         Some(Body::Snapshot(raft::SnapshotChunk {
-            vote: Some(raft::Vote { term: 1000, node: 0, committed: true }),
+            vote: Some(leads),
             records: records.into(),
             checksum,
             last: Some(raft::SnapshotMeta {
-                log_id: Some(raft::LogId { term: 1000, node: 0, index: 1_000_000 }),
+                log_id: id(1000, 1_000_000),
                 membership: position.membership.clone(),
                 position: position.encode_to_vec().into(),
             }),
             ..Default::default()
         }))
     };
-    let membership = raft::StoredMembership { log_id: None, membership: Some(raft::Membership::default()) };
+    let membership =
+        raft::StoredMembership { log_id: id(1000, 1000), membership: Some(raft::Membership::default()) };
     let elsewhere = raft::AppliedPosition { membership: Some(membership), ..Default::default() };
-    let log_id = Some(raft::LogId { term: 1000, node: 0, index: 1_000_000 });
-    let there = raft::AppliedPosition { log_id, ..elsewhere.clone() };
+    let there = raft::AppliedPosition { log_id: id(1000, 1_000_000), ..elsewhere.clone() };
     let nonsense = [
-        None,
-        whole_snapshot(&elsewhere, "", 0),
-        whole_snapshot(&there, "no records", 1_475_999_662),
+        (None, "without a body"),
+        (whole_snapshot(&elsewhere, "", 0), "not of the position"),
+        (whole_snapshot(&there, "no records", 1_475_999_662), "ends within a record"),
         // One record, with the key 0x7f and the value 1, which no product database has.
-        whole_snapshot(&there, "\x06\x0a\x01\x7f\x12\x01\x01", 547_694_225),
-        Some(Body::Hello(raft::Hello::default())),
-        Some(Body::Append(raft::AppendEntries::default())),
-        Some(Body::Append(raft::AppendEntries { vote: Some(impossible), ..Default::default() })),
-        Some(Body::Vote(raft::VoteRequest { vote: Some(impossible), last: None })),
-        Some(Body::Snapshot(raft::SnapshotChunk { vote: Some(impossible), ..Default::default() })),
-        Some(Body::Snapshot(raft::SnapshotChunk {
-            vote: Some(raft::Vote { term: 1000, node: 0, committed: true }),
-            records: "no records".into(),
-            ..Default::default()
-        })),
-        Some(Body::ChangeSeat(raft::ChangeSeat { seat: u64::MAX, ..Default::default() })),
+        (whole_snapshot(&there, "\x06\x0a\x01\x7f\x12\x01\x01", 547_694_225), "record"),
+        (Some(Body::Hello(raft::Hello::default())), "a second hello"),
+        (Some(Body::Append(raft::AppendEntries::default())), "no vote"),
+        (append(impossible, None, None), "out of range"),
+        (append(raft::Vote { committed: false, ..leads }, None, None), "does not lead"),
+        (append(raft::Vote { node: node + 1, ..leads }, None, None), "does not lead"),
+        (append(leads, id(1001, 1000), None), "of a later leader"),
+        (append(leads, id(1000, 1000), id(999, 1001)), "no log has both"),
+        // What has that index was committed long ago.
+        (append(leads, id(1000, 1), id(1000, 1)), "no log has both"),
+        (Some(Body::Vote(raft::VoteRequest { vote: Some(impossible), last: None })), "out of range"),
+        (Some(Body::Vote(raft::VoteRequest { vote: Some(leads), last: None })), "does not stand"),
+        (
+            Some(Body::Snapshot(raft::SnapshotChunk { vote: Some(impossible), ..Default::default() })),
+            "out of range",
+        ),
+        (
+            Some(Body::Snapshot(raft::SnapshotChunk {
+                vote: Some(leads),
+                records: "no records".into(),
+                ..Default::default()
+            })),
+            "checksum",
+        ),
+        (
+            Some(Body::ChangeSeat(raft::ChangeSeat {
+                seat: u64::MAX,
+                name: "new".into(),
+                ..Default::default()
+            })),
+            "no seat",
+        ),
     ];
-    let count = nonsense.len();
+    let (nonsense, because): (Vec<_>, Vec<_>) = nonsense.into_iter().unzip();
     let nonsense = (2..).zip(nonsense).map(|(id, body)| raft::RaftRequest { id, body });
     let mut replies = link(address, std::iter::once(hello.clone()).chain(nonsense)).await.unwrap();
     let welcome = replies.message().await.unwrap().unwrap().body;
     assert!(matches!(welcome, Some(raft_reply::Body::Hello(hello)) if hello.refused_because.is_empty()));
-    for _ in 0..count {
+    for _ in &because {
         let reply = replies.message().await.unwrap().unwrap();
-        assert!(matches!(reply.body, Some(raft_reply::Body::Failed(_))), "{reply:?}");
+        let because = because[usize::try_from(reply.id).unwrap() - 2];
+        assert!(
+            matches!(&reply.body, Some(raft_reply::Body::Failed(why)) if why.contains(because)),
+            "{because}: {reply:?}"
+        );
     }
     let forward = Body::Forward(raft::Forward { commands: vec![vec![0; TOO_LARGE].into()] });
     let forward = raft::RaftRequest { id: 2, body: Some(forward) };

@@ -7,6 +7,7 @@
 //! | where | what |
 //! |---|---|
 //! | `types`, `wire` | openraft's types for this group, and their protobuf messages |
+//! | `claims` | what openraft takes for granted of all that peers say |
 //! | `log_store`, `log_writer`, `log_cache`, `log_disk`, `log_progress` | openraft's log over [`agora_storage::Log`] |
 //! | `state_machine`, `snapshot_*` | openraft's state machine over a [`Replica`], and snapshots on their way to a peer |
 //! | `dial`, `link`, `network`, `service` | both ends of the streams between members |
@@ -20,6 +21,7 @@
 //! time only if it certainly was not taken the first time.
 
 mod adoption;
+mod claims;
 mod clock;
 mod commands;
 mod dial;

@@ -57,6 +57,8 @@ pub(crate) struct Peer {
     network: Network,
     target: NodeId,
     follower: Arc<Follower>,
+    /// Up to where the peer has said that it has the log.
+    acknowledged: Option<LogId>,
     /// Up to where openraft wants the peer to know its log to be committed.
     committed: Option<LogId>,
     /// Up to where it has confirmed to know that; none before it has answered.
@@ -108,6 +110,9 @@ impl Network {
         let Reply::Append(reply) = reply.map_err(rpc_error)? else { return Err(rpc_error(unexpected())) };
         match wire::append_reply(reply) {
             Ok(AppendEntriesResponse::HigherVote(vote)) => Err(RPCError::Unreachable(self.yield_to(vote))),
+            Ok(AppendEntriesResponse::Conflict) if request.prev_log_id.is_none() => Err(rpc_error(
+                LinkError::Failed("it claims to lack what comes before the first entry".into()),
+            )),
             Ok(reply) => Ok(reply),
             Err(malformed) => Err(rpc_error(LinkError::Failed(malformed.0))),
         }
@@ -246,8 +251,18 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
     async fn new_client(&mut self, target: NodeId, _: &Member) -> Peer {
         let follower = self.thrift.follower(target);
-        let (committed, told, news, under_way) = Default::default();
-        Peer { network: self.clone(), target, follower, committed, told, needed: false, news, under_way }
+        let (acknowledged, committed, told, news, under_way) = Default::default();
+        Peer {
+            network: self.clone(),
+            target,
+            follower,
+            acknowledged,
+            committed,
+            told,
+            needed: false,
+            news,
+            under_way,
+        }
     }
 }
 
@@ -280,6 +295,14 @@ impl RaftNetwork<TypeConfig> for Peer {
         self.follower.asked();
         let (request, reply) = self.exchange(request).await?;
         self.follower.answered();
+        let has_forgotten =
+            reply == AppendEntriesResponse::Conflict && request.prev_log_id <= self.acknowledged;
+        if has_forgotten {
+            tracing::error!(peer = %self.target, "a follower lacks entries that it has acknowledged, and is sent them again: \
+                was an old copy of its data put back? A node that has lost anything has to start with an empty directory");
+            // Until it is found out how much it has, nothing is answered in its name.
+            (self.acknowledged, self.told) = (None, None);
+        }
         // openraft takes it for granted that the leader has what it sends on its disk, and commits what it hears that enough
         // followers have. So it hears of that when it is true.
         if let Some(matching) = matching(&request, &reply) {
@@ -290,6 +313,7 @@ impl RaftNetwork<TypeConfig> for Peer {
             if !on_own_disk {
                 return Err(rpc_error(LinkError::Down));
             }
+            self.acknowledged = self.acknowledged.max(Some(matching));
             self.told = Some(request.leader_commit.min(Some(matching)));
             if self.needed && self.network.log.committed() < Some(matching) {
                 self.network.thrift.doubt();
@@ -306,7 +330,13 @@ impl RaftNetwork<TypeConfig> for Peer {
         let request = Request::Vote(wire::vote_request_to_pb(&request));
         let reply = self.network.links.request(self.target, request).await;
         let Reply::Vote(reply) = reply.map_err(rpc_error)? else { return Err(rpc_error(unexpected())) };
-        wire::vote_reply(reply).map_err(|malformed| rpc_error(LinkError::Failed(malformed.0)))
+        let reply = wire::vote_reply(reply).map_err(|malformed| rpc_error(LinkError::Failed(malformed.0)))?;
+        // openraft would take a vote for this member that it never cast for its own candidacy.
+        let (theirs, own) = (reply.vote.leader_id, self.network.log.vote().map(|own| own.leader_id));
+        if theirs.node_id == self.network.me && Some(theirs) > own {
+            return Err(RPCError::Unreachable(self.network.yield_to(reply.vote)));
+        }
+        Ok(reply)
     }
 
     async fn full_snapshot(

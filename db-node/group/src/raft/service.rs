@@ -1,7 +1,7 @@
 //! What a node does for its peers: the other end of their links.
 
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use agora_proto::raft as pb;
@@ -17,10 +17,12 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request as Call, Response, Status, Streaming};
 
+use super::claims;
 use super::clock;
 use super::commands::{BATCH_COMMANDS, DEADLINE};
 use super::election::Election;
 use super::group_name;
+use super::log_store::LogStore;
 use super::proposer::{Proposed, Proposer};
 use super::read_index::ReadIndex;
 use super::roster::Roster;
@@ -54,6 +56,7 @@ pub(crate) struct Inner {
     pub(crate) cluster: String,
     pub(crate) rules: u32,
     pub(crate) view: View,
+    pub(crate) log: LogStore,
     pub(crate) election: Election,
     pub(crate) roster: Roster,
     pub(crate) proposer: Proposer,
@@ -115,6 +118,8 @@ impl PeerService {
         };
         let _incoming = self.inner.view.links.incoming(from);
         let under_way = Arc::new(Semaphore::new(UNDER_WAY));
+        // A leader asks again many times a second.
+        let said = Arc::new(Once::new());
         loop {
             let request = match requests.next().await {
                 Some(Ok(request)) => request,
@@ -126,13 +131,17 @@ impl PeerService {
             };
             let Ok(permit) = Arc::clone(&under_way).acquire_owned().await else { return };
             let (inner, replies, stop) = (Arc::clone(&self.inner), replies.clone(), self.inner.stop.clone());
+            let said = Arc::clone(&said);
             runtime::spawn(async move {
                 let id = request.id;
                 let handled = runtime::select! {
                     () = stop.cancelled() => return,
                     handled = inner.handle(from, request) => handled,
                 };
-                let body = handled.unwrap_or_else(Reply::Failed);
+                let body = handled.unwrap_or_else(|why| {
+                    said.call_once(|| tracing::warn!(peer = %from, why, "can't do what a peer asks"));
+                    Reply::Failed(why)
+                });
                 // If it fails, the link is broken, and the peer knows.
                 let _ = replies.send(Ok(reply(id, body))).await;
                 drop(permit);
@@ -190,15 +199,17 @@ impl Inner {
 
     async fn handle(&self, from: NodeId, request: pb::RaftRequest) -> Result<Reply, String> {
         match request.body.ok_or("a request without a body")? {
-            Request::Append(request) => self.append(request).await.map(Reply::Append),
+            Request::Append(request) => self.append(from, request).await.map(Reply::Append),
             Request::Vote(request) => {
                 let request = wire::vote_request(request).map_err(|malformed| malformed.0)?;
+                claims::stands(from, &request)?;
                 let reply = self.view.raft.vote(request).await.map_err(|error| error.to_string())?;
                 Ok(Reply::Vote(wire::vote_reply_to_pb(&reply)))
             }
             Request::Snapshot(chunk) => {
-                let listening = chunk.vote.and_then(|vote| self.view.listen(wire::vote(vote)));
-                self.snapshots.receive(&self.view.raft, chunk, listening).await.map(Reply::Snapshot)
+                let vote = wire::peers_vote(chunk.vote).map_err(|malformed| malformed.0)?;
+                claims::leads(from, vote)?;
+                self.snapshots.receive(&self.view, vote, chunk).await.map(Reply::Snapshot)
             }
             Request::Forward(forward) => self.forwarded(forward).await.map(Reply::Forward),
             Request::ReadIndex(request) => {
@@ -228,14 +239,19 @@ impl Inner {
         }
     }
 
-    async fn append(&self, request: pb::AppendEntries) -> Result<pb::AppendReply, String> {
-        let request = wire::append(request).map_err(|malformed| malformed.0)?;
+    async fn append(&self, from: NodeId, request: pb::AppendEntries) -> Result<pb::AppendReply, String> {
+        let mut request = wire::append(request).map_err(|malformed| malformed.0)?;
+        let committed = request.leader_commit;
+        claims::leads(from, request.vote)?;
+        let known = claims::known_to(request.vote, &self.log, self.view.metrics().last_applied);
+        claims::append(&mut request, known)?;
         let listening = self.view.listen(request.vote);
-        if let (Some(_), Some(committed)) = (&listening, request.leader_commit) {
+        if let (Some(_), Some(committed)) = (&listening, committed) {
             self.view.note_committed(committed.index);
         }
+        claims::commit(&mut request, &self.log).await?;
         let reply = self.view.raft.append_entries(request).await.map_err(|error| error.to_string())?;
-        Ok(wire::append_reply_to_pb(reply))
+        wire::append_reply_to_pb(reply).ok_or_else(|| "only some of the entries were taken".into())
     }
 
     async fn forwarded(&self, forward: pb::Forward) -> Result<pb::ForwardReply, String> {

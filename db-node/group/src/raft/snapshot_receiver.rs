@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::log_store::LogStore;
-use super::types::{Raft, Snapshot, SnapshotData, SnapshotMeta, SnapshotState};
-use super::view::Listening;
+use super::types::{Snapshot, SnapshotData, SnapshotMeta, SnapshotState, Vote};
+use super::view::View;
 use super::wire;
-use super::{snapshot_file, state_machine};
+use super::{claims, snapshot_file, state_machine};
 use crate::machine::{AnyMachine, MachineKind};
 use crate::room::Room;
 use crate::spool::{self, Spool};
@@ -71,14 +71,14 @@ impl SnapshotReceiver {
         SnapshotReceiver { kind, room, log, incoming: Arc::default(), installing: Arc::default() }
     }
 
-    /// Takes a piece; with the last one the snapshot is installed. As long as that takes, its sender is listened to.
+    /// Takes a piece from the leader by this vote; with the last one the snapshot is installed. As long as that takes, its sender is listened to.
     pub(crate) async fn receive(
         &self,
-        raft: &Raft,
+        view: &View,
+        vote: Vote,
         mut chunk: pb::SnapshotChunk,
-        listening: Option<Listening>,
     ) -> Result<pb::SnapshotReply, String> {
-        let vote = wire::peers_vote(chunk.vote).map_err(|malformed| malformed.0)?;
+        let listening = view.listen(vote);
         // An earlier leader must not take the place of the one that sends a snapshot now.
         if let Some(higher) = self.log.vote().filter(|own| *own > vote) {
             return Ok(pb::SnapshotReply { start_again: false, vote: Some(wire::vote_to_pb(higher)) });
@@ -97,7 +97,9 @@ impl SnapshotReceiver {
                     snapshot_id,
                 };
                 state_machine::check(&meta, &last.position)?;
-                let (raft, log, kind) = (raft.clone(), self.log.clone(), self.kind);
+                let known = claims::known_to(vote, &self.log, view.metrics().last_applied);
+                claims::snapshot(vote, &meta, known)?;
+                let (raft, log, kind) = (view.raft.clone(), self.log.clone(), self.kind);
                 let one_at_a_time = Arc::clone(&self.installing);
                 // It goes on when the peer does not wait for it any more.
                 let installed = runtime::spawn(async move {

@@ -67,9 +67,13 @@ pub(crate) async fn send(
             Reply::Snapshot(reply) if reply.start_again => {
                 return Err(LinkError::Failed("it lost an earlier piece".into()));
             }
-            Reply::Snapshot(pb::SnapshotReply { vote: Some(vote), .. }) => {
+            Reply::Snapshot(pb::SnapshotReply { vote: theirs @ Some(_), .. }) => {
+                let theirs = wire::peers_vote(theirs).map_err(|malformed| LinkError::Failed(malformed.0))?;
+                if !last && theirs <= vote {
+                    return Err(LinkError::Failed("it claims to have installed a part".into()));
+                }
                 tracing::info!(peer = %target, pieces = number + 1, last, "a snapshot was answered");
-                return Ok(wire::vote(vote));
+                return Ok(theirs);
             }
             Reply::Snapshot(_) if last => return Err(LinkError::Failed("no vote in its reply".into())),
             Reply::Snapshot(_) => number += 1,

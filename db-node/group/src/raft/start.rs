@@ -413,7 +413,7 @@ pub(crate) async fn start_with(
     background.spawn(membership::run(view.clone(), roster.clone()));
     background.spawn(status::run(view.clone(), log.clone(), applied.clone(), publish_status));
     let snapshots = SnapshotReceiver::new(replica.kind(), scratch, log.clone());
-    background.spawn(upkeep::run(view.clone(), log, replica.clone(), proposer.clone()));
+    background.spawn(upkeep::run(view.clone(), log.clone(), replica.clone(), proposer.clone()));
     let leaving = Leaving { view: view.clone(), election: election.clone(), proposer: proposer.clone() };
     let callers = TaskTracker::new();
     let reads =
@@ -428,6 +428,7 @@ pub(crate) async fn start_with(
             cluster,
             rules,
             view,
+            log,
             election,
             roster: roster.clone(),
             proposer,

@@ -64,7 +64,7 @@ impl Progress {
     /// That of a snapshot, which must be the one that it claims to be of.
     fn of(meta: &SnapshotMeta, position: &[u8]) -> Result<Progress, String> {
         let progress = Progress::decode(position)?;
-        match progress.applied == meta.last_log_id {
+        match progress.applied == meta.last_log_id && progress.membership == meta.last_membership {
             true => Ok(progress),
             false => Err("it is not of the position that it claims".into()),
         }

@@ -154,10 +154,10 @@ impl View {
 
     /// The leader has said that the log is committed up to this index.
     pub(crate) fn note_committed(&self, index: u64) {
-        self.committed.fetch_max(index, Ordering::Relaxed);
+        self.committed.store(index, Ordering::Relaxed);
     }
 
-    /// Up to where the log is committed, as far as a leader has told this node since it started.
+    /// Up to where the log is committed, as a leader has last told this node; 0 if none has since it started.
     pub(crate) fn committed(&self) -> u64 {
         self.committed.load(Ordering::Relaxed)
     }

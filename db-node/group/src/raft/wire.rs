@@ -163,26 +163,22 @@ pub(crate) fn append(request: pb::AppendEntries) -> Result<AppendEntriesRequest<
     })
 }
 
-pub(crate) fn append_reply_to_pb(reply: AppendEntriesResponse<NodeId>) -> pb::AppendReply {
+/// None for a partial success, which no follower of openraft's has.
+pub(crate) fn append_reply_to_pb(reply: AppendEntriesResponse<NodeId>) -> Option<pb::AppendReply> {
     use pb::append_reply::Outcome;
     let outcome = match reply {
         AppendEntriesResponse::Success => Outcome::Success(pb::Blank {}),
-        AppendEntriesResponse::PartialSuccess(matching) => {
-            Outcome::PartialSuccess(pb::PartialSuccess { matching: matching.map(log_id_to_pb) })
-        }
+        AppendEntriesResponse::PartialSuccess(_) => return None,
         AppendEntriesResponse::HigherVote(vote) => Outcome::HigherVote(vote_to_pb(vote)),
         AppendEntriesResponse::Conflict => Outcome::Conflict(pb::Blank {}),
     };
-    pb::AppendReply { outcome: Some(outcome) }
+    Some(pb::AppendReply { outcome: Some(outcome) })
 }
 
 pub(crate) fn append_reply(reply: pb::AppendReply) -> Result<AppendEntriesResponse<NodeId>, Malformed> {
     use pb::append_reply::Outcome;
     Ok(match reply.outcome.ok_or_else(|| missing("outcome"))? {
         Outcome::Success(_) => AppendEntriesResponse::Success,
-        Outcome::PartialSuccess(partial) => {
-            AppendEntriesResponse::PartialSuccess(peers_log_id(partial.matching)?)
-        }
         Outcome::HigherVote(given) => AppendEntriesResponse::HigherVote(peers_vote(Some(given))?),
         Outcome::Conflict(_) => AppendEntriesResponse::Conflict,
     })
@@ -263,14 +259,12 @@ mod tests {
     fn replies_come_back_as_they_were() {
         let replies = [
             AppendEntriesResponse::Success,
-            AppendEntriesResponse::PartialSuccess(Some(id(3, 7))),
-            AppendEntriesResponse::PartialSuccess(None),
             AppendEntriesResponse::HigherVote(Vote::new(4, NodeId::from(2))),
             AppendEntriesResponse::Conflict,
         ];
         for reply in replies {
-            let message = append_reply_to_pb(reply);
-            assert_eq!(append_reply_to_pb(append_reply(message).unwrap()), message);
+            let message = append_reply_to_pb(reply).unwrap();
+            assert_eq!(append_reply_to_pb(append_reply(message).unwrap()), Some(message));
         }
     }
 

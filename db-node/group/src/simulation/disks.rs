@@ -96,6 +96,10 @@ impl<I: Image<C>, C: Clone> Disk<I, C> {
         Ok(())
     }
 
+    fn copy(&self) -> Self {
+        Disk { synced: self.synced.clone(), current: self.synced.clone(), unsynced: Vec::new(), ..*self }
+    }
+
     fn fail(&mut self) -> StorageError {
         self.health = Health::Failed;
         let source = std::io::Error::other("it was to fail");
@@ -156,6 +160,11 @@ impl Image<LogBatch> for LogImage {
 pub(super) struct MemoryLog(Arc<Mutex<Disk<LogImage, LogBatch>>>);
 
 impl MemoryLog {
+    /// Another disk with what is durable on this one.
+    pub(super) fn copy(&self) -> MemoryLog {
+        MemoryLog(Arc::new(Mutex::new(self.0.lock().copy())))
+    }
+
     pub(super) fn new(kind: Disks) -> MemoryLog {
         MemoryLog(Arc::new(Mutex::new(Disk { kind, ..Disk::default() })))
     }
@@ -255,6 +264,11 @@ impl Image<Commit> for StateImage {
 pub(super) struct MemoryState(Arc<Mutex<Disk<StateImage, Commit>>>);
 
 impl MemoryState {
+    /// Another disk with what is durable on this one.
+    pub(super) fn copy(&self) -> MemoryState {
+        MemoryState(Arc::new(Mutex::new(self.0.lock().copy())))
+    }
+
     pub(super) fn crash(&self) {
         self.0.lock().crash();
     }

@@ -7,6 +7,7 @@
 //!
 //! - histories are linearizable (`history`): nothing acknowledged is lost, nothing refused has happened, no read is stale;
 //! - members that have applied the same part of the log have the same state;
+//! - no follower lacks what it has acknowledged (`receipts`);
 //! - a member whose disk has failed ends, and no other does;
 //! - when the faults are over all members serve, and become equal.
 //!
@@ -22,9 +23,11 @@ pub(crate) mod executor;
 mod failures;
 mod faults;
 mod history;
+mod liar;
 pub(crate) mod log_writer;
 #[path = "../../tests/support/mod.rs"]
 pub(crate) mod machine;
 mod network;
+mod receipts;
 mod tests;
 mod world;

@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::executor;
+use super::receipts::{Receipts, Tap};
 use crate::raft::{Dial, PeerService, Replies};
 
 /// How long a message takes at most, on a good day and on a bad one.
@@ -31,6 +32,9 @@ const LOOK_AGAIN: Duration = Duration::from_millis(7);
 const SILENCE_MAX: Duration = Duration::from_secs(4);
 const SILENCE_TICK: Duration = Duration::from_millis(200);
 const QUEUE: usize = 256;
+
+/// Changes a reply.
+pub(super) type Forgery = Box<dyn Fn(&mut pb::raft_reply::Body) + Send>;
 
 /// All members' network. All clones are the same.
 #[derive(Clone, Default)]
@@ -46,6 +50,9 @@ struct State {
     distance: Duration,
     /// What each byte of a request to a member takes besides.
     narrow: BTreeMap<usize, Duration>,
+    receipts: Receipts,
+    /// What becomes of the replies of a member, if anything.
+    forged: BTreeMap<usize, Forgery>,
 }
 
 impl std::fmt::Debug for Network {
@@ -57,6 +64,15 @@ impl std::fmt::Debug for Network {
 impl Network {
     pub(super) fn listen(&self, at: usize, service: PeerService) {
         self.0.lock().services.insert(at, service);
+    }
+
+    pub(super) fn service(&self, at: usize) -> Option<PeerService> {
+        self.0.lock().services.get(&at).cloned()
+    }
+
+    /// The first time, since this was last asked, that a follower lacked what it had acknowledged.
+    pub(super) fn broken_receipt(&self) -> Option<String> {
+        self.0.lock().receipts.broken.take()
     }
 
     pub(super) fn hang_up(&self, at: usize) {
@@ -71,6 +87,13 @@ impl Network {
 
     pub(super) fn mend(&self) {
         self.0.lock().cut.clear();
+    }
+
+    /// From now on the replies of a member are changed so, or no more.
+    pub(super) fn forge(&self, at: usize, forgery: Option<Forgery>) {
+        let forged = &mut self.0.lock().forged;
+        forged.remove(&at);
+        forged.extend(forgery.map(|forgery| (at, forgery)));
     }
 
     /// From now on messages take as long as on this kind of day.
@@ -127,23 +150,33 @@ impl Dial for From {
         Box::pin(async move {
             network.travel(from, to).await;
             network.travel(to, from).await;
-            let service = network.0.lock().services.get(&to).cloned();
-            let service = service.ok_or_else(|| "nobody listens".to_string())?;
+            let service = network.service(to).ok_or_else(|| "nobody listens".to_string())?;
             let broken = CancellationToken::new();
             let (to_service, arriving) = mpsc::channel(QUEUE);
             let (to_link, replies) = mpsc::channel(QUEUE);
             let there = Pipe { network: network.clone(), from, to, broken: broken.clone() };
-            executor::spawn_on(
-                None,
-                there.carry(requests, to_service, Ok::<_, Status>, Message::encoded_len),
-            );
+            let tap = Arc::new(Mutex::new(Tap::default()));
+            let (asking, state) = (Arc::clone(&tap), Arc::clone(&network.0));
+            let carried = move |request| {
+                asking.lock().request(&request, &state.lock().receipts);
+                Ok::<_, Status>(request)
+            };
+            executor::spawn_on(None, there.carry(requests, to_service, carried, Message::encoded_len));
             let answer = async move { service.answer(ReceiverStream::new(arriving)) };
             let answers = executor::spawn_on(Some(to), answer);
             let back = Pipe { network: network.clone(), from: to, to: from, broken: broken.clone() };
             executor::spawn_on(None, async move {
                 if let Ok(answers) = answers.await {
-                    let carried =
-                        |reply: Result<pb::RaftReply, Status>| reply.map_err(|status| status.to_string());
+                    let state = Arc::clone(&back.network.0);
+                    let carried = |reply: Result<pb::RaftReply, Status>| {
+                        let mut reply = reply.map_err(|status| status.to_string())?;
+                        let mut state = state.lock();
+                        tap.lock().reply(&reply, &mut state.receipts);
+                        if let (Some(forge), Some(body)) = (state.forged.get(&to), &mut reply.body) {
+                            forge(body);
+                        }
+                        Ok(reply)
+                    };
                     back.carry(answers, to_link, carried, |_| 0).await;
                 }
             });

@@ -22,7 +22,7 @@ const SEEDS: u64 = 24;
 const CLIENTS: usize = 4;
 const FAULTS: usize = 14;
 /// Bad luck with disks and elections takes seconds of simulated time, which cost nothing. What takes this long never comes.
-const PATIENCE: Duration = Duration::from_secs(50);
+pub(super) const PATIENCE: Duration = Duration::from_secs(50);
 /// A simulation takes a fraction of a second. One that takes this long turns in a circle in which it sees no time pass.
 const TAKES_MAX: Duration = Duration::from_secs(180);
 
@@ -53,7 +53,7 @@ fn simulate_to_its_end(seed: u64, disks: Disks) -> (Summary, u64) {
     })
 }
 
-fn number_from_environment(name: &str) -> Option<u64> {
+pub(super) fn number_from_environment(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap())
 }
 
@@ -64,11 +64,15 @@ fn seed() -> u64 {
     seed
 }
 
-#[test]
-fn groups_keep_their_promises_whatever_happens_to_them() {
+pub(super) fn show_logs() {
     // AGORA_LOG=info shows what a group does; all that goes wrong on purpose is of no interest otherwise.
     let filter = EnvFilter::try_from_env("AGORA_LOG").unwrap_or_else(|_| EnvFilter::new("off"));
     let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
+}
+
+#[test]
+fn groups_keep_their_promises_whatever_happens_to_them() {
+    show_logs();
     let seeds = match number_from_environment("AGORA_SEED") {
         Some(seed) => seed..seed + 1,
         None => {
@@ -127,7 +131,7 @@ fn reads_under_way_are_refused_when_a_member_stops() {
     });
 }
 
-async fn with_a_leader(count: usize) -> (Rc<World>, usize) {
+pub(super) async fn with_a_leader(count: usize) -> (Rc<World>, usize) {
     let world = World::new(count, Disks::Honest).await;
     world.settle().await;
     let leader = (0..count).find(|at| world.leads(*at)).unwrap();
@@ -135,7 +139,7 @@ async fn with_a_leader(count: usize) -> (Rc<World>, usize) {
 }
 
 /// A seed with which no disk is so slow that its owner is voted out for it.
-const QUIET: u64 = 1;
+pub(super) const QUIET: u64 = 1;
 
 /// It asks for elections all the time, until it hears the leader again.
 #[test]
@@ -283,6 +287,36 @@ fn a_follower_catches_up_over_a_narrow_link() {
         }
         println!("caught up after {:?}", begun.elapsed());
     });
+}
+
+/// Nobody should do that: it has forgotten its promises. But the sooner it has all again, the less that can cost.
+#[test]
+fn a_follower_that_is_given_an_old_copy_of_its_disk_catches_up() {
+    for is_purged in [false, true] {
+        executor::run(QUIET, async move {
+            let (world, leader) = with_a_leader(3).await;
+            let (follower, term) = ((leader + 1) % 3, world.term(leader));
+            let old = {
+                let member = &world.members.borrow()[follower];
+                (member.log.copy(), member.state.copy())
+            };
+            world.settle().await;
+            if is_purged {
+                world.compact(leader);
+                sleep(Duration::from_secs(1)).await;
+            }
+            world.kill(follower);
+            {
+                let member = &mut world.members.borrow_mut()[follower];
+                (member.log, member.state) = old;
+            }
+            world.start(follower).await;
+            sleep(Duration::from_secs(2)).await;
+            assert!(world.network.broken_receipt().is_some(), "it had lost nothing");
+            world.settle().await;
+            assert_eq!(world.term(leader), term, "it took another leader");
+        });
+    }
 }
 
 /// The leader's question whether it has a majority waits behind those messages, too.
@@ -452,7 +486,7 @@ fn disks_that_only_pretend_to_sync_are_found_out() {
 #[test]
 fn a_leader_that_does_not_wait_for_its_own_disk_is_found_out() {
     // About one schedule in thirty shows it. This one does; when a change makes other schedules of the seeds, a later one will.
-    let found_out = found_out(275, 200, Disks::NotWaitedFor, &["a gap in the log", "not linearizable"]);
+    let found_out = found_out(318, 200, Disks::NotWaitedFor, &["a gap in the log", "not linearizable"]);
     let Some(seed) = found_out else {
         panic!("a leader counted on what its disk did not have, and nobody noticed")
     };

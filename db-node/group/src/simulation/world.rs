@@ -78,7 +78,7 @@ impl Member {
     }
 }
 
-fn address(seat: usize) -> SocketAddr {
+pub(super) fn address(seat: usize) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], u16::try_from(seat + 1).unwrap()))
 }
 
@@ -401,6 +401,9 @@ impl World {
             if let Some(why) = violation(history) {
                 panic!("what clients saw of {counter:?} is not linearizable: {why}");
             }
+        }
+        if let Some(lost) = self.network.broken_receipt() {
+            panic!("a follower has lost entries: {lost}");
         }
         let all = || histories.values().flatten();
         let answered = all().filter(|operation| matches!(operation.outcome, Outcome::Answered(_))).count();

@@ -1,0 +1,322 @@
+//! Members among peers that say anything: appends, votes and snapshots that are nearly what a leader could send, and replies that no
+//! follower could give. Whatever a member believes of them, it does not panic, does not end, and starts again from what it has written.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use agora_machine::StateMachine;
+use agora_proto::raft as pb;
+use agora_proto::raft::raft_reply::Body as Reply;
+use agora_proto::raft::raft_request::Body as Request;
+use futures::StreamExt;
+use prost::Message;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
+
+use super::executor;
+use super::machine::{Counters, add};
+use super::network::{From, Network};
+use super::tests::{PATIENCE, QUIET, number_from_environment, show_logs, with_a_leader};
+use super::world::{World, address};
+use crate::raft::{Dial, Replies};
+
+/// So many members are lied to if the environment does not say.
+const SEEDS: u64 = 12;
+const LIVES: usize = 4;
+const MESSAGES: usize = 60;
+
+/// A stream to a member in the name of a peer.
+struct Stream {
+    requests: mpsc::Sender<pb::RaftRequest>,
+    replies: Replies,
+}
+
+impl Stream {
+    /// With the id of the member.
+    async fn open(world: &World, from: u64, to: usize) -> (Stream, u64) {
+        // A network of its own: nothing is cut there, and nobody holds the member to what it says.
+        let network = Network::default();
+        network.listen(to, world.network.service(to).unwrap());
+        let (requests, outgoing) = mpsc::channel(1);
+        let replies = From { network, at: usize::MAX }.dial(to, address(to), outgoing).await.unwrap();
+        let mut stream = Stream { requests, replies };
+        let (cluster, rules) = ("simulated".into(), <Counters>::RULES);
+        let hello = pb::Hello { cluster, from, to: to as u64, group: 0, rules };
+        let Reply::Hello(welcome) = stream.ask(Request::Hello(hello)).await else { panic!("no welcome") };
+        (stream, welcome.node)
+    }
+
+    async fn ask(&mut self, request: Request) -> Reply {
+        self.requests.send(pb::RaftRequest { id: 1, body: Some(request) }).await.unwrap();
+        timeout(PATIENCE, self.replies.next()).await.unwrap().unwrap().unwrap().body.unwrap()
+    }
+}
+
+/// Makes up messages that are near to what the member has believed so far.
+struct Liar {
+    random: StdRng,
+    nodes: Vec<u64>,
+    /// The vote that was believed last.
+    vote: pb::Vote,
+    /// Ids of entries that the member has, or has had.
+    ids: Vec<pb::LogId>,
+    /// An entry names members only once: with the next one openraft takes it for committed, and its debug builds assert that it stays.
+    has_named_members: bool,
+}
+
+impl Liar {
+    fn rarely(&mut self) -> bool {
+        self.random.random_ratio(1, 8)
+    }
+
+    fn node(&mut self) -> u64 {
+        *self.nodes.choose(&mut self.random).unwrap()
+    }
+
+    fn vote(&mut self, from: u64, committed: bool) -> pb::Vote {
+        let is_next = from != self.vote.node || self.rarely();
+        let term = self.vote.term + u64::from(is_next) - u64::from(self.rarely());
+        let node = if self.rarely() { self.node() } else { from };
+        pb::Vote { term, node, committed: committed != self.rarely() }
+    }
+
+    /// Now and then with one thing wrong.
+    fn near(&mut self, id: pb::LogId) -> pb::LogId {
+        match self.random.random_range(0..24) {
+            0 => pb::LogId { term: id.term + 1, ..id },
+            1 => pb::LogId { term: id.term.saturating_sub(1), ..id },
+            2 => pb::LogId { node: self.node(), ..id },
+            3 => pb::LogId { index: id.index + self.random.random_range(1..1000), ..id },
+            4 => pb::LogId { index: self.random.random_range(0..=id.index), ..id },
+            _ => id,
+        }
+    }
+
+    fn recent_id(&mut self) -> pb::LogId {
+        let id = *self.ids[self.ids.len().saturating_sub(4)..].choose(&mut self.random).unwrap();
+        self.near(id)
+    }
+
+    fn membership(&mut self) -> pb::Membership {
+        let mut nodes = self.nodes.clone();
+        nodes.retain(|_| !self.rarely());
+        let member = |node: &u64| {
+            let address = address(usize::try_from(node >> 48).unwrap()).to_string();
+            pb::Member { node: *node, address, name: String::new() }
+        };
+        pb::Membership { members: nodes.iter().map(member).collect(), configs: vec![pb::Voters { nodes }] }
+    }
+
+    fn append(&mut self, from: u64) -> pb::AppendEntries {
+        let vote = self.vote(from, true);
+        let prev = (!self.rarely()).then(|| self.recent_id());
+        let first = prev.map_or(0, |prev| prev.index + 1);
+        let count = self.random.random_range(0..4);
+        let entry = |index| {
+            let payload = match self.random.random_ratio(1, 40)
+                && !std::mem::replace(&mut self.has_named_members, true)
+            {
+                true => pb::entry::Payload::Membership(self.membership()),
+                false => pb::entry::Payload::Batch(pb::Batch { time_ms: 0, commands: vec![add("a", 1)] }),
+            };
+            let log_id = Some(self.near(pb::LogId { term: vote.term, node: vote.node, index }));
+            pb::Entry { log_id, payload: Some(payload) }
+        };
+        let entries = (first..first + count).map(entry).collect();
+        let leader_commit = self.random.random_bool(0.5).then(|| self.recent_id());
+        pb::AppendEntries { vote: Some(vote), prev, leader_commit, entries }
+    }
+
+    fn snapshot(&mut self, from: u64) -> pb::SnapshotChunk {
+        let (vote, mut last) = (self.vote(from, true), self.recent_id());
+        if self.random.random_bool(0.5) {
+            last = self.near(pb::LogId { term: vote.term, node: vote.node, index: last.index + 2 });
+        }
+        // openraft's debug builds assert, wrongly, that a snapshot never replaces a shorter log with a later leader in it.
+        let leader = |id: &pb::LogId| (id.term, id.node);
+        if let Some(later) = self
+            .ids
+            .iter()
+            .filter(|id| leader(id) > leader(&last) && id.index < last.index)
+            .max_by_key(|id| leader(id))
+        {
+            last = *later;
+        }
+        let (log_id, named_at) = (Some(last), Some(self.recent_id()));
+        let membership = Some(pb::StoredMembership { log_id: named_at, membership: Some(self.membership()) });
+        let position = pb::AppliedPosition { log_id, membership: membership.clone(), time_ms: 0, group: 0 };
+        let last = Some(pb::SnapshotMeta { log_id, membership, position: position.encode_to_vec().into() });
+        pb::SnapshotChunk { vote: Some(vote), last, ..Default::default() }
+    }
+
+    fn request(&mut self, from: u64) -> Request {
+        match self.random.random_range(0..10) {
+            0 => Request::Snapshot(self.snapshot(from)),
+            1 => Request::Vote(pb::VoteRequest {
+                vote: Some(self.vote(from, false)),
+                last: Some(self.recent_id()),
+            }),
+            _ => Request::Append(self.append(from)),
+        }
+    }
+
+    /// Whether the member has believed it.
+    fn learn(&mut self, request: Request, reply: Reply) -> bool {
+        use pb::append_reply::Outcome::{HigherVote, Success};
+        match (request, reply) {
+            (Request::Append(append), Reply::Append(pb::AppendReply { outcome: Some(Success(_)) })) => {
+                self.vote = append.vote.unwrap();
+                self.ids.extend(append.entries.iter().filter_map(|entry| entry.log_id));
+                true
+            }
+            (Request::Snapshot(chunk), Reply::Snapshot(reply)) if reply.vote == chunk.vote => {
+                self.vote = chunk.vote.unwrap();
+                self.ids.extend(chunk.last.unwrap().log_id);
+                true
+            }
+            (_, Reply::Append(pb::AppendReply { outcome: Some(HigherVote(vote)) })) => {
+                self.vote = vote;
+                false
+            }
+            _ => false,
+        }
+    }
+}
+
+/// How many messages the member has believed.
+async fn lie_to_a_member(world: Rc<World>, leader: usize, seed: u64) -> usize {
+    let mut nodes = Vec::new();
+    for at in 0..3 {
+        nodes.push(Stream::open(&world, u64::MAX, at).await.1);
+    }
+    let (victim, peers) = ((leader + 1) % 3, [leader, (leader + 2) % 3]);
+    let (term, index) = (world.term(leader).unwrap(), world.handle(victim).unwrap().status().applied);
+    // So that no crash makes it forget that its first members are committed.
+    world.compact(victim);
+    sleep(Duration::from_secs(1)).await;
+    peers.into_iter().for_each(|at| world.kill(at));
+    let vote = pb::Vote { term, node: nodes[leader], committed: true };
+    let ids = vec![pb::LogId { term, node: vote.node, index }];
+    let mut liar = Liar {
+        random: StdRng::seed_from_u64(seed),
+        nodes: nodes.clone(),
+        vote,
+        ids,
+        has_named_members: false,
+    };
+    let mut believed = 0;
+    for _ in 0..LIVES {
+        let mut streams = Vec::new();
+        for at in peers {
+            streams.push(Stream::open(&world, nodes[at], victim).await.0);
+        }
+        let mut turn = 0;
+        for _ in 0..MESSAGES {
+            turn ^= usize::from(liar.rarely());
+            let request = liar.request(nodes[peers[turn]]);
+            tracing::info!(?request, "a lie");
+            let reply = streams[turn].ask(request.clone()).await;
+            tracing::info!(?reply, "what came of it");
+            believed += usize::from(liar.learn(request, reply));
+        }
+        sleep(Duration::from_secs(1)).await;
+        assert_ne!(world.role(victim), Some("shutdown"), "{:?}", world.statuses());
+        match liar.random.random() {
+            true => world.kill(victim),
+            false => world.stop(victim).await,
+        }
+        world.start(victim).await;
+    }
+    believed
+}
+
+#[test]
+fn nothing_that_peers_say_ends_a_member_or_keeps_it_from_starting() {
+    show_logs();
+    let first = number_from_environment("AGORA_SEED").unwrap_or(QUIET);
+    let count = number_from_environment("AGORA_SEEDS").unwrap_or(SEEDS);
+    let simulate = |seed| {
+        println!("AGORA_SEED={seed}");
+        let lied_to = async move {
+            let (world, leader) = with_a_leader(3).await;
+            lie_to_a_member(world, leader, seed).await
+        };
+        executor::run(seed, lied_to).0
+    };
+    let believed: usize = (first..first + count).map(simulate).sum();
+    println!("{believed} of {} messages were believed", count as usize * LIVES * MESSAGES);
+    assert!(believed > 0, "no lie was near enough to the truth");
+}
+
+#[test]
+fn a_follower_that_claims_to_lack_everything_is_caught_up_when_it_stops_that() {
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(3).await;
+        let (follower, term) = ((leader + 1) % 3, world.term(leader));
+        let lacks_it = |reply: &mut Reply| {
+            if let Reply::Append(reply) = reply {
+                reply.outcome = Some(pb::append_reply::Outcome::Conflict(pb::Blank {}));
+            }
+        };
+        world.network.forge(follower, Some(Box::new(lacks_it)));
+        sleep(Duration::from_secs(2)).await;
+        world.network.forge(follower, None);
+        world.settle().await;
+        assert_eq!(world.term(leader), term, "it took another leader");
+    });
+}
+
+#[test]
+fn a_term_that_no_group_can_have_is_not_taken_from_the_reply_to_a_snapshot() {
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(3).await;
+        let (follower, term) = ((leader + 1) % 3, world.term(leader));
+        world.compact(leader);
+        sleep(Duration::from_secs(1)).await;
+        let forged = Arc::new(AtomicBool::new(false));
+        let notes = Arc::clone(&forged);
+        let far_ahead = move |reply: &mut Reply| {
+            if let Reply::Snapshot(reply) = reply {
+                reply.vote = Some(pb::Vote { term: u64::MAX, node: 0, committed: false });
+                notes.store(true, Ordering::Relaxed);
+            }
+        };
+        world.network.forge(follower, Some(Box::new(far_ahead)));
+        world.lose_disk(follower);
+        world.start(follower).await;
+        sleep(Duration::from_secs(5)).await;
+        assert!(forged.load(Ordering::Relaxed), "no snapshot was sent");
+        world.network.forge(follower, None);
+        world.settle().await;
+        assert_eq!(world.term(leader), term);
+    });
+}
+
+/// The others' votes would elect it, if they come after that reply.
+#[test]
+fn a_candidate_that_is_told_of_a_later_vote_for_itself_does_not_lead_by_it() {
+    for forger in 1..5 {
+        executor::run(QUIET, async move {
+            let (world, leader) = with_a_leader(5).await;
+            let term = world.term(leader).unwrap();
+            let for_you = move |reply: &mut Reply| {
+                if let Reply::Vote(pb::VoteReply { vote: Some(vote), granted, .. }) = reply
+                    && vote.term < term + 100
+                {
+                    (vote.term, *granted) = (term + 100, false);
+                }
+            };
+            world.network.forge((leader + forger) % 5, Some(Box::new(for_you)));
+            world.kill(leader);
+            sleep(Duration::from_secs(2)).await;
+            world.start(leader).await;
+            world.settle().await;
+            assert_ne!(world.term(leader), Some(term + 100));
+        });
+    }
+}
