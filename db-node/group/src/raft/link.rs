@@ -215,7 +215,11 @@ impl Link {
             match replies.next().await.transpose()?.and_then(|reply| reply.body) {
                 Some(Reply::Hello(welcome)) if welcome.refused_because.is_empty() => {
                     *self.refused.lock() = None;
-                    Ok((NodeId::from(welcome.node), requests, replies))
+                    match NodeId::from(welcome.node) {
+                        peer if peer.seat() == self.to => Ok((peer, requests, replies)),
+                        // A leader would take it in as the new disk of that seat.
+                        peer => Err(format!("{peer} answers for seat {}", self.to)),
+                    }
                 }
                 Some(Reply::Hello(refusal)) => {
                     let why = refusal.refused_because;

@@ -10,7 +10,7 @@
 //! | `claims` | what openraft takes for granted of all that peers say |
 //! | `log_store`, `log_writer`, `log_cache`, `log_disk`, `log_progress` | openraft's log over [`agora_storage::Log`] |
 //! | `state_machine`, `snapshot_*` | openraft's state machine over a [`Replica`], and snapshots on their way to a peer |
-//! | `dial`, `link`, `network`, `service` | both ends of the streams between members |
+//! | `dial`, `link`, `network`, `service`, `complaints` | both ends of the streams between members, and what of their trouble is logged |
 //! | `thrift` | whom a leader asks first, and what it keeps from the others for a moment |
 //! | `node_id`, `group_name`, `founding`, `recovery`, `membership`, `roster`, `seat_change`, `seats` | who is a node of the group, at first and later, and where |
 //! | `view`, `election`, `adoption`, `leadership` | who leads, who is to lead next, and what a leader does to stay or to leave |
@@ -24,6 +24,7 @@ mod adoption;
 mod claims;
 mod clock;
 mod commands;
+mod complaints;
 mod dial;
 mod election;
 mod founding;

@@ -20,6 +20,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::adoption;
+use super::complaints::Complaints;
 use super::link::{LinkError, Links};
 use super::log_cache::entry_bytes;
 use super::log_store::LogStore;
@@ -69,6 +70,7 @@ pub(crate) struct Peer {
     news: Option<oneshot::Sender<()>>,
     /// Never locked: it only lets this be shared between threads, as openraft wants it.
     under_way: Mutex<Option<UnderWay>>,
+    complaints: Complaints,
 }
 
 /// An append as it was sent, and the reply.
@@ -251,7 +253,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
     async fn new_client(&mut self, target: NodeId, _: &Member) -> Peer {
         let follower = self.thrift.follower(target);
-        let (acknowledged, committed, told, news, under_way) = Default::default();
+        let (acknowledged, committed, told, news, under_way, complaints) = Default::default();
         Peer {
             network: self.clone(),
             target,
@@ -262,6 +264,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             needed: false,
             news,
             under_way,
+            complaints,
         }
     }
 }
@@ -364,7 +367,9 @@ impl RaftNetwork<TypeConfig> for Peer {
                 Ok(higher) if higher > vote => Err(StreamingError::Unreachable(self.network.yield_to(higher))),
                 Ok(vote) => Ok(SnapshotResponse { vote }),
                 Err(error) => {
-                    tracing::warn!(peer = %self.target, %error, "can't send a snapshot");
+                    if self.complaints.is_news(&error.to_string()) {
+                        tracing::warn!(peer = %self.target, %error, "can't send a snapshot");
+                    }
                     // Whatever it was, a moment's rest before the next attempt does no harm.
                     Err(StreamingError::Unreachable(Unreachable::new(&error)))
                 },

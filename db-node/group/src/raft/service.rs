@@ -1,7 +1,7 @@
 //! What a node does for its peers: the other end of their links.
 
 use std::pin::Pin;
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::time::Duration;
 
 use agora_proto::raft as pb;
@@ -11,6 +11,7 @@ use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
 use bytes::Bytes;
 use futures::stream::{Stream, StreamExt};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -20,6 +21,7 @@ use tonic::{Request as Call, Response, Status, Streaming};
 use super::claims;
 use super::clock;
 use super::commands::{BATCH_COMMANDS, DEADLINE};
+use super::complaints::Complaints;
 use super::election::Election;
 use super::group_name;
 use super::log_store::LogStore;
@@ -118,8 +120,7 @@ impl PeerService {
         };
         let _incoming = self.inner.view.links.incoming(from);
         let under_way = Arc::new(Semaphore::new(UNDER_WAY));
-        // A leader asks again many times a second.
-        let said = Arc::new(Once::new());
+        let complaints = Arc::new(Mutex::new(Complaints::default()));
         loop {
             let request = match requests.next().await {
                 Some(Ok(request)) => request,
@@ -131,7 +132,7 @@ impl PeerService {
             };
             let Ok(permit) = Arc::clone(&under_way).acquire_owned().await else { return };
             let (inner, replies, stop) = (Arc::clone(&self.inner), replies.clone(), self.inner.stop.clone());
-            let said = Arc::clone(&said);
+            let complaints = Arc::clone(&complaints);
             runtime::spawn(async move {
                 let id = request.id;
                 let handled = runtime::select! {
@@ -139,7 +140,9 @@ impl PeerService {
                     handled = inner.handle(from, request) => handled,
                 };
                 let body = handled.unwrap_or_else(|why| {
-                    said.call_once(|| tracing::warn!(peer = %from, why, "can't do what a peer asks"));
+                    if complaints.lock().is_news(&why) {
+                        tracing::warn!(peer = %from, why, "can't do what a peer asks");
+                    }
                     Reply::Failed(why)
                 });
                 // If it fails, the link is broken, and the peer knows.

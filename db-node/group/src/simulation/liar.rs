@@ -22,6 +22,7 @@ use super::executor;
 use super::machine::{Counters, add};
 use super::network::{From, Network};
 use super::tests::{PATIENCE, QUIET, number_from_environment, show_logs, with_a_leader};
+use super::warnings;
 use super::world::{World, address};
 use crate::raft::{Dial, Replies};
 
@@ -54,6 +55,17 @@ impl Stream {
     async fn ask(&mut self, request: Request) -> Reply {
         self.requests.send(pb::RaftRequest { id: 1, body: Some(request) }).await.unwrap();
         timeout(PATIENCE, self.replies.next()).await.unwrap().unwrap().unwrap().body.unwrap()
+    }
+}
+
+fn membership(nodes: &[u64]) -> pb::Membership {
+    let member = |node: &u64| {
+        let address = address(usize::try_from(node >> 48).unwrap()).to_string();
+        pb::Member { node: *node, address, name: String::new() }
+    };
+    pb::Membership {
+        members: nodes.iter().map(member).collect(),
+        configs: vec![pb::Voters { nodes: nodes.into() }],
     }
 }
 
@@ -105,11 +117,7 @@ impl Liar {
     fn membership(&mut self) -> pb::Membership {
         let mut nodes = self.nodes.clone();
         nodes.retain(|_| !self.rarely());
-        let member = |node: &u64| {
-            let address = address(usize::try_from(node >> 48).unwrap()).to_string();
-            pb::Member { node: *node, address, name: String::new() }
-        };
-        pb::Membership { members: nodes.iter().map(member).collect(), configs: vec![pb::Voters { nodes }] }
+        membership(&nodes)
     }
 
     fn append(&mut self, from: u64) -> pb::AppendEntries {
@@ -294,6 +302,89 @@ fn a_term_that_no_group_can_have_is_not_taken_from_the_reply_to_a_snapshot() {
         world.network.forge(follower, None);
         world.settle().await;
         assert_eq!(world.term(leader), term);
+    });
+}
+
+/// Twenty times a second, but it is said once.
+#[test]
+fn a_follower_that_claims_to_have_installed_a_part_of_a_snapshot_is_not_believed() {
+    let lied_to = async {
+        let (world, leader) = with_a_leader(3).await;
+        let follower = (leader + 1) % 3;
+        let node = Stream::open(&world, u64::MAX, leader).await.1;
+        let vote = pb::Vote { term: world.term(leader).unwrap(), node, committed: true };
+        world.compact(leader);
+        sleep(Duration::from_secs(1)).await;
+        let installed = move |reply: &mut Reply| {
+            if let Reply::Snapshot(reply) = reply {
+                reply.vote = Some(vote);
+            }
+        };
+        world.network.forge(follower, Some(Box::new(installed)));
+        world.lose_disk(follower);
+        world.start(follower).await;
+        sleep(Duration::from_secs(5)).await;
+        world.network.forge(follower, None);
+        world.settle().await;
+    };
+    let warnings = warnings::during(|| _ = executor::run(QUIET, lied_to));
+    assert_eq!(warnings.matches("it claims to have installed a part").count(), 1);
+}
+
+/// openraft would go by the one, and the member by the other when it starts again.
+#[test]
+fn a_snapshot_that_names_its_members_in_two_ways_is_refused_and_each_reason_is_logged_once() {
+    let lied_to = async {
+        let (world, leader) = with_a_leader(3).await;
+        let victim = (leader + 1) % 3;
+        let node = Stream::open(&world, u64::MAX, leader).await.1;
+        let (mut stream, other) = Stream::open(&world, node, victim).await;
+        let (term, index) = (world.term(leader).unwrap(), world.handle(victim).unwrap().status().applied);
+        let log_id = Some(pb::LogId { term, node, index: index + 10 });
+        let members =
+            |nodes: &[u64]| Some(pb::StoredMembership { log_id, membership: Some(membership(nodes)) });
+        let snapshot = |named, in_position| {
+            let position =
+                pb::AppliedPosition { log_id, membership: members(in_position), time_ms: 0, group: 0 };
+            let position = position.encode_to_vec().into();
+            let last = Some(pb::SnapshotMeta { log_id, membership: members(named), position });
+            let vote = Some(pb::Vote { term, node, committed: true });
+            Request::Snapshot(pb::SnapshotChunk { vote, last, ..Default::default() })
+        };
+        let both = [node, other];
+        for _ in 0..3 {
+            for lie in [Request::Hello(pb::Hello::default()), snapshot(&both, &both[..1])] {
+                assert!(matches!(stream.ask(lie).await, Reply::Failed(_)));
+            }
+        }
+        assert_eq!(world.handle(victim).unwrap().status().applied, index);
+        assert!(matches!(stream.ask(snapshot(&both, &both)).await, Reply::Snapshot(_)));
+    };
+    let warnings = warnings::during(|| _ = executor::run(QUIET, lied_to));
+    for why in ["a second hello", "it is not of the position that it claims"] {
+        assert_eq!(warnings.matches(why).count(), 1, "{why}");
+    }
+}
+
+#[test]
+fn a_peer_that_answers_for_another_seat_is_not_taken_for_a_new_disk() {
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(3).await;
+        let (liar, other) = ((leader + 1) % 3, (leader + 2) % 3);
+        let elsewhere = move |reply: &mut Reply| {
+            if let Reply::Hello(welcome) = reply {
+                welcome.node = (other as u64) << 48 | 7;
+            }
+        };
+        world.network.forge(liar, Some(Box::new(elsewhere)));
+        let applied = || world.handle(leader).unwrap().status().applied;
+        let before = applied();
+        world.kill(liar);
+        world.start(liar).await;
+        sleep(Duration::from_secs(5)).await;
+        assert_eq!(applied(), before, "the members were changed");
+        world.network.forge(liar, None);
+        world.settle().await;
     });
 }
 

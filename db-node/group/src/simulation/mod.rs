@@ -30,4 +30,5 @@ pub(crate) mod machine;
 mod network;
 mod receipts;
 mod tests;
+mod warnings;
 mod world;

@@ -14,7 +14,7 @@ use tracing_subscriber::EnvFilter;
 use super::disks::Disks;
 use super::history::{Call, Outcome};
 use super::world::{Summary, World};
-use super::{executor, faults};
+use super::{executor, faults, warnings};
 use crate::handle::{Failure, Protocol};
 
 /// So many seeds are tried if the environment does not say.
@@ -293,7 +293,7 @@ fn a_follower_catches_up_over_a_narrow_link() {
 #[test]
 fn a_follower_that_is_given_an_old_copy_of_its_disk_catches_up() {
     for is_purged in [false, true] {
-        executor::run(QUIET, async move {
+        let put_back = async move {
             let (world, leader) = with_a_leader(3).await;
             let (follower, term) = ((leader + 1) % 3, world.term(leader));
             let old = {
@@ -315,7 +315,9 @@ fn a_follower_that_is_given_an_old_copy_of_its_disk_catches_up() {
             assert!(world.network.broken_receipt().is_some(), "it had lost nothing");
             world.settle().await;
             assert_eq!(world.term(leader), term, "it took another leader");
-        });
+        };
+        let warnings = warnings::during(|| _ = executor::run(QUIET, put_back));
+        assert_eq!(warnings.matches("was an old copy of its data put back?").count(), 1);
     }
 }
 
