@@ -16,8 +16,9 @@
 //! openraft, which hears of a higher vote for itself that it has not cast, neither leads any longer nor follows.
 //!
 //! On a machine that has no time for its processes everything takes longer, elections too, and elections that cut each
-//! other off would never end. So patience doubles with each election that brought nobody to power. Votes are written before they
-//! count, and so is a new leader's first entry: with a slow disk, a member gives the others the time that it would need itself.
+//! other off would never end. So patience doubles with each election that brought nobody to power, until a leader
+//! has lasted. Votes are written before they count, and so is a new leader's first entry: with a slow disk, a member gives the others
+//! the time that it would need itself.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -72,7 +73,8 @@ impl Election {
         let mut links = self.view.links.changes();
         // Elections that brought nobody to power, and tries that took all of their time: answers may need more.
         let (mut attempts, mut overdue) = (0, 0);
-        let mut patience = patience(attempts);
+        let at_first = patience(attempts);
+        let mut patience = at_first;
         loop {
             runtime::select! {
                 changed = changes.changed() => if changed.is_err() { return },
@@ -83,11 +85,15 @@ impl Election {
             if self.view.metrics().running_state.is_err() {
                 return;
             }
-            if self.view.leader().is_some() && self.view.since_leader_change() > patience {
+            let has_lasted = self.view.leader().is_some() && self.view.since_leader_change() > patience;
+            if has_lasted {
                 attempts = 0;
             }
             if !self.leader_is_lost(SILENCE) {
                 overdue = 0;
+                if has_lasted {
+                    patience = at_first;
+                }
             }
             if !self.is_due(patience) {
                 continue;

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
+use agora_proto::raft::raft_reply::Body as Reply;
 use rand::Rng;
 use rayon::iter::{IntoParallelIterator, ParallelIterator};
 use tokio::time::{Instant, sleep, timeout};
@@ -419,6 +420,31 @@ fn a_group_whose_disks_all_take_seconds_elects_a_leader_and_keeps_it() {
             assert_eq!(survivors.map(|at| world.term(at)), terms, "somebody else was elected");
         });
     }
+}
+
+/// Each election that fails makes a member wait twice as long, up to a quarter of a minute.
+#[test]
+fn elections_that_failed_long_ago_do_not_delay_the_next_one() {
+    executor::run(QUIET, async {
+        let (world, first) = with_a_leader(3).await;
+        let refuses = |reply: &mut Reply| {
+            if let Reply::Vote(reply) = reply {
+                reply.granted = false;
+            }
+        };
+        (0..3).for_each(|at| world.network.forge(at, Some(Box::new(refuses))));
+        world.kill(first);
+        world.start(first).await;
+        sleep(Duration::from_secs(90)).await;
+        assert!((0..3).all(|at| !world.leads(at)));
+        (0..3).for_each(|at| world.network.forge(at, None));
+        world.settle().await;
+        sleep(Duration::from_secs(20)).await;
+        let leader = (0..3).find(|at| world.leads(*at)).unwrap();
+        executor::pause(leader);
+        sleep(Duration::from_millis(1200)).await;
+        assert!((0..3).any(|at| at != leader && world.leads(at)), "{:?}", world.statuses());
+    });
 }
 
 /// The leader counts on as many followers as it needs, until one of them does not answer.
