@@ -144,6 +144,19 @@ pub enum ClusterError {
         /// Where it is.
         address: SocketAddr,
     },
+    /// The address is that of another product node, which an earlier attempt may have added.
+    #[error(
+        "{address} is the address of {other}. If that came to take the place of {name}, `cluster remove-node {name}` does the rest; \
+         otherwise choose another one"
+    )]
+    AddressOfPeer {
+        /// The node that was to go there.
+        name: String,
+        /// The address.
+        address: SocketAddr,
+        /// Whose it is.
+        other: String,
+    },
     /// The address is that of another process.
     #[error("{address} is the address of {other}; choose another one for {name}")]
     AddressOfAnother {
@@ -183,6 +196,14 @@ pub enum ClusterError {
         name: String,
         /// How many there are.
         count: usize,
+    },
+    /// The node that is to take the place of another is a member, and not yet all that it has to be.
+    #[error("{why}. {old} is still there: once the new one votes, `cluster remove-node {old}` does the rest")]
+    MoveBegun {
+        /// The one that is to go.
+        old: String,
+        /// What the new one lacks.
+        why: Box<ClusterError>,
     },
     /// There is a new node, and the old one is there, too.
     #[error(
@@ -254,7 +275,7 @@ pub enum ClusterError {
     },
     /// The group did not say.
     #[error(
-        "{name} was not {what} its group within {}: {why}. It may still come about; the same again finds out",
+        "{name} was not {what} its group within {}: {why}. It may still come about; the same again, for {name} by this name, finds out",
         humantime::format_duration(*waited)
     )]
     Undecided {
@@ -266,6 +287,18 @@ pub enum ClusterError {
         waited: Duration,
         /// What was said last.
         why: String,
+    },
+    /// A new node is a member, and the cluster's file does not say so.
+    #[error(
+        "{name} was added and runs, but {why}. Once that is mended, copy {file} over that file: without it {name} is not started again"
+    )]
+    NotWrittenDown {
+        /// The node.
+        name: String,
+        /// A cluster file that names it.
+        file: PathBuf,
+        /// What went wrong.
+        why: Box<ClusterError>,
     },
     /// A new node is a member, and has no vote yet.
     #[error(

@@ -109,7 +109,7 @@ pub struct ProcessStatus {
     pub disk: Option<String>,
     /// Per customer node, the disk that counts in the group's decisions, as this node knows it; empty while the seat is vacant.
     pub seats: Option<Vec<String>>,
-    /// The customer nodes that learn, on a disk that has no seat yet, as this node hears.
+    /// The nodes of its group that learn, on a disk that does not count yet, as this node hears.
     pub learners: Option<Vec<String>>,
     /// The last position (slot or index) applied to the state.
     pub applied: Option<u64>,
@@ -185,6 +185,7 @@ impl ProcessStatus {
                 self.leader = said(raft.leader);
                 self.raft_role = said(raft.role);
                 self.voters = Some(raft.voters);
+                self.learners = Some(raft.learners);
                 self.committed = Some(raft.committed);
             }
             Some(Group::Broadcast(broadcast)) => {

@@ -52,7 +52,10 @@ pub fn compare(status: &ClusterStatus, role: Role) -> Verdict {
         return Verdict::Moving;
     }
     let is_silent = |member: &&str| nodes.iter().all(|(name, ..)| name != member);
-    let silent: Vec<_> = status.members(role).into_iter().filter(is_silent).map(str::to_owned).collect();
+    let mut members = status.members(role);
+    let learners = status.furthest(role).and_then(|node| node.learners.as_ref());
+    members.extend(learners.into_iter().flatten().map(String::as_str));
+    let silent: Vec<_> = members.into_iter().filter(is_silent).map(str::to_owned).collect();
     if nodes.len() == 1 && !silent.is_empty() {
         return Verdict::Alone { silent };
     }
@@ -91,14 +94,14 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_that_the_cluster_file_does_not_name_is_not_overlooked() {
+    fn a_voter_or_learner_that_the_cluster_file_does_not_name_is_not_overlooked() {
         let mut status = group(&[("a", 7, "x"), ("b", 7, "x")]);
-        status
-            .processes
-            .iter_mut()
-            .for_each(|node| node.voters = Some(["a", "b", "c"].map(Into::into).into()));
+        for node in &mut status.processes {
+            node.voters = Some(["a", "b", "c"].map(Into::into).into());
+            node.learners = Some(vec!["d".into()]);
+        }
         let Verdict::Agree { nodes: 2, silent, .. } = compare(&status, Role::Product) else { panic!() };
-        assert_eq!(silent, ["c"]);
+        assert_eq!(silent, ["c", "d"]);
     }
 
     #[test]

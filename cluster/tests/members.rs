@@ -14,9 +14,10 @@ use std::time::{Duration, Instant};
 use agora_clients::model::{Condition, NewAccount, NewItem, Page};
 use agora_clients::{Cents, ClientOptions, ItemId, SellerClient};
 use agora_process::ClusterFile;
+use agora_storage::{Directory, Identity, KeyValue};
 use common::{
-    Launcher, PATIENCE, all_hold_the_same, done, processes, ready, refused, remove, replace, restart,
-    small_cluster_of, status_of, write,
+    Launcher, PATIENCE, all_hold_the_same, cluster, done, processes, ready, refused, remove, replace,
+    restart, small_cluster_of, status_of, text, until, write,
 };
 use nix::sys::signal::Signal;
 
@@ -260,4 +261,70 @@ fn the_names_and_numbers_of_added_nodes_are_checked() {
     assert!(done(&["add-node", "product", "--name", "spare"], &data).contains("spare: added, and votes"));
     assert!(!data.join("run/spare.joining.toml").exists());
     drop(launcher);
+}
+
+#[test]
+fn a_node_that_was_added_and_not_written_down_keeps_its_disk_and_is_gone_on_with() {
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
+    let config = write(&small_cluster_of(1, 2, &data), directory.path());
+    let mut launcher = Launcher::up(&config);
+    let (add, in_the_way) = (["add-node", "product", "--name", "spare"], data.join("cluster.toml.new"));
+    std::fs::create_dir(&in_the_way).unwrap();
+    let told = refused(&add, &data);
+    assert!(told.contains("spare was added and runs") && told.contains("spare.joining.toml"), "{told}");
+    std::fs::remove_dir(&in_the_way).unwrap();
+    let told = refused(&add, &data);
+    assert!(told.contains("two processes are called"), "{told}");
+    ready("spare", &data);
+    launcher.signal(Signal::SIGTERM);
+    assert_eq!(launcher.ended(), Some(0));
+
+    let _launcher = Launcher::up(&config);
+    assert!(processes(&data).iter().all(|process| process["name"] != "spare"));
+    assert!(done(&add, &data).contains("spare: added, and votes"));
+    assert!(!data.join("spare.replaced-1").exists());
+    all_hold_the_same("product", 3, &data);
+}
+
+#[test]
+fn a_replica_that_differs_in_one_letter_is_found_out_and_can_be_replaced() {
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
+    let file = small_cluster_of(1, 3, &data);
+    let config = write(&file, directory.path());
+    let mut launcher = Launcher::up(&config);
+    put_on_sale(&launcher);
+    all_hold_the_same("product", 3, &data);
+    launcher.signal(Signal::SIGTERM);
+    assert_eq!(launcher.ended(), Some(0));
+    let node = Identity { cluster: file.cluster, node: "product-3".into(), database: "product".into() };
+    misspell(&data.join("product-3"), &node);
+
+    let _launcher = Launcher::up(&config);
+    until("it is found out", || {
+        let output = cluster(&["status", "--verify"], &data);
+        let told = text(&output.stdout);
+        assert!(!told.contains("product replicas: all 3 hold the same"), "{told}");
+        let names_it = |line: &str| line.contains("product replicas: DIFFER") && line.contains("product-3");
+        told.lines().any(names_it) && output.status.code() == Some(1)
+    });
+    replace(&["product-3"], &data);
+    all_hold_the_same("product", 3, &data);
+}
+
+/// Makes a lamb of the lamp in a node's state, as a bug would: all checksums of its files are right.
+fn misspell(directory: &Path, node: &Identity) {
+    let directory = Directory::open(directory, node).unwrap();
+    let state = directory.state();
+    let misspelt = |(key, value): KeyValue| {
+        let mut value = value.to_vec();
+        let at = value.windows(4).position(|word| word == b"lamp")?;
+        value[at + 3] = b'b';
+        Some((key, Some(value)))
+    };
+    let changes: Vec<_> = state.records().map(Result::unwrap).filter_map(misspelt).collect();
+    assert!(!changes.is_empty());
+    state.commit(changes.into_iter(), &state.position().unwrap()).unwrap();
+    state.sync().unwrap();
 }

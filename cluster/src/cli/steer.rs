@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use agora_process::Role;
 
-use crate::cli::out;
+use crate::cli::{INTERRUPTED, out};
 use crate::control::{Request, Response, call};
 use crate::status::ProcessStatus;
 
@@ -28,6 +28,11 @@ pub async fn steer_and_tell(data: &Path, request: Request, done: &str) -> anyhow
     tokio::select! {
         steered = steer(data, request, done) => steered,
         () = tell(data) => Ok(ExitCode::FAILURE),
+        Ok(()) = tokio::signal::ctrl_c() => {
+            // Who takes it for called off, and names the leader once more, takes away a second node.
+            out::note("not waiting any longer; the launcher goes on with the change, and `status` shows what becomes of it");
+            Ok(ExitCode::from(INTERRUPTED))
+        }
     }
 }
 

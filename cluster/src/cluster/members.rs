@@ -47,7 +47,7 @@ pub struct Removed {
 
 impl Cluster {
     /// Adds a node to the product database: starts it with an empty data directory, has the group take it in, and waits until it
-    /// has caught up and has a vote. Tells its name.
+    /// has caught up and has a vote. Tells its name. One that the group has taken in at an earlier attempt keeps its data.
     ///
     /// # Errors
     /// It is the other database, whose members are fixed; there are as many nodes as there may be; the name is taken; the process
@@ -78,12 +78,18 @@ impl Cluster {
             return Err(ClusterError::GroupFull { role, count });
         }
         let address = address.map_or_else(|| next_address(&file), Ok)?;
-        let New { name, seat, file: with_it } = new_node(&file, &self.known_members().await, name, address);
+        let known = self.known_members().await;
+        let New { name, seat, file: with_it } = new_node(&file, &known, name, address);
         with_it.validate()?;
         plan::check_free([(name.as_str(), address)].into_iter()).await?;
         let first_config = run_directory(&file.data).join(format!("{name}.joining.toml"));
         write_file(&with_it, &first_config)?;
-        set_aside(&file.data_of(&name), "replaced")?;
+        // After an attempt that was cut short the group may need that disk for its majority.
+        let may_be_member = known.is_empty() || known.iter().any(|member| member.name == name);
+        let keeps_its_data = may_be_member && file.data_of(&name).exists();
+        if !keeps_its_data {
+            set_aside(&file.data_of(&name), "replaced")?;
+        }
         let process = Arc::new(Process::new(
             self.spec_of_new(&file, &name, address, &first_config)?,
             self.inner.closed.clone(),
@@ -95,11 +101,15 @@ impl Cluster {
             self.ask_to_add(&process, seat).await
         };
         if let Err(error) = taken_in.await {
-            self.discard(&process).await;
+            self.discard(&process, keeps_its_data).await;
             std::fs::remove_file(&first_config).ok();
             return Err(error);
         }
-        self.write(with_it)?;
+        if let Err(why) = self.write(with_it.clone()) {
+            // It runs, and is a member: whatever is done next must know that.
+            *self.inner.file.write() = Arc::new(with_it);
+            return Err(ClusterError::NotWrittenDown { name, file: first_config, why: Box::new(why) });
+        }
         std::fs::remove_file(&first_config).ok();
         let waited = until.saturating_duration_since(Instant::now());
         match self.wait_for(&[process], waited).await {
@@ -175,15 +185,15 @@ impl Cluster {
         asked
     }
 
-    /// Stops a node that could not be added, and sets its data aside.
-    async fn discard(&self, process: &Process) {
+    /// Stops a node that could not be added, and sets its data aside, unless it keeps them.
+    async fn discard(&self, process: &Process, keeps_its_data: bool) {
         let name = &process.spec.name;
         let _nobody_starts_it = self.inner.setting_aside.lock().await;
         if let Err(error) = process.end(GRACE).await {
             tracing::error!(%error, "could not stop it");
         }
         self.exclude(name);
-        if let Err(error) = set_aside(&self.file().data_of(name), "not-added") {
+        if !keeps_its_data && let Err(error) = set_aside(&self.file().data_of(name), "not-added") {
             tracing::error!(%error, "could not set its data aside");
         }
     }

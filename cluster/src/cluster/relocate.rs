@@ -105,6 +105,9 @@ impl Cluster {
         }
         match file.processes().find(|(.., other)| *other == address) {
             Some((_, other, _)) if other == name => return Err(ClusterError::AlreadyThere { name, address }),
+            Some((Role::Product, other, _)) if role == Some(Role::Product) => {
+                return Err(ClusterError::AddressOfPeer { name, address, other: other.to_owned() });
+            }
             Some((_, other, _)) => {
                 return Err(ClusterError::AddressOfAnother { name, address, other: other.to_owned() });
             }
@@ -167,7 +170,12 @@ impl Cluster {
         if count < PRODUCT_NODES_LEFT {
             return Err(ClusterError::TooFewToMove { name: old, count });
         }
-        let new = self.add_node_at(Role::Product, None, Some(address), within).await?;
+        let new = match self.add_node_at(Role::Product, None, Some(address), within).await {
+            Err(why @ (ClusterError::StillLearning { .. } | ClusterError::NotWrittenDown { .. })) => {
+                return Err(ClusterError::MoveBegun { old, why: Box::new(why) });
+            }
+            added => added?,
+        };
         match self.remove_node(&old).await {
             Ok(removed) => Ok(Moved::Anew { old, new, address, left_to_do: removed.left_to_do }),
             Err(why) => Err(ClusterError::HalfMoved { old, new, why: Box::new(why) }),

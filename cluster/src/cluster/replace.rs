@@ -120,7 +120,10 @@ impl Cluster {
 /// renamed, and made anew: the node stays on its disk.
 pub(super) fn set_aside(directory: &Path, why: &str) -> Result<(), ClusterError> {
     if !directory.exists() {
-        return Ok(());
+        // A link leads nowhere if an earlier attempt ended between its two steps.
+        let Ok(leads_to) = directory.read_link() else { return Ok(()) };
+        let target = directory.with_file_name(leads_to);
+        return DirBuilder::new().mode(0o700).create(&target).map_err(ClusterError::io("create", &target));
     }
     if directory.is_symlink() {
         let target = directory.canonicalize().map_err(ClusterError::io("follow", directory))?;
@@ -168,6 +171,9 @@ mod tests {
         set_aside(&link, "replaced").unwrap();
         assert!(link.is_symlink() && link.read_dir().unwrap().next().is_none());
         assert!(root.path().join("disk/node.replaced-1/log").is_dir());
+        std::fs::remove_dir(&target).unwrap();
+        set_aside(&link, "replaced").unwrap();
+        assert!(link.is_symlink() && target.is_dir(), "what was begun is finished");
     }
 
     #[test]
