@@ -137,6 +137,10 @@ impl Member {
         self.note_whether_caught_up();
         let Some(reason) = self.reason().filter(|_| !self.is_learner()) else {
             self.change.want = None;
+            // What came to nothing was for a reason that has passed, and says nothing of the next one.
+            if self.change.question.is_none() && !self.is_changing_epoch() {
+                self.change.failures = 0;
+            }
             return;
         };
         let act = match self.change.want {

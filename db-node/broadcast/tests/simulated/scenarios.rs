@@ -389,6 +389,7 @@ scenarios![
     requests_of_who_takes_no_turns_come_with_their_slot,
     a_paused_owner_wakes_up_too_late,
     questions_for_what_is_missing_become_rarer,
+    questions_that_came_to_nothing_long_ago_delay_no_later_one,
     an_owner_that_is_too_far_ahead_of_the_disks_waits,
     a_clock_that_jumps_takes_nobody_along,
     a_group_is_founded_once_all_are_empty,
