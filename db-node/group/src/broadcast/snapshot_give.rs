@@ -29,7 +29,7 @@ const AT_ONCE: usize = 2;
 const PARTS: usize = 4;
 const PART_BYTES: usize = 256 << 10;
 /// For so long a state is kept for whom it was given to. What changes meanwhile takes memory twice.
-const KEPT_FOR: Duration = Duration::from_secs(60);
+pub(super) const KEPT_FOR: Duration = Duration::from_secs(60);
 /// After so many parts the protocol is told that a snapshot is still being given.
 const SAY_EVERY: usize = 256;
 

@@ -23,6 +23,7 @@ use super::links::connect;
 use super::peers::Peers;
 use super::records;
 use super::snapshot_check::Check;
+use super::snapshot_give::KEPT_FOR;
 use crate::room::Room;
 use crate::spool::{self, Spool};
 
@@ -93,7 +94,7 @@ struct Coming {
 impl Taker {
     /// Takes a snapshot whenever one is wanted.
     pub(super) async fn run(mut self) {
-        while let Some(from) = self.wanted.recv().await {
+        while let Some(from) = self.next_wanted().await {
             match self.take(from).await {
                 Ok(base) => tracing::info!(slot = base.slot.0, "installed a snapshot"),
                 Err(error) => tracing::warn!(from = %from, %error, "could not take a snapshot"),
@@ -101,6 +102,17 @@ impl Taker {
             // What was asked for meanwhile is this one; if it did not help it is asked for again.
             while self.wanted.try_recv().is_ok() {}
         }
+    }
+
+    /// Waits until a snapshot is wanted. The part of one is dropped meanwhile once its giver has forgotten the rest: the log may have
+    /// helped after all.
+    pub(super) async fn next_wanted(&mut self) -> Option<MemberId> {
+        if let Ok(from) = timeout(KEPT_FOR, self.wanted.recv()).await {
+            return from;
+        }
+        self.begun = None;
+        discard(self.room.directory.join(FILE)).await;
+        self.wanted.recv().await
     }
 
     pub(super) async fn take(&mut self, from: MemberId) -> Result<Base, TakeError> {

@@ -19,7 +19,7 @@ use tonic::transport::server::TcpIncoming;
 use super::applier::Job;
 use super::driver::Event;
 use super::peers::{Peer, Peers};
-use super::snapshot_give::{SnapshotService, Source};
+use super::snapshot_give::{KEPT_FOR, SnapshotService, Source};
 use super::snapshot_take::{self, Taker};
 use super::whereabouts::{Place, Whereabouts};
 use crate::machine::FrozenState;
@@ -68,7 +68,7 @@ struct Ends {
     jobs: mpsc::Receiver<Job>,
     states: Moving,
     carried: Arc<AtomicU64>,
-    _scratch: TempDir,
+    scratch: TempDir,
 }
 
 impl Ends {
@@ -98,7 +98,17 @@ impl Ends {
             room: Room::new(scratch.path().into()),
             begun: None,
         };
-        Ends { taker, jobs, states, carried, _scratch: scratch }
+        Ends { taker, jobs, states, carried, scratch }
+    }
+
+    async fn take_a_part(&mut self) {
+        // The first connections may take too long.
+        let begun = Instant::now();
+        while self.taker.begun.is_none() {
+            assert!(begun.elapsed() < PATIENCE, "nothing of it ever comes");
+            self.taker.take(GIVER).await.unwrap_err();
+            tokio::time::sleep(PAUSE).await;
+        }
     }
 
     /// Takes a snapshot, in so many attempts; its slot and its records.
@@ -183,15 +193,23 @@ async fn a_snapshot_whose_transfer_breaks_again_and_again_is_sent_about_once_in_
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_that_its_giver_does_not_have_any_more_begins_anew() {
     let mut ends = Ends::start().await;
-    // The first connections may take too long.
-    let begun = Instant::now();
-    while ends.taker.begun.is_none() {
-        assert!(begun.elapsed() < PATIENCE, "nothing of it ever comes");
-        ends.taker.take(GIVER).await.unwrap_err();
-        tokio::time::sleep(PAUSE).await;
-    }
+    ends.take_a_part().await;
     ends.taker.begun.as_mut().unwrap().slot = Slot(77);
     let (_, slot, records) = ends.take().await;
     assert_eq!((slot, records.len() as u64), (Slot(2), RECORDS));
     assert!(records.iter().zip(0..).all(|(record, n)| *record == At(2).record(n)));
+}
+
+#[tokio::test]
+async fn a_part_of_a_snapshot_is_dropped_when_its_rest_is_not_wanted_in_time() {
+    let mut ends = Ends::start().await;
+    ends.take_a_part().await;
+    let (_nobody_wants_one, wanted) = mpsc::channel(1);
+    ends.taker.wanted = wanted;
+    tokio::time::pause();
+    for (waited, files) in [(KEPT_FOR / 2, 1), (KEPT_FOR * 2, 0)] {
+        tokio::time::timeout(waited, ends.taker.next_wanted()).await.unwrap_err();
+        assert_eq!(ends.taker.begun.iter().count(), files);
+        assert_eq!(ends.scratch.path().read_dir().unwrap().count(), files);
+    }
 }
