@@ -40,6 +40,9 @@ pub(crate) struct LogStore {
     /// A simulation shows what comes of it if a leader does not.
     #[cfg(test)]
     pub(crate) waits_for_own_disk: bool,
+    /// Fewer than [`READ_BYTES`] in a simulation, whose logs are short and are to travel in several messages all the same.
+    #[cfg(test)]
+    pub(crate) message_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -142,6 +145,8 @@ impl LogStore {
             inner: Arc::new(inner),
             #[cfg(test)]
             waits_for_own_disk: true,
+            #[cfg(test)]
+            message_bytes: READ_BYTES,
         })
     }
 
@@ -356,7 +361,11 @@ impl RaftLogReader<TypeConfig> for LogStore {
     /// For replications. One that was replaced runs on for a while, and what it asks for may be truncated or purged: it is given
     /// nothing, which openraft takes for a heartbeat, where an error would end the member.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
-        let mut entries = self.read(start, end, READ_BYTES).await?;
+        #[cfg(test)]
+        let bytes = self.message_bytes;
+        #[cfg(not(test))]
+        let bytes = READ_BYTES;
+        let mut entries = self.read(start, end, bytes).await?;
         if entries.first().is_some_and(|first| first.log_id.index != start) {
             entries.clear();
         }

@@ -1,6 +1,7 @@
 //! openraft's RPCs over the links.
 
 use std::future::Future;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -33,6 +34,8 @@ use crate::runtime;
 
 /// How long replication leaves a peer alone that can't be reached.
 const BACKOFF: Duration = Duration::from_millis(50);
+/// A peer that refuses snapshots, as one does whose disk has no room, is left alone for twice as long each time, up to this.
+const REFUSED_REST_MOST: Duration = Duration::from_secs(5);
 /// How long a follower that nobody reads from may have entries without knowing that they are committed. Heartbeats are rarer.
 const NEWS_WAIT: Duration = Duration::from_millis(20);
 /// How long each message with entries may wait for a follower that is not needed.
@@ -71,6 +74,8 @@ pub(crate) struct Peer {
     /// Never locked: it only lets this be shared between threads, as openraft wants it.
     under_way: Mutex<Option<UnderWay>>,
     complaints: Complaints,
+    /// How long it is left alone if it refuses the next snapshot.
+    rest: Duration,
 }
 
 /// An append as it was sent, and the reply.
@@ -155,6 +160,24 @@ impl Peer {
             }
             reply => (request, reply),
         })
+    }
+
+    /// Sends a snapshot. Tells of a refusal only after a rest, during which no copy of the state is kept, and no log, for this peer.
+    async fn send_snapshot(&mut self, vote: Vote, snapshot: Snapshot) -> Result<Vote, LinkError> {
+        let sent = snapshot_sender::send(&self.network.links, self.target, vote, snapshot).await;
+        if let Err(error) = &sent
+            && self.complaints.is_news(&error.to_string())
+        {
+            tracing::warn!(peer = %self.target, %error, "can't send a snapshot");
+        }
+        if let Err(LinkError::Failed(_)) = sent {
+            self.follower.refuses_snapshots.store(true, Ordering::Relaxed);
+            sleep(self.rest).await;
+            self.rest = (self.rest * 2).min(REFUSED_REST_MOST);
+        } else {
+            self.rest = BACKOFF;
+        }
+        sent
     }
 
     /// Whether these entries may wait a little: the peer has all before them, and the other followers are enough for a majority.
@@ -265,6 +288,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             news,
             under_way,
             complaints,
+            rest: BACKOFF,
         }
     }
 }
@@ -361,19 +385,15 @@ impl RaftNetwork<TypeConfig> for Peer {
                 () = is_back => Err(StreamingError::Unreachable(Unreachable::new(&LinkError::Down))),
             };
         }
-        runtime::select! {
+        let sent = runtime::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = snapshot_sender::send(&self.network.links, self.target, vote, snapshot) => match sent {
-                Ok(higher) if higher > vote => Err(StreamingError::Unreachable(self.network.yield_to(higher))),
-                Ok(vote) => Ok(SnapshotResponse { vote }),
-                Err(error) => {
-                    if self.complaints.is_news(&error.to_string()) {
-                        tracing::warn!(peer = %self.target, %error, "can't send a snapshot");
-                    }
-                    // Whatever it was, a moment's rest before the next attempt does no harm.
-                    Err(StreamingError::Unreachable(Unreachable::new(&error)))
-                },
-            },
+            // Whatever it was, a moment's rest before the next attempt does no harm.
+            sent = self.send_snapshot(vote, snapshot) => sent.map_err(|error| Unreachable::new(&error).into()),
+        };
+        self.follower.refuses_snapshots.store(false, Ordering::Relaxed);
+        match sent? {
+            higher if higher > vote => Err(StreamingError::Unreachable(self.network.yield_to(higher))),
+            vote => Ok(SnapshotResponse { vote }),
         }
     }
 

@@ -74,6 +74,10 @@ impl Patience {
     fn is_over(&mut self, now: Instant) -> bool {
         let is_over = self.until.is_none_or(|until| now >= until);
         if is_over {
+            // That was another wish.
+            if self.until.is_some_and(|until| now > until + HAND_OVER_AGAIN_MOST) {
+                self.pause = Duration::ZERO;
+            }
             self.pause = (self.pause * 2).clamp(HAND_OVER_AGAIN, HAND_OVER_AGAIN_MOST);
             self.until = Some(now + self.pause);
         }
@@ -446,6 +450,12 @@ mod tests {
         let (begun, mut patience) = (Instant::now(), Patience::default());
         let tried = (0..600_u64).filter(|at| patience.is_over(begun + Duration::from_millis(at * 100)));
         assert_eq!(tried.collect::<Vec<_>>(), [0, 5, 15, 35, 75, 155, 235, 315, 395, 475, 555]);
+        let later = (1000..1020_u64).filter(|at| patience.is_over(begun + Duration::from_millis(at * 100)));
+        assert_eq!(
+            later.collect::<Vec<_>>(),
+            [1000, 1005, 1015],
+            "it begins anew when nobody has asked for long"
+        );
     }
 
     #[test]

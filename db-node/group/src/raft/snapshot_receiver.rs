@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use agora_proto::raft as pb;
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::time::Instant;
 
 use super::log_store::LogStore;
 use super::types::{Snapshot, SnapshotData, SnapshotMeta, SnapshotState, Vote};
@@ -18,12 +18,11 @@ use crate::room::Room;
 use crate::spool::{self, Spool};
 use crate::{background, runtime};
 
-/// A sender hears only after this that there is no room, since it tries again at once. It waits longer than this for a
-/// reply.
-const NO_ROOM_REST: Duration = Duration::from_secs(5);
+/// After so long without a piece no further one comes: a sender gives up sooner, and the next leader may have all in its log.
+const ABANDONED_AFTER: Duration = Duration::from_secs(60);
 
-/// Receives one snapshot at a time: the first piece of another one takes the place of what was there.
-#[derive(Debug)]
+/// Receives one snapshot at a time: the first piece of another one takes the place of what was there. All clones are the same.
+#[derive(Clone, Debug)]
 pub(crate) struct SnapshotReceiver {
     kind: MachineKind,
     room: Room,
@@ -36,6 +35,7 @@ pub(crate) struct SnapshotReceiver {
 struct Incoming {
     snapshot_id: String,
     next: u64,
+    last_piece_at: Instant,
     checksum: crc32fast::Hasher,
     spool: Spool,
     received: ReceivedFile,
@@ -71,6 +71,14 @@ impl SnapshotReceiver {
         SnapshotReceiver { kind, room, log, incoming: Arc::default(), installing: Arc::default() }
     }
 
+    /// Removes the first part of a snapshot whose rest does not come. Blocks.
+    pub(crate) fn drop_abandoned(&self) {
+        // Whoever has it is writing a piece.
+        if let Some(mut incoming) = self.incoming.try_lock() {
+            incoming.take_if(|incoming| incoming.last_piece_at.elapsed() >= ABANDONED_AFTER);
+        }
+    }
+
     /// Takes a piece from the leader by this vote; with the last one the snapshot is installed. As long as that takes, its sender is listened to.
     pub(crate) async fn receive(
         &self,
@@ -78,7 +86,7 @@ impl SnapshotReceiver {
         vote: Vote,
         mut chunk: pb::SnapshotChunk,
     ) -> Result<pb::SnapshotReply, String> {
-        let listening = view.listen(vote);
+        let _listening = view.listen(vote);
         // An earlier leader must not take the place of the one that sends a snapshot now.
         if let Some(higher) = self.log.vote().filter(|own| *own > vote) {
             return Ok(pb::SnapshotReply { start_again: false, vote: Some(wire::vote_to_pb(higher)) });
@@ -118,12 +126,7 @@ impl SnapshotReceiver {
                 let reply = installed.await.map_err(|error| error.to_string())??;
                 Ok(pb::SnapshotReply { start_again: false, vote: Some(wire::vote_to_pb(reply.vote)) })
             }
-            (Taken::NoRoom(why), _) => {
-                tracing::warn!(why, "can't take a snapshot");
-                drop(listening);
-                sleep(NO_ROOM_REST).await;
-                Err(why)
-            }
+            (Taken::NoRoom(why), _) => Err(format!("no room for a snapshot: {why}")),
             (Taken::StartAgain, _) => Ok(pb::SnapshotReply { start_again: true, vote: None }),
             _ => Ok(pb::SnapshotReply { start_again: false, vote: None }),
         }
@@ -155,7 +158,7 @@ fn take(
         *incoming = None;
         return Err("a piece of a snapshot does not match its checksum".into());
     }
-    current.next += 1;
+    (current.next, current.last_piece_at) = (current.next + 1, Instant::now());
     if let Err(full) = room.make_sure(&current.received.path) {
         let why = format!("it can't be put into {}: {full}", room.directory.display());
         *incoming = None;
@@ -172,7 +175,14 @@ fn begin(scratch: &Path, snapshot_id: &str) -> Result<Incoming, String> {
     let path = scratch.join(format!("snapshot-{}", unique()));
     let spool = Spool::create(&path).map_err(|error| format!("can't create {}: {error}", path.display()))?;
     let (checksum, received) = (crc32fast::Hasher::new(), ReceivedFile { path });
-    Ok(Incoming { snapshot_id: snapshot_id.into(), next: 0, checksum, spool, received })
+    Ok(Incoming {
+        snapshot_id: snapshot_id.into(),
+        next: 0,
+        last_piece_at: Instant::now(),
+        checksum,
+        spool,
+        received,
+    })
 }
 
 /// A number that no other file of this process has.

@@ -32,8 +32,9 @@ use super::snapshot_receiver::SnapshotReceiver;
 use super::state_machine::{StateMachineStore, applied_index};
 use super::thrift::Thrift;
 use super::types::{NodeId, Raft, StorageError, Vote};
+use super::upkeep::Upkeep;
 use super::view::View;
-use super::{commands, founding, leadership, membership, seats, status, upkeep};
+use super::{commands, founding, leadership, membership, seats, status};
 use crate::handle::{Command, Failure, GroupHandle, GroupStatus, Protocol, Query};
 use crate::machine::MachineKind;
 use crate::place::AnotherPlace;
@@ -47,9 +48,10 @@ const APPEND_TIMEOUT: Duration = Duration::from_millis(1000);
 /// elections after this time, and have followers refuse votes for as long after the leader's last word; see `election`.
 const VOTE_TIMEOUT: std::ops::Range<Duration> = Duration::from_secs(10)..Duration::from_secs(11);
 /// Entries between two snapshots.
-const SNAPSHOT_ENTRIES: u64 = 5000;
-/// Entries that travel in one append, at most; bytes are bounded where the log is read.
-const APPEND_ENTRIES: u64 = 64;
+const SNAPSHOT_ENTRIES: u64 = if cfg!(test) { 1100 } else { 5000 };
+/// Entries that travel in one append, at most; bytes are bounded where the log is read. A follower has one append under way at a time,
+/// and one client makes an entry each millisecond: with fewer, one that is far away or has a slow disk would fall behind for ever.
+const APPEND_ENTRIES: u64 = 2048;
 /// How long a stopping node waits for what is under way.
 const GRACE: Duration = Duration::from_millis(500);
 
@@ -386,7 +388,7 @@ pub(crate) async fn start_with(
     let _ = own.set(raft.clone());
     let (view, follow) = View::new(me, raft.clone(), links.clone());
     let (proposer, propose) = Proposer::new(view.clone());
-    let (read_index, confirm) = ReadIndex::new(view.clone(), log.clone(), thrift);
+    let (read_index, confirm) = ReadIndex::new(view.clone(), log.clone(), thrift.clone());
     let election = Election::new(view.clone(), log.clone());
 
     let closing = CancellationToken::new();
@@ -413,7 +415,15 @@ pub(crate) async fn start_with(
     background.spawn(membership::run(view.clone(), roster.clone()));
     background.spawn(status::run(view.clone(), log.clone(), applied.clone(), publish_status));
     let snapshots = SnapshotReceiver::new(replica.kind(), scratch, log.clone());
-    background.spawn(upkeep::run(view.clone(), log.clone(), replica.clone(), proposer.clone()));
+    let upkeep = Upkeep {
+        view: view.clone(),
+        log: log.clone(),
+        replica: replica.clone(),
+        proposer: proposer.clone(),
+        thrift,
+        snapshots: snapshots.clone(),
+    };
+    background.spawn(upkeep.run());
     let leaving = Leaving { view: view.clone(), election: election.clone(), proposer: proposer.clone() };
     let callers = TaskTracker::new();
     let reads =

@@ -12,6 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -46,6 +47,8 @@ pub(crate) struct Follower {
     wants: watch::Sender<u64>,
     /// Since when it owes an answer.
     owes: Mutex<Option<Instant>>,
+    /// It needs a snapshot, has refused the last one, and is sent none at the moment.
+    pub(crate) refuses_snapshots: AtomicBool,
 }
 
 impl Follower {
@@ -95,6 +98,14 @@ impl Thrift {
         if let Some(follower) = self.followers.lock().get(&node) {
             follower.wants(index);
         }
+    }
+
+    /// Whether a node is left alone for a while because it has refused a snapshot.
+    pub(crate) fn refuses_snapshots(&self, node: NodeId) -> bool {
+        self.followers
+            .lock()
+            .get(&node)
+            .is_some_and(|follower| follower.refuses_snapshots.load(Ordering::Relaxed))
     }
 
     /// Notes that a spare was asked and has answered before a majority had.

@@ -8,6 +8,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::log_store::LogStore;
 use super::proposer::{Proposed, Proposer};
+use super::snapshot_receiver::SnapshotReceiver;
+use super::thrift::Thrift;
 use super::types::NodeId;
 use super::view::{Metrics, View};
 use crate::replica::Replica;
@@ -33,41 +35,59 @@ fn is_worth_a_snapshot(metrics: &Metrics) -> bool {
     metrics.last_applied > metrics.snapshot
 }
 
-/// Runs until openraft stops.
-pub(crate) async fn run(view: View, log: LogStore, replica: Replica, proposer: Proposer) {
-    let mut ticks = interval(INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut seen = BTreeMap::new();
-    loop {
-        ticks.tick().await;
-        if view.metrics().running_state.is_err() {
-            return;
-        }
-        let is_due = log.unsnapshotted_bytes() >= SNAPSHOT_BYTES && is_worth_a_snapshot(&view.metrics());
-        if is_due && view.raft.trigger().snapshot().await.is_err() {
-            return;
-        }
-        seen.extend(view.links.present().into_keys().map(|peer| (peer, Instant::now())));
-        seen.retain(|_, at| at.elapsed() < KEEP_FOR);
-        let sized = log.clone();
-        // Whoever writes the log may be waiting for the disk, and this for them.
-        let Ok(bytes) = runtime::blocking(move || sized.disk_bytes()).await else { return };
-        let dispensable = dispensable(&view.metrics(), &seen, bytes);
-        if let Some(upto) = dispensable.filter(|upto| Some(*upto) > log.purged())
-            && view.raft.trigger().purge_log(upto).await.is_err()
-        {
-            return;
-        }
-        if !view.leads() {
-            continue;
-        }
-        let (replica, now) = (replica.clone(), Timestamp(view.now_ms()));
-        let due = runtime::blocking(move || replica.maintenance(now)).await;
-        if let Ok(Some(command)) = due {
-            // While one is under way no other is due, so it is waited for.
-            match proposer.propose(vec![command]).await {
-                Proposed::Applied(_) => {}
-                not_applied => tracing::debug!(?not_applied, "maintenance will be tried again"),
+/// What is looked after.
+pub(crate) struct Upkeep {
+    pub(crate) view: View,
+    pub(crate) log: LogStore,
+    pub(crate) replica: Replica,
+    pub(crate) proposer: Proposer,
+    pub(crate) thrift: Thrift,
+    pub(crate) snapshots: SnapshotReceiver,
+}
+
+impl Upkeep {
+    /// Runs until openraft stops.
+    pub(crate) async fn run(self) {
+        let Upkeep { view, log, replica, proposer, thrift, snapshots } = self;
+        let mut ticks = interval(INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut seen = BTreeMap::new();
+        loop {
+            ticks.tick().await;
+            if view.metrics().running_state.is_err() {
+                return;
+            }
+            let is_due = log.unsnapshotted_bytes() >= SNAPSHOT_BYTES && is_worth_a_snapshot(&view.metrics());
+            if is_due && view.raft.trigger().snapshot().await.is_err() {
+                return;
+            }
+            seen.extend(view.links.present().into_keys().map(|peer| (peer, Instant::now())));
+            // Who takes no snapshot has no use for what follows one.
+            seen.retain(|peer, at| at.elapsed() < KEEP_FOR && !thrift.refuses_snapshots(*peer));
+            let (sized, snapshots) = (log.clone(), snapshots.clone());
+            // Whoever writes the log may be waiting for the disk, and this for them.
+            let looked_at_the_disk = runtime::blocking(move || {
+                snapshots.drop_abandoned();
+                sized.disk_bytes()
+            });
+            let Ok(bytes) = looked_at_the_disk.await else { return };
+            let dispensable = dispensable(&view.metrics(), &seen, bytes);
+            if let Some(upto) = dispensable.filter(|upto| Some(*upto) > log.purged())
+                && view.raft.trigger().purge_log(upto).await.is_err()
+            {
+                return;
+            }
+            if !view.leads() {
+                continue;
+            }
+            let (replica, now) = (replica.clone(), Timestamp(view.now_ms()));
+            let due = runtime::blocking(move || replica.maintenance(now)).await;
+            if let Ok(Some(command)) = due {
+                // While one is under way no other is due, so it is waited for.
+                match proposer.propose(vec![command]).await {
+                    Proposed::Applied(_) => {}
+                    not_applied => tracing::debug!(?not_applied, "maintenance will be tried again"),
+                }
             }
         }
     }

@@ -18,6 +18,7 @@
 //! ```
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
 
+mod catching_up;
 mod disks;
 pub(crate) mod executor;
 mod failures;

@@ -162,7 +162,7 @@ fn a_follower_that_was_cut_off_disturbs_nobody_when_it_is_back() {
 }
 
 /// Writes at a member until that succeeds, which it has to within this time.
-async fn is_written(world: &World, at: usize, within: Duration) {
+pub(super) async fn is_written(world: &World, at: usize, within: Duration) {
     let (handle, begun) = (world.handle(at).unwrap(), Instant::now());
     while !matches!(world.call(&handle, "a", Call::Add).await, Outcome::Answered(_)) {
         assert!(begun.elapsed() < within, "nothing is written: {:?}", world.statuses());
@@ -505,10 +505,11 @@ fn found_out(first: u64, seeds: u64, disks: Disks, by: &[&str]) -> Option<u64> {
 
 #[test]
 fn disks_that_only_pretend_to_sync_are_found_out() {
-    let first = seed();
-    // The first ones mostly do; that none of these does is no bad luck.
+    // This schedule shows it; when a change makes other schedules of the seeds, one of the next will.
+    let first = number_from_environment("AGORA_SEED").unwrap_or(7);
     let found_out = found_out(first, 10 * SEEDS, Disks::Pretending, &["not linearizable", "other states"]);
-    assert!(found_out.is_some(), "what was acknowledged got lost, and nobody noticed");
+    let Some(seed) = found_out else { panic!("what was acknowledged got lost, and nobody noticed") };
+    println!("found out with seed {seed}");
 }
 
 #[test]

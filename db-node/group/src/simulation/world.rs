@@ -29,6 +29,8 @@ const RECOVERY_MAX: Duration = Duration::from_secs(60);
 const MEMBERS_MAX: usize = 6;
 /// A change that was refused so often when all is well is not made any more.
 const REFUSALS: usize = 5;
+/// Some fifty entries.
+const MESSAGE_BYTES: usize = 8 << 10;
 
 pub(super) struct World {
     pub(super) network: Network,
@@ -36,7 +38,9 @@ pub(super) struct World {
     pub(super) members: RefCell<Vec<Member>>,
     founders: usize,
     disks: Disks,
-    scratch: tempfile::TempDir,
+    pub(super) scratch: tempfile::TempDir,
+    /// Whether members that start from now on put as much into a message as real ones.
+    pub(super) has_whole_messages: Cell<bool>,
     histories: RefCell<BTreeMap<&'static str, Vec<Operation>>>,
     /// By log index, the checksum of the state there, and whose it was first.
     states: RefCell<BTreeMap<u64, (u32, usize)>>,
@@ -98,6 +102,7 @@ impl World {
             founders: count,
             disks,
             scratch: tempfile::tempdir().unwrap(),
+            has_whole_messages: Cell::new(false),
             histories: RefCell::default(),
             states: RefCell::default(),
             compared: RefCell::default(),
@@ -130,9 +135,13 @@ impl World {
             (file.clone(), log.clone(), state.clone(), *disk)
         };
         let (scratch, waits_for_own_disk) = (self.scratch.path().into(), self.disks != Disks::NotWaitedFor);
+        let has_whole_messages = self.has_whole_messages.get();
         let load = async move {
             let mut log = LogStore::open(log).unwrap();
             log.waits_for_own_disk = waits_for_own_disk;
+            if !has_whole_messages {
+                log.message_bytes = MESSAGE_BYTES;
+            }
             let replica = Replica::over(MachineKind::of::<Counters>(), Arc::new(state)).unwrap();
             Loaded { path: format!("the disk of member {at}"), disk, log, replica, scratch }
         };
