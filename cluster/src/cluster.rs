@@ -13,6 +13,7 @@ use std::fs::File;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use agora_process::{ClusterFile, FreePorts};
@@ -31,6 +32,7 @@ use crate::prober::{Checksums, Prober};
 use crate::process::{Life, Place, Process};
 
 pub use members::Removed;
+pub(crate) use members::with_remembered_changes;
 pub use relocate::Moved;
 pub(crate) use start::lock_path;
 
@@ -127,7 +129,16 @@ impl Cluster {
     }
 
     async fn end(&self, name: &str, grace: Duration) -> Result<String, ClusterError> {
-        let process = self.running(name).await?;
+        let process = self.find(name).await?;
+        // It may give up by itself in this very moment, or have done so.
+        process.held_down.store(true, Ordering::Relaxed);
+        if process.life().pid().is_none() {
+            // Who is told that it does not run may go on to move its files: a start that is under way is waited for.
+            drop(self.inner.setting_aside.lock().await);
+            if process.life().pid().is_none() {
+                return Err(ClusterError::NotRunning { name: process.spec.name.clone() });
+            }
+        }
         process.end(grace).await?;
         process.note_stopped_as(name);
         Ok(process.spec.name.clone())
@@ -176,15 +187,21 @@ impl Cluster {
         if process.life().pid().is_some() {
             process.end(GRACE).await?;
         }
-        plan::check_free([(process.spec.name.as_str(), process.spec.address)].into_iter()).await?;
-        process.start().await?;
+        let _none_is_set_aside = self.inner.setting_aside.lock().await;
+        // It may have been moved, removed or started meanwhile.
+        let process = self.named(&process.spec.name)?;
+        if process.life().pid().is_none() {
+            plan::check_free([(process.spec.name.as_str(), process.spec.address)].into_iter()).await?;
+            process.start().await?;
+        }
         Ok(process.spec.name.clone())
     }
 
-    /// Starts a process that has ended, unless somebody else has done so.
+    /// Starts a process that has ended, unless somebody else has done so, or has wanted to end it since.
     pub(crate) async fn start_again(&self, name: &str) -> Result<(), ClusterError> {
         let _none_is_set_aside = self.inner.setting_aside.lock().await;
-        self.named(name)?.start().await
+        let process = self.named(name)?;
+        if process.held_down.load(Ordering::Relaxed) { Ok(()) } else { process.start().await }
     }
 
     /// The name of the process that is called so, or that plays the part of that name at the moment. While nobody does, but

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use agora_process::{LIFELINE_VARIABLE, Role, allocator_setting};
@@ -147,6 +147,8 @@ pub(crate) struct Process {
     closed: CancellationToken,
     /// The part by whose name it was last paused or ended, and when, until it runs again.
     stopped_as: Mutex<Option<(Alias, Instant)>>,
+    /// Somebody has wanted to end it since its last start, be it when it was down already.
+    pub held_down: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -159,7 +161,15 @@ impl Process {
     pub fn new(spec: Spec, closed: CancellationToken) -> Self {
         let life = watch::Sender::new(Life::NotStarted);
         let (orders, log_start) = (tokio::sync::Mutex::new(None), AtomicU64::new(0));
-        Process { spec, life, orders, log_start, closed, stopped_as: Mutex::default() }
+        Process {
+            spec,
+            life,
+            orders,
+            log_start,
+            closed,
+            stopped_as: Mutex::default(),
+            held_down: false.into(),
+        }
     }
 
     /// The end of what the current run has logged.
@@ -192,6 +202,7 @@ impl Process {
         let (sender, receiver) = mpsc::channel(16);
         self.life.send_replace(Life::Up { pid });
         *self.stopped_as.lock() = None;
+        self.held_down.store(false, Ordering::Relaxed);
         tokio::spawn(supervise(child, pid, receiver, self.life.clone()));
         *orders = Some(sender);
         Ok(())

@@ -15,8 +15,8 @@ use agora_clients::{BuyerClient, ClientOptions};
 use agora_cluster::{Cluster, Condition, Life, StartOptions};
 use common::{
     Launcher, PATIENCE, PROGRAM, alive, all_hold_the_same, cluster, done, gone_within, ready, refused,
-    replace, small_cluster, small_cluster_of, small_cluster_with, stands_still, status_of, text, until,
-    write,
+    replace, restart, small_cluster, small_cluster_of, small_cluster_with, stands_still, status_of, text,
+    until, write,
 };
 use nix::sys::signal::Signal;
 
@@ -156,6 +156,18 @@ fn a_node_that_gives_up_because_its_disk_is_full_is_started_again() {
     std::fs::remove_file(&full).unwrap();
     ready("customer-1", &data);
     log_in(&launcher);
+
+    // Unless it is killed, be it while it is down: two seconds later it would have been started again.
+    std::fs::write(&full, "full=yes").unwrap();
+    until("it gives up again", || {
+        try_to_log_in(&launcher);
+        status_of("customer-1", &data)["state"] == "dead"
+    });
+    cluster(&["kill", "customer-1"], &data);
+    std::fs::remove_file(&full).unwrap();
+    std::thread::sleep(Duration::from_secs(3));
+    assert_eq!(status_of("customer-1", &data)["state"], "dead");
+    restart("customer-1", &data);
 }
 
 #[test]

@@ -4,9 +4,12 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use agora_process::ClusterFile;
+use anyhow::Context;
 use clap::Args;
 
-use crate::cli::{DataArgs, out};
+use crate::cli::out;
+use crate::cli::up::STANDARD_DATA;
+use crate::cluster::with_remembered_changes;
 
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
@@ -18,15 +21,13 @@ pub struct RecoverArgs {
     /// The cluster file [default: the one that the data directory has from the last `up`]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    #[command(flatten)]
-    data: DataArgs,
+    /// The directory in which that node's own lies. [default: data, or what the cluster file says]
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
 }
 
 pub async fn recover(args: RecoverArgs) -> anyhow::Result<ExitCode> {
-    let data = &args.data.data;
-    let mut file = ClusterFile::read(&args.config.unwrap_or_else(|| data.join("cluster.toml")))?;
-    // What is left may be a copy elsewhere.
-    let home = std::mem::replace(&mut file.data, data.clone());
+    let (file, home) = cluster_file(&args)?;
     // The commands below may be given elsewhere.
     let into = std::path::absolute(&args.into)?;
     let recovered = agora_db_node::recovery::recover(&file, &args.name, &into).await?;
@@ -35,14 +36,14 @@ pub async fn recover(args: RecoverArgs) -> anyhow::Result<ExitCode> {
         "The {} database, as {} has it up to {} of its log, is in {} for {}.\n\n\
          Stop all of its nodes. Then put each of these directories in the place of that node's own, on its machine, for example:",
         recovered.database,
-        args.name,
+        file.data_of(&args.name).display(),
         recovered.upto,
         into.display(),
         names.join(", "),
     ));
     for (name, path) in &recovered.directories {
-        let [new, own, lost] =
-            [path, &home.join(name), &home.join(format!("{name}.lost"))].map(|path| quoted(path));
+        let (own, lost) = places(&home.join(name));
+        let [new, own, lost] = [path, &own, &lost].map(|path| quoted(path));
         // Given a second time they do nothing: without a directory a node would take itself for a new one.
         out::line(&format!("  [ -d {new} ] && {{ [ ! -e {own} ] || mv {own} {lost}; }} && mv {new} {own}"));
     }
@@ -50,8 +51,67 @@ pub async fn recover(args: RecoverArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// The cluster as `up` would start it, with the directory in which the node's data are left, and where its nodes have theirs.
+fn cluster_file(args: &RecoverArgs) -> anyhow::Result<(ClusterFile, PathBuf)> {
+    let data = args.data.clone().or_else(|| args.config.is_none().then(|| STANDARD_DATA.into()));
+    let own = data.clone().unwrap_or_default().join("cluster.toml");
+    let mut file = ClusterFile::read(args.config.as_ref().unwrap_or(&own))?;
+    let home = file.data.clone();
+    // What is left may be a copy elsewhere.
+    file.data = data.unwrap_or(file.data);
+    let unless = "which nodes the cluster has is not certain; to go by --config alone, move the data directory's cluster.toml aside";
+    Ok((with_remembered_changes(file).context(unless)?, home))
+}
+
+/// Where a node's data really are, which is where a link leads, and a name beside them that is free.
+fn places(directory: &Path) -> (PathBuf, PathBuf) {
+    let own = directory.read_link().map_or_else(|_| directory.to_owned(), |to| directory.with_file_name(to));
+    let name = own.file_name().unwrap_or_default().display().to_string();
+    let numbered = (2..).map(|number| format!("{name}.lost-{number}"));
+    let mut lost = [format!("{name}.lost")].into_iter().chain(numbered).map(|name| own.with_file_name(name));
+    let lost = lost.find(|path| !path.exists()).unwrap_or_default();
+    (own, lost)
+}
+
 /// As a shell wants it.
 fn quoted(path: &Path) -> String {
     let text = path.display().to_string();
     shlex::try_quote(&text).map_or(text.clone(), Into::into)
+}
+
+#[cfg(test)]
+mod tests {
+    use agora_process::Endpoint;
+
+    use super::*;
+    use crate::plan::standard;
+
+    #[test]
+    fn a_given_file_says_where_the_data_are_and_nodes_that_were_added_since_count() {
+        let directory = tempfile::tempdir().unwrap();
+        let (data, config) = (directory.path().to_owned(), directory.path().join("first.toml"));
+        let first = standard(20_000, data.clone()).unwrap();
+        std::fs::write(&config, first.to_toml().unwrap()).unwrap();
+        let (now, _) = first
+            .with_product_node(Endpoint { name: "spare".into(), address: ([127, 0, 0, 1], 20_299).into() });
+        std::fs::write(data.join("cluster.toml"), now.to_toml().unwrap()).unwrap();
+        let found = |config: Option<&Path>, data: Option<&Path>| {
+            let [config, data] = [config, data].map(|path| path.map(Path::to_owned));
+            cluster_file(&RecoverArgs { name: "product-1".into(), into: "new".into(), config, data }).unwrap()
+        };
+        assert_eq!(found(Some(&config), None), (now.clone(), data.clone()));
+        assert_eq!(found(None, Some(&data)), (now, data.clone()));
+        let copy = data.join("copy");
+        assert_eq!(found(Some(&config), Some(&copy)), (ClusterFile { data: copy, ..first }, data));
+    }
+
+    #[test]
+    fn recovered_data_go_where_a_link_leads_and_the_old_ones_where_nothing_is() {
+        let root = tempfile::tempdir().unwrap();
+        let at = |path: &str| root.path().join(path);
+        assert_eq!(places(&at("product-1")), (at("product-1"), at("product-1.lost")));
+        std::fs::create_dir_all(at("disk/node.lost")).unwrap();
+        std::os::unix::fs::symlink("disk/node/", at("product-1")).unwrap();
+        assert_eq!(places(&at("product-1")), (at("disk/node"), at("disk/node.lost-2")));
+    }
 }

@@ -338,7 +338,7 @@ pub(super) fn write_file(file: &ClusterFile, path: &Path) -> Result<(), ClusterE
 /// # Errors
 /// It has a file that can't be read, so that what was changed is unknown, or the file of another cluster whose nodes have been added,
 /// removed or moved. Or both have as many changes, which are not the same.
-pub(super) fn with_remembered_changes(given: ClusterFile) -> Result<ClusterFile, ClusterError> {
+pub(crate) fn with_remembered_changes(given: ClusterFile) -> Result<ClusterFile, ClusterError> {
     let path = given.data.join("cluster.toml");
     let own = match ClusterFile::read(&path) {
         Err(ClusterFileError::Read { error, .. }) if error.kind() == std::io::ErrorKind::NotFound => {
