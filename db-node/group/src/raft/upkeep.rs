@@ -1,4 +1,5 @@
-//! What is done now and then: maintenance commands, snapshots before the log grows too large, and the log's end behind them.
+//! What is done now and then: maintenance commands, snapshots before the log grows too large, the log's end behind them, and the
+//! removal of a snapshot that came only in part.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
