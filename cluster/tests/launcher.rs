@@ -332,6 +332,30 @@ async fn another_program_starts_kills_and_restarts_processes_and_a_dropped_clust
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn nodes_that_are_killed_and_started_again_one_after_the_other_do_not_end_the_start() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut options = StartOptions::from_file(small_cluster_of(1, 3, directory.path()));
+    options.program = Some(PROGRAM.into());
+    let cluster = Cluster::begin(&options).await.unwrap();
+    let nodes = ["product-1", "product-2", "product-3"];
+    for node in nodes {
+        cluster.pause(node).await.unwrap();
+    }
+    let steered = async {
+        for node in nodes {
+            cluster.kill(node).await.unwrap();
+            // Who waits has its turn, and sees it dead.
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            cluster.restart(node).await.unwrap();
+        }
+    };
+    let (missing, ()) = tokio::join!(cluster.wait_serving(PATIENCE, PATIENCE), steered);
+    let missing = missing.unwrap();
+    assert!(missing.iter().all(|why| why.to_string().starts_with("product-3")), "{missing:?}");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn who_was_paused_or_killed_as_the_leader_is_brought_back_by_that_name_though_another_one_leads() {
     let directory = tempfile::tempdir().unwrap();
     let mut options = StartOptions::from_file(small_cluster_of(1, 3, directory.path()));

@@ -62,24 +62,32 @@ impl Cluster {
     }
 
     async fn serving_at(&self, began: Instant, deadline: Instant) -> Result<Vec<ClusterError>, ClusterError> {
-        let own = self.own();
-        let outcomes = own.iter().map(async |process| (process, self.wait_for_one(process, deadline).await));
-        let mut outcomes: FuturesUnordered<_> = outcomes.collect();
-        let (mut missing, mut dead, mut late, mut waits) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        while let Some((process, outcome)) = outcomes.next().await {
+        let wait =
+            |process: Arc<Process>| async move { (self.wait_for_one(&process, deadline).await, process) };
+        let mut outcomes: FuturesUnordered<_> = self.own().into_iter().map(wait).collect();
+        let (mut dead, mut waits, mut late) = (Vec::<(Arc<Process>, _)>::new(), Vec::new(), Vec::new());
+        let roles_of = |dead: &[(Arc<Process>, ClusterError)], waits: &[Role]| -> Vec<Role> {
+            dead.iter().map(|(process, _)| process.spec.role).chain(waits.iter().copied()).collect()
+        };
+        while let Some((outcome, process)) = outcomes.next().await {
+            let started_again = dead.extract_if(.., |(process, _)| !process.life().is_down());
+            outcomes.extend(started_again.map(|(process, _)| wait(process)));
             let role = process.spec.role;
             match outcome {
-                Ok(None) => continue,
+                Ok(None) => {}
                 Ok(Some(says)) => {
                     late.push(says);
                     waits.push(role);
                 }
-                Err(died) if self.serves_without(role, count(&missing, role) + 1) => dead.push(died),
+                Err(died) if self.serves_without(role, count(&roles_of(&dead, &waits), role) + 1) => {
+                    dead.push((process, died));
+                }
                 // Nobody who is left can get ready.
                 Err(died) => return Err(died),
             }
-            missing.push(role);
         }
+        let missing = roles_of(&dead, &waits);
+        let mut reasons: Vec<_> = dead.into_iter().map(|(_, died)| died).collect();
         if !late.is_empty() {
             let waited = Duration::from_secs(began.elapsed().as_secs());
             let late = ClusterError::NotReady { waited, missing: late };
@@ -91,9 +99,9 @@ impl Cluster {
             if !missing.iter().all(may_serve) {
                 return Err(late);
             }
-            dead.push(late);
+            reasons.push(late);
         }
-        Ok(dead)
+        Ok(reasons)
     }
 
     /// Whether the cluster can serve when so many processes of a role that belong here are not ready. What a database lacks here it may
