@@ -290,13 +290,12 @@ pub enum ClusterError {
     },
     /// A new node is a member, and the cluster's file does not say so.
     #[error(
-        "{name} was added and runs, but {why}. Once that is mended, copy {file} over that file: without it {name} is not started again"
+        "{name} was added and runs, but {why}. Once that is mended, the next change of members writes it down, too. If the cluster is \
+         started again before, it leaves {name} out: then `add-node product --name {name}` takes it back with its data"
     )]
     NotWrittenDown {
         /// The node.
         name: String,
-        /// A cluster file that names it.
-        file: PathBuf,
         /// What went wrong.
         why: Box<ClusterError>,
     },

@@ -272,7 +272,7 @@ fn a_node_that_was_added_and_not_written_down_keeps_its_disk_and_is_gone_on_with
     let (add, in_the_way) = (["add-node", "product", "--name", "spare"], data.join("cluster.toml.new"));
     std::fs::create_dir(&in_the_way).unwrap();
     let told = refused(&add, &data);
-    assert!(told.contains("spare was added and runs") && told.contains("spare.joining.toml"), "{told}");
+    assert!(told.contains("spare was added and runs") && told.contains(&add.join(" ")), "{told}");
     std::fs::remove_dir(&in_the_way).unwrap();
     let told = refused(&add, &data);
     assert!(told.contains("two processes are called"), "{told}");

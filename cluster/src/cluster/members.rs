@@ -108,9 +108,8 @@ impl Cluster {
         if let Err(why) = self.write(with_it.clone()) {
             // It runs, and is a member: whatever is done next must know that.
             *self.inner.file.write() = Arc::new(with_it);
-            return Err(ClusterError::NotWrittenDown { name, file: first_config, why: Box::new(why) });
+            return Err(ClusterError::NotWrittenDown { name, why: Box::new(why) });
         }
-        std::fs::remove_file(&first_config).ok();
         let waited = until.saturating_duration_since(Instant::now());
         match self.wait_for(&[process], waited).await {
             Err(ClusterError::NotReady { missing, .. }) => {
@@ -304,6 +303,10 @@ impl Cluster {
     pub(super) fn write(&self, file: ClusterFile) -> Result<(), ClusterError> {
         write_file(&file, &file.data.join("cluster.toml"))?;
         *self.inner.file.write() = Arc::new(file);
+        // A node reads the file that it has joined with for as long as there is one, and would miss this change.
+        for joined_with in self.processes().iter().filter_map(|process| process.spec.first_config.as_ref()) {
+            std::fs::remove_file(joined_with).ok();
+        }
         Ok(())
     }
 }
