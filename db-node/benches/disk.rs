@@ -9,6 +9,7 @@
 #![allow(clippy::expect_used, clippy::panic)]
 
 mod group;
+mod interrupt;
 mod items;
 
 use std::os::unix::fs::MetadataExt;
@@ -33,6 +34,10 @@ const RATIO_MAX: f64 = 3.0;
 
 #[tokio::main]
 async fn main() -> ExitCode {
+    interrupt::or_ctrl_c(measure()).await
+}
+
+async fn measure() -> ExitCode {
     let (items, seed) = (setting("AGORA_ITEMS", 1_000_000), setting("AGORA_SEED", 1));
     let (minutes, rate) = (setting("AGORA_MINUTES", 60), setting("AGORA_RATE", 800));
     let root = tempfile::tempdir().expect("a directory");

@@ -7,6 +7,7 @@
 // A benchmark that can't go on stops.
 #![allow(clippy::expect_used, clippy::panic)]
 
+mod interrupt;
 mod items;
 mod market;
 #[path = "../tests/nodes/mod.rs"]
@@ -23,6 +24,10 @@ const READY_WITHIN: Duration = Duration::from_secs(2);
 
 #[tokio::main]
 async fn main() -> ExitCode {
+    interrupt::or_ctrl_c(measure()).await
+}
+
+async fn measure() -> ExitCode {
     let (mut market, changes) = Market::filled().await;
     market.execute(changes.take(market::items() as usize)).await;
     println!("and as many changes of them");

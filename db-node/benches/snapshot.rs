@@ -8,6 +8,7 @@
 // A benchmark that can't go on stops.
 #![allow(clippy::expect_used, clippy::panic)]
 
+mod interrupt;
 mod items;
 mod market;
 #[path = "../tests/nodes/mod.rs"]
@@ -35,6 +36,10 @@ const WAIT_MAX: Duration = Duration::from_millis(50);
 
 #[tokio::main]
 async fn main() -> ExitCode {
+    interrupt::or_ctrl_c(measure()).await
+}
+
+async fn measure() -> ExitCode {
     let (mut market, mut changes) = Market::filled().await;
     sleep(SETTLE).await;
 
@@ -90,7 +95,7 @@ async fn longest_beside(
     let write = async {
         for change in changes.take_while(|_| !is_over.get()) {
             let begun = Instant::now();
-            market.database.execute(&change, deadline()).await.expect("a write");
+            items::check(market.database.execute(&change, deadline()).await.expect("a write"));
             waits.push(begun.elapsed());
         }
     };

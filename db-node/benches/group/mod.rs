@@ -99,11 +99,11 @@ pub async fn leader(group: &[Member]) -> usize {
 }
 
 /// Has it carried out. On a machine that is busy the leader may change: then it is repeated, under its key.
-async fn execute(handle: &GroupHandle, command: Bytes) -> Bytes {
+async fn execute(handle: &GroupHandle, command: Bytes) {
     let begun = Instant::now();
     loop {
         match handle.execute(command.clone()).await {
-            Ok(answer) => return answer,
+            Ok(answer) => return crate::items::check(Message::decode(answer).expect("a response")),
             Err(Failure::Malformed(why)) => panic!("{why}"),
             Err(failure) => assert!(begun.elapsed() < PATIENCE, "{failure}"),
         }

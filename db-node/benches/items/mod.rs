@@ -1,7 +1,7 @@
 //! Items of a large market, and changes of them.
 
 use agora_proto::common::{Idempotency, ItemId};
-use agora_proto::product::{self, ChangePrice, Condition, RegisterItem, command};
+use agora_proto::product::{self, ChangePrice, Condition, RegisterItem, command, response};
 use rand::Rng;
 use rand::rngs::StdRng;
 
@@ -33,8 +33,9 @@ pub fn register(random: &mut StdRng, numbers: &mut [u64]) -> command::Body {
 
 /// Changes the price of one of the items.
 pub fn change(random: &mut StdRng, numbers: &[u64]) -> command::Body {
-    let category = random.random_range(0..CATEGORIES);
-    let number = random.random_range(1..=numbers[category as usize].max(1));
+    let mut categories = std::iter::repeat_with(|| random.random_range(0..CATEGORIES)).take(1 << 20);
+    let category = categories.find(|category| numbers[*category as usize] > 0).expect("an item");
+    let number = random.random_range(1..=numbers[category as usize]);
     command::Body::ChangePrice(ChangePrice {
         seller_id: seller(category),
         item: Some(ItemId { category, number }),
@@ -47,4 +48,10 @@ pub fn keyed(at: u64, body: command::Body) -> product::Command {
     let at = at.to_be_bytes();
     let idempotency = Some(Idempotency::new("bench", &at, &[&at]));
     product::Command { idempotency, body: Some(body) }
+}
+
+/// Stops unless this is what a listing or a change of a price is answered: a refusal is no write.
+pub fn check(response: product::Response) {
+    let is_done = matches!(response.body, Some(response::Body::ItemRegistered(_) | response::Body::Item(_)));
+    assert!(is_done, "{response:?}");
 }

@@ -11,7 +11,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::task::JoinSet;
 
-use crate::items::{CATEGORIES, change, keyed, register};
+use crate::items::{CATEGORIES, change, check, keyed, register};
 use crate::nodes::{Nodes, PATIENCE, deadline};
 
 const MEMBERS: usize = 5;
@@ -48,7 +48,8 @@ impl Market {
                 under_way.join_next().await.expect("some are under way").expect("a write");
             }
             let database = self.database.clone();
-            under_way.spawn(async move { database.execute(&command, deadline()).await.expect("a write") });
+            under_way
+                .spawn(async move { check(database.execute(&command, deadline()).await.expect("a write")) });
         }
         while let Some(done) = under_way.join_next().await {
             done.expect("a write");

@@ -5,21 +5,23 @@ use std::time::Instant;
 
 use agora_db_client::{Database, Product};
 use agora_process::ClusterFile;
-use agora_proto::common::{Idempotency, ItemId};
-use agora_proto::product::{Command, Condition, RegisterItem, Search, command, response};
+use agora_proto::common::ItemId;
+use agora_proto::product::{Condition, RegisterItem, Search, command, response};
 use anyhow::bail;
 use futures::{StreamExt, TryStreamExt, stream};
 use rand::Rng;
 use uuid::Uuid;
 
 use super::Ways;
-use super::product::{DEADLINE, PAGE, connect, price};
+use super::product::{DEADLINE, PAGE, connect, keyed, price};
 
 /// Enough to fill the log entries of the leader, and far from the calls that it takes at a time.
 const LISTED_AT_A_TIME: usize = 1024;
 const CATEGORIES: u32 = 1_000;
 const WORDS: u32 = 5_000;
 const KEYWORDS: usize = 3;
+/// Among so many items a word is had by 120 on average; that one is had by fewer than a page shows does not happen.
+const FILLS_A_PAGE: usize = 120 * WORDS as usize / KEYWORDS;
 
 /// What is on sale, by one seller. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -64,15 +66,13 @@ impl Market {
         self.items.get(rand::rng().random_range(0..self.items.len())).copied()
     }
 
-    /// What a buyer may look for: two words, in one category or everywhere.
-    pub fn search() -> Search {
+    /// What a buyer may look for: two words, in one category or everywhere. And how many items that is sure to find.
+    pub fn search(&self) -> (Search, usize) {
         let mut random = rand::rng();
-        Search {
-            category: random.random_bool(0.5).then(|| random.random_range(0..CATEGORIES)),
-            keywords: vec![word(&mut random), word(&mut random)],
-            limit: PAGE,
-            after: None,
-        }
+        let category = random.random_bool(0.5).then(|| random.random_range(0..CATEGORIES));
+        let keywords = vec![word(&mut random), word(&mut random)];
+        let least = if category.is_none() && self.len() >= FILLS_A_PAGE { PAGE as usize } else { 0 };
+        (Search { category, keywords, limit: PAGE, after: None }, least)
     }
 }
 
@@ -93,9 +93,7 @@ async fn list(database: &Database<Product>, seller_id: u64) -> anyhow::Result<It
             quantity: 1_000,
         }
     };
-    let key = Uuid::new_v4();
-    let idempotency = Idempotency::new("load", key.as_bytes(), &[key.as_bytes()]);
-    let command = Command { idempotency: Some(idempotency), body: Some(command::Body::RegisterItem(item)) };
+    let command = keyed(command::Body::RegisterItem(item));
     match database.execute(&command, Instant::now() + DEADLINE).await?.body {
         Some(response::Body::ItemRegistered(item)) if item.id.is_some() => Ok(item.id.unwrap_or_default()),
         other => bail!("no item was registered: {other:?}"),

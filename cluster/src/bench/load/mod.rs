@@ -22,7 +22,7 @@ use rand::Rng;
 pub(crate) use kill::{Kill, Killed};
 pub(crate) use market::Market;
 pub(crate) use report::{Conditions, Measured, Report};
-pub(crate) use resources::{Snapshot, Use, own_processor_time};
+pub(crate) use resources::{Snapshot, Use, come_to_rest, own_processor_time};
 pub(crate) use rest::{RestClient, prepare as prepare_rest};
 pub(crate) use runner::{Outcome, Pace, Successes, Timing, run};
 

@@ -13,7 +13,7 @@ use agora_proto::product::{
 use anyhow::{Context, bail};
 use futures::{StreamExt, TryStreamExt, stream};
 use rand::Rng;
-use uuid::Uuid;
+use rand::seq::IndexedRandom;
 
 use super::found::Found;
 use super::{Market, Miss, Next, Wares, Ways};
@@ -33,6 +33,8 @@ pub(crate) struct ProductClient {
     database: Database<Product>,
     seller_id: u64,
     items: Vec<ItemId>,
+    /// Those of its items.
+    keywords: Vec<String>,
     wares: Wares,
 }
 
@@ -68,13 +70,16 @@ pub(crate) async fn prepare(
 
 impl ProductClient {
     async fn open(database: Database<Product>, wares: Wares) -> anyhow::Result<Self> {
+        let (items, keywords) = (Vec::new(), Vec::new());
         if let Some(Market { seller_id, .. }) = wares.market {
-            return Ok(ProductClient { database, seller_id, items: Vec::new(), wares });
+            return Ok(ProductClient { database, seller_id, items, keywords, wares });
         }
         let seller_id = rand::rng().random_range(1..u64::MAX / 2);
-        let mut client = ProductClient { database, seller_id, items: Vec::with_capacity(ITEMS), wares };
+        let mut client = ProductClient { database, seller_id, items, keywords, wares };
         for _ in 0..ITEMS {
-            let response = client.execute(client.register()).await?;
+            let item = client.new_item();
+            client.keywords.extend(item.keywords.clone());
+            let response = client.execute(command::Body::RegisterItem(item)).await?;
             let Some(response::Body::ItemRegistered(item)) = response.body else {
                 bail!("no item was registered")
             };
@@ -83,8 +88,8 @@ impl ProductClient {
         Ok(client)
     }
 
-    fn register(&self) -> command::Body {
-        command::Body::RegisterItem(RegisterItem {
+    fn new_item(&self) -> RegisterItem {
+        RegisterItem {
             seller_id: self.seller_id,
             name: self.wares.name(),
             category: CATEGORY,
@@ -92,7 +97,7 @@ impl ProductClient {
             condition: Condition::New.into(),
             price_cents: price(),
             quantity: 1_000,
-        })
+        }
     }
 
     pub async fn call(&mut self, next: Next) -> Result<(), Miss> {
@@ -111,19 +116,33 @@ impl ProductClient {
                 )
             }
             Next::Search => {
-                let search = if self.wares.market.is_some() { Market::search() } else { own_search() };
+                let (search, least) = self.search();
                 let query = Query { body: Some(query::Body::Search(search)) };
                 match self.database.query_as(&query, Instant::now() + DEADLINE).await? {
+                    Found { page: Some(page), .. } if page.items < least => {
+                        Err(Miss::new("too little was found"))
+                    }
                     Found { page: Some(page), .. } if page.items <= PAGE as usize => Ok(()),
                     Found { refusal: Some(refusal), .. } => Err(Miss::new(refusal.code().as_str_name())),
                     Found { .. } => Err(Miss::new("another answer than asked for")),
                 }
             }
-            Next::List | Next::Own => check(self.execute(self.register()).await?, |body| {
-                matches!(body, response::Body::ItemRegistered(_))
-            }),
+            Next::List | Next::Own => {
+                check(self.execute(command::Body::RegisterItem(self.new_item())).await?, |body| {
+                    matches!(body, response::Body::ItemRegistered(_))
+                })
+            }
             Next::Cart | Next::Rating | Next::Checkout => Err(next.not_offered()),
         }
+    }
+
+    /// A search, and how many items it is sure to find.
+    fn search(&self) -> (Search, usize) {
+        if let Some(market) = &self.wares.market {
+            return market.search();
+        }
+        let keywords = self.keywords.choose(&mut rand::rng()).cloned().into_iter().collect();
+        (Search { category: Some(CATEGORY), keywords, limit: PAGE, after: None }, 1)
     }
 
     fn item(&self) -> Option<ItemId> {
@@ -135,10 +154,7 @@ impl ProductClient {
     }
 
     async fn execute(&self, body: command::Body) -> Result<Response, CallError> {
-        let key = Uuid::new_v4();
-        let idempotency = Idempotency::new("load", key.as_bytes(), &[key.as_bytes()]);
-        let command = Command { idempotency: Some(idempotency), body: Some(body) };
-        self.database.execute(&command, Instant::now() + DEADLINE).await
+        self.database.execute(&keyed(body), Instant::now() + DEADLINE).await
     }
 
     async fn query(&self, body: query::Body) -> Result<Response, CallError> {
@@ -146,9 +162,11 @@ impl ProductClient {
     }
 }
 
-/// A search for what these clients put on sale.
-fn own_search() -> Search {
-    Search { category: Some(CATEGORY), keywords: vec![word().into()], limit: PAGE, after: None }
+/// The command with an idempotency key of its own.
+pub(super) fn keyed(body: command::Body) -> Command {
+    // Not a UUID: for each of those the system would be called.
+    let key: [u8; 16] = rand::rng().random();
+    Command { idempotency: Some(Idempotency::new("load", &key, &[&key])), body: Some(body) }
 }
 
 fn word() -> &'static str {

@@ -1,7 +1,7 @@
 //! What the processes of a cluster use while they are measured: processor, memory, disk.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use agora_process::Role;
 use serde::Serialize;
@@ -12,6 +12,11 @@ use crate::bench::steal::{self, Ticks};
 
 /// The load generator's own place in the table.
 const GENERATOR: &str = "load generator";
+
+/// A cluster is at rest when it has used no more than this share of a processor for so long. That is longer than a node waits before it
+/// looks whether to compact.
+const SHARE_AT_REST: f64 = 0.15;
+const REST: Duration = Duration::from_millis(1200);
 
 /// What each process has used up to a moment.
 #[derive(Clone, Debug, Default)]
@@ -129,6 +134,22 @@ impl Snapshot {
         });
         uses.collect()
     }
+}
+
+/// Waits until a cluster has done what a load has left it to do, like compactions; but no longer than this.
+pub(crate) async fn come_to_rest(site: &Site, within: Duration) -> anyhow::Result<()> {
+    let until = Instant::now() + within;
+    let mut before = Snapshot::take(site).await?;
+    while Instant::now() < until {
+        tokio::time::sleep(REST).await;
+        let after = Snapshot::take(site).await?;
+        let uses = after.since(&before, 1).into_iter().filter(|used| used.part != GENERATOR);
+        if uses.map(|used| used.cpu_us_per_op).sum::<f64>() <= REST.as_micros() as f64 * SHARE_AT_REST {
+            break;
+        }
+        before = after;
+    }
+    Ok(())
 }
 
 /// The processor time that this process has used so far.

@@ -279,7 +279,8 @@ async fn one(calls: Calls, part: Arc<Mutex<Part>>, successes: Arc<Successes>) {
             }
             Ok(()) => {}
             Err(miss) => {
-                if counts {
+                // Whenever it began, its client was missing from the measurement.
+                if answered >= start {
                     part.lock().count(&miss);
                 }
                 tokio::time::sleep(miss.pause).await;

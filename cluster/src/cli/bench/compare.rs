@@ -57,7 +57,7 @@ fn read(path: &Path) -> anyhow::Result<Figures> {
 }
 
 /// What the ratios don't tell.
-fn cautions(first: &Figures, second: &Figures) -> String {
+pub(super) fn cautions(first: &Figures, second: &Figures) -> String {
     let mut text = String::new();
     if first.twin.is_none() || first.twin != second.twin {
         text += "\nThe runs did not take turns: what differs may be the machine's. See --against.";

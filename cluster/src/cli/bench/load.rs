@@ -14,11 +14,11 @@ use indicatif::{ProgressBar, ProgressStyle};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::compare::{CONFIDENCE, table};
+use super::compare::{CONFIDENCE, cautions, table};
 use crate::bench::compare::{Figures, compare};
 use crate::bench::load::{
     Conditions, Kill, Killed, Market, Measured, Op, Pace, Report, Snapshot, Successes, Target, Timing, Wares,
-    Ways, prepare, run,
+    Ways, come_to_rest, prepare, run,
 };
 use crate::bench::site::Site;
 use crate::cli::{INTERRUPTED, interrupted, listen};
@@ -96,7 +96,7 @@ pub struct LoadArgs {
     /// Also write the result as JSON into this file (- for standard output); of several runs or nodes, a list.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Measure a second cluster, of the `cluster` program of another build, each run right after its twin, and tell this build's figures
+    /// Measure a second cluster, of the `cluster` program of another build, each run as soon as its twin has come to rest, and tell this build's figures
     /// by that one's. It takes several --runs for a verdict.
     #[arg(long, value_name = "PROGRAM", group = "other")]
     against: Option<PathBuf>,
@@ -161,11 +161,23 @@ pub async fn load(args: LoadArgs) -> anyhow::Result<ExitCode> {
             super::say(json, &format!("this {what}:"));
             tell(&args, own, json)?;
             let figures = |reports| serde_json::to_value(reports).and_then(Figures::read);
-            super::say(json, &table(&compare(&figures(other)?, &figures(own)?, CONFIDENCE), CONFIDENCE));
+            let (other, own) = (figures(other)?, figures(own)?);
+            super::say(
+                json,
+                &(table(&compare(&other, &own, CONFIDENCE), CONFIDENCE) + &cautions(&other, &own)),
+            );
         }
         builds => builds.first().map_or(Ok(()), |own| tell(&args, own, json))?,
     }
-    Ok(if stop.is_cancelled() { ExitCode::from(INTERRUPTED) } else { ExitCode::SUCCESS })
+    if stop.is_cancelled() {
+        return Ok(ExitCode::from(INTERRUPTED));
+    }
+    match builds.iter().flatten().filter(|report| report.ops == 0).count() {
+        0 => Ok(ExitCode::SUCCESS),
+        runs => bail!(
+            "no call has succeeded in {runs} of the runs: their times of 0 mean nothing, and are in no ratio"
+        ),
+    }
 }
 
 /// Tells the runs of one build, and writes them into this file.
@@ -252,6 +264,11 @@ async fn measure_all(
             in_turn.reverse();
         }
         for (site, wares, reports) in in_turn {
+            // Or what the one that was busy last has put off would be done in this one's time.
+            for other in sites.iter().filter(|other| !std::ptr::eq(*other, *site)) {
+                let within = Duration::from_secs(args.seconds) * 2;
+                stop.run_until_cancelled(come_to_rest(other, within)).await.transpose()?;
+            }
             let measured = measure(args, site, (node.clone(), wares.clone()), stop).await;
             // One that was cut short tells something if it is the only one, and would spoil the medians of others.
             if !stop.is_cancelled() || is_first {
