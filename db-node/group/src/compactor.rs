@@ -1,4 +1,4 @@
-//! The thread that has a replica's store compacted now and then.
+//! The thread that has a replica's store compacted now and then, and written anew from memory when it finds it damaged.
 
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
@@ -7,15 +7,22 @@ use std::time::{Duration, Instant};
 
 use agora_storage::{Compaction, StorageError};
 
+use crate::replica::ReplicaError;
 use crate::state_disk::StateDisk;
 
 /// How often it is looked whether it is time.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How often it is counted whether the state has shrunk; but between two counts there is thirty times as long as one takes.
+const COUNT_EVERY: Duration = Duration::from_secs(60);
+const COUNT_RESTS: u32 = 30;
 /// After each piece it lets others have the disk and the processor for as long as the piece took, but no longer than this.
 const PAUSE_MAX: Duration = Duration::from_millis(20);
 /// After a failure it is tried again so much later, after the next one twice as much later, and so on.
 const FIRST_RETRY: Duration = Duration::from_secs(10);
 const RETRY_MAX: Duration = Duration::from_secs(600);
+
+/// Replaces all that the store has by what is in memory.
+type WriteAnew = dyn Fn() -> Result<(), ReplicaError> + Send;
 
 /// It ends, and lets the store go, when this is dropped.
 #[derive(Debug)]
@@ -25,13 +32,13 @@ pub(crate) struct Compactor {
 }
 
 impl Compactor {
-    pub(crate) fn spawn(store: Arc<dyn StateDisk>) -> Compactor {
+    pub(crate) fn spawn(store: Arc<dyn StateDisk>, write_anew: Box<WriteAnew>) -> Compactor {
         let (stop, stopped) = mpsc::sync_channel(1);
         #[cfg(test)]
         if crate::simulation::executor::is_running() {
             return Compactor { stop: None, thread: None };
         }
-        let run = move || compact_when_due(&*store, &stopped);
+        let run = move || compact_when_due(&*store, &*write_anew, COUNT_EVERY, &stopped);
         // If the system has no thread to give, the store goes on as it is.
         let thread = std::thread::Builder::new().name("state-compactor".into()).spawn(run).ok();
         Compactor { stop: Some(stop), thread }
@@ -48,41 +55,66 @@ impl Drop for Compactor {
     }
 }
 
-fn compact_when_due(store: &dyn StateDisk, stopped: &Receiver<()>) {
+fn compact_when_due(
+    store: &dyn StateDisk,
+    write_anew: &WriteAnew,
+    count_every: Duration,
+    stopped: &Receiver<()>,
+) {
     let goes_on_after = |pause| stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout);
-    let (mut pause, mut failures) = (LOOK_EVERY, 0);
+    let (mut pause, mut failures, mut count_at) = (LOOK_EVERY, 0, Instant::now() + count_every);
     while goes_on_after(pause) {
-        let begun = Instant::now();
-        let outcome = match store.is_worth_compaction() {
-            Ok(true) => compact(store, &goes_on_after).map(Some),
-            Ok(false) => Ok(None),
-            Err(error) => Err(error),
+        let (begun, mut counted) = (Instant::now(), Ok(()));
+        if begun >= count_at {
+            counted = store.count_live(&mut pausing(&goes_on_after));
+            count_at = Instant::now() + count_every.max(begun.elapsed() * COUNT_RESTS);
+        }
+        let outcome = match counted.and_then(|()| compact_if_worth(store, &goes_on_after)) {
+            // As it is, it would grow for ever, and the next start be refused.
+            Err(error @ StorageError::Damaged { .. }) => write_anew()
+                .inspect(|()| {
+                    tracing::error!(
+                        "the state on disk was damaged, and is written anew from memory: check the disk"
+                    )
+                })
+                .inspect_err(|_| tracing::error!(%error, "the next start will be refused")),
+            outcome => outcome.map_err(ReplicaError::from),
         };
         failures = if outcome.is_err() { failures + 1 } else { 0 };
         pause = rest(failures);
-        match outcome {
-            Ok(Some(Compaction::Done { before, after })) => {
-                let took = begun.elapsed();
-                tracing::info!(before_bytes = before, after_bytes = after, ?took, "compacted the state");
-            }
-            Ok(Some(Compaction::Overtaken)) => tracing::info!("a state was installed over a compaction"),
-            Ok(Some(Compaction::Stopped) | None) => {}
-            Err(error) => tracing::warn!(%error, again_after = ?pause, "can't compact the state"),
+        if let Err(error) = outcome {
+            tracing::warn!(%error, again_after = ?pause, "can't compact the state");
         }
     }
 }
 
-/// Compacts, with a pause after each piece.
-fn compact(
+fn compact_if_worth(
     store: &dyn StateDisk,
     goes_on_after: &dyn Fn(Duration) -> bool,
-) -> Result<Compaction, StorageError> {
+) -> Result<(), StorageError> {
+    if !store.is_worth_compaction()? {
+        return Ok(());
+    }
+    let begun = Instant::now();
+    match store.compact(&mut pausing(goes_on_after))? {
+        Compaction::Done { before, after } => {
+            let took = begun.elapsed();
+            tracing::info!(before_bytes = before, after_bytes = after, ?took, "compacted the state");
+        }
+        Compaction::Overtaken => tracing::info!("a state was installed over a compaction"),
+        Compaction::Stopped => {}
+    }
+    Ok(())
+}
+
+/// Pauses after each piece of some work, and says whether it is to go on.
+fn pausing(goes_on_after: &dyn Fn(Duration) -> bool) -> impl FnMut() -> bool {
     let mut begun = Instant::now();
-    store.compact(&mut || {
+    move || {
         let goes_on = goes_on_after(begun.elapsed().min(PAUSE_MAX));
         begun = Instant::now();
         goes_on
-    })
+    }
 }
 
 /// How long there is nothing to do after so many failures in a row. After a success there need be no rest: by the time that
@@ -96,7 +128,29 @@ fn rest(failures: u32) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use agora_storage::{Directory, Identity};
+
     use super::*;
+
+    #[test]
+    fn a_state_that_has_shrunk_is_compacted_though_nothing_is_written_any_more() {
+        let root = tempfile::tempdir().unwrap();
+        let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
+        let store = Directory::open(root.path(), &identity).unwrap().state();
+        store.install((0..60_u8).map(|at| ([at], vec![7; 1 << 20])), b"p1").unwrap();
+        store.commit((3..60_u8).map(|at| ([at], None::<&[u8]>)), b"p2").unwrap();
+        let (stop, stopped) = mpsc::sync_channel(1);
+        let compacted = store.clone();
+        let compactor =
+            std::thread::spawn(move || compact_when_due(&compacted, &|| Ok(()), Duration::ZERO, &stopped));
+        let begun = Instant::now();
+        while store.disk_bytes().unwrap() > 9 << 20 {
+            assert!(begun.elapsed() < Duration::from_secs(60), "it keeps its room");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        drop(stop);
+        compactor.join().unwrap();
+    }
 
     #[test]
     fn it_tries_again_later_and_later_but_never_gives_up() {

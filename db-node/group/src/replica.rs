@@ -133,6 +133,14 @@ struct Store {
     failed: Option<Arc<StorageError>>,
 }
 
+impl Store {
+    fn install(&self, state: &dyn FrozenState, position: &[u8]) -> Result<(), StorageError> {
+        let mut staged = self.store.stage()?;
+        state.records().try_for_each(|record| staged.put(&record.key, &record.value))?;
+        staged.install(position)
+    }
+}
+
 /// The thread that saves. It ends, and lets the store go, when the last clone of the replica is dropped.
 #[derive(Debug)]
 struct Saver {
@@ -186,14 +194,15 @@ impl Replica {
         let machine = load(kind, &*store)?;
         let position = store.position();
         let state = State::new(machine, position);
-        let compactor = Arc::new(Compactor::spawn(Arc::clone(&store)));
         let core = Arc::new(Core {
             kind,
             state: RwLock::new(state),
-            store: Mutex::new(Store { store, failed: None }),
+            store: Mutex::new(Store { store: Arc::clone(&store), failed: None }),
             awaited: Mutex::default(),
         });
         let saver = Arc::new(Saver::spawn(Arc::clone(&core)));
+        let in_memory = Arc::clone(&core);
+        let compactor = Arc::new(Compactor::spawn(store, Box::new(move || in_memory.write_anew())));
         Ok(Replica { core, saver, _compactor: compactor })
     }
 
@@ -360,9 +369,7 @@ impl Replica {
         position: Vec<u8>,
     ) -> Result<(), ReplicaError> {
         let mut store = self.core.store.lock();
-        let mut staged = store.store.stage()?;
-        machine.frozen().records().try_for_each(|record| staged.put(&record.key, &record.value))?;
-        staged.install(&position)?;
+        store.install(&*machine.frozen(), &position)?;
         self.core.replace(&mut store, machine, position);
         Ok(())
     }
@@ -410,6 +417,20 @@ impl Core {
         store.failed = None;
         // Freed when others may read again: it may be large.
         let _old = std::mem::replace(&mut *self.state.write(), State::new(machine, Some(position)));
+    }
+
+    /// Replaces all that the store has by the state in memory. Meanwhile nothing is saved, so who applies much waits.
+    fn write_anew(&self) -> Result<(), ReplicaError> {
+        let store = self.store.lock();
+        store.store.make_sure_of_room_for_copy()?;
+        let state = self.state.read();
+        if state.torn {
+            return Err(ReplicaError::Torn);
+        }
+        let (position, frozen) = state.snapshot();
+        drop(state);
+        // What was not saved yet stays so: to write it once more does no harm.
+        position.map_or(Ok(()), |position| Ok(store.install(&*frozen, &position)?))
     }
 
     /// Writes what has changed to the store.

@@ -20,8 +20,12 @@ pub(crate) trait StateDisk: Debug + Send + Sync {
     fn blocks(&self) -> Found;
     /// See [`StateStore::stage`].
     fn stage(&self) -> Result<Box<dyn Staged>, StorageError>;
+    /// See [`StateStore::count_live`].
+    fn count_live(&self, goes_on: &mut dyn FnMut() -> bool) -> Result<(), StorageError>;
     /// See [`StateStore::is_worth_compaction`].
     fn is_worth_compaction(&self) -> Result<bool, StorageError>;
+    /// See [`StateStore::make_sure_of_room_for_copy`].
+    fn make_sure_of_room_for_copy(&self) -> Result<(), StorageError>;
     /// See [`StateStore::compact`].
     fn compact(&self, goes_on: &mut dyn FnMut() -> bool) -> Result<Compaction, StorageError>;
 }
@@ -55,8 +59,16 @@ impl StateDisk for StateStore {
         Ok(Box::new(StateStore::stage(self)?))
     }
 
+    fn count_live(&self, goes_on: &mut dyn FnMut() -> bool) -> Result<(), StorageError> {
+        StateStore::count_live(self, goes_on)
+    }
+
     fn is_worth_compaction(&self) -> Result<bool, StorageError> {
         StateStore::is_worth_compaction(self)
+    }
+
+    fn make_sure_of_room_for_copy(&self) -> Result<(), StorageError> {
+        StateStore::make_sure_of_room_for_copy(self)
     }
 
     fn compact(&self, goes_on: &mut dyn FnMut() -> bool) -> Result<Compaction, StorageError> {

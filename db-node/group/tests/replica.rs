@@ -127,6 +127,35 @@ fn a_store_that_is_compacted_while_commands_are_applied_has_them_all() {
 }
 
 #[test]
+fn a_store_that_is_damaged_while_it_is_in_use_is_written_anew_from_memory() {
+    let root = tempfile::tempdir().unwrap();
+    let checksum = {
+        let replica = open(root.path());
+        let base = root.path().join("state-1/base");
+        std::fs::write(&base, vec![0; std::fs::read(&base).unwrap().len()]).unwrap();
+        // So much that it is worth a compaction, which reads it.
+        let name = "n".repeat(1 << 20);
+        for at in 0..50_u8 {
+            replica.apply(&[(Timestamp(1), add(&name, 1))], vec![at]).unwrap();
+            replica.sync().unwrap();
+        }
+        for at in 0_u64.. {
+            replica
+                .apply(&[(Timestamp(2), add(&format!("c{}", at % 7), at))], at.to_be_bytes().into())
+                .unwrap();
+            if !base.exists() {
+                break;
+            }
+            assert!(at < 6000, "it is left as it is");
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        replica.sync().unwrap();
+        replica.checksum()
+    };
+    assert_eq!(open(root.path()).checksum(), checksum);
+}
+
+#[test]
 fn a_failed_installation_leaves_the_old_state() {
     let root = tempfile::tempdir().unwrap();
     {

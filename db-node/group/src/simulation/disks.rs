@@ -305,8 +305,16 @@ impl StateDisk for MemoryState {
         Ok(Box::new(MemoryStaged { disk: self.clone(), records: Vec::new() }))
     }
 
+    fn count_live(&self, _: &mut dyn FnMut() -> bool) -> Result<(), StorageError> {
+        Ok(())
+    }
+
     fn is_worth_compaction(&self) -> Result<bool, StorageError> {
         Ok(false)
+    }
+
+    fn make_sure_of_room_for_copy(&self) -> Result<(), StorageError> {
+        Ok(())
     }
 
     fn compact(&self, _: &mut dyn FnMut() -> bool) -> Result<Compaction, StorageError> {

@@ -36,6 +36,11 @@ impl Block {
         self.at == self.bytes.len()
     }
 
+    /// What the records that are left take.
+    pub(super) fn bytes(&self) -> u64 {
+        (self.bytes.len() - self.at) as u64
+    }
+
     pub(super) fn is_complete(&self) -> bool {
         self.bytes.len() >= BLOCK_BYTES
     }

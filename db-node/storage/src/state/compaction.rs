@@ -3,6 +3,8 @@
 //! The new generation's base is made of the current generation's records as they are at the beginning. All changes that are made
 //! from then on go into both generations. Nobody waits for this but for a moment, while the new generation becomes current.
 
+use std::sync::atomic::Ordering;
+
 use super::block::Block;
 use super::recent::{Changes, Recent};
 use super::staged::StagedState;
@@ -24,13 +26,15 @@ pub(super) struct Sizes {
     pub(super) base: u64,
     /// What has changed since, which is not.
     pub(super) recent: u64,
+    /// What its next base will take, if it is known to have shrunk; otherwise the same as its base.
+    pub(super) live: u64,
 }
 
 impl Sizes {
     /// Whether the state is to be written anew. While it is, the disk has the old base, what changed, and the new base: at most
     /// two and a half times what is live, if that is large.
     pub(super) fn are_worth_compaction(self) -> bool {
-        self.recent > (self.base / 2).clamp(FLOOR_BYTES, CEILING_BYTES)
+        self.base + self.recent - self.live > (self.live / 2).clamp(FLOOR_BYTES, CEILING_BYTES)
     }
 }
 
@@ -78,7 +82,46 @@ impl StateStore {
 
     fn sizes(&self) -> Result<Sizes, StorageError> {
         let generation = self.generation();
-        Ok(Sizes { base: generation.base.bytes(), recent: generation.recent.bytes()? })
+        let base = generation.base.bytes();
+        let live = base.saturating_sub(generation.shrunk_by.load(Ordering::Relaxed));
+        Ok(Sizes { base, recent: generation.recent.bytes()?, live })
+    }
+
+    /// Finds out whether the state has shrunk, for [`StateStore::is_worth_compaction`]: a removal takes a few bytes and does not say
+    /// how many it frees. So it reads all records, unless none was removed since the last count, or the files are small. Blocks, and
+    /// asks the caller as [`StateStore::compact`] does.
+    ///
+    /// # Errors
+    /// The disk failed, or the state is damaged.
+    pub fn count_live(&self, goes_on: &mut dyn FnMut() -> bool) -> Result<(), StorageError> {
+        let generation = self.generation();
+        let (base, removals) = (generation.base.bytes(), generation.recent.removals());
+        let is_counted = removals == generation.removals_counted.load(Ordering::Relaxed);
+        if is_counted || base + generation.recent.bytes()? <= FLOOR_BYTES {
+            return Ok(());
+        }
+        let (mut live, mut asked_at) = (0, 0);
+        for block in generation.blocks(&self.inner.held.path) {
+            live += block?.bytes();
+            if live >= asked_at + PIECE_BYTES {
+                asked_at = live;
+                if !goes_on() {
+                    return Ok(());
+                }
+            }
+        }
+        generation.shrunk_by.store(base.saturating_sub(live), Ordering::Relaxed);
+        generation.removals_counted.store(removals, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Makes sure that the state can be written once more, and that the log has room then.
+    ///
+    /// # Errors
+    /// The disk is too full.
+    pub fn make_sure_of_room_for_copy(&self) -> Result<(), StorageError> {
+        let (Sizes { live, recent, .. }, path) = (self.sizes()?, &self.inner.held.path);
+        room::make_sure_of(live + recent, path).map_err(StorageError::io(path, "write the state anew"))
     }
 
     /// Writes the state anew, densely, while changes go on. Blocks for as long as that takes; the caller is asked on the way
@@ -91,7 +134,7 @@ impl StateStore {
         let path = &self.inner.held.path;
         let has_room =
             |bytes| room::make_sure_of(bytes, path).map_err(StorageError::io(path, "compact the state"));
-        has_room(before.base)?;
+        has_room(before.live)?;
         let mut staged = self.stage()?;
         let mut bytes = 0;
         for block in staged.follow()? {
@@ -173,7 +216,15 @@ mod tests {
     use super::*;
 
     fn worth(base_mib: u64, recent_mib: u64) -> bool {
-        Sizes { base: base_mib << 20, recent: recent_mib << 20 }.are_worth_compaction()
+        Sizes { base: base_mib << 20, recent: recent_mib << 20, live: base_mib << 20 }.are_worth_compaction()
+    }
+
+    #[test]
+    fn one_that_has_shrunk_is_written_anew_when_its_files_take_half_as_much_again_as_what_is_left() {
+        let worth = |live_mib: u64| {
+            Sizes { base: 280 << 20, recent: 20 << 20, live: live_mib << 20 }.are_worth_compaction()
+        };
+        assert!(!worth(280) && !worth(200) && worth(199) && worth(0));
     }
 
     #[test]

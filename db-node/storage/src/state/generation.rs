@@ -4,6 +4,7 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
 
 use super::base::{Base, BaseWriter};
 use super::block::Block;
@@ -23,9 +24,17 @@ pub(super) struct Generation {
     pub(super) number: u64,
     pub(super) base: Base,
     pub(super) recent: Recent,
+    /// By so many bytes the records took less than the base when they were last counted.
+    pub(super) shrunk_by: AtomicU64,
+    /// [`Recent::removals`] at that time.
+    pub(super) removals_counted: AtomicU64,
 }
 
 impl Generation {
+    fn of(number: u64, base: Base, recent: Recent) -> Generation {
+        Generation { number, base, recent, shrunk_by: AtomicU64::new(0), removals_counted: AtomicU64::new(0) }
+    }
+
     /// An empty one. It is durable when this returns.
     pub(super) fn create(directory: &Path, number: u64) -> Result<Generation, StorageError> {
         let (mut base, recent) = begin(directory, number)?;
@@ -43,14 +52,14 @@ impl Generation {
         recent.sync()?;
         sync_directory(&path(directory, number))?;
         sync_directory(directory)?;
-        Ok(Generation { number, base, recent })
+        Ok(Self::of(number, base, recent))
     }
 
     /// The one that is there.
     pub(super) fn open(directory: &Path, number: u64) -> Result<Generation, StorageError> {
         let base = base(directory, number)?;
         let base = base.ok_or_else(|| StorageError::damaged(directory, "its state is missing"))?;
-        Ok(Generation { number, base, recent: Recent::open(&path(directory, number), directory)? })
+        Ok(Self::of(number, base, Recent::open(&path(directory, number), directory)?))
     }
 
     /// All records as they are now, in the order of their keys.

@@ -46,6 +46,7 @@ pub(super) struct Recent {
 pub(super) struct Changes {
     /// One after the other; of those with the same key the last one counts. An empty value is a removal.
     records: Vec<u8>,
+    removals: u64,
     position: Option<Vec<u8>>,
 }
 
@@ -54,6 +55,7 @@ impl Changes {
     pub(super) fn put(&mut self, key: &[u8], value: Option<&[u8]>) {
         debug_assert!(value.is_none_or(|value| !value.is_empty()), "an empty value stands for a removal");
         record::put(key, value.unwrap_or_default(), &mut self.records);
+        self.removals += u64::from(value.is_none());
     }
 
     /// Moves the position.
@@ -81,6 +83,8 @@ struct End {
     position: Option<Vec<u8>>,
     /// So many pieces were there at the last sync.
     synced: u64,
+    /// See [`Recent::removals`].
+    removals: u64,
     /// A batch could not be appended. Some of it may lie behind the end, so nothing else is written there.
     failed: bool,
 }
@@ -179,6 +183,7 @@ impl Recent {
                         checksum,
                         position: position.map(<[u8]>::to_vec),
                         synced: 0,
+                        removals: 1,
                         failed: false,
                     });
                 }
@@ -209,6 +214,7 @@ impl Recent {
         self.check(&end)?;
         let mut next = end.clone();
         next.position = changes.position.clone().or(next.position);
+        next.removals += changes.removals;
         let appended = self.append(changes, &mut next);
         match appended {
             Ok(()) => *end = next,
@@ -257,6 +263,11 @@ impl Recent {
     /// The position that was set last.
     pub(super) fn position(&self) -> Option<Vec<u8>> {
         self.end().position.clone()
+    }
+
+    /// How many records it has been told to remove. Whatever it had when it was opened counts as one.
+    pub(super) fn removals(&self) -> u64 {
+        self.end().removals
     }
 
     /// What has changed until now, in the order of the keys; a record that was removed has an empty value. All of it is read when

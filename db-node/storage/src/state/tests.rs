@@ -312,6 +312,41 @@ fn disk_use_stays_bounded_however_often_the_same_records_are_written() {
     }
 }
 
+#[test]
+fn a_state_that_has_shrunk_gives_its_room_back_also_after_a_restart() {
+    const LARGE: u64 = 60;
+    let root = tempfile::tempdir().unwrap();
+    let state = open(root.path());
+    state.install((0..LARGE).map(|at| (key(at), vec![7; 1 << 20])), &key(0)).unwrap();
+    // How often it asks on the way tells whether it reads.
+    let count = |state: &StateStore| {
+        let mut pieces = 0;
+        let mut goes_on = || {
+            pieces += 1;
+            true
+        };
+        state.count_live(&mut goes_on).unwrap();
+        (pieces, state.is_worth_compaction().unwrap())
+    };
+    let remove = |records: std::ops::Range<u64>| {
+        state.commit(records.map(|at| (key(at), None::<&[u8]>)), &key(1)).unwrap();
+    };
+    assert_eq!(count(&state), (0, false));
+    remove(0..10);
+    assert_eq!([count(&state), count(&state)], [(50, false), (0, false)]);
+    remove(10..57);
+    assert_eq!(count(&state), (3, true));
+    state.sync().unwrap();
+    drop(state);
+
+    let state = open(root.path());
+    let before = content(&state);
+    assert_eq!(count(&state), (3, true));
+    assert!(matches!(state.compact(&mut || true), Ok(Compaction::Done { .. })));
+    assert!(state.disk_bytes().unwrap() < 6 << 20 && content(&state) == before);
+    assert_eq!(count(&state), (0, false));
+}
+
 /// Has the identity file say that an earlier version wrote this directory.
 fn say_format(root: &Path, format: u32) {
     let identity = fs::read_to_string(root.join("identity")).unwrap();
