@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_process::{ClusterFile, LogStore};
-use agora_storage::{Directory, Identity, Medium};
+use agora_storage::{Directory, Identity, Medium, StorageError};
 use anyhow::{Context, anyhow};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -92,7 +92,14 @@ pub(crate) async fn open(kind: Kind, name: &str, file: &ClusterFile) -> anyhow::
         (Kind::Product, LogStore::Sled) => Medium::Sled,
         (Kind::Product, LogStore::Files) | (Kind::Customer, _) => Medium::Files,
     };
-    Ok(tokio::task::spawn_blocking(move || Directory::open_with(path, &identity, medium)).await??)
+    let opened = tokio::task::spawn_blocking(move || Directory::open_with(path, &identity, medium)).await?;
+    opened.map_err(|error| match error {
+        StorageError::Io { .. } if !error.is_full_disk() => {
+            let text = error.to_string();
+            anyhow!("{text}{}", StorageError::ways_out(&text))
+        }
+        error => error.into(),
+    })
 }
 
 /// Serves until told to stop, or until the member can't go on.

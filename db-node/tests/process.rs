@@ -99,6 +99,21 @@ fn a_node_that_can_not_start_says_why() {
 }
 
 #[test]
+fn a_node_that_can_not_read_its_directory_names_it_and_the_ways_out() {
+    let nodes = Nodes::new(1, 1);
+    let data = nodes.file.data_of("product-1");
+    std::fs::create_dir_all(data.join("identity")).unwrap();
+    let output = nodes.run(Role::Product, "product-1");
+    let said = String::from_utf8_lossy(&output.stderr);
+    let told = said.lines().last().unwrap();
+    assert!(
+        told.contains(&format!("can't read the identity file in data directory {}", data.display())),
+        "{told}"
+    );
+    assert_eq!((output.status.code(), told.matches("replace-node").count()), (Some(1), 1), "{told}");
+}
+
+#[test]
 fn a_node_whose_log_makes_no_sense_names_its_directory_and_the_ways_out() {
     let nodes = Nodes::new(3, 3);
     // Both keep something under these names, but never a single byte like this one.

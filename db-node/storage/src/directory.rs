@@ -73,6 +73,8 @@ impl Directory {
 
     fn open_existing(held: Arc<Held>, found: Found, medium: Medium) -> Result<Directory, StorageError> {
         let path = held.path.clone();
+        // Whoever wrote the identity file last may have been killed before its name was durable.
+        identity::sync_directory(&path)?;
         remove(&path, SCRATCH)?;
         if !path.join(LOG).is_dir() {
             return Err(StorageError::damaged(&path, "its log is missing"));
@@ -89,6 +91,7 @@ impl Directory {
         let (identity, format) = (identity.clone(), identity::FORMAT);
         let mut found = Found { format, identity, disk, state: FIRST_GENERATION, phase: Phase::Creating };
         identity::write(&path, &found)?;
+        sync_way_to(&path)?;
         StateStore::remove_all(&path)?;
         for name in [LOG, SCRATCH] {
             remove(&path, name)?;
@@ -130,13 +133,21 @@ impl Directory {
         Ok(scratch)
     }
 
-    /// Bytes on disk.
+    /// Bytes on disk, without those of [`Directory::scratch`].
     ///
     /// # Errors
     /// The file system refused.
     pub fn disk_bytes(&self) -> Result<u64, StorageError> {
         Ok(self.log.disk_bytes() + self.state.disk_bytes()?)
     }
+}
+
+/// Makes the names durable that lead to a directory: without them a power failure could make the next start a first one.
+fn sync_way_to(path: &Path) -> Result<(), StorageError> {
+    let whole = path.canonicalize().map_err(StorageError::io(path, "find the directory"))?;
+    // One that may not be read, or lies on a file system without syncs, was not made for this node just now.
+    whole.ancestors().skip(1).for_each(|above| drop(identity::sync_directory(above)));
+    Ok(())
 }
 
 fn refuse_strangers(path: &Path) -> Result<(), StorageError> {

@@ -195,7 +195,8 @@ impl Inner {
             return format!("this node has seat {me} itself: the cluster files differ");
         }
         if group_name::differ(self.view.links.group(), hello.group) {
-            return "the two have data of different groups, of which one was founded anew under the same name: whichever has the wrong data must be replaced".into();
+            return "the two have data of different groups, of which one was founded anew under the same name: \
+                    whichever has the wrong data directory needs its right one, or an empty one, which `cluster replace-node` gives it".into();
         }
         String::new()
     }

@@ -59,8 +59,6 @@ impl Drop for ReceivedFile {
 enum Taken {
     More,
     StartAgain,
-    /// Said here, since openraft takes a disk that is full when it installs a snapshot for the end of this node.
-    NoRoom(String),
     Whole(ReceivedFile),
 }
 
@@ -126,7 +124,6 @@ impl SnapshotReceiver {
                 let reply = installed.await.map_err(|error| error.to_string())??;
                 Ok(pb::SnapshotReply { start_again: false, vote: Some(wire::vote_to_pb(reply.vote)) })
             }
-            (Taken::NoRoom(why), _) => Err(format!("no room for a snapshot: {why}")),
             (Taken::StartAgain, _) => Ok(pb::SnapshotReply { start_again: true, vote: None }),
             _ => Ok(pb::SnapshotReply { start_again: false, vote: None }),
         }
@@ -159,10 +156,13 @@ fn take(
         return Err("a piece of a snapshot does not match its checksum".into());
     }
     (current.next, current.last_piece_at) = (current.next + 1, Instant::now());
+    // Said here, since openraft takes a disk that is full when it installs a snapshot for the end of this node.
     if let Err(full) = room.make_sure(&current.received.path) {
-        let why = format!("it can't be put into {}: {full}", room.directory.display());
         *incoming = None;
-        return Ok(Taken::NoRoom(why));
+        return Err(format!(
+            "no room for a snapshot: it can't be put into {}: {full}",
+            room.directory.display()
+        ));
     }
     current.spool.append(&chunk.records).map_err(|error| format!("can't write a snapshot: {error}"))?;
     if !whole {
@@ -245,7 +245,7 @@ mod tests {
         std::fs::File::options().write(true).open(path).unwrap().set_len(8 << 40).unwrap();
         for next in [chunk(1, b"two", b"one two"), chunk(0, b"one ", b"one ")] {
             let refused = take(&room, &mut incoming, &next, false);
-            assert!(matches!(refused, Ok(Taken::NoRoom(why)) if why.contains("make room")));
+            assert!(refused.is_err_and(|why| why.contains("make room")));
             assert_eq!((incoming.is_none(), files(scratch.path())), (true, 0));
         }
     }

@@ -394,7 +394,7 @@ pub(crate) async fn start_with(
     let closing = CancellationToken::new();
     let (command_queue, commands) = mpsc::channel::<Command>(calls_max.max(1));
     let (query_queue, queries) = mpsc::channel::<Query>(calls_max.max(1));
-    let (publish_status, status) = watch::channel(status::current(&view, &log, &applied));
+    let (publish_status, status) = watch::channel(status::current(&view, &log, &applied, &path));
     let background = Background { stop: CancellationToken::new(), tasks: TaskTracker::new() };
     let (known, spawner) = (links.clone(), background.clone());
     let keep_links = move |seats: &BTreeMap<usize, SocketAddr>| {
@@ -413,7 +413,7 @@ pub(crate) async fn start_with(
     background.spawn(founding::run(view.clone(), members.clone()));
     background.spawn(seats::follow(view.clone(), keep_links, members));
     background.spawn(membership::run(view.clone(), roster.clone()));
-    background.spawn(status::run(view.clone(), log.clone(), applied.clone(), publish_status));
+    background.spawn(status::run(view.clone(), log.clone(), applied.clone(), path.clone(), publish_status));
     let snapshots = SnapshotReceiver::new(replica.kind(), scratch, log.clone());
     let upkeep = Upkeep {
         view: view.clone(),

@@ -23,12 +23,18 @@ const UNANSWERED_MAX: Duration = Duration::from_secs(2);
 /// How many log entries behind the group a node may be that serves: a second's work if they are little, several if they are full.
 const LAG_MAX: u64 = 1_000;
 
-/// The status at the moment.
-pub(crate) fn current(view: &View, log: &LogStore, applied: &watch::Receiver<u64>) -> GroupStatus {
+/// The status at the moment, of a node with this data directory.
+pub(crate) fn current(
+    view: &View,
+    log: &LogStore,
+    applied: &watch::Receiver<u64>,
+    directory: &str,
+) -> GroupStatus {
     let (first, last, committed) = log.positions();
     let applied = *applied.borrow();
     let metrics = view.metrics();
-    let (mut protocol, mut not_ready_because) = (protocol(view, &metrics), why_not_ready(view, &metrics));
+    let (mut protocol, mut not_ready_because) =
+        (protocol(view, &metrics), why_not_ready(view, &metrics, directory));
     // openraft says so only when the vote for somebody else is on disk, and a disk may stand still.
     if metrics.state == ServerState::Leader
         && log.vote() > Some(metrics.vote)
@@ -47,7 +53,7 @@ pub(crate) fn current(view: &View, log: &LogStore, applied: &watch::Receiver<u64
     }
 }
 
-fn why_not_ready(view: &View, metrics: &Metrics) -> Option<String> {
+fn why_not_ready(view: &View, metrics: &Metrics, directory: &str) -> Option<String> {
     if let Err(error) = &metrics.running_state {
         return Some(error.to_string());
     }
@@ -57,7 +63,7 @@ fn why_not_ready(view: &View, metrics: &Metrics) -> Option<String> {
     if metrics.current_leader.is_none_or(|leader| leader != view.me && !view.links.is_up(leader))
         && let Some(why) = view.links.refusal()
     {
-        return Some(format!("a peer refuses this node: {why}"));
+        return Some(format!("a peer refuses this node, whose data directory is {directory}: {why}"));
     }
     match metrics.current_leader {
         None if metrics.membership_config.voter_ids().next().is_none() => {
@@ -146,11 +152,12 @@ pub(crate) async fn run(
     view: View,
     log: LogStore,
     applied: watch::Receiver<u64>,
+    directory: String,
     status: watch::Sender<GroupStatus>,
 ) {
     let mut changes = view.leader_changes();
     loop {
-        let now = current(&view, &log, &applied);
+        let now = current(&view, &log, &applied, &directory);
         status.send_if_modified(|status| {
             let changed = *status != now;
             *status = now;
@@ -170,7 +177,7 @@ pub(crate) async fn run(
     if let Err(openraft::error::Fatal::StorageError(error)) = &view.metrics().running_state {
         tracing::error!(%error, "this member can't go on");
     }
-    let mut last = current(&view, &log, &applied);
+    let mut last = current(&view, &log, &applied, &directory);
     // openraft does not say so itself if it has panicked.
     last.not_ready_because.get_or_insert_with(|| "this member has ended".into());
     if let Some(Protocol::Raft { role, .. }) = &mut last.protocol {

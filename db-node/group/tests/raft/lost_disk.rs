@@ -72,7 +72,9 @@ async fn a_disk_of_an_earlier_group_is_not_taken_for_one_of_the_group_that_was_f
     group.restart(2).await;
     eventually("it is told so", async || {
         let why = group.handle(2).status().not_ready_because?;
-        why.contains("different groups").then_some(())
+        let told = ["different groups", &group.path(2).display().to_string(), "replace-node"]
+            .map(|part| why.contains(part));
+        (told == [true; 3]).then_some(())
     })
     .await;
     for member in 0..2 {
