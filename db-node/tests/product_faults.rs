@@ -417,6 +417,31 @@ async fn a_follower_and_then_the_leader_too_may_be_cut_off_one_way_and_both_ways
     writers.end_and_check().await;
 }
 
+/// The one that it still reaches agrees to no election while it hears the leader, and the others are no majority without that one.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_may_reach_one_follower_only_while_another_one_is_dead() {
+    let nodes = Nodes::new(1, NODES);
+    let links = Links::between(&nodes).await;
+    let (mut nodes, writers) = at_work_on(nodes).await;
+    let (names, mut random) = (names(&nodes), StdRng::seed_from_u64(seed()));
+    for cut in [Cut::Both, Cut::Deaf, Cut::Mute] {
+        let leader = agree_on_readiness(&writers.database).await;
+        let leader = names.iter().position(|name| *name == leader).unwrap();
+        let mut followers: Vec<_> = (0..NODES).filter(|node| *node != leader).collect();
+        followers.shuffle(&mut random);
+        let (dead, away) = (&names[followers[0]], [followers[1], followers[2]]);
+        println!("killing {dead}, and cutting {} off from {away:?}: {cut:?}", names[leader]);
+        nodes.kill(dead);
+        links.cut_off_from(leader, away, cut);
+        for _ in 0..NODES {
+            writers.go_on().await;
+        }
+        links.mend();
+        nodes.start(Role::Product, dead);
+    }
+    writers.end_and_check().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn disks_may_be_slow_or_stand_still() {
     const SLOW: Duration = Duration::from_millis(40);

@@ -43,7 +43,12 @@ impl Links {
 
     /// Cuts a node, by its index, off from all others.
     pub fn cut_off(&self, node: usize, cut: Cut) {
-        for other in (0..self.nodes).filter(|other| *other != node) {
+        self.cut_off_from(node, (0..self.nodes).filter(|other| *other != node), cut);
+    }
+
+    /// Cuts a node off from these others only.
+    pub fn cut_off_from(&self, node: usize, others: impl IntoIterator<Item = usize>, cut: Cut) {
+        for other in others {
             if cut != Cut::Deaf {
                 self.network.cut(node, other);
             }

@@ -18,8 +18,9 @@ use super::view::View;
 /// up: a leader that hears nobody is soon a silent one, too, and is replaced.
 const HEARTBEAT: Duration = Duration::from_millis(100);
 /// When no majority has taken anything from a leader for so long it asks whether there is one, and waits so long for the answers.
-const DOUBTS_AFTER: Duration = Duration::from_secs(1);
-const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
+/// Together with an election that is less than the three seconds after which a frontend gives up.
+const DOUBTS_AFTER: Duration = Duration::from_millis(400);
+const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
 /// It waits twice as long after each time that it has stepped down in vain, up to this.
 const ANSWERED_WITHIN_MAX: Duration = Duration::from_secs(64);
 

@@ -173,25 +173,30 @@ pub(super) async fn is_written(world: &World, at: usize, within: Duration) {
 /// Three of five hear each other, but one of them hears the leader as well, which hears no other.
 #[test]
 fn a_leader_without_a_majority_makes_way_for_those_that_are_one() {
-    executor::run(seed(), async {
-        let (world, leader) = with_a_leader(5).await;
-        let [loyal, one, other, dead] = [1, 2, 3, 4].map(|next| (leader + next) % 5);
-        world.kill(dead);
-        for away in [one, other] {
-            world.network.cut(leader, away);
-            world.network.cut(away, leader);
-        }
-        for at in [loyal, one, other] {
-            is_written(&world, at, Duration::from_secs(15)).await;
-        }
-        world.network.mend();
-        world.start(dead).await;
-        world.settle().await;
-    });
+    // With any other seed disks may be slow.
+    for (seed, within) in [(QUIET, Duration::from_millis(2500)), (seed(), Duration::from_secs(15))] {
+        executor::run(seed, async move {
+            let (world, leader) = with_a_leader(5).await;
+            let [loyal, one, other, dead] = [1, 2, 3, 4].map(|next| (leader + next) % 5);
+            world.kill(dead);
+            for away in [one, other] {
+                world.network.cut(leader, away);
+                world.network.cut(away, leader);
+            }
+            let begun = Instant::now();
+            for at in [loyal, one, other] {
+                is_written(&world, at, within).await;
+            }
+            assert!(begun.elapsed() < within, "it took {:?}", begun.elapsed());
+            world.network.mend();
+            world.start(dead).await;
+            world.settle().await;
+        });
+    }
 }
 
 #[test]
-fn a_leader_without_a_majority_makes_way_within_four_seconds() {
+fn a_leader_without_a_majority_makes_way_within_two_seconds() {
     executor::run(QUIET, async {
         let (world, leader) = with_a_leader(5).await;
         (2..5).for_each(|next| world.network.cut((leader + next) % 5, leader));
@@ -200,7 +205,7 @@ fn a_leader_without_a_majority_makes_way_within_four_seconds() {
         (2..4).for_each(|next| world.kill((leader + next) % 5));
         sleep(Duration::from_millis(500)).await;
         assert!(world.leads(leader));
-        sleep(Duration::from_millis(3500)).await;
+        sleep(Duration::from_millis(1500)).await;
         assert!(!world.leads(leader), "{:?}", world.statuses());
     });
 }
@@ -506,7 +511,7 @@ fn found_out(first: u64, seeds: u64, disks: Disks, by: &[&str]) -> Option<u64> {
 #[test]
 fn disks_that_only_pretend_to_sync_are_found_out() {
     // This schedule shows it; when a change makes other schedules of the seeds, one of the next will.
-    let first = number_from_environment("AGORA_SEED").unwrap_or(7);
+    let first = number_from_environment("AGORA_SEED").unwrap_or(23);
     let found_out = found_out(first, 10 * SEEDS, Disks::Pretending, &["not linearizable", "other states"]);
     let Some(seed) = found_out else { panic!("what was acknowledged got lost, and nobody noticed") };
     println!("found out with seed {seed}");
@@ -515,7 +520,7 @@ fn disks_that_only_pretend_to_sync_are_found_out() {
 #[test]
 fn a_leader_that_does_not_wait_for_its_own_disk_is_found_out() {
     // About one schedule in thirty shows it. This one does; when a change makes other schedules of the seeds, a later one will.
-    let found_out = found_out(318, 200, Disks::NotWaitedFor, &["a gap in the log", "not linearizable"]);
+    let found_out = found_out(373, 200, Disks::NotWaitedFor, &["a gap in the log", "not linearizable"]);
     let Some(seed) = found_out else {
         panic!("a leader counted on what its disk did not have, and nobody noticed")
     };
