@@ -59,6 +59,7 @@ fn read(query: &RawQuery) -> Result<(Search, Vec<u8>), Problem> {
 fn asked_for(category: Option<u32>, keywords: &[String]) -> Vec<u8> {
     let mut keywords: Vec<_> = keywords.iter().map(|keyword| folded(keyword)).collect();
     keywords.sort();
+    keywords.dedup();
     format!("{category:?} {keywords:?}").into_bytes()
 }
 

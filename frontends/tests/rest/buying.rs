@@ -32,11 +32,14 @@ async fn search_orders_by_matched_keywords_then_newest_and_hides_what_is_sold_ou
     let first = format!("/items?category={category}&keyword=light&keyword=desk&limit=2");
     let page = buyer.api.get(&first).await.ok(200);
     let cursor = page["next_cursor"].as_str().unwrap();
-    // Another frontend, other case, other order: the same search.
+    // What is listed meanwhile moves nothing. Another frontend, other case, other order, a word twice: the same search.
+    offer("newest", json!(["desk", "light"]), 1).await;
     let elsewhere = buyer.api.at(&cluster.buyers[1]);
-    let next = format!("/items?category={category}&keyword=DESK&keyword=light&limit=2&cursor={cursor}");
+    let next =
+        format!("/items?category={category}&keyword=DESK&keyword=light&keyword=desk&limit=2&cursor={cursor}");
     let page = elsewhere.get(&next).await.ok(200);
     assert_eq!(page["items"][0]["item_id"], old);
+    assert!(page["items"][1].is_null() && page["next_cursor"].is_null(), "{page}");
     elsewhere
         .get(&format!("/items?category={category}&keyword=desk&cursor={cursor}"))
         .await
