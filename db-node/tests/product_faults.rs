@@ -49,6 +49,8 @@ const KILLS_IF_NOT_SET: usize = 3;
 const WRITE: Duration = Duration::from_millis(20);
 /// A node that can answer a read does so within a few milliseconds.
 const READ: Duration = Duration::from_millis(200);
+/// A node looks what is wrong with its machine every 50 ms.
+const NOTICED_WITHIN: Duration = Duration::from_millis(60);
 
 /// Seconds. An ordinary test run, beside others that take the processors, only prints how long clients wait.
 const WAIT_MAX: &str = "AGORA_WAIT_MAX";
@@ -419,25 +421,47 @@ async fn a_follower_and_then_the_leader_too_may_be_cut_off_one_way_and_both_ways
 
 /// The one that it still reaches agrees to no election while it hears the leader, and the others are no majority without that one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_may_reach_one_follower_only_while_another_one_is_dead() {
+async fn a_leader_may_reach_only_one_follower_that_is_well_and_two_not_at_all() {
+    const STANDS_STILL: Duration = Duration::from_secs(4);
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    enum Fourth {
+        Dead,
+        Paused,
+        WritesNothing,
+    }
     let nodes = Nodes::new(1, NODES);
     let links = Links::between(&nodes).await;
     let (mut nodes, writers) = at_work_on(nodes).await;
     let (names, mut random) = (names(&nodes), StdRng::seed_from_u64(seed()));
-    for cut in [Cut::Both, Cut::Deaf, Cut::Mute] {
+    let mut cuts = [Cut::Both, Cut::Deaf, Cut::Mute];
+    cuts.shuffle(&mut random);
+    for (cut, fourth) in cuts.into_iter().zip([Fourth::Dead, Fourth::Paused, Fourth::WritesNothing]) {
+        if fourth == Fourth::WritesNothing && !agora_sabotage::ARMED {
+            println!("SKIPPED: a disk is slowed down only in builds with the feature `chaos/sabotage`");
+            continue;
+        }
         let leader = agree_on_readiness(&writers.database).await;
         let leader = names.iter().position(|name| *name == leader).unwrap();
         let mut followers: Vec<_> = (0..NODES).filter(|node| *node != leader).collect();
         followers.shuffle(&mut random);
-        let (dead, away) = (&names[followers[0]], [followers[1], followers[2]]);
-        println!("killing {dead}, and cutting {} off from {away:?}: {cut:?}", names[leader]);
-        nodes.kill(dead);
+        let (ill, away) = (&names[followers[0]], [followers[1], followers[2]]);
+        println!("{ill}: {fourth:?}; cutting {} off from {away:?}: {cut:?}", names[leader]);
+        match fourth {
+            Fourth::Dead => nodes.kill(ill),
+            Fourth::Paused => nodes.signal(ill, "-STOP"),
+            Fourth::WritesNothing => nodes.slow_down_disk(ill, STANDS_STILL),
+        }
+        sleep(NOTICED_WITHIN).await;
         links.cut_off_from(leader, away, cut);
         for _ in 0..NODES {
             writers.go_on().await;
         }
         links.mend();
-        nodes.start(Role::Product, dead);
+        match fourth {
+            Fourth::Dead => nodes.start(Role::Product, ill),
+            Fourth::Paused => nodes.signal(ill, "-CONT"),
+            Fourth::WritesNothing => nodes.slow_down_disk(ill, Duration::ZERO),
+        }
     }
     writers.end_and_check().await;
 }
@@ -446,8 +470,6 @@ async fn a_leader_may_reach_one_follower_only_while_another_one_is_dead() {
 async fn disks_may_be_slow_or_stand_still() {
     const SLOW: Duration = Duration::from_millis(40);
     const STANDS_STILL: Duration = Duration::from_millis(1500);
-    /// A node looks what is wrong with its machine every 50 ms.
-    const NOTICED_WITHIN: Duration = Duration::from_millis(60);
     if !agora_sabotage::ARMED {
         println!("SKIPPED: a disk is slowed down only in builds with the feature `chaos/sabotage`");
         return;

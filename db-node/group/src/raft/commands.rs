@@ -1,6 +1,6 @@
 //! Takes a node's commands and brings them to the leader, wherever that is.
 //!
-//! Commands that wait together travel together. While no leader is known they wait, up to a deadline. A command is sent
+//! Commands that wait together travel together. While no leader is known, or it is lost, they wait, up to a deadline. A command is sent
 //! again only if it certainly did not enter the log; otherwise its caller is told that the outcome is unknown.
 
 use std::collections::VecDeque;
@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::link::LinkError;
 use super::proposer::{LAST_WORD, Proposed, Proposer};
 use super::types::NodeId;
-use super::view::View;
+use super::view::{SILENCE, View};
 use crate::handle::{Command, Failure};
 use crate::runtime;
 
@@ -57,14 +57,16 @@ pub(crate) async fn run(
     let mut pause_until = Instant::now();
     let mut open = true;
     while open || !waiting.is_empty() || under_way > 0 {
-        expire(&mut waiting, view.leader().is_some());
+        // What is sent to a leader that is not heard gets no answer, and can't be given to the next one.
+        let leader = view.leader().filter(|_| !view.leader_is_lost(SILENCE));
+        expire(&mut waiting, leader.is_some());
         while waiting.len() < WAITING_MAX
             && let Ok(command) = commands.try_recv()
         {
             waiting.push_back(Waiting { command, deadline: Instant::now() + DEADLINE });
         }
         let may_send = !waiting.is_empty() && under_way < BATCHES_UNDER_WAY && Instant::now() >= pause_until;
-        if let Some(leader) = view.leader().filter(|_| may_send) {
+        if let Some(leader) = leader.filter(|_| may_send) {
             under_way += 1;
             let batch = take_batch(&mut waiting);
             let (view, proposer, give_back) = (view.clone(), proposer.clone(), give_back.clone());
@@ -74,6 +76,10 @@ pub(crate) async fn run(
                 let _ = give_back.send(returned).await;
             });
             continue;
+        }
+        if may_send && view.leader().is_some() {
+            // Nothing tells when it is heard again.
+            pause_until = Instant::now() + PAUSE;
         }
         let next_deadline = waiting.front().map_or_else(|| Instant::now() + DEADLINE, |first| first.deadline);
         let wake = if pause_until > Instant::now() { pause_until.min(next_deadline) } else { next_deadline };

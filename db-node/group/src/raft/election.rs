@@ -15,6 +15,9 @@
 //! the candidate's real vote request has come, with which the logs are compared again. It is not for the candidate because
 //! openraft, which hears of a higher vote for itself that it has not cast, neither leads any longer nor follows.
 //!
+//! A follower also tries when it hears the leader, but what it has written for it is not committed: the leader may reach too few whose
+//! disks work. Nothing comes of that unless those who find the leader lost are a majority with this one, which they need.
+//!
 //! On a machine that has no time for its processes everything takes longer, elections too, and elections that cut each
 //! other off would never end. So patience doubles with each election that brought nobody to power, until a leader
 //! has lasted. Votes are written before they count, and so is a new leader's first entry: with a slow disk, a member gives the others
@@ -47,6 +50,8 @@ const TICK: Duration = Duration::from_millis(50);
 const STEP_TIMEOUT: Duration = Duration::from_millis(150);
 /// By how much later each further follower in turn begins; with a slow disk by a write.
 const TURN: Duration = Duration::from_millis(15);
+/// What a follower has on its disk should be committed within this time.
+const COMMITTED_WITHIN: Duration = Duration::from_secs(1);
 /// So often patience doubles at most.
 const DOUBLINGS_MAX: u32 = 4;
 /// So often a step's time doubles because peers are far away, or silent: a leader could not lead who takes longer to answer.
@@ -60,11 +65,19 @@ pub(crate) struct Election {
     /// Whom this node, while it leads, has named as the next leader.
     successor: Arc<Mutex<Option<NodeId>>>,
     standing: Arc<tokio::sync::Mutex<()>>,
+    /// Up to where the log is committed, and since when this node has been seen to have more on its disk.
+    uncommitted: Arc<Mutex<Option<(Option<LogId>, Instant)>>>,
 }
 
 impl Election {
     pub(crate) fn new(view: View, log: LogStore) -> Election {
-        Election { view, log, successor: Arc::default(), standing: Arc::default() }
+        Election {
+            view,
+            log,
+            successor: Arc::default(),
+            standing: Arc::default(),
+            uncommitted: Arc::default(),
+        }
     }
 
     /// Watches the leader, and tries to become it when it is lost, until openraft stops.
@@ -120,7 +133,23 @@ impl Election {
         // Where no leader is known an election is under way, or was a moment ago: it is given its time.
         let time = self.log.progress().slowness().max(patience / 2);
         let undisturbed = self.view.leader().is_some() || self.view.since_leader_change() >= time;
-        self.may_stand() && undisturbed && !self.log.is_voting() && self.leader_is_lost(patience)
+        let is_of_no_use = self.commits_nothing(patience) || self.leader_is_lost(patience);
+        self.may_stand() && undisturbed && !self.log.is_voting() && is_of_no_use
+    }
+
+    /// Whether the leader has committed nothing for so long, and longer than disks explain, although this node has written
+    /// something for it. That counts from when this is first asked.
+    fn commits_nothing(&self, patience: Duration) -> bool {
+        let (committed, progress) = (self.log.committed(), self.log.progress());
+        let mut uncommitted = self.uncommitted.lock();
+        if !progress.has_behind(committed.map(|id| id.index)) {
+            *uncommitted = None;
+            return false;
+        }
+        uncommitted.take_if(|(before, _)| *before != committed);
+        let (_, since) = uncommitted.get_or_insert_with(|| (committed, Instant::now()));
+        let borne = patience.max(COMMITTED_WITHIN).max(progress.slowness());
+        since.elapsed().min(self.view.since_leader_change()) >= borne
     }
 
     /// Whether there is no leader, or it has been silent for so long, and for longer than a wait for its disk explains.

@@ -58,6 +58,11 @@ impl LogProgress {
         self.now.borrow().waiting.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
+    /// Whether an entry behind this one is on disk.
+    pub(crate) fn has_behind(&self, index: Option<u64>) -> bool {
+        self.now.borrow().end > end(index)
+    }
+
     /// A write, with its sync, took so long.
     pub(crate) fn took(&self, time: Duration) {
         // Nobody waits for that.

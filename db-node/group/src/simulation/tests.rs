@@ -195,6 +195,44 @@ fn a_leader_without_a_majority_makes_way_for_those_that_are_one() {
     }
 }
 
+/// The leader is followed by three of five, but one of them writes nothing.
+#[test]
+fn a_leader_that_commits_nothing_makes_way_for_those_that_can() {
+    for turn in 0..4 {
+        executor::run(QUIET, async move {
+            let (world, leader) = with_a_leader(5).await;
+            let [loyal, one, other, lame] = [0, 1, 2, 3].map(|next| (leader + 1 + (turn + next) % 4) % 5);
+            world.stand_still(lame, PATIENCE);
+            for away in [one, other] {
+                world.network.cut(leader, away);
+                world.network.cut(away, leader);
+            }
+            let (begun, within) = (Instant::now(), Duration::from_millis(2500));
+            is_written(&world, loyal, within).await;
+            assert!(begun.elapsed() < within, "it took {:?}", begun.elapsed());
+            world.network.mend();
+            world.stand_still(lame, Duration::ZERO);
+            world.settle().await;
+        });
+    }
+}
+
+#[test]
+fn a_command_waits_for_the_next_leader_where_the_last_one_is_not_heard() {
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(5).await;
+        world.kill((leader + 3) % 5);
+        for away in [1, 2].map(|next| (leader + next) % 5) {
+            world.network.cut(leader, away);
+            world.network.cut(away, leader);
+        }
+        sleep(Duration::from_millis(600)).await;
+        assert!(world.leads(leader));
+        let handle = world.handle((leader + 1) % 5).unwrap();
+        assert!(matches!(world.call(&handle, "a", Call::Add).await, Outcome::Answered(_)));
+    });
+}
+
 #[test]
 fn a_leader_without_a_majority_makes_way_within_two_seconds() {
     executor::run(QUIET, async {
