@@ -63,7 +63,7 @@ fn names(nodes: &Nodes) -> Vec<String> {
 struct Writers {
     database: Arc<Database<Product>>,
     acknowledged: Arc<Mutex<Vec<ItemId>>>,
-    /// The longest that a write took, with its read.
+    /// The longest that a write or a read took: to a frontend they are two requests, each with its own deadline.
     longest: Arc<Mutex<Duration>>,
     /// Held for reading by each write under way.
     writing: Arc<RwLock<()>>,
@@ -88,10 +88,11 @@ impl Writers {
                     let _under_way = writing.read().await;
                     let begun = Instant::now();
                     let id = register_item(&database, &format!("{writer} {number}")).await.id.unwrap();
+                    let written = Instant::now();
                     assert!(item(&database, id).await.is_some(), "acknowledged, and then not found: {id:?}");
                     acknowledged.lock().push(id);
                     let mut longest = longest.lock();
-                    *longest = begun.elapsed().max(*longest);
+                    *longest = (written - begun).max(written.elapsed()).max(*longest);
                 }
             })
         };
