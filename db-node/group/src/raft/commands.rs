@@ -65,7 +65,9 @@ pub(crate) async fn run(
         {
             waiting.push_back(Waiting { command, deadline: Instant::now() + DEADLINE });
         }
-        let may_send = !waiting.is_empty() && under_way < BATCHES_UNDER_WAY && Instant::now() >= pause_until;
+        // Read once: a pause that ended between two looks at the clock would wake nobody.
+        let now = Instant::now();
+        let may_send = !waiting.is_empty() && under_way < BATCHES_UNDER_WAY && now >= pause_until;
         if let Some(leader) = leader.filter(|_| may_send) {
             under_way += 1;
             let batch = take_batch(&mut waiting);
@@ -79,10 +81,10 @@ pub(crate) async fn run(
         }
         if may_send && view.leader().is_some() {
             // Nothing tells when it is heard again.
-            pause_until = Instant::now() + PAUSE;
+            pause_until = now + PAUSE;
         }
-        let next_deadline = waiting.front().map_or_else(|| Instant::now() + DEADLINE, |first| first.deadline);
-        let wake = if pause_until > Instant::now() { pause_until.min(next_deadline) } else { next_deadline };
+        let next_deadline = waiting.front().map_or(now + DEADLINE, |first| first.deadline);
+        let wake = if pause_until > now { pause_until.min(next_deadline) } else { next_deadline };
         runtime::select! {
             () = closing.cancelled(), if !commands.is_closed() => commands.close(),
             command = commands.recv(), if open && waiting.len() < WAITING_MAX => match command {

@@ -102,7 +102,7 @@ impl Election {
             if has_lasted {
                 attempts = 0;
             }
-            if !self.leader_is_lost(SILENCE) {
+            if !self.leader_is_lost(SILENCE) && !self.commits_nothing(at_first) {
                 overdue = 0;
                 if has_lasted {
                     patience = at_first;
@@ -140,16 +140,20 @@ impl Election {
     /// Whether the leader has committed nothing for so long, and longer than disks explain, although this node has written
     /// something for it. That counts from when this is first asked.
     fn commits_nothing(&self, patience: Duration) -> bool {
-        let (committed, progress) = (self.log.committed(), self.log.progress());
+        // Of what a snapshot has brought the log is not told that it is committed.
+        let committed = self.log.committed().max(self.view.metrics().last_applied);
+        let progress = self.log.progress();
         let mut uncommitted = self.uncommitted.lock();
-        if !progress.has_behind(committed.map(|id| id.index)) {
+        if progress.written() <= committed.map(|id| id.index) {
             *uncommitted = None;
             return false;
         }
         uncommitted.take_if(|(before, _)| *before != committed);
         let (_, since) = uncommitted.get_or_insert_with(|| (committed, Instant::now()));
         let borne = patience.max(COMMITTED_WITHIN).max(progress.slowness());
-        since.elapsed().min(self.view.since_leader_change()) >= borne
+        // Who waits for its own disk hears of no commits, and could not stand.
+        let has_written_all = progress.written() >= self.log.last().map(|id| id.index);
+        has_written_all && since.elapsed().min(self.view.since_leader_change()) >= borne
     }
 
     /// Whether there is no leader, or it has been silent for so long, and for longer than a wait for its disk explains.

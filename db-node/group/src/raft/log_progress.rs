@@ -58,9 +58,9 @@ impl LogProgress {
         self.now.borrow().waiting.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// Whether an entry behind this one is on disk.
-    pub(crate) fn has_behind(&self, index: Option<u64>) -> bool {
-        self.now.borrow().end > end(index)
+    /// The last entry that is on disk.
+    pub(crate) fn written(&self) -> Option<u64> {
+        self.now.borrow().end.checked_sub(1)
     }
 
     /// A write, with its sync, took so long.

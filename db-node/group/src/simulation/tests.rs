@@ -198,11 +198,13 @@ fn a_leader_without_a_majority_makes_way_for_those_that_are_one() {
 /// The leader is followed by three of five, but one of them writes nothing.
 #[test]
 fn a_leader_that_commits_nothing_makes_way_for_those_that_can() {
-    for turn in 0..4 {
+    for seats in [[1, 2, 3, 4], [2, 3, 4, 1], [3, 4, 1, 2], [4, 1, 2, 3], [4, 2, 3, 1], [1, 3, 4, 2]] {
         executor::run(QUIET, async move {
             let (world, leader) = with_a_leader(5).await;
-            let [loyal, one, other, lame] = [0, 1, 2, 3].map(|next| (leader + 1 + (turn + next) % 4) % 5);
-            world.stand_still(lame, PATIENCE);
+            let [loyal, one, other, lame] = seats.map(|next| (leader + next) % 5);
+            // It may have this one on its disk, and hear that it is committed only with the next one.
+            is_written(&world, leader, PATIENCE).await;
+            world.stand_still(lame, Duration::from_secs(5));
             for away in [one, other] {
                 world.network.cut(leader, away);
                 world.network.cut(away, leader);
@@ -210,9 +212,11 @@ fn a_leader_that_commits_nothing_makes_way_for_those_that_can() {
             let (begun, within) = (Instant::now(), Duration::from_millis(2500));
             is_written(&world, loyal, within).await;
             assert!(begun.elapsed() < within, "it took {:?}", begun.elapsed());
+            let term = world.term(loyal);
             world.network.mend();
-            world.stand_still(lame, Duration::ZERO);
+            sleep(Duration::from_secs(6)).await;
             world.settle().await;
+            assert_eq!(world.term(loyal), term, "somebody stood when its disk was back");
         });
     }
 }
