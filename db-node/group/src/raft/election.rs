@@ -65,9 +65,11 @@ pub(crate) struct Election {
     /// Whom this node, while it leads, has named as the next leader.
     successor: Arc<Mutex<Option<NodeId>>>,
     standing: Arc<tokio::sync::Mutex<()>>,
-    /// Up to where the log is committed, and since when this node has been seen to have more on its disk.
-    uncommitted: Arc<Mutex<Option<(Option<LogId>, Instant)>>>,
+    uncommitted: Arc<Mutex<Option<Uncommitted>>>,
 }
+
+/// Up to where the log is committed, and since when this node has been seen to have more on its disk.
+type Uncommitted = (Option<LogId>, Instant);
 
 impl Election {
     pub(crate) fn new(view: View, log: LogStore) -> Election {
