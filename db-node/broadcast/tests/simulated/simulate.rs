@@ -89,6 +89,12 @@ fn any_schedule_of_faults_keeps_every_promise() {
     assert!(done.into_inner() > 0 && repeated.into_inner() > 0);
 }
 
+/// A new disk helps to commit the slot that gives it its seat, and with that the one before; it is lost before those are delivered.
+#[test]
+fn a_disk_counts_from_the_commit_of_its_seat_on_though_it_is_lost_right_then() {
+    replay(272_294_086_665_404);
+}
+
 /// A group that purges its logs at once, and writes all the time. One was away for too long, and takes a snapshot meanwhile.
 fn catches_up_under_load(seed: u64, hold_log_slots: u64) -> bool {
     let mut world = World::new(3, seed, move |config| {

@@ -144,7 +144,8 @@ impl Checker {
         }
     }
 
-    /// A delivered slot is in the log or below the base of a majority. What a lost disk held counts until its seat is vacated.
+    /// A delivered slot is in the log or below the base of a majority of the disks that have seats. What a lost disk held counts
+    /// until its seat is vacated.
     pub fn check_durable<'a>(&self, slot: Slot, seats: impl Iterator<Item = Seat<'a>> + Clone) {
         let Some(delivered) = self.delivered.get(usize::try_from(slot.0).unwrap() - 1) else { return };
         let has = |disk: &Disk| {
@@ -156,12 +157,35 @@ impl Checker {
             disk.durable.base.slot >= slot || disk.entry(slot).is_some_and(is_same)
         };
         let holds = |seat: &Seat<'_>| {
-            let lost = seat.lost.iter().filter(|lost| self.names(seat.member, lost.durable.disk));
-            has(seat.disk) || lost.clone().any(has)
+            seat.disks().filter(|disk| has(disk)).any(|disk| {
+                self.names(seat.member, disk.durable.disk)
+                    || self.takes_seat(seat.member, disk, seats.clone())
+            })
         };
         let holders = seats.clone().filter(holds).count();
         let members = seats.count();
         assert!(holders > members / 2, "durability: slot {slot} is on {holders} of {members} disks");
+    }
+
+    /// Whether the next change of the list gives this disk its vacant seat, and a majority, with this disk, has that slot. That
+    /// majority commits the slots before it, too, and they are delivered first.
+    fn takes_seat<'a>(
+        &self,
+        member: MemberId,
+        disk: &Disk,
+        seats: impl Iterator<Item = Seat<'a>> + Clone,
+    ) -> bool {
+        let is_vacant = self.members.as_ref().is_some_and(|members| members.seat(member).disk.is_none());
+        let mut sequences = disk.durable.entries.iter().map(|entry| &entry.sequence);
+        let next = sequences.find(|next| next.slot > self.last_delivered() && next.change.is_some());
+        let change = Some(ListChange::Add { member, disk: disk.durable.disk });
+        let Some(add) = next.filter(|next| is_vacant && next.change == change) else { return false };
+        let has = |disk: &Disk| disk.entry(add.slot).is_some_and(|entry| entry.sequence == *add);
+        let holds = |seat: &Seat<'_>| {
+            seat.member == member
+                || seat.disks().any(|disk| self.names(seat.member, disk.durable.disk) && has(disk))
+        };
+        seats.clone().filter(holds).count() > seats.count() / 2
     }
 }
 
@@ -171,4 +195,10 @@ pub struct Seat<'a> {
     pub member: MemberId,
     pub disk: &'a Disk,
     pub lost: &'a [Disk],
+}
+
+impl<'a> Seat<'a> {
+    fn disks(&self) -> impl Iterator<Item = &'a Disk> + use<'a> {
+        std::iter::once(self.disk).chain(self.lost)
+    }
 }
