@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::acks::bit;
+use crate::acks::{Acks, bit};
 use crate::ids::{Incarnation, MemberId, Slot};
 use crate::member::Member;
 use crate::message::{Body, Envelope};
@@ -183,8 +183,13 @@ impl Member {
     }
 
     pub(crate) fn answer_ready_reads(&mut self) {
+        // A snapshot may have taken the state past changes of the list that the log lacks. Then the round was counted under a list that
+        // decides nothing any more; it begins anew when the log gets the first of those changes, which is at or below its slot.
+        let Acks { delivered, settled, .. } = self.acks;
+        let reached =
+            if self.config.keeps(Rule::ReadWithinTheLog) { delivered.min(settled) } else { delivered };
         while let Some(first) = self.reads.undelivered.first_entry()
-            && *first.key() <= self.acks.delivered
+            && *first.key() <= reached
         {
             let (slot, reads) = first.remove_entry();
             self.reads.count -= reads.len();

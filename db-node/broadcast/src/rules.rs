@@ -36,6 +36,8 @@ pub enum Rule {
     ReadOfThisIncarnation,
     /// What an epoch started from counts for reads before it is durable in that epoch.
     ReadFloorAtEpochStart,
+    /// A read waits for the log to reach its slot, even where a snapshot has taken the state further.
+    ReadWithinTheLog,
     /// In quorums only disks count that the list of members names: not those of members that lost theirs.
     OnlyListedDisksCount,
     /// The list of members changes again only once the last change is committed in an epoch that a quorum has accepted.
@@ -60,7 +62,7 @@ pub enum Rule {
 
 impl Rule {
     /// All rules.
-    pub const ALL: [Rule; 26] = [
+    pub const ALL: [Rule; 27] = [
         Rule::DurableBeforeAcknowledged,
         Rule::CommitByMajority,
         Rule::AcknowledgedInThisEpoch,
@@ -77,6 +79,7 @@ impl Rule {
         Rule::ReadByMajority,
         Rule::ReadOfThisIncarnation,
         Rule::ReadFloorAtEpochStart,
+        Rule::ReadWithinTheLog,
         Rule::OnlyListedDisksCount,
         Rule::OneListChangeAtATime,
         Rule::FoundedByAll,

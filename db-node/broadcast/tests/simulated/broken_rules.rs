@@ -1,12 +1,12 @@
 //! The simulator notices when a safety rule is not kept: without that, its silence would show nothing.
 //!
-//! Most rules are noticed by random schedules within seconds. Seven are hurt so rarely that a story makes sure of it; told with all
+//! Most rules are noticed by random schedules within seconds. Eight are hurt so rarely that a story makes sure of it; told with all
 //! rules kept, each story ends well.
 
 use std::panic::catch_unwind;
 use std::time::{Duration, Instant};
 
-use agora_broadcast::{Body, MemberId, Rule, Standing};
+use agora_broadcast::{Body, MemberId, Rule, Slot, Standing};
 use bytes::Bytes;
 
 use crate::world::World;
@@ -184,7 +184,7 @@ fn an_answer_comes_late(broken: Option<Rule>) {
     propose(&mut world, m1, "a");
     world.run_for(ms(6));
     assert_eq!(world.checker.last_delivered().0, 1);
-    world.crash_keeping(m2, 0, agora_broadcast::Slot(0));
+    world.crash_keeping(m2, 0, Slot(0));
     world.restart(m2);
     world.read(m2);
     world.run_for(ms(20));
@@ -289,6 +289,47 @@ fn two_seats_change_hands(broken: Option<Rule>) {
     assert_nothing_impossible(&world);
 }
 
+/// m2's seat changes hands while m0 is cut off. m0 installs a snapshot from after that, and dies before its log knows of it. Then it reads,
+/// and hears only m2's old disk, which has turned up again, and m3, which knows no more than that the seat was vacated.
+fn a_state_is_ahead_of_its_list(broken: Option<Rule>) {
+    let [m0, m1, m2, m3, m4] = [0, 1, 2, 3, 4].map(MemberId);
+    let mut world = group(5, broken);
+    // So m1 alone takes turns, and all of this happens in one epoch.
+    for (who, ahead) in [(m0, 5000), (m2, -5000), (m3, 9000), (m4, -9000)] {
+        world.node_mut(who).clock_offset_ms = ahead;
+    }
+    world.run_for(ms(3000));
+    world.crash(m0);
+    world.network.loses = Some(Box::new(move |_, to, body| match body {
+        Body::Sequence { sequence, .. } => to == m0 || to == m3 && sequence.slot > Slot(1),
+        Body::Entries { .. } => to == m0 || to == m3,
+        Body::AskChange { .. } => true,
+        _ => false,
+    }));
+    [m1, m3, m4].into_iter().for_each(|peer| world.lose_peer(peer, m2, ms(0)));
+    world.lose_disk(m2);
+    world.run_for(ms(500));
+    assert_eq!((world.checker.taken_in, world.node(m3).disk.last()), (1, Slot(1)));
+    let (_, base) = world.node(m1).member.as_ref().unwrap().base_at(Slot(2)).unwrap();
+    let state = world.node(m1).replica.records();
+    world.install_state(m0, &base, state);
+    propose(&mut world, m1, "a");
+    world.run_for(ms(20));
+    assert_eq!(world.checker.last_delivered(), Slot(3));
+    for (one, other) in [m1, m4].into_iter().flat_map(|one| [m0, m2, m3].map(|other| (one, other))) {
+        cut(&mut world, one, other);
+    }
+    world.return_disk(m2);
+    world.restart(m0);
+    world.run_for(ms(100));
+    world.read(m0);
+    world.run_for(ms(50));
+    world.network.heal();
+    world.network.loses = None;
+    world.run_for(ms(3000));
+    assert_eq!(world.reads_answered, 1);
+}
+
 /// The owner of the first slot has a clock that jumped ahead by a day.
 fn a_clock_jumps(broken: Option<Rule>) {
     let m1 = MemberId(1);
@@ -324,6 +365,11 @@ fn an_epoch_without_a_majority() {
 #[test]
 fn read_answers_to_an_earlier_incarnation() {
     only_a_broken_rule_hurts(Rule::ReadOfThisIncarnation, an_answer_comes_late);
+}
+
+#[test]
+fn a_read_by_a_list_that_a_snapshot_has_overtaken() {
+    only_a_broken_rule_hurts(Rule::ReadWithinTheLog, a_state_is_ahead_of_its_list);
 }
 
 #[test]

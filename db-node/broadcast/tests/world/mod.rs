@@ -391,10 +391,11 @@ impl World {
         for _ in 0..batches {
             let (id, writes) = self.sync_next(id).expect("a batch waits");
             upto = id;
-            truncated = truncated.or(writes.iter().find_map(|write| match write {
+            let truncations = writes.iter().filter_map(|write| match write {
                 Write::TruncateAfter(slot) => Some(*slot),
                 _ => None,
-            }));
+            });
+            truncated = truncations.chain(truncated).min();
         }
         if let Some(slot) = truncated {
             let seats = self.nodes.iter().map(Node::seat);
@@ -434,6 +435,12 @@ impl World {
     }
 
     fn install(&mut self, id: MemberId, from: MemberId, epoch: Epoch, base: Base, state: Vec<Record>) {
+        self.install_state(id, &base, state);
+        self.step(id, Input::SnapshotInstalled { from, epoch, base });
+    }
+
+    /// What a driver does with a snapshot before it tells its member.
+    pub fn install_state(&mut self, id: MemberId, base: &Base, state: Vec<Record>) {
         self.trace.note(self.now, || format!("{id} installs a snapshot up to slot {}", base.slot));
         let node = self.node_mut(id);
         if base.slot > node.disk.applied {
@@ -444,7 +451,6 @@ impl World {
         }
         node.unanswered.clear();
         self.snapshots_installed += 1;
-        self.step(id, Input::SnapshotInstalled { from, epoch, base });
     }
 
     pub fn clock(&self, id: MemberId) -> Now {
