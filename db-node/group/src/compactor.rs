@@ -67,13 +67,17 @@ fn compact_when_due(
         let (begun, mut counted) = (Instant::now(), Ok(()));
         if begun >= count_at {
             counted = store.count_live(&mut pausing(&goes_on_after));
-            count_at = Instant::now() + count_every.max(begun.elapsed() * COUNT_RESTS);
+            // After a failure it is the next thing to do, so that the rests grow.
+            if counted.is_ok() {
+                count_at = Instant::now() + count_every.max(begun.elapsed() * COUNT_RESTS);
+            }
         }
         let outcome = match counted.and_then(|()| compact_if_worth(store, &goes_on_after)) {
             // As it is, it would grow for ever, and the next start be refused.
             Err(error @ StorageError::Damaged { .. }) => write_anew()
                 .inspect(|()| {
                     tracing::error!(
+                        %error,
                         "the state on disk was damaged, and is written anew from memory: check the disk"
                     )
                 })
@@ -97,9 +101,15 @@ fn compact_if_worth(
     }
     let begun = Instant::now();
     match store.compact(&mut pausing(goes_on_after))? {
-        Compaction::Done { before, after } => {
+        Compaction::Done { before, after, kept } => {
             let took = begun.elapsed();
-            tracing::info!(before_bytes = before, after_bytes = after, ?took, "compacted the state");
+            tracing::info!(
+                before_bytes = before,
+                after_bytes = after,
+                kept_bytes = kept,
+                ?took,
+                "compacted the state"
+            );
         }
         Compaction::Overtaken => tracing::info!("a state was installed over a compaction"),
         Compaction::Stopped => {}

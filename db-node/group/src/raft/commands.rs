@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::link::LinkError;
 use super::proposer::{LAST_WORD, Proposed, Proposer};
 use super::types::NodeId;
-use super::view::{SILENCE, View};
+use super::view::{REMOVED, SILENCE, View};
 use crate::handle::{Command, Failure};
 use crate::runtime;
 
@@ -64,6 +64,9 @@ pub(crate) async fn run(
             && let Ok(command) = commands.try_recv()
         {
             waiting.push_back(Waiting { command, deadline: Instant::now() + DEADLINE });
+        }
+        if view.is_removed() {
+            fail_all(std::mem::take(&mut waiting), REMOVED);
         }
         // Read once: a pause that ended between two looks at the clock would wake nobody.
         let now = Instant::now();

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::read_index::ReadIndex;
-use super::view::View;
+use super::view::{REMOVED, View};
 use crate::handle::{Failure, Query};
 use crate::replica::Replica;
 use crate::runtime;
@@ -95,7 +95,7 @@ impl Reads {
             return Ok(());
         }
         if self.view.is_removed() {
-            return Err("this node was removed from the group".into());
+            return Err(REMOVED.into());
         }
         let deadline = Instant::now() + DEADLINE;
         let ready = async {

@@ -21,6 +21,9 @@ pub(crate) type Standing = RaftServerMetrics<NodeId, super::types::Member>;
 /// After this time without a word from the leader a node helps others to elect a new one. Heartbeats come every 100 ms.
 pub(crate) const SILENCE: Duration = Duration::from_millis(450);
 
+/// Why a node that knows it refuses calls.
+pub(crate) const REMOVED: &str = "this node was removed from the group";
+
 /// A view of the group. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct View {

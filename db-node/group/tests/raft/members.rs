@@ -8,6 +8,7 @@ use agora_group::{Failure, GroupHandle, Protocol};
 use tokio::task::JoinHandle;
 
 use crate::group::{Group, add_one, eventually};
+use crate::support;
 
 /// Waits until a member has its seat for certain.
 async fn serves(group: &Group, member: usize) {
@@ -144,7 +145,10 @@ async fn the_leader_is_removed_under_load_and_knows_it_also_when_it_is_back() {
     all_know(&group, &staying).await;
     removed(&group, leader).await;
     let read = group.handle(leader).query("a".into()).await;
-    assert!(matches!(read, Err(Failure::Unavailable(_))), "{read:?}");
+    let write = group.handle(leader).execute(support::add("a", 1)).await;
+    for refused in [read, write] {
+        assert!(matches!(&refused, Err(Failure::Unavailable(why)) if why.contains("removed")), "{refused:?}");
+    }
 
     // It turns up again with its old disk and its old file. That nobody is elected for it is shown by the simulation.
     group.stop(leader).await;
