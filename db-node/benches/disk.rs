@@ -12,6 +12,7 @@ mod group;
 mod interrupt;
 mod items;
 
+use std::collections::HashSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::ExitCode;
@@ -99,18 +100,18 @@ async fn live(state: &StateStore) -> u64 {
 async fn most_used(root: &Path) -> u64 {
     let root = root.to_owned();
     let looked = tokio::task::spawn_blocking(move || {
-        (0..MEMBERS).map(|me| used(&root.join(me.to_string()))).max().unwrap_or(0)
+        (0..MEMBERS).map(|me| used(&root.join(me.to_string()), &mut HashSet::new())).max().unwrap_or(0)
     });
     looked.await.expect("a look")
 }
 
-/// What a directory and those in it take. Files come and go meanwhile.
-fn used(directory: &Path) -> u64 {
+/// What a directory and those in it take; a file with several names counts once. Files come and go meanwhile.
+fn used(directory: &Path, seen: &mut HashSet<u64>) -> u64 {
     let Ok(entries) = std::fs::read_dir(directory) else { return 0 };
     let size = |entry: std::fs::DirEntry| match entry.metadata() {
-        Ok(metadata) if metadata.is_dir() => used(&entry.path()),
-        Ok(metadata) => 512 * metadata.blocks(),
-        Err(_) => 0,
+        Ok(metadata) if metadata.is_dir() => used(&entry.path(), seen),
+        Ok(metadata) if seen.insert(metadata.ino()) => 512 * metadata.blocks(),
+        _ => 0,
     };
     entries.flatten().map(size).sum()
 }

@@ -64,14 +64,10 @@ fn compact_when_due(
     let goes_on_after = |pause| stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout);
     let (mut pause, mut failures, mut count_at) = (LOOK_EVERY, 0, Instant::now() + count_every);
     while goes_on_after(pause) {
-        let (begun, mut counted) = (Instant::now(), Ok(()));
-        if begun >= count_at {
-            counted = store.count_live(&mut pausing(&goes_on_after));
-            // After a failure it is the next thing to do, so that the rests grow.
-            if counted.is_ok() {
-                count_at = Instant::now() + count_every.max(begun.elapsed() * COUNT_RESTS);
-            }
-        }
+        let begun = Instant::now();
+        let counts = begun >= count_at;
+        let counted = if counts { store.count_live(&mut pausing(&goes_on_after)) } else { Ok(()) };
+        let count_took = begun.elapsed();
         let outcome = match counted.and_then(|()| compact_if_worth(store, &goes_on_after)) {
             // As it is, it would grow for ever, and the next start be refused.
             Err(error @ StorageError::Damaged { .. }) => write_anew()
@@ -84,6 +80,10 @@ fn compact_when_due(
                 .inspect_err(|_| tracing::error!(%error, "the next start will be refused")),
             outcome => outcome.map_err(ReplicaError::from),
         };
+        // After a failure it is the next thing to do, so that the rests grow.
+        if counts && outcome.is_ok() {
+            count_at = Instant::now() + count_every.max(count_took * COUNT_RESTS);
+        }
         failures = if outcome.is_err() { failures + 1 } else { 0 };
         pause = rest(failures);
         if let Err(error) = outcome {

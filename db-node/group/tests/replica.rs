@@ -131,7 +131,9 @@ fn a_store_that_is_damaged_while_it_is_in_use_is_written_anew_from_memory() {
     let root = tempfile::tempdir().unwrap();
     let checksum = {
         let replica = open(root.path());
-        let base = root.path().join("state-1/base");
+        replica.apply(&[(Timestamp(1), add("first", 1))], b"p".to_vec()).unwrap();
+        replica.install(replica.snapshot().1.records(), b"p".to_vec()).unwrap();
+        let base = root.path().join("state-2/base-0");
         std::fs::write(&base, vec![0; std::fs::read(&base).unwrap().len()]).unwrap();
         // So much that it is worth a compaction, which reads it.
         let name = "n".repeat(1 << 20);

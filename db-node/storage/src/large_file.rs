@@ -38,15 +38,31 @@ impl Deref for LargeFile {
 
 impl Drop for LargeFile {
     fn drop(&mut self) {
-        // However long it is, it may take next to no room.
-        if steps(self) > 1
-            && self.metadata().is_ok_and(|metadata| metadata.blocks() * 512 > STEP_BYTES)
+        if goes_in_steps(self)
             && let Ok(file) = self.try_clone()
         {
-            // Who drops it may hold a lock. If the system has no thread to give, it goes at once.
-            let _ = std::thread::Builder::new().name("file-remover".into()).spawn(move || shrink(&file));
+            in_the_background(move || drop(shrink(&file)));
         }
     }
+}
+
+/// Drops files, and has them freed one after the other: side by side they would keep the disk as busy as if they went at once.
+pub(crate) fn drop_in_turn(files: Vec<LargeFile>) {
+    let large: Vec<_> = files.into_iter().filter(|file| goes_in_steps(file)).collect();
+    if !large.is_empty() {
+        // Each is small when it is dropped.
+        in_the_background(move || large.into_iter().for_each(|file| drop(shrink(&file))));
+    }
+}
+
+fn in_the_background(free: impl FnOnce() + Send + 'static) {
+    // Who drops a file may hold a lock. If the system has no thread to give, it goes at once.
+    let _ = std::thread::Builder::new().name("file-remover".into()).spawn(free);
+}
+
+fn goes_in_steps(file: &File) -> bool {
+    // However long it is, it may take next to no room.
+    steps(file) > 1 && file.metadata().is_ok_and(|metadata| metadata.blocks() * 512 > STEP_BYTES)
 }
 
 /// In how many steps a file is to go: in none while it has a name.

@@ -1,10 +1,10 @@
-//! A durable log in files or in sled, and a state store over a dense file and sled.
+//! A durable log in files or in sled, and a state store over dense files and sled.
 //!
 //! A node's data directory holds an identity file, a lock, the segments of the log in `log/`, whose fdatasync is what an
 //! acknowledged write waits for, and a state in `state-N/`, which is written without waiting because the log can rebuild
-//! what it lacks: in `base` all records as they once were, and in a sled database what has changed since, or, of a
-//! large batch, where it lies in `bulk`. When that has become much,
-//! base and changes are written together as the base of `state-N+1/`.
+//! what it lacks: in `base-0`, `base-1` and so on, which `base` lists, all records as they once were, and in a sled database what
+//! has changed since, or, of a large batch, where it lies in `bulk`. When that has become much, base and changes together become
+//! the base of `state-N+1/`; files without changes are linked, not written again.
 //!
 //! The log is in plain files unless sled is asked for ([`Medium`]), which makes each sync take about twice as long. A base is not in
 //! sled because sled takes almost three times as much for the same records even if it gets them in order, and gives nothing

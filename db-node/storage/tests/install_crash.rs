@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use agora_storage::{Directory, Identity, StateStore};
+use agora_storage::{Compaction, Directory, Identity, StateStore};
 
 /// Set in the process that installs: where to.
 const INSTALLER: &str = "AGORA_INSTALL_TEST_DIRECTORY";
@@ -19,6 +19,8 @@ const KILLS_IF_NOT_SET: u32 = 5;
 /// Records of a state: enough for several batches.
 const RECORDS: u64 = 4000;
 const RECORD_BYTES: usize = 200;
+/// It fills a part of the base, and does not change: compactions keep it.
+const FIRST_RECORD_BYTES: usize = 4 << 20;
 
 fn open(path: &Path) -> Directory {
     let identity = Identity { cluster: "agora".into(), node: "product-1".into(), database: "product".into() };
@@ -35,7 +37,8 @@ fn round_of(state: &StateStore) -> u64 {
 
 /// A record of a round's state; rounds have different numbers of records, so that none covers another one.
 fn record(round: u64, at: u64) -> ([u8; 8], Vec<u8>) {
-    (at.to_be_bytes(), round.to_be_bytes().repeat(RECORD_BYTES / 8))
+    let bytes = if at == 0 { FIRST_RECORD_BYTES } else { RECORD_BYTES };
+    (at.to_be_bytes(), round.to_be_bytes().repeat(bytes / 8))
 }
 
 fn count(round: u64) -> u64 {
@@ -54,12 +57,12 @@ fn install_until_killed(path: &Path) -> ! {
         // Written anew, so that there is something to be merged with what was installed.
         // Now so much that it lies beside sled, now so little that it lies in there.
         let every = if round % 2 == 0 { 3 } else { 10 };
-        let again = (0..count(round))
+        let again = (1..count(round))
             .step_by(every)
             .map(|at| record(round, at))
             .map(|(key, value)| (key, Some(value)));
         state.commit(again, &round.to_be_bytes()).unwrap();
-        state.compact(&mut || true).unwrap();
+        assert!(matches!(state.compact(&mut || true), Ok(Compaction::Done { kept: 1.., .. })));
     }
     unreachable!()
 }

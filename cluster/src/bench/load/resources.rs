@@ -136,7 +136,7 @@ impl Snapshot {
     }
 }
 
-/// Waits until a cluster has done what a load has left it to do, like compactions; but no longer than this.
+/// Waits until a cluster has done what a load has left it to do, like compactions; but no longer than this, and then it says so.
 pub(crate) async fn come_to_rest(site: &Site, within: Duration) -> anyhow::Result<()> {
     let until = Instant::now() + within;
     let mut before = Snapshot::take(site).await?;
@@ -145,10 +145,13 @@ pub(crate) async fn come_to_rest(site: &Site, within: Duration) -> anyhow::Resul
         let after = Snapshot::take(site).await?;
         let uses = after.since(&before, 1).into_iter().filter(|used| used.part != GENERATOR);
         if uses.map(|used| used.cpu_us_per_op).sum::<f64>() <= REST.as_micros() as f64 * SHARE_AT_REST {
-            break;
+            return Ok(());
         }
         before = after;
     }
+    eprintln!(
+        "warning: the other cluster is still at work after {within:?}, and takes from the time of this run"
+    );
     Ok(())
 }
 

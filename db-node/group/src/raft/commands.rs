@@ -67,6 +67,9 @@ pub(crate) async fn run(
         }
         if view.is_removed() {
             fail_all(std::mem::take(&mut waiting), REMOVED);
+            if !open && under_way == 0 {
+                return;
+            }
         }
         // Read once: a pause that ended between two looks at the clock would wake nobody.
         let now = Instant::now();

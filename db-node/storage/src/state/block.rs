@@ -79,6 +79,42 @@ pub(super) fn records(
     })
 }
 
+/// Records in the order of their keys, which are taken range by range.
+pub(super) struct Cursor<I> {
+    block: Block,
+    blocks: std::iter::Fuse<I>,
+}
+
+impl<I: Iterator<Item = Result<Block, StorageError>>> Cursor<I> {
+    pub(super) fn new(blocks: I) -> Self {
+        Cursor { block: Block::default(), blocks: blocks.fuse() }
+    }
+
+    /// The key of the record that is taken next.
+    pub(super) fn key(&mut self) -> Result<Option<&[u8]>, StorageError> {
+        refill(&mut self.block, &mut self.blocks)?;
+        Ok(self.block.key())
+    }
+
+    /// Takes records for as long as their keys are in a range.
+    pub(super) fn take_while(
+        &mut self,
+        is_in_range: impl Fn(&[u8]) -> bool,
+    ) -> impl Iterator<Item = Result<Block, StorageError>> {
+        let mut next = move || {
+            let mut block = Block::with_room();
+            while !block.is_complete()
+                && self.key()?.is_some_and(&is_in_range)
+                && let Some((key, value)) = self.block.take()
+            {
+                block.put(key, value);
+            }
+            Ok((!block.is_empty()).then_some(block))
+        };
+        std::iter::from_fn(move || next().transpose())
+    }
+}
+
 /// Puts the next block in the place of one that is used up. It stays empty only when there are no more records.
 #[inline]
 pub(super) fn refill(

@@ -1,11 +1,16 @@
 //! Compaction: writes the state anew, densely, when its files have grown too large for what is in them.
 //!
-//! The new generation's base is made of the current generation's records as they are at the beginning. All changes that are made
-//! from then on go into both generations. Nobody waits for this but for a moment, while the new generation becomes current.
+//! The new generation's base is made of the current generation's records as they are at the beginning; parts in which nothing
+//! has changed are kept as they are. All changes that are made from then on go into both generations. Nobody waits for this but for
+//! a moment, while the new generation becomes current.
 
+use std::iter::empty;
+use std::path::Path;
 use std::sync::atomic::Ordering;
 
-use super::block::Block;
+use super::base::Base;
+use super::block::{Block, Cursor};
+use super::merge::merged;
 use super::recent::{Changes, Recent};
 use super::staged::StagedState;
 use super::steps::Step;
@@ -18,6 +23,8 @@ const FLOOR_BYTES: u64 = 48 << 20;
 const CEILING_BYTES: u64 = 1 << 30;
 /// After so many bytes it is asked whether to go on.
 const PIECE_BYTES: u64 = 1 << 20;
+/// Of so many parts that are kept, one is checked on the disk, each time another; the rest wherever the system has them.
+const PARTS_PER_SCRUB: u64 = 8;
 
 /// How large the files of a state are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,6 +71,8 @@ pub enum Compaction {
         before: u64,
         /// And afterwards.
         after: u64,
+        /// So many of those did not have to be written.
+        kept: u64,
     },
     /// It was to stop.
     Stopped,
@@ -132,40 +141,105 @@ impl StateStore {
     pub fn compact(&self, goes_on: &mut dyn FnMut() -> bool) -> Result<Compaction, StorageError> {
         let before = self.sizes()?;
         let path = &self.inner.held.path;
-        let has_room =
-            |bytes| room::make_sure_of(bytes, path).map_err(StorageError::io(path, "compact the state"));
-        has_room(before.live)?;
-        let mut staged = self.stage()?;
-        let mut bytes = 0;
-        for block in staged.follow()? {
-            let mut block = block?;
-            while let Some((key, value)) = block.take() {
-                staged.put(key, value)?;
-                bytes += (key.len() + value.len()) as u64;
-            }
-            if bytes >= PIECE_BYTES {
-                bytes = 0;
-                has_room(PIECE_BYTES)?;
-                staged.reached(Step::Piece)?;
-                if !goes_on() {
-                    return Ok(Compaction::Stopped);
-                }
-                if !staged.is_followed()? {
-                    return Ok(Compaction::Overtaken);
-                }
-            }
-        }
-        if !staged.take_over()? {
+        make_sure_of_room(before.live, path)?;
+        let mut rewrite = Rewrite { staged: self.stage()?, directory: path, goes_on, piece: 0 };
+        let (base, changes) = rewrite.staged.follow()?;
+        let kept = match rewrite.run(&base, Cursor::new(changes)) {
+            Ok(kept) => kept,
+            Err(Abandoned(outcome)) => return outcome,
+        };
+        if !rewrite.staged.take_over()? {
             return Ok(Compaction::Overtaken);
         }
         let after = self.sizes()?;
-        Ok(Compaction::Done { before: before.base + before.recent, after: after.base + after.recent })
+        Ok(Compaction::Done { before: before.base + before.recent, after: after.base + after.recent, kept })
+    }
+}
+
+fn make_sure_of_room(bytes: u64, directory: &Path) -> Result<(), StorageError> {
+    room::make_sure_of(bytes, directory).map_err(StorageError::io(directory, "compact the state"))
+}
+
+/// The writing of the next base.
+struct Rewrite<'a> {
+    staged: StagedState,
+    directory: &'a Path,
+    goes_on: &'a mut dyn FnMut() -> bool,
+    /// Bytes since it was last asked whether to go on.
+    piece: u64,
+}
+
+/// It has ended before the base was written: with this.
+struct Abandoned(Result<Compaction, StorageError>);
+
+impl From<StorageError> for Abandoned {
+    fn from(error: StorageError) -> Self {
+        Abandoned(Err(error))
+    }
+}
+
+impl Rewrite<'_> {
+    /// Makes it of a base and its changes, and tells how many bytes it has kept.
+    fn run(
+        &mut self,
+        base: &Base,
+        mut changes: Cursor<impl Iterator<Item = Result<Block, StorageError>>>,
+    ) -> Result<u64, Abandoned> {
+        let mut kept = 0;
+        for (turn, span) in (self.staged.number..).zip(base.spans()) {
+            self.write(merged(empty(), changes.take_while(|key| span.begins_after(key))))?;
+            let (old, is_unchanged) =
+                (span.blocks(self.directory), changes.key()?.is_none_or(|key| span.ends_before(key)));
+            if is_unchanged && let Some(bytes) = self.staged.keep(span)? {
+                kept += bytes;
+                if turn % PARTS_PER_SCRUB == 0 {
+                    span.evict();
+                }
+                // Damage can be mended now, from memory; at the next start it can't.
+                for block in old {
+                    self.count(block?.bytes())?;
+                }
+            } else {
+                self.write(merged(old, changes.take_while(|key| !span.ends_before(key))))?;
+            }
+        }
+        self.write(merged(empty(), changes.take_while(|_| true)))?;
+        Ok(kept)
+    }
+
+    fn write(&mut self, blocks: impl Iterator<Item = Result<Block, StorageError>>) -> Result<(), Abandoned> {
+        for block in blocks {
+            let mut block = block?;
+            let bytes = block.bytes();
+            while let Some((key, value)) = block.take() {
+                self.staged.put(key, value)?;
+            }
+            self.count(bytes)?;
+        }
+        Ok(())
+    }
+
+    /// So many more bytes are done. After each piece it looks whether it may go on.
+    fn count(&mut self, bytes: u64) -> Result<(), Abandoned> {
+        self.piece += bytes;
+        if self.piece < PIECE_BYTES {
+            return Ok(());
+        }
+        self.piece = 0;
+        make_sure_of_room(PIECE_BYTES, self.directory)?;
+        self.staged.reached(Step::Piece)?;
+        if !(self.goes_on)() {
+            return Err(Abandoned(Ok(Compaction::Stopped)));
+        }
+        if self.staged.is_followed()? { Ok(()) } else { Err(Abandoned(Ok(Compaction::Overtaken))) }
     }
 }
 
 impl StagedState {
-    /// Has all changes from here on made in this one, too, and returns the records as they are here.
-    fn follow(&self) -> Result<impl Iterator<Item = Result<Block, StorageError>> + use<>, StorageError> {
+    /// Has all changes from here on made in this one, too, and returns the base and its changes up to here.
+    fn follow(
+        &self,
+    ) -> Result<(Base, impl Iterator<Item = Result<Block, StorageError>> + use<>), StorageError> {
         let mut current = self.store.inner.current();
         if let Some(position) = current.generation.recent.position() {
             let mut changes = Changes::default();
@@ -174,7 +248,7 @@ impl StagedState {
         }
         let follower = Follower { number: self.number, recent: self.recent.clone(), failed: None };
         current.follower = Some(follower);
-        Ok(current.generation.blocks(&self.store.inner.held.path))
+        Ok((current.generation.base.clone(), current.generation.recent.blocks()))
     }
 
     /// No more changes are made in this one: its files go.

@@ -1,7 +1,8 @@
 //! States that earlier versions wrote, which are written anew in today's form when their directory is opened.
 //!
 //! Up to format 5 what had changed since the base was in sled record by record, a removed one with an empty value; from format 5 on
-//! with the sum of the checksums of all records. Format 3 had no base. Formats 6, which had no batches beside sled, and 7 are read as they are.
+//! with the sum of the checksums of all records. Format 3 had no base. Formats 6, which had no batches beside sled, to 8, whose base was one
+//! file, are read as they are.
 
 use std::path::Path;
 
@@ -37,7 +38,7 @@ pub(super) fn upgrade(directory: &Path, earlier: Found) -> Result<(Found, Genera
         return Err(StorageError::damaged(directory, "its state is missing"));
     }
     generation::remove_all_but(directory, earlier.state)?;
-    let bytes = generation::bytes(directory, earlier.state)?;
+    let bytes = generation::bytes(directory)?;
     room::make_sure_of(bytes, directory).map_err(StorageError::io(directory, "write the state anew"))?;
     let number = earlier.state + 1;
     let written = write(directory, number, base, changed);

@@ -1,8 +1,10 @@
 //! Generations: each is a whole state in a directory of its own, a base and what has changed since. The identity file says
 //! which one is current; any other is left from something that was cut off, and goes.
 
+use std::collections::HashMap;
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 
@@ -16,7 +18,6 @@ use crate::identity::sync_directory;
 /// The directory of generation 0, which has no base: that is how a state lay in format 3.
 const FIRST: &str = "state";
 const LATER: &str = "state-";
-pub(super) const BASE: &str = "base";
 
 /// A state on disk.
 #[derive(Debug)]
@@ -73,20 +74,14 @@ impl Generation {
 
 /// The base that a generation has, if it has one.
 pub(super) fn base(directory: &Path, number: u64) -> Result<Option<Base>, StorageError> {
-    match Base::open(&path(directory, number).join(BASE)) {
-        Ok(base) => Ok(Some(base)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(StorageError::io(directory, "open the state")(error)),
-    }
+    Base::open(&path(directory, number), directory)
 }
 
 /// Begins to write a generation.
 pub(super) fn begin(directory: &Path, number: u64) -> Result<(BaseWriter, Recent), StorageError> {
     let path = path(directory, number);
-    let failed = StorageError::io(directory, "create a directory for the state");
-    fs::create_dir(&path).map_err(&failed)?;
-    let base = BaseWriter::create(&path.join(BASE)).map_err(&failed)?;
-    Ok((base, Recent::create(&path, directory)?))
+    fs::create_dir(&path).map_err(StorageError::io(directory, "create a directory for the state"))?;
+    Ok((BaseWriter::new(&path), Recent::create(&path, directory)?))
 }
 
 /// Where a generation is.
@@ -113,23 +108,26 @@ pub(super) fn remove_all_but(directory: &Path, current: u64) -> Result<(), Stora
     others.into_iter().try_for_each(|other| remove(directory, other))
 }
 
-/// Bytes that a generation takes. Files come and go meanwhile.
-pub(super) fn bytes(directory: &Path, number: u64) -> Result<u64, StorageError> {
-    let ignoring_missing = |error: io::Error| match error.kind() {
-        io::ErrorKind::NotFound => Ok(0),
-        _ => Err(StorageError::io(directory, "measure the state")(error)),
-    };
-    used(&path(directory, number)).or_else(ignoring_missing)
+/// Bytes that all generations take; a file that they share counts once. Files come and go meanwhile.
+pub(super) fn bytes(directory: &Path) -> Result<u64, StorageError> {
+    let mut files = HashMap::new();
+    for number in all(directory)? {
+        measure(&path(directory, number), &mut files)
+            .map_err(StorageError::io(directory, "measure the state"))?;
+    }
+    Ok(files.into_values().sum())
 }
 
-fn used(path: &Path) -> io::Result<u64> {
-    let mut bytes = 0;
-    for entry in fs::read_dir(path)? {
-        let entry = entry?;
-        let metadata = entry.metadata()?;
-        bytes += if metadata.is_dir() { used(&entry.path())? } else { metadata.len() };
-    }
-    Ok(bytes)
+/// Notes the length of each file at or below this path, by its inode.
+fn measure(path: &Path, files: &mut HashMap<u64, u64>) -> io::Result<()> {
+    let measured = fs::metadata(path).and_then(|metadata| {
+        if metadata.is_dir() {
+            return fs::read_dir(path)?.try_for_each(|entry| measure(&entry?.path(), files));
+        }
+        files.insert(metadata.ino(), metadata.len());
+        Ok(())
+    });
+    measured.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 /// The generations of which there is anything.

@@ -12,6 +12,7 @@ mod earlier;
 mod generation;
 mod merge;
 mod newest;
+mod part;
 mod recent;
 mod record;
 mod room;
@@ -144,7 +145,7 @@ impl StateStore {
         all.set_position(position);
         let mut current = self.inner.current();
         current.check(&self.inner.held.path)?;
-        if all.is_bulky() && current.found.format != identity::FORMAT {
+        if all.is_bulky() && current.found.format < identity::FORMAT_WITH_MARGINS {
             // No sooner than it has to be: a node that refuses to start may need the earlier version once more.
             identity::write(&self.inner.held.path, &current.found)?;
             current.found.format = identity::FORMAT;
@@ -218,8 +219,7 @@ impl StateStore {
     /// # Errors
     /// The file system refused.
     pub fn disk_bytes(&self) -> Result<u64, StorageError> {
-        let directory = &self.inner.held.path;
-        generation::all(directory)?.into_iter().map(|number| generation::bytes(directory, number)).sum()
+        generation::bytes(&self.inner.held.path)
     }
 
     fn generation(&self) -> Arc<Generation> {

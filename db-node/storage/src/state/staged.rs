@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use super::base::BaseWriter;
+use super::base::{BaseWriter, Span};
 use super::generation::{self, Generation};
 use super::recent::{Changes, Recent};
 use super::steps::{Step, reached};
@@ -65,6 +65,11 @@ impl StagedState {
             return Ok(());
         }
         self.recent.apply(&std::mem::take(&mut self.out_of_order))
+    }
+
+    /// See [`BaseWriter::keep`].
+    pub(super) fn keep(&mut self, span: &Span) -> Result<Option<u64>, StorageError> {
+        self.base.keep(span).map_err(StorageError::io(&self.store.inner.held.path, "write the state"))
     }
 
     /// Makes it durable, then current, and removes the state that was. Blocks.

@@ -7,11 +7,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use super::base::MANIFEST;
 use super::bulk::BULK_FILE;
+use super::part::PartWriter;
 use super::recent::BULK_BYTES;
 use super::steps::{Step, watch};
 use super::{Compaction, StateStore, generation};
 use crate::{Directory, Identity, StorageError};
+
+mod kept_parts;
 
 type Content = (BTreeMap<Vec<u8>, Vec<u8>>, Option<Vec<u8>>);
 
@@ -351,7 +355,7 @@ fn a_state_that_has_shrunk_gives_its_room_back_also_after_a_restart() {
 fn say_format(root: &Path, format: u32) {
     let identity = fs::read_to_string(root.join("identity")).unwrap();
     let (body, _) = identity.split_once("checksum").unwrap();
-    let mut body = body.replace("format = 8", &format!("format = {format}"));
+    let mut body = body.replace("format = 9", &format!("format = {format}"));
     if format == 3 {
         body = body.replace("state = 1\n", "");
     }
@@ -378,15 +382,21 @@ fn of_format_3(root: &Path, tree_number: Option<u64>) -> Content {
     ((0..RECORDS).map(|at| (key(at), value(at, 0))).collect(), Some(b"old".to_vec()))
 }
 
+/// A base as it was up to format 8.
+fn write_base_in_one_file(generation: &Path) {
+    let mut base = PartWriter::create(&generation.join(MANIFEST), *b"agb1").unwrap();
+    (0..RECORDS).for_each(|at| base.put(&key(at), &value(at, 0)).unwrap());
+    base.finish().unwrap();
+}
+
 /// What format 5 wrote: a base, and a database with the changed records and a sum over them, which may be wrong.
 fn of_format_5(root: &Path, wrong_by: u64) -> Content {
-    open(root).install((0..RECORDS).map(|at| (key(at), value(at, 0))), b"older").unwrap();
-    let generation = generation::path(root, generation::all(root).unwrap()[0]);
-    let base = fs::read(generation.join(generation::BASE)).unwrap();
+    drop(open(root));
+    let generation = generation::path(root, super::FIRST_GENERATION);
     fs::remove_dir_all(&generation).unwrap();
     say_format(root, 5);
     let database = sled::open(&generation).unwrap();
-    fs::write(generation.join(generation::BASE), base).unwrap();
+    write_base_in_one_file(&generation);
     database.insert(b"\0agora", "with sum").unwrap();
     let tree = database.open_tree("state-0").unwrap();
     let mut sum = wrong_by;
@@ -421,7 +431,7 @@ fn a_directory_of_an_earlier_format_becomes_one_of_todays_when_it_is_opened() {
         let mut expected = write(root.path());
         let state = open(root.path());
         assert!(content(&state) == expected);
-        assert!(fs::read_to_string(root.path().join("identity")).unwrap().contains("format = 8"));
+        assert!(fs::read_to_string(root.path().join("identity")).unwrap().contains("format = 9"));
         assert_eq!(generation::all(root.path()).unwrap().len(), 1);
         state.commit([(key(9), None::<&[u8]>)].into_iter(), b"new").unwrap();
         expected.0.remove(&key(9));
@@ -443,11 +453,36 @@ fn a_directory_of_format_6_stays_one_until_a_batch_lies_beside_sled() {
     change_in_sled(&state, 1);
     assert!(says("format = 6"));
     change_in_bulk(&state, 2);
-    assert!(says("format = 8"));
+    assert!(says("format = 9"));
     state.sync().unwrap();
     let expected = content(&state);
     drop(state);
     assert!(content(&open(root.path())) == expected);
+}
+
+#[test]
+fn a_base_of_format_8_is_read_as_it_is_and_cut_into_parts_by_the_next_compaction() {
+    for is_changed in [false, true] {
+        let root = tempfile::tempdir().unwrap();
+        drop(open(root.path()));
+        let generation = generation::path(root.path(), super::FIRST_GENERATION);
+        fs::remove_file(generation.join(MANIFEST)).unwrap();
+        write_base_in_one_file(&generation);
+        say_format(root.path(), 8);
+        let says = |format| fs::read_to_string(root.path().join("identity")).unwrap().contains(format);
+        let state = open(root.path());
+        assert!(content(&state).0.into_iter().eq((0..RECORDS).map(|at| (key(at), value(at, 0)))));
+        if is_changed {
+            change_in_sled(&state, 1);
+            change_in_bulk(&state, 2);
+        }
+        let expected = content(&state);
+        assert!(says("format = 8"));
+        assert!(matches!(state.compact(&mut || true), Ok(Compaction::Done { kept: 0, .. })));
+        assert!(says("format = 9") && state.generation().base.spans().len() == 2);
+        drop(state);
+        assert!(content(&open(root.path())) == expected);
+    }
 }
 
 #[test]
@@ -482,7 +517,7 @@ fn damage_in_a_directory_of_an_earlier_format_is_found_and_left_as_it_is() {
     let root = tempfile::tempdir().unwrap();
     of_format_5(root.path(), 0);
     let generation = generation::path(root.path(), generation::all(root.path()).unwrap()[0]);
-    fs::remove_file(generation.join(generation::BASE)).unwrap();
+    fs::remove_file(generation.join(MANIFEST)).unwrap();
     let refused = Directory::open(root.path(), &identity).unwrap_err();
     assert!(refused.to_string().contains("missing") && generation.is_dir(), "{refused}");
 }
