@@ -18,6 +18,8 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use agora_machine::{Record, StateMachine};
+use agora_product::ProductDb;
 use agora_storage::StateStore;
 use group::{MEMBERS, addresses, encoded, fill, leader, member, open, setting};
 use items::{CATEGORIES, change, register};
@@ -85,14 +87,18 @@ async fn measure() -> ExitCode {
     if most <= RATIO_MAX { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Bytes of the records of a state.
+/// Bytes of the records of a state, as a snapshot has them: a store's amendments of items do not count.
 async fn live(state: &StateStore) -> u64 {
-    let state = state.clone();
-    let record = |record: Result<(Vec<u8>, Vec<u8>), _>| {
-        let (key, value) = record.expect("a record");
-        (key.len() + value.len()) as u64
-    };
-    let counted = tokio::task::spawn_blocking(move || state.records().map(record).sum::<u64>());
+    let stored = state.records().map(|record| record.expect("a record"));
+    let counted = tokio::task::spawn_blocking(move || {
+        let state =
+            ProductDb::load(stored.map(|(key, value)| Record { key: key.into(), value: value.into() }));
+        state
+            .expect("a state")
+            .records()
+            .map(|record| (record.key.len() + record.value.len()) as u64)
+            .sum::<u64>()
+    });
     counted.await.expect("a count").max(1)
 }
 

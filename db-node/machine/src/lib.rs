@@ -19,7 +19,7 @@ mod table;
 pub use answers::{ANSWER_OVERHEAD_BYTES, ANSWERS_BYTES_MAX, Answers, AnswersLoader, Remembered};
 pub use changes::{Change, Changes, WriteChange};
 pub use dense_map::{DenseMap, Serial};
-pub use dense_table::DenseTable;
+pub use dense_table::{Amendable, DenseTable};
 pub use hash_parts::{HashParts, Partitioned};
 pub use prefetch::prefetch;
 pub use record::{CorruptRecord, Record, TableId, decode, encode};

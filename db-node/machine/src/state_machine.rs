@@ -55,7 +55,8 @@ pub trait StateMachine: Clone + Default + Send + Sync + 'static {
     /// propose it; proposing it twice or late does no harm.
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes>;
 
-    /// What changed since the last call, for one atomic write.
+    /// What changed since the last call, for one atomic write. A store that takes all of it in need not hold the very
+    /// [records](StateMachine::records), but some that [load](StateMachine::load) as the same state.
     fn take_changes(&mut self) -> Changes;
 
     /// All records, in a fixed order, lazily: the state of a snapshot, and most of what a checksum is computed from.

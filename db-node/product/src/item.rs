@@ -1,6 +1,6 @@
 //! An item, as it is kept, and its key.
 
-use agora_machine::Serial;
+use agora_machine::{Amendable, Serial};
 use agora_proto::common::ItemId;
 use agora_proto::product as proto;
 use serde::{Deserialize, Serialize};
@@ -84,6 +84,33 @@ pub struct Item {
     pub thumbs_down: u64,
     /// Its place among all items ever registered, from 1: the order of search.
     pub created: u64,
+}
+
+impl Amendable for Item {
+    type Amendment = (Listing, [u64; 5]);
+
+    fn amendment(&self) -> Self::Amendment {
+        // All fields are named, so that nobody adds one without a thought of whether it changes.
+        let Item {
+            seller: _,
+            name: _,
+            keywords: _,
+            condition: _,
+            created: _,
+            listing,
+            price_cents,
+            quantity,
+            reserved,
+            thumbs_up,
+            thumbs_down,
+        } = *self;
+        (listing, [price_cents, quantity, reserved, thumbs_up, thumbs_down])
+    }
+
+    fn amend(&mut self, amendment: Self::Amendment) {
+        (self.listing, [self.price_cents, self.quantity, self.reserved, self.thumbs_up, self.thumbs_down]) =
+            amendment;
+    }
 }
 
 impl Item {

@@ -17,22 +17,20 @@ use crate::stock::Standing;
 /// The records must be in the order of their keys, as they are in a snapshot and in a store.
 pub fn load(records: impl Iterator<Item = Record>) -> Result<ProductDb, CorruptRecord> {
     let (mut db, mut records) = (ProductDb::default(), records.peekable());
-    db.load_records(from_fn(|| records.next_if(|record| record.table() != Ok(table::ANSWERS))))?;
+    db.load_records(from_fn(|| {
+        records.next_if(|record| !record.table().is_ok_and(|id| id >= table::ANSWERS))
+    }))?;
     // Before anything is derived, since the store then gives back the memory that it has read with.
-    let answers = read_answers(records)?;
-    db.derive(answers)?;
-    Ok(db)
-}
-
-fn read_answers(records: impl Iterator<Item = Record>) -> Result<AnswersLoader, CorruptRecord> {
     let mut answers = AnswersLoader::new(table::ANSWERS, ANSWERS_BYTES_MAX);
     for record in records {
-        if record.table()? != table::ANSWERS {
-            return Err(record.corrupt("behind the answers, which come last"));
+        match record.table()? {
+            table::ANSWERS => answers.load(&record)?,
+            table::AMENDMENTS => db.items.load_amendment(&record)?,
+            _ => return Err(record.corrupt("neither an answer nor an amendment, which come last")),
         }
-        answers.load(&record)?;
     }
-    Ok(answers)
+    db.derive(answers)?;
+    Ok(db)
 }
 
 impl ProductDb {

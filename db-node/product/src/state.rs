@@ -24,8 +24,9 @@ pub mod table {
     pub const SELLERS: TableId = TableId(4);
     pub const VOTES: TableId = TableId(5);
     pub const RESERVATIONS: TableId = TableId(6);
-    /// The last: a load takes all that follows the other tables for answers.
     pub const ANSWERS: TableId = TableId(7);
+    /// What has changed of items. Only a store has these.
+    pub const AMENDMENTS: TableId = TableId(8);
 }
 
 /// The product database.
@@ -73,7 +74,7 @@ impl ProductDb {
             answers: Answers::new(table::ANSWERS, max),
             books: Table::new(table::BOOKS),
             categories: Table::new(table::CATEGORIES),
-            items: DenseTable::new(table::ITEMS),
+            items: DenseTable::new(table::ITEMS, table::AMENDMENTS),
             sellers: Table::new(table::SELLERS),
             votes: Table::new(table::VOTES),
             reservations: Table::new(table::RESERVATIONS),
@@ -130,7 +131,7 @@ impl ProductDb {
         all_else.chain(self.reservations.records()).chain(self.answers.records())
     }
 
-    /// Takes records in, none of which is of an answer.
+    /// Takes records in, none of which is an answer or an amendment.
     pub(crate) fn load_records(
         &mut self,
         records: impl Iterator<Item = Record>,

@@ -89,9 +89,8 @@ impl Pair {
     fn restart(&mut self) {
         self.store.commit(&mut self.db);
         assert!(self.db.take_changes().is_empty());
-        assert!(self.db.records().eq(self.store.records()), "the store holds what the state is");
         let loaded = ProductDb::load(self.store.records()).expect("its own records");
-        assert!(loaded.records().eq(self.db.records()));
+        assert!(loaded.records().eq(self.db.records()), "the store holds what the state is");
         assert!(loaded.indexes().eq(self.db.indexes()), "the index is the same, however it came about");
         self.db = loaded;
         assert!(self.db.take_changes().is_empty(), "loading changes nothing");

@@ -1,8 +1,8 @@
 //! States that earlier versions wrote, which are written anew in today's form when their directory is opened.
 //!
 //! Up to format 5 what had changed since the base was in sled record by record, a removed one with an empty value; from format 5 on
-//! with the sum of the checksums of all records. Format 3 had no base. Formats 6, which had no batches beside sled, to 8, whose base was one
-//! file, are read as they are.
+//! with the sum of the checksums of all records. Format 3 had no base. Formats 6, which had no batches beside sled, to 9 are read as they are;
+//! up to 8 the base was one file.
 
 use std::path::Path;
 

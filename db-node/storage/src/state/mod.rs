@@ -145,8 +145,8 @@ impl StateStore {
         all.set_position(position);
         let mut current = self.inner.current();
         current.check(&self.inner.held.path)?;
-        if all.is_bulky() && current.found.format < identity::FORMAT_WITH_MARGINS {
-            // No sooner than it has to be: a node that refuses to start may need the earlier version once more.
+        if current.found.format < identity::FORMAT {
+            // Not when it is opened: a node that refuses to start may need the earlier version once more.
             identity::write(&self.inner.held.path, &current.found)?;
             current.found.format = identity::FORMAT;
         }

@@ -64,7 +64,7 @@ impl Changes {
     }
 
     /// Whether they are to lie beside sled.
-    pub(super) fn is_bulky(&self) -> bool {
+    fn is_bulky(&self) -> bool {
         self.bytes() >= BULK_BYTES
     }
 

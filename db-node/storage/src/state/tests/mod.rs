@@ -355,7 +355,7 @@ fn a_state_that_has_shrunk_gives_its_room_back_also_after_a_restart() {
 fn say_format(root: &Path, format: u32) {
     let identity = fs::read_to_string(root.join("identity")).unwrap();
     let (body, _) = identity.split_once("checksum").unwrap();
-    let mut body = body.replace("format = 9", &format!("format = {format}"));
+    let mut body = body.replace("format = 10", &format!("format = {format}"));
     if format == 3 {
         body = body.replace("state = 1\n", "");
     }
@@ -431,7 +431,7 @@ fn a_directory_of_an_earlier_format_becomes_one_of_todays_when_it_is_opened() {
         let mut expected = write(root.path());
         let state = open(root.path());
         assert!(content(&state) == expected);
-        assert!(fs::read_to_string(root.path().join("identity")).unwrap().contains("format = 9"));
+        assert!(fs::read_to_string(root.path().join("identity")).unwrap().contains("format = 10"));
         assert_eq!(generation::all(root.path()).unwrap().len(), 1);
         state.commit([(key(9), None::<&[u8]>)].into_iter(), b"new").unwrap();
         expected.0.remove(&key(9));
@@ -443,17 +443,17 @@ fn a_directory_of_an_earlier_format_becomes_one_of_todays_when_it_is_opened() {
 }
 
 #[test]
-fn a_directory_of_format_6_stays_one_until_a_batch_lies_beside_sled() {
+fn a_directory_of_format_6_stays_one_until_its_state_changes() {
     let root = tempfile::tempdir().unwrap();
     let says = |format| fs::read_to_string(root.path().join("identity")).unwrap().contains(format);
     drop(open(root.path()));
     fs::remove_file(generation::path(root.path(), super::FIRST_GENERATION).join(BULK_FILE)).unwrap();
     say_format(root.path(), 6);
     let state = open(root.path());
-    change_in_sled(&state, 1);
     assert!(says("format = 6"));
+    change_in_sled(&state, 1);
+    assert!(says("format = 10"));
     change_in_bulk(&state, 2);
-    assert!(says("format = 9"));
     state.sync().unwrap();
     let expected = content(&state);
     drop(state);
@@ -477,9 +477,9 @@ fn a_base_of_format_8_is_read_as_it_is_and_cut_into_parts_by_the_next_compaction
             change_in_bulk(&state, 2);
         }
         let expected = content(&state);
-        assert!(says("format = 8"));
+        assert_eq!(says("format = 8"), !is_changed);
         assert!(matches!(state.compact(&mut || true), Ok(Compaction::Done { kept: 0, .. })));
-        assert!(says("format = 9") && state.generation().base.spans().len() == 2);
+        assert!(says("format = 10") && state.generation().base.spans().len() == 2);
         drop(state);
         assert!(content(&open(root.path())) == expected);
     }
