@@ -44,11 +44,9 @@ impl From<StorageError> for ReplicaError {
     }
 }
 
-/// So many commands are applied at once by whoever has them: to wake a thread would take as long.
-const FEW_COMMANDS: usize = 8;
 /// So many queries are answered together: what they need is fetched from memory at the same time. The state is let go after them, so
 /// that who applies waits for no more.
-const QUERIES_TOGETHER: usize = 16;
+pub(crate) const QUERIES_TOGETHER: usize = 16;
 /// How long changes gather before they are written: five writes a second.
 const GATHER: Duration = Duration::from_millis(200);
 /// How many commands the store may lag behind memory; whoever applies more helps to write.
@@ -60,6 +58,8 @@ const AWAITED_FOR: Duration = Duration::from_secs(3);
 
 /// Tells the slot or log index that a position stands for.
 pub(crate) type IndexOf = fn(Option<&[u8]>) -> u64;
+/// What the state says to a query.
+pub(crate) type Response = Result<Bytes, Malformed>;
 /// A state that no longer changes, with its position.
 type Snapshot = (Option<Vec<u8>>, Arc<dyn FrozenState>);
 
@@ -107,14 +107,14 @@ impl State {
         (self.position.clone(), self.machine.frozen())
     }
 
-    fn query_all(&self, local_now: Timestamp, queries: &[Query]) -> Vec<Result<Bytes, Malformed>> {
+    fn query_all(&self, local_now: Timestamp, queries: &[Query]) -> Vec<Response> {
         let queries: Vec<&[u8]> = queries.iter().map(|query| &query.query[..]).collect();
         self.machine.query_all(local_now, &queries)
     }
 }
 
 /// Gives the next queries their responses.
-fn tell(responses: Vec<Result<Bytes, Malformed>>, queries: &mut impl Iterator<Item = Query>) {
+pub(crate) fn tell(responses: Vec<Response>, queries: &mut impl Iterator<Item = Query>) {
     for (response, query) in responses.into_iter().zip(queries) {
         // Nobody waits any more when the client gave up.
         let _ = query.answer.send(response.map_err(|malformed| Failure::Malformed(malformed.0)));
@@ -247,13 +247,17 @@ impl Replica {
         Ok(responses)
     }
 
-    /// Whether so many commands are few, and can be applied now without waiting for the disk, or for who reads.
-    pub(crate) fn has_time(&self, commands: usize) -> bool {
+    /// Whether commands can be applied now without waiting for the disk, or for who reads.
+    pub(crate) fn is_free(&self) -> bool {
         let is_ready =
             |state: RwLockWriteGuard<'_, State>| !state.torn && state.unsaved_commands < LAG_COMMANDS_MAX / 2;
-        commands <= FEW_COMMANDS
-            && self.saver.thread.is_some()
-            && self.core.state.try_write().is_some_and(is_ready)
+        self.saver.thread.is_some() && self.core.state.try_write().is_some_and(is_ready)
+    }
+
+    /// The responses to these few queries, as [`Replica::query`] gives them. None: they would have to wait.
+    pub(crate) fn try_query(&self, local_now: Timestamp, queries: &[Query]) -> Option<Vec<Response>> {
+        let state = self.core.state.try_read().filter(|state| !state.torn)?;
+        Some(state.query_all(local_now, queries))
     }
 
     /// Answers queries as [`Replica::query`] does, for as long as there is time and none would have to wait. It gives back the others.
@@ -266,10 +270,8 @@ impl Replica {
         let mut queries = queries.into_iter();
         while let Some(together) = queries.as_slice().chunks(QUERIES_TOGETHER).next()
             && has_time()
-            && let Some(state) = self.core.state.try_read().filter(|state| !state.torn)
+            && let Some(responses) = self.try_query(local_now, together)
         {
-            let responses = state.query_all(local_now, together);
-            drop(state);
             tell(responses, &mut queries);
         }
         queries.collect()

@@ -13,6 +13,8 @@ use crate::Replica;
 
 /// So many queries are answered at once: to wake a thread would take as long.
 const FEW_QUERIES: usize = 2;
+/// So many commands are applied at once: to wake a thread would take as long.
+const FEW_COMMANDS: usize = 8;
 
 /// Whoever changes the state holds this meanwhile.
 pub(super) type Turn = Arc<Mutex<()>>;
@@ -49,7 +51,8 @@ impl Direct {
         let commands: usize = delivery.requests.iter().map(|request| request.commands.len()).sum();
         let turn = self.turn.try_lock();
         let is_next = delivery.slot == self.applied.slot().next();
-        let Some(_turn) = turn.filter(|_| is_next && self.replica.has_time(commands)) else {
+        let Some(_turn) = turn.filter(|_| is_next && commands <= FEW_COMMANDS && self.replica.is_free())
+        else {
             return Ok(Some((delivery, answers)));
         };
         let mut batch = Batch::after(self.applied.slot());

@@ -29,8 +29,10 @@ const WAITING_MAX: usize = 4096;
 /// Commands that travel together, at most.
 pub(crate) const BATCH_COMMANDS: usize = 1024;
 const BATCH_BYTES: usize = 512 << 10;
-/// Batches under way at a time.
+/// Batches under way at a time: to another node each is a message.
 const BATCHES_UNDER_WAY: usize = 3;
+/// At the leader what is held back here misses the next entry. So it has up to so many, as long as together they are less than a full one.
+const SMALL_BATCHES_UNDER_WAY: usize = 64;
 /// A pause before the next attempt, after one that found no leader where one was expected.
 const PAUSE: Duration = Duration::from_millis(5);
 
@@ -42,6 +44,43 @@ struct Waiting {
 /// What is left of a batch that certainly did not happen.
 type Returned = Vec<Waiting>;
 
+/// Batches, and what is in them.
+#[derive(Clone, Copy, Default)]
+struct Load {
+    batches: usize,
+    commands: usize,
+    bytes: usize,
+}
+
+impl Load {
+    fn of(batch: &[Waiting]) -> Load {
+        let bytes = batch.iter().map(|one| one.command.command.len()).sum();
+        Load { batches: 1, commands: batch.len(), bytes }
+    }
+
+    fn add(&mut self, Load { batches, commands, bytes }: Load) {
+        *self = Load {
+            batches: self.batches + batches,
+            commands: self.commands + commands,
+            bytes: self.bytes + bytes,
+        };
+    }
+
+    fn remove(&mut self, Load { batches, commands, bytes }: Load) {
+        *self = Load {
+            batches: self.batches - batches,
+            commands: self.commands - commands,
+            bytes: self.bytes - bytes,
+        };
+    }
+
+    /// Whether one more batch may be under way beside these.
+    fn has_room(self, leads: bool) -> bool {
+        let is_small = self.commands < BATCH_COMMANDS && self.bytes < BATCH_BYTES;
+        self.batches < if leads && is_small { SMALL_BATCHES_UNDER_WAY } else { BATCHES_UNDER_WAY }
+    }
+}
+
 /// Brings commands to the leader; once `closing`, no new ones, and it ends when all are answered.
 pub(crate) async fn run(
     view: View,
@@ -49,14 +88,14 @@ pub(crate) async fn run(
     mut commands: mpsc::Receiver<Command>,
     closing: CancellationToken,
 ) {
-    let mut under_way = 0;
+    let mut under_way = Load::default();
     // Not more batches can return than are under way.
-    let (give_back, mut given_back) = mpsc::channel::<Returned>(BATCHES_UNDER_WAY);
+    let (give_back, mut given_back) = mpsc::channel::<(Load, Returned)>(SMALL_BATCHES_UNDER_WAY);
     let mut leader_changes = view.leader_changes();
     let mut waiting: VecDeque<Waiting> = VecDeque::new();
     let mut pause_until = Instant::now();
     let mut open = true;
-    while open || !waiting.is_empty() || under_way > 0 {
+    while open || !waiting.is_empty() || under_way.batches > 0 {
         // What is sent to a leader that is not heard gets no answer, and can't be given to the next one.
         let leader = view.leader().filter(|_| !view.leader_is_lost(SILENCE));
         expire(&mut waiting, leader.is_some());
@@ -67,21 +106,23 @@ pub(crate) async fn run(
         }
         if view.is_removed() {
             fail_all(std::mem::take(&mut waiting), REMOVED);
-            if !open && under_way == 0 {
+            if !open && under_way.batches == 0 {
                 return;
             }
         }
         // Read once: a pause that ended between two looks at the clock would wake nobody.
         let now = Instant::now();
-        let may_send = !waiting.is_empty() && under_way < BATCHES_UNDER_WAY && now >= pause_until;
+        let may_send =
+            !waiting.is_empty() && under_way.has_room(leader == Some(view.me)) && now >= pause_until;
         if let Some(leader) = leader.filter(|_| may_send) {
-            under_way += 1;
             let batch = take_batch(&mut waiting);
+            let load = Load::of(&batch);
+            under_way.add(load);
             let (view, proposer, give_back) = (view.clone(), proposer.clone(), give_back.clone());
             runtime::spawn(async move {
                 let returned = carry_out(&view, &proposer, leader, batch).await;
                 // It fails only if the node is stopping.
-                let _ = give_back.send(returned).await;
+                let _ = give_back.send((load, returned)).await;
             });
             continue;
         }
@@ -97,13 +138,13 @@ pub(crate) async fn run(
                 Some(command) => waiting.push_back(Waiting { command, deadline: Instant::now() + DEADLINE }),
                 None => open = false,
             },
-            Some(returned) = given_back.recv() => {
-                under_way -= 1;
+            Some((load, returned)) = given_back.recv() => {
+                under_way.remove(load);
                 if !returned.is_empty() {
                     pause_until = Instant::now() + PAUSE;
-                }
-                for again in returned.into_iter().rev() {
-                    waiting.push_front(again);
+                    // Batches return in any order, and only the first one who waits is looked at for its deadline.
+                    waiting.extend(returned);
+                    waiting.make_contiguous().sort_by_key(|one| one.deadline);
                 }
             },
             changed = leader_changes.changed(), if !waiting.is_empty() => {
@@ -215,5 +256,24 @@ async fn forward(view: &View, leader: NodeId, commands: Vec<Bytes>) -> Proposed 
         Ok(_) => Proposed::Unknown("the leader replied to something else".into()),
         Err(LinkError::Down) => Proposed::NotLeader,
         Err(error) => Proposed::Unknown(error.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_leader_has_many_batches_under_way_and_only_small_ones() {
+        let batches = |leads, commands, bytes| {
+            let mut under_way = Load::default();
+            while under_way.has_room(leads) {
+                under_way.add(Load { batches: 1, commands, bytes });
+            }
+            under_way.batches
+        };
+        assert_eq!([false, true].map(|leads| batches(leads, 1, 100)), [3, 64]);
+        assert_eq!([64, BATCH_COMMANDS].map(|commands| batches(true, commands, 100)), [16, 3]);
+        assert_eq!([64 << 10, BATCH_BYTES].map(|bytes| batches(true, 1, bytes)), [8, 3]);
     }
 }

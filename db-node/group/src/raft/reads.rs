@@ -2,14 +2,21 @@
 //!
 //! Queries that wait together share one confirmation. It begins after the last of them came, which makes them linearizable.
 //! One is asked for at a time: it costs as much as twenty searches, so what comes meanwhile had better wait and share the next.
+//!
+//! While it is under way the responses are worked out already, and kept back. They count if the state that they are of had come as far
+//! as the leader then says: it has all that was acknowledged before the queries came, and nothing that is not committed.
 
+use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use agora_machine::Timestamp;
 use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
 use agora_sabotage::Promise;
+use futures::future::{Either, select};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -17,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use super::read_index::ReadIndex;
 use super::view::{REMOVED, View};
 use crate::handle::{Failure, Query};
-use crate::replica::Replica;
+use crate::replica::{QUERIES_TOGETHER, Replica, Response, tell};
 use crate::runtime;
 
 /// How long a batch may take before its callers are told that it has failed.
@@ -32,22 +39,36 @@ const BATCH: usize = 2048;
 const UNDER_WAY: usize = 4;
 /// For so long a batch waits for the confirmation before its own. One that takes longer may never come.
 const TURN_WAIT: Duration = Duration::from_millis(10);
-/// For so long, and to the end of those that are answered together, a batch is answered on the worker that has it. Another thread
-/// would cost each query half as much again, but work beside this one, and keep no message waiting.
+/// For so long, and to the end of those that are answered together, what is left of a confirmed batch is answered on the worker that has
+/// it. Another thread would cost each query half as much again, but work beside this one, and keep no message waiting.
 const AT_ONCE: Duration = Duration::from_micros(300);
 /// Of the rest so many are answered by one thread in a row.
 const SLICE: usize = 64;
+/// So many responses of a batch are kept back at most.
+const EARLY_MAX: usize = 256;
 
 /// What it takes to answer queries.
 #[derive(Clone)]
 pub(crate) struct Reads {
-    pub(crate) view: View,
-    pub(crate) read_index: ReadIndex,
-    pub(crate) applied: watch::Receiver<u64>,
-    pub(crate) replica: Replica,
+    view: View,
+    read_index: ReadIndex,
+    applied: watch::Receiver<u64>,
+    replica: Replica,
+    /// The last batch had to wait for the state. While much is written the next one will, too, and early responses would be in vain.
+    was_behind: Arc<AtomicBool>,
 }
 
 impl Reads {
+    /// `applied` tells an index only when the replica has come so far.
+    pub(crate) fn new(
+        view: View,
+        read_index: ReadIndex,
+        applied: watch::Receiver<u64>,
+        replica: Replica,
+    ) -> Self {
+        Reads { view, read_index, applied, replica, was_behind: Arc::default() }
+    }
+
     /// Answers queries; once `closing`, no new ones.
     pub(crate) async fn run(self, mut queries: mpsc::Receiver<Query>, closing: CancellationToken) {
         let (under_way, asking) = (Arc::new(Semaphore::new(UNDER_WAY)), Arc::new(Semaphore::new(1)));
@@ -71,10 +92,10 @@ impl Reads {
             }
             let reads = self.clone();
             runtime::spawn(async move {
-                let ready = reads.get_ready(turn).await;
+                let ready = reads.get_ready(&batch, turn).await;
                 drop(permit);
                 match ready {
-                    Ok(()) => reads.answer(batch),
+                    Ok(early) => reads.answer(batch, early),
                     Err(why) => {
                         for query in batch {
                             // Whoever no longer waits needs no answer.
@@ -89,20 +110,34 @@ impl Reads {
     }
 
     /// Waits until this node's state includes all that was acknowledged before this call. The turn to ask ends with the
-    /// leader's answer.
-    async fn get_ready(&self, turn: Option<OwnedSemaphorePermit>) -> Result<(), String> {
+    /// leader's answer. Returns the responses to as many of the first queries as have one already.
+    async fn get_ready(
+        &self,
+        batch: &[Query],
+        turn: Option<OwnedSemaphorePermit>,
+    ) -> Result<Vec<Response>, String> {
         if agora_sabotage::breaks(Promise::FreshReads) {
-            return Ok(());
+            return Ok(Vec::new());
         }
         if self.view.is_removed() {
             return Err(REMOVED.into());
         }
         let deadline = Instant::now() + DEADLINE;
         let ready = async {
-            // An error means that the node is stopping.
-            let index = self.confirm().await?;
+            let (at_least, mut early) = (*self.applied.borrow(), Vec::new());
+            let index = match select(pin!(self.confirm()), pin!(self.respond_early(batch, &mut early))).await
+            {
+                // An error means that the node is stopping.
+                Either::Left((index, _)) => index?,
+                Either::Right((never, _)) => match never {},
+            };
             drop(turn);
-            self.applied.clone().wait_for(|applied| *applied >= index).await.map(drop)
+            let is_behind = at_least < index;
+            self.was_behind.store(is_behind, Ordering::Relaxed);
+            if is_behind {
+                early.clear();
+            }
+            self.applied.clone().wait_for(|applied| *applied >= index).await.map(|_| early)
         };
         timeout_at(deadline, ready)
             .await
@@ -111,6 +146,20 @@ impl Reads {
                 Some(_) => "no majority confirms the leader, or this node is too far behind it",
             })?
             .map_err(|_| "the node is stopping".into())
+    }
+
+    /// Adds responses to the first queries, for as long as it is let.
+    async fn respond_early(&self, batch: &[Query], early: &mut Vec<Response>) -> Infallible {
+        let most = if self.was_behind.load(Ordering::Relaxed) { 0 } else { batch.len().min(EARLY_MAX) };
+        for together in batch[..most].chunks(QUERIES_TOGETHER) {
+            // Messages go first, above all the question to the leader and its answer.
+            tokio::task::yield_now().await;
+            let Some(responses) = self.replica.try_query(Timestamp(self.view.now_ms()), together) else {
+                break;
+            };
+            early.extend(responses);
+        }
+        std::future::pending().await
     }
 
     async fn confirm(&self) -> Result<u64, watch::error::RecvError> {
@@ -148,9 +197,11 @@ impl Reads {
         }
     }
 
-    fn answer(&self, batch: Vec<Query>) {
+    fn answer(&self, batch: Vec<Query>, early: Vec<Response>) {
+        let mut batch = batch.into_iter();
+        tell(early, &mut batch);
         let (now, until) = (Timestamp(self.view.now_ms()), Instant::now() + AT_ONCE);
-        let mut batch = self.replica.answer_now(now, batch, || Instant::now() < until).into_iter();
+        let mut batch = self.replica.answer_now(now, batch.collect(), || Instant::now() < until).into_iter();
         loop {
             let slice: Vec<Query> = batch.by_ref().take(SLICE).collect();
             if slice.is_empty() {

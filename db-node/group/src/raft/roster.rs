@@ -17,7 +17,7 @@
 //! another one lead first. Nothing is changed if those that stay could not go on by themselves. Who was left out is sent
 //! nothing any more, so that it never reads in its own log that it was. It asks whether an election is worth while, as
 //! anybody does who hears no leader; who knows better by what is committed says so, and it then stands for election no more,
-//! answers no reads, and says in its status that it was removed.
+//! answers no reads, takes no commands, and says in its status that it was removed.
 //!
 //! One change at a time, and one seat in each: what is asked for again after it has come about is done already.
 

@@ -426,8 +426,7 @@ pub(crate) async fn start_with(
     background.spawn(upkeep.run());
     let leaving = Leaving { view: view.clone(), election: election.clone(), proposer: proposer.clone() };
     let callers = TaskTracker::new();
-    let reads =
-        Reads { view: view.clone(), read_index: read_index.clone(), applied, replica: replica.clone() };
+    let reads = Reads::new(view.clone(), read_index.clone(), applied, replica.clone());
     let serve_commands = commands::run(view.clone(), proposer.clone(), commands, closing.clone());
     runtime::spawn(callers.track_future(background.until_stopped(serve_commands)));
     let serve_queries = reads.run(queries, closing.clone());

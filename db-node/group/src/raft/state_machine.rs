@@ -30,6 +30,12 @@ use crate::machine::Nothing;
 use crate::replica::{Replica, ReplicaError};
 use crate::{background, runtime};
 
+/// So many commands are applied on the worker that has them; changes of prices take it less than a millisecond. Queries would wait for
+/// them anyway, and on another thread, to which all their memory has to move, they cost a node a sixth more.
+const AT_ONCE: usize = 256;
+/// Unless they have more bytes than this: what is long, as a reservation of many lines, takes long.
+const AT_ONCE_BYTES: usize = 32 << 10;
+
 /// How far a state machine has come; kept, encoded, as the replica's position.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Progress {
@@ -190,7 +196,8 @@ impl StateMachineStore {
             counts.push(commands.len() - before);
         }
         let (replica, position) = (self.replica.clone(), self.progress.encode());
-        let responses = if replica.has_time(commands.len()) {
+        let bytes: usize = commands.iter().map(|(_, command)| command.len()).sum();
+        let responses = if commands.len() <= AT_ONCE && bytes <= AT_ONCE_BYTES && replica.is_free() {
             // As on a thread for it, nothing of the replica is used again after a panic.
             let applied = catch_unwind(AssertUnwindSafe(|| replica.apply(&commands, position)));
             applied.map_err(|_| apply_failed("the state machine has panicked"))?.map_err(apply_failed)?
