@@ -60,6 +60,7 @@ mod types;
 mod upkeep;
 mod view;
 mod wire;
+mod witnesses;
 
 #[cfg(test)]
 pub(crate) use dial::{Dial, Replies};

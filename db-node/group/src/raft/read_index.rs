@@ -3,7 +3,8 @@
 //! It is the read index of Raft (Ongaro's dissertation, 6.4), with a question of its own in the place of a heartbeat: whether a
 //! peer has taken part in anything newer than this leader's election. As long as a majority has not, nobody else can have
 //! been elected, nor have committed anything. A node notes a vote before it lets anybody know of it, so the answer takes neither
-//! openraft nor a disk. A follower that wants to read gives its own answer along with its question, so one peer less is asked.
+//! openraft nor a disk. A follower that wants to read gives its own answer along with its question, and mostly asks the others itself
+//! (see `witnesses`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use tokio::time::{sleep, timeout};
 
 use super::log_store::LogStore;
 use super::membership::is_majority;
+use super::roster::SEATS_MAX;
 use super::thrift::{SPARES_WAIT, Thrift};
 use super::types::{Membership, NodeId, Vote};
 use super::view::{Metrics, View};
@@ -35,7 +37,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_millis(1000);
 #[derive(Clone)]
 pub(crate) struct ReadIndex {
     queue: mpsc::Sender<Reader>,
-    log: LogStore,
+    leader: Leader,
 }
 
 /// A node that wants to read, and where to send the index.
@@ -54,8 +56,8 @@ impl ReadIndex {
         thrift: Thrift,
     ) -> (ReadIndex, impl Future<Output = ()> + use<>) {
         let (queue, waiting) = mpsc::channel(WAITING_MAX);
-        let leader = Leader { view, log: log.clone(), thrift };
-        (ReadIndex { queue, log }, leader.run(waiting))
+        let leader = Leader { view, log, thrift };
+        (ReadIndex { queue, leader: leader.clone() }, leader.run(waiting))
     }
 
     /// The index up to which the state of a node must be applied to answer a read that began before this call. None if this
@@ -66,14 +68,18 @@ impl ReadIndex {
         answered.await.ok()?
     }
 
-    /// What this node asks the leader for reads that have begun.
-    pub(crate) fn question(&self) -> pb::ReadIndex {
-        pb::ReadIndex { vote: self.log.vote().map(wire::vote_to_pb) }
+    /// As [`confirm`](Self::confirm), for a peer. If it names witnesses, the index counts only once it has heard from them.
+    pub(crate) async fn answer(&self, peer: NodeId, question: pb::ReadIndex) -> Option<u64> {
+        let vote = question.vote.map(wire::vote);
+        match vote.and_then(|vote| self.leader.witnessed(peer, vote, &question.witnesses)) {
+            Some(index) => Some(index),
+            None => self.confirm(peer, vote).await,
+        }
     }
 
     /// Whether this node has taken part in nothing newer than this vote.
     pub(crate) fn knows_none_above(&self, vote: Vote) -> bool {
-        self.log.vote() <= Some(vote)
+        self.leader.log.vote() <= Some(vote)
     }
 }
 
@@ -105,11 +111,25 @@ impl Leader {
         }
     }
 
+    /// The vote by which this node leads, as far as it knows.
+    fn vote(&self) -> Option<Vote> {
+        self.log
+            .vote()
+            .filter(|vote| vote.is_committed() && vote.leader_id().voted_for() == Some(self.view.me))
+    }
+
+    /// The index for a peer that has this vote, if it is known, and nobody but its witnesses need be asked.
+    fn witnessed(&self, peer: NodeId, its_vote: Vote, witnesses: &[u64]) -> Option<u64> {
+        let vote = self.vote().filter(|vote| its_vote <= *vote)?;
+        let index = self.committed_by(vote)?;
+        let witnesses = witnesses.iter().take(SEATS_MAX).copied().map(NodeId::from);
+        let confirming = witnesses.chain([peer, self.view.me]).collect();
+        let are_enough = is_majority(self.view.metrics().membership_config.membership(), &confirming);
+        are_enough.then_some(index).inspect(|index| self.thrift.wants(peer, *index))
+    }
+
     async fn confirm(&self, readers: &[Reader]) -> Option<u64> {
-        let vote = self.log.vote().filter(|vote| vote.is_committed())?;
-        if vote.leader_id().voted_for() != Some(self.view.me) {
-            return None;
-        }
+        let vote = self.vote()?;
         let confirmed = async {
             let index = self.committed(vote).await?;
             readers.iter().for_each(|reader| self.thrift.wants(reader.node, index));
@@ -121,11 +141,15 @@ impl Leader {
     /// Up to where the log is committed. A new leader does not know that until it has committed something itself: that is waited
     /// for. None: it leads no more.
     async fn committed(&self, vote: Vote) -> Option<u64> {
-        let committed = || self.log.committed().filter(|id| id.leader_id == vote.leader_id);
+        let committed = || self.committed_by(vote);
         // openraft tells of its metrics whenever anything has happened.
         let is_over = |now: &Metrics| now.running_state.is_err() || now.vote > vote;
         self.view.metrics_changes().wait_for(|now| committed().is_some() || is_over(now)).await.ok()?;
-        committed().map(|id| id.index)
+        committed()
+    }
+
+    fn committed_by(&self, vote: Vote) -> Option<u64> {
+        self.log.committed().filter(|id| id.leader_id == vote.leader_id).map(|id| id.index)
     }
 
     /// Whether a majority knows of no higher vote than this one of this node's. The witness has said so already.

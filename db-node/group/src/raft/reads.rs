@@ -13,8 +13,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use agora_machine::Timestamp;
-use agora_proto::raft::raft_reply::Body as Reply;
-use agora_proto::raft::raft_request::Body as Request;
 use agora_sabotage::Promise;
 use futures::future::{Either, select};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
@@ -23,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::read_index::ReadIndex;
 use super::view::{REMOVED, View};
+use super::witnesses::Witnesses;
 use crate::handle::{Failure, Query};
 use crate::replica::{QUERIES_TOGETHER, Replica, Response, tell};
 use crate::runtime;
@@ -52,6 +51,7 @@ const EARLY_MAX: usize = 256;
 pub(crate) struct Reads {
     view: View,
     read_index: ReadIndex,
+    witnesses: Witnesses,
     applied: watch::Receiver<u64>,
     replica: Replica,
     /// The last batch had to wait for the state. While much is written the next one will, too, and early responses would be in vain.
@@ -63,10 +63,11 @@ impl Reads {
     pub(crate) fn new(
         view: View,
         read_index: ReadIndex,
+        witnesses: Witnesses,
         applied: watch::Receiver<u64>,
         replica: Replica,
     ) -> Self {
-        Reads { view, read_index, applied, replica, was_behind: Arc::default() }
+        Reads { view, read_index, witnesses, applied, replica, was_behind: Arc::default() }
     }
 
     /// Answers queries; once `closing`, no new ones.
@@ -188,12 +189,9 @@ impl Reads {
 
     async fn ask_leader(&self) -> Option<u64> {
         let leader = self.view.leader()?;
-        if leader == self.view.me {
-            return self.read_index.confirm(leader, None).await;
-        }
-        match self.view.links.request(leader, Request::ReadIndex(self.read_index.question())).await {
-            Ok(Reply::ReadIndex(reply)) => reply.index,
-            _ => None,
+        match leader == self.view.me {
+            true => self.read_index.confirm(leader, None).await,
+            false => self.witnesses.read_index(leader).await,
         }
     }
 

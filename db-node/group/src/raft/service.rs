@@ -10,7 +10,10 @@ use agora_proto::raft::raft_peer_server::{RaftPeer, RaftPeerServer};
 use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
 use bytes::Bytes;
+use futures::future::join;
 use futures::stream::{Stream, StreamExt};
+use openraft::EntryPayload;
+use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
@@ -30,7 +33,7 @@ use super::read_index::ReadIndex;
 use super::roster::Roster;
 use super::seat_change;
 use super::snapshot_receiver::SnapshotReceiver;
-use super::types::NodeId;
+use super::types::{NodeId, TypeConfig};
 use super::view::View;
 use super::wire;
 use crate::rules;
@@ -47,6 +50,10 @@ const UNDER_WAY: usize = 512;
 const FORWARD_BYTES_MAX: usize = 1 << 20;
 /// Replies that wait to be written to the stream.
 const OUTGOING: usize = 256;
+/// Where entries have fewer, to apply them takes no longer than one more message for openraft.
+const MANY_COMMANDS: usize = 4;
+
+type Append = AppendEntriesRequest<TypeConfig>;
 
 /// Handles the requests of peers. Cheap to clone.
 #[derive(Clone)]
@@ -217,7 +224,7 @@ impl Inner {
             }
             Request::Forward(forward) => self.forwarded(forward).await.map(Reply::Forward),
             Request::ReadIndex(request) => {
-                let index = self.read_index.confirm(from, request.vote.map(wire::vote)).await;
+                let index = self.read_index.answer(from, request).await;
                 Ok(Reply::ReadIndex(pb::ReadIndexReply { index }))
             }
             Request::ConfirmLeader(request) => {
@@ -254,8 +261,29 @@ impl Inner {
             self.view.note_committed(committed.index);
         }
         claims::commit(&mut request, &self.log).await?;
-        let reply = self.view.raft.append_entries(request).await.map_err(|error| error.to_string())?;
+        let raft = &self.view.raft;
+        // Both are with openraft before it does either, and its answer to the second says all.
+        let reply = match self.news_in(&request) {
+            Some(news) => join(raft.append_entries(news), raft.append_entries(request)).await.1,
+            None => raft.append_entries(request).await,
+        };
+        let reply = reply.map_err(|error| error.to_string())?;
         wire::append_reply_to_pb(reply).ok_or_else(|| "only some of the entries were taken".into())
+    }
+
+    /// What an append with many commands says is committed, as a heartbeat that the leader might have sent just before it.
+    ///
+    /// openraft applies that only when the new entries are on disk: the processor would wait for the disk, and then the answer
+    /// for the processor. Told of it first, it does both at the same time.
+    fn news_in(&self, request: &Append) -> Option<Append> {
+        let commands = request.entries.iter().map(|entry| match &entry.payload {
+            EntryPayload::Normal(batch) => batch.commands.len(),
+            EntryPayload::Blank | EntryPayload::Membership(_) => 0,
+        });
+        let (vote, prev_log_id) = (request.vote, request.prev_log_id);
+        let leader_commit = request.leader_commit.min(prev_log_id);
+        let is_worth_it = commands.sum::<usize>() >= MANY_COMMANDS && leader_commit > self.log.committed();
+        is_worth_it.then(|| Append { vote, prev_log_id, entries: Vec::new(), leader_commit })
     }
 
     async fn forwarded(&self, forward: pb::Forward) -> Result<pb::ForwardReply, String> {

@@ -34,6 +34,7 @@ use super::thrift::Thrift;
 use super::types::{NodeId, Raft, StorageError, Vote};
 use super::upkeep::Upkeep;
 use super::view::View;
+use super::witnesses::Witnesses;
 use super::{commands, founding, leadership, membership, seats, status};
 use crate::handle::{Command, Failure, GroupHandle, GroupStatus, Protocol, Query};
 use crate::machine::MachineKind;
@@ -426,7 +427,8 @@ pub(crate) async fn start_with(
     background.spawn(upkeep.run());
     let leaving = Leaving { view: view.clone(), election: election.clone(), proposer: proposer.clone() };
     let callers = TaskTracker::new();
-    let reads = Reads::new(view.clone(), read_index.clone(), applied, replica.clone());
+    let witnesses = Witnesses::new(view.clone(), log.clone());
+    let reads = Reads::new(view.clone(), read_index.clone(), witnesses, applied, replica.clone());
     let serve_commands = commands::run(view.clone(), proposer.clone(), commands, closing.clone());
     runtime::spawn(callers.track_future(background.until_stopped(serve_commands)));
     let serve_queries = reads.run(queries, closing.clone());

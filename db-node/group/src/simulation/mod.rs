@@ -30,6 +30,7 @@ pub(crate) mod log_writer;
 pub(crate) mod machine;
 mod network;
 mod receipts;
+mod shortcuts;
 mod tests;
 mod warnings;
 mod world;

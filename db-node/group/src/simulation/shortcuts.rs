@@ -1,0 +1,97 @@
+//! What followers do at the same time instead of one after the other, and that it costs no promise.
+
+use std::time::Duration;
+
+use agora_proto::raft::raft_reply::Body as Reply;
+use futures::future::join_all;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::executor;
+use super::history::{Call, Outcome};
+use super::tests::{PATIENCE, QUIET, is_written, with_a_leader};
+use super::world::World;
+
+/// Less than a leader leads on without a majority.
+const A_MOMENT: Duration = Duration::from_millis(200);
+
+/// How long a read at a member takes; none if it is not answered in a moment.
+async fn read_takes(world: &World, at: usize) -> Option<Duration> {
+    let (handle, begun) = (world.handle(at).unwrap(), Instant::now());
+    timeout(A_MOMENT, handle.query("a".into())).await.ok()?.ok().map(|_| begun.elapsed())
+}
+
+/// Of five, all but the leader and the member before it, which reads.
+fn others(leader: usize) -> [usize; 3] {
+    [1, 2, 3].map(|behind| (leader + behind) % 5)
+}
+
+#[test]
+fn a_follower_reads_after_one_round_trip() {
+    const DISTANCE: Duration = Duration::from_millis(10);
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(5).await;
+        world.network.set_distance(DISTANCE);
+        // Some wait behind a heartbeat.
+        let mut times = Vec::new();
+        for _ in 0..9 {
+            times.push(read_takes(&world, (leader + 4) % 5).await.unwrap());
+        }
+        times.sort();
+        assert!(times[4] < DISTANCE * 3, "{times:?}");
+    });
+}
+
+#[test]
+fn a_follower_whose_witnesses_are_silent_reads_if_they_answer_the_leader() {
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(5).await;
+        let reader = (leader + 4) % 5;
+        others(leader).into_iter().for_each(|other| world.network.cut(other, reader));
+        assert!(read_takes(&world, reader).await.is_some());
+    });
+}
+
+#[test]
+fn a_follower_reads_nothing_by_the_leaders_word_alone() {
+    for are_silent in [true, false] {
+        executor::run(QUIET, async move {
+            let (world, leader) = with_a_leader(5).await;
+            let reader = (leader + 4) % 5;
+            assert!(read_takes(&world, reader).await.is_some());
+            let refuse = |reply: &mut Reply| {
+                if let Reply::ConfirmLeader(reply) = reply {
+                    reply.confirmed = false;
+                }
+            };
+            for other in others(leader) {
+                match are_silent {
+                    true => [leader, reader].into_iter().for_each(|at| world.network.cut(other, at)),
+                    false => world.network.forge(other, Some(Box::new(refuse))),
+                }
+            }
+            assert_eq!(read_takes(&world, reader).await, None, "silent: {are_silent}");
+            assert!(world.leads(leader));
+        });
+    }
+}
+
+#[test]
+fn a_follower_applies_what_is_committed_while_its_disk_writes_the_next_entry() {
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(3).await;
+        // Nothing is committed without the follower.
+        let (follower, handle) = ((leader + 1) % 3, world.handle(leader).unwrap());
+        world.kill((leader + 2) % 3);
+        is_written(&world, leader, PATIENCE).await;
+        world.members.borrow()[follower].log.stand_still(A_MOMENT * 2);
+        let look = async {
+            sleep(A_MOMENT).await;
+            [leader, follower].map(|at| world.handle(at).unwrap().status())
+        };
+        let writes = join_all((0..20).map(|_| world.call(&handle, "a", Call::Add)));
+        let (outcomes, [leaders, followers]) = futures::join!(writes, look);
+        assert!(leaders.applied < leaders.last, "{leaders:?}");
+        assert_eq!(followers.applied, leaders.applied);
+        assert!(outcomes.iter().all(|outcome| matches!(outcome, Outcome::Answered(_))), "{outcomes:?}");
+    });
+}
