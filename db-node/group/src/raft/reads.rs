@@ -38,9 +38,14 @@ const BATCH: usize = 2048;
 const UNDER_WAY: usize = 4;
 /// For so long a batch waits for the confirmation before its own. One that takes longer may never come.
 const TURN_WAIT: Duration = Duration::from_millis(10);
+/// Where several queries wait, other tasks are let go first so often: each connection's comes with its own, which would need another
+/// confirmation.
+const GATHERINGS: usize = 2;
 /// For so long, and to the end of those that are answered together, what is left of a confirmed batch is answered on the worker that has
-/// it. Another thread would cost each query half as much again, but work beside this one, and keep no message waiting.
-const AT_ONCE: Duration = Duration::from_micros(300);
+/// it. Then messages go first, and the responses leave.
+const AT_ONCE: Duration = Duration::from_micros(400);
+/// So many times. Another thread costs each query half as much again, but works beside this one.
+const ROUNDS: usize = 4;
 /// Of the rest so many are answered by one thread in a row.
 const SLICE: usize = 64;
 /// So many responses of a batch are kept back at most.
@@ -85,6 +90,11 @@ impl Reads {
             let Ok(permit) = Arc::clone(&under_way).acquire_owned().await else { return };
             let turn =
                 timeout(TURN_WAIT, Arc::clone(&asking).acquire_owned()).await.ok().and_then(Result::ok);
+            if !queries.is_empty() {
+                for _ in 0..GATHERINGS {
+                    tokio::task::yield_now().await;
+                }
+            }
             let mut batch = vec![first];
             while batch.len() < BATCH
                 && let Ok(next) = queries.try_recv()
@@ -96,7 +106,7 @@ impl Reads {
                 let ready = reads.get_ready(&batch, turn).await;
                 drop(permit);
                 match ready {
-                    Ok(early) => reads.answer(batch, early),
+                    Ok(early) => reads.answer(batch, early).await,
                     Err(why) => {
                         for query in batch {
                             // Whoever no longer waits needs no answer.
@@ -195,11 +205,19 @@ impl Reads {
         }
     }
 
-    fn answer(&self, batch: Vec<Query>, early: Vec<Response>) {
+    async fn answer(&self, batch: Vec<Query>, early: Vec<Response>) {
         let mut batch = batch.into_iter();
         tell(early, &mut batch);
-        let (now, until) = (Timestamp(self.view.now_ms()), Instant::now() + AT_ONCE);
-        let mut batch = self.replica.answer_now(now, batch.collect(), || Instant::now() < until).into_iter();
+        let now = Timestamp(self.view.now_ms());
+        for _ in 0..ROUNDS {
+            let (before, until) = (batch.len(), Instant::now() + AT_ONCE);
+            batch = self.replica.answer_now(now, batch.collect(), || Instant::now() < until).into_iter();
+            // All are answered, or the state is not free.
+            if [0, before].contains(&batch.len()) {
+                break;
+            }
+            tokio::task::yield_now().await;
+        }
         loop {
             let slice: Vec<Query> = batch.by_ref().take(SLICE).collect();
             if slice.is_empty() {
