@@ -12,6 +12,7 @@
 //! | `state_machine`, `snapshot_*` | openraft's state machine over a [`Replica`], and snapshots on their way to a peer |
 //! | `dial`, `link`, `network`, `service`, `complaints` | both ends of the streams between members, and what of their trouble is logged |
 //! | `thrift` | whom a leader asks first, and what it keeps from the others for a moment |
+//! | `witnesses` | whom a follower asks beside the leader, so that its reads take one round trip |
 //! | `node_id`, `group_name`, `founding`, `recovery`, `membership`, `roster`, `seat_change`, `seats` | who is a node of the group, at first and later, and where |
 //! | `view`, `election`, `adoption`, `leadership` | who leads, who is to lead next, and what a leader does to stay or to leave |
 //! | `clock`, `upkeep`, `status` | which time it is, and what happens now and then |

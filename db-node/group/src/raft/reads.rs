@@ -38,8 +38,8 @@ const BATCH: usize = 2048;
 const UNDER_WAY: usize = 4;
 /// For so long a batch waits for the confirmation before its own. One that takes longer may never come.
 const TURN_WAIT: Duration = Duration::from_millis(10);
-/// Where several queries wait, other tasks are let go first so often: each connection's comes with its own, which would need another
-/// confirmation.
+/// When several queries wait, other tasks go first so many times: those of other connections bring more, which would otherwise need
+/// another confirmation.
 const GATHERINGS: usize = 2;
 /// For so long, and to the end of those that are answered together, what is left of a confirmed batch is answered on the worker that has
 /// it. Then messages go first, and the responses leave.
