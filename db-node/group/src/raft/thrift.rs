@@ -124,18 +124,30 @@ impl Thrift {
     }
 }
 
-/// The next voters behind this one that can be counted on, as many as make a majority with it. All others, where it takes more than
-/// one majority, or where there are too few.
+/// Those that complete this leader's majority. All others where there are none such, or where it has no vote itself.
 fn first(membership: &Membership, me: NodeId, counts: impl Fn(NodeId) -> bool) -> BTreeSet<NodeId> {
-    let all = || membership.voter_ids().filter(|voter| *voter != me).collect();
-    let [voters] = membership.get_joint_config().as_slice() else { return all() };
-    if !voters.contains(&me) {
-        return all();
+    let votes = membership.voter_ids().any(|voter| voter == me);
+    match rest_of_majority(membership, me, None, counts).filter(|_| votes) {
+        Some(rest) => rest.into_iter().collect(),
+        None => membership.voter_ids().filter(|voter| *voter != me).collect(),
     }
-    let needed = voters.len() / 2;
-    let behind_me = voters.range((Excluded(me), Unbounded)).chain(voters.range(..me)).copied();
-    let first: BTreeSet<NodeId> = behind_me.filter(|voter| counts(*voter)).take(needed).collect();
-    if first.len() < needed { all() } else { first }
+}
+
+/// The next voters behind the leader that can be counted on, as many as make a majority with it and a follower that is known to agree.
+/// None where it takes more than one majority, or where there are too few.
+pub(crate) fn rest_of_majority(
+    membership: &Membership,
+    leader: NodeId,
+    agrees: Option<NodeId>,
+    counts: impl Fn(NodeId) -> bool,
+) -> Option<Vec<NodeId>> {
+    let [voters] = membership.get_joint_config().as_slice() else { return None };
+    let is_sure = |voter: NodeId| voter == leader || Some(voter) == agrees;
+    let needed =
+        (voters.len() / 2 + 1).saturating_sub(voters.iter().filter(|voter| is_sure(**voter)).count());
+    let behind = voters.range((Excluded(leader), Unbounded)).chain(voters.range(..leader)).copied();
+    let rest: Vec<NodeId> = behind.filter(|voter| !is_sure(*voter) && counts(*voter)).take(needed).collect();
+    (rest.len() == needed).then_some(rest)
 }
 
 #[cfg(test)]
@@ -149,14 +161,18 @@ mod tests {
         NodeId::new(seat, 7)
     }
 
-    /// Whom the node in a seat asks first, by their seats.
-    fn asked(configs: &[&[usize]], me: usize, silent: &[usize]) -> Vec<usize> {
+    fn membership(configs: &[&[usize]]) -> Membership {
         let configs: Vec<BTreeSet<NodeId>> =
             configs.iter().map(|seats| seats.iter().map(|seat| node(*seat)).collect()).collect();
         let nodes: BTreeMap<NodeId, Member> =
             configs.iter().flatten().map(|node| (*node, Member::default())).collect();
+        Membership::new(configs, nodes)
+    }
+
+    /// Whom the node in a seat asks first, by their seats.
+    fn asked(configs: &[&[usize]], me: usize, silent: &[usize]) -> Vec<usize> {
         let counts = |node: NodeId| !silent.contains(&node.seat());
-        first(&Membership::new(configs, nodes), node(me), counts).into_iter().map(NodeId::seat).collect()
+        first(&membership(configs), node(me), counts).into_iter().map(NodeId::seat).collect()
     }
 
     #[test]
@@ -178,6 +194,29 @@ mod tests {
     fn all_are_asked_while_the_voters_change_and_by_who_is_none() {
         assert_eq!(asked(&[&[0, 1, 2], &[0, 1, 3]], 0, &[]), [1, 2, 3]);
         assert_eq!(asked(&[&[0, 1, 2]], 4, &[]), [0, 1, 2]);
+    }
+
+    /// Whom the node in a seat asks besides the leader, which has the seat 3.
+    fn witnesses(configs: &[&[usize]], reader: usize, silent: &[usize]) -> Option<Vec<usize>> {
+        let counts = |node: NodeId| !silent.contains(&node.seat());
+        let rest = rest_of_majority(&membership(configs), node(3), Some(node(reader)), counts)?;
+        Some(rest.into_iter().map(NodeId::seat).collect())
+    }
+
+    #[test]
+    fn a_follower_with_a_vote_stands_in_for_one_of_them() {
+        let five: &[&[usize]] = &[&[0, 1, 2, 3, 4]];
+        assert_eq!(witnesses(five, 1, &[]).unwrap(), [4]);
+        assert_eq!(witnesses(five, 4, &[]).unwrap(), [0]);
+        assert_eq!(witnesses(five, 1, &[4, 0]).unwrap(), [2]);
+        assert_eq!(witnesses(five, 5, &[]).unwrap(), [4, 0], "a learner");
+        assert!(witnesses(&[&[1, 2, 3]], 1, &[]).unwrap().is_empty());
+    }
+
+    #[test]
+    fn none_are_named_if_they_would_not_be_enough() {
+        assert_eq!(witnesses(&[&[0, 1, 2, 3, 4]], 5, &[0, 1, 2]), None);
+        assert_eq!(witnesses(&[&[0, 1, 2, 3, 4], &[1, 2, 3, 4, 5]], 1, &[]), None);
     }
 
     #[tokio::test(start_paused = true)]

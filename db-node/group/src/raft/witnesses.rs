@@ -4,8 +4,6 @@
 //! same time as the leader, and names them in its question. The index counts only if all of these witnesses have confirmed. Whether
 //! they make a majority is for the leader to say, whose members may be others by now: if not, it asks as it would have anyway.
 
-use std::collections::BTreeSet;
-use std::ops::Bound::{Excluded, Unbounded};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +16,8 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::log_store::LogStore;
-use super::thrift::SPARES_WAIT;
-use super::types::{Membership, NodeId, Vote};
+use super::thrift::{SPARES_WAIT, rest_of_majority};
+use super::types::{NodeId, Vote};
 use super::view::View;
 use super::wire;
 
@@ -59,12 +57,14 @@ impl Witnesses {
         self.ask_leader(leader, Some(vote), &[]).await
     }
 
+    /// Those that get the leader's entries first, so that they are awake.
     fn choose(&self, leader: NodeId) -> Vec<NodeId> {
         if self.in_doubt_until.lock().is_some_and(|until| Instant::now() < until) {
             return Vec::new();
         }
         let (view, metrics) = (&self.view, self.view.metrics());
-        choose(metrics.membership_config.membership(), view.me, leader, |node| view.links.is_up(node))
+        let membership = metrics.membership_config.membership();
+        rest_of_majority(membership, leader, Some(view.me), |node| view.links.is_up(node)).unwrap_or_default()
     }
 
     async fn ask_leader(&self, leader: NodeId, vote: Option<Vote>, witnesses: &[NodeId]) -> Option<u64> {
@@ -80,57 +80,5 @@ impl Witnesses {
     async fn confirms(&self, witness: NodeId, vote: Vote) -> bool {
         let question = Request::ConfirmLeader(pb::ConfirmLeader { vote: Some(wire::vote_to_pb(vote)) });
         matches!(self.view.links.request(witness, question).await, Ok(Reply::ConfirmLeader(reply)) if reply.confirmed)
-    }
-}
-
-/// The next voters behind the leader that are there, as many as make a majority with it and this node: they get its entries first, so
-/// they are awake. None where it takes more than one majority, or where there are too few.
-fn choose(
-    membership: &Membership,
-    me: NodeId,
-    leader: NodeId,
-    is_up: impl Fn(NodeId) -> bool,
-) -> Vec<NodeId> {
-    let [voters] = membership.get_joint_config().as_slice() else { return Vec::new() };
-    let needed =
-        (voters.len() / 2 + 1).saturating_sub(voters.intersection(&BTreeSet::from([me, leader])).count());
-    let behind = voters.range((Excluded(leader), Unbounded)).chain(voters.range(..leader)).copied();
-    let chosen: Vec<NodeId> = behind.filter(|voter| *voter != me && is_up(*voter)).take(needed).collect();
-    if chosen.len() < needed { Vec::new() } else { chosen }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use super::super::types::Member;
-    use super::*;
-
-    /// Whom the node in a seat asks besides the leader, which has the seat 3.
-    fn chosen(configs: &[&[usize]], me: usize, down: &[usize]) -> Vec<usize> {
-        let node = |seat| NodeId::new(seat, 7);
-        let configs = configs.iter().map(|seats| seats.iter().copied().map(node).collect()).collect();
-        let nodes: BTreeMap<_, _> = (0..6).map(|seat| (node(seat), Member::default())).collect();
-        let is_up = |node: NodeId| !down.contains(&node.seat());
-        choose(&Membership::new(configs, nodes), node(me), node(3), is_up)
-            .into_iter()
-            .map(NodeId::seat)
-            .collect()
-    }
-
-    #[test]
-    fn as_many_are_chosen_as_a_majority_lacks() {
-        let five: &[&[usize]] = &[&[0, 1, 2, 3, 4]];
-        assert_eq!(chosen(five, 1, &[]), [4]);
-        assert_eq!(chosen(five, 4, &[]), [0]);
-        assert_eq!(chosen(five, 1, &[4, 0]), [2]);
-        assert_eq!(chosen(five, 5, &[]), [4, 0], "a learner");
-        assert!(chosen(&[&[1, 2, 3]], 1, &[]).is_empty());
-    }
-
-    #[test]
-    fn none_are_chosen_if_they_would_not_be_enough() {
-        assert!(chosen(&[&[0, 1, 2, 3, 4]], 5, &[0, 1, 2]).is_empty());
-        assert!(chosen(&[&[0, 1, 2, 3, 4], &[1, 2, 3, 4, 5]], 1, &[]).is_empty());
     }
 }
