@@ -305,6 +305,40 @@ fn a_term_that_no_group_can_have_is_not_taken_from_the_reply_to_a_snapshot() {
     });
 }
 
+/// A follower may name them by members that are no longer the leader's.
+#[test]
+fn a_leader_counts_only_witnesses_that_are_further_voters() {
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(5).await;
+        let mut nodes = Vec::new();
+        for behind in 0..3 {
+            nodes.push(Stream::open(&world, u64::MAX, (leader + behind) % 5).await.1);
+        }
+        let [leaders, readers, voters] = nodes[..] else { unreachable!() };
+        let vote = pb::Vote { term: world.term(leader).unwrap(), node: leaders, committed: true };
+        let (mut stream, _) = Stream::open(&world, readers, leader).await;
+        // Whoever the leader asks itself does not confirm.
+        let refuse = |reply: &mut Reply| {
+            if let Reply::ConfirmLeader(reply) = reply {
+                reply.confirmed = false;
+            }
+        };
+        (1..5).for_each(|behind| world.network.forge((leader + behind) % 5, Some(Box::new(refuse))));
+        let mut is_told_an_index = async |vote, witnesses: &[u64]| {
+            let question = pb::ReadIndex { vote: Some(vote), witnesses: witnesses.into() };
+            let reply = stream.ask(Request::ReadIndex(question)).await;
+            matches!(reply, Reply::ReadIndex(reply) if reply.index.is_some())
+        };
+        // The last one is another disk in a voter's seat.
+        for too_few in [&[][..], &[readers], &[leaders, readers, readers], &[voters ^ 1]] {
+            assert!(!is_told_an_index(vote, too_few).await, "{too_few:?} of {nodes:?}");
+        }
+        let newer = pb::Vote { term: vote.term + 1, ..vote };
+        assert!(!is_told_an_index(newer, &[voters]).await, "they would confirm another leader");
+        assert!(is_told_an_index(vote, &[voters]).await);
+    });
+}
+
 /// Twenty times a second, but it is said once.
 #[test]
 fn a_follower_that_claims_to_have_installed_a_part_of_a_snapshot_is_not_believed() {

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use agora_group::{Failure, GroupHandle};
+use futures::future::join_all;
 
 use crate::group::{Group, Written, add_one, eventually, write};
-use crate::support::{LOCAL_NOW, add, is_now};
+use crate::support::{LOCAL_NOW, SLOW, add, is_now};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_member_takes_commands_and_reads_its_own_writes_and_others() {
@@ -59,6 +60,24 @@ async fn many_callers_at_once_are_each_answered_once() {
     assert!(seen[0] >= 1 && seen[299] <= most, "{seen:?} in {most} attempts");
     let last = group.handle(0).status().last;
     assert!(last < 250, "{last} entries for 300 commands: they did not travel together");
+}
+
+/// Of so many, some are answered during their confirmation, some in rounds on the worker, and the rest by other threads.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_slow_queries_at_once_each_get_their_own_response() {
+    const COUNTERS: u64 = 7;
+    let group = Group::start(3).await;
+    let name = |caller: u64| format!("{SLOW}-{}", caller % COUNTERS);
+    let mut values = Vec::new();
+    for counter in 0..COUNTERS {
+        values.push(write(&[group.handle(0)], add(&name(counter), 1000 + counter)).await.value);
+    }
+    for member in 0..3 {
+        let (group, name) = (&group, &name);
+        let found = join_all((0..700).map(|caller| async move { group.value(member, &name(caller)).await }));
+        let found = tokio::task::unconstrained(found).await;
+        assert!(found.chunks(values.len()).all(|found| found == values), "at {member}: {found:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

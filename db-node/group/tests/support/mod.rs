@@ -10,6 +10,9 @@ pub const BUG: &str = "bug";
 /// A query for this answers the time that it was asked at.
 pub const LOCAL_NOW: &str = "local-now";
 
+/// A query for a counter whose name begins so takes its time, as a search of a large market may.
+pub const SLOW: &str = "slow";
+
 /// While this counts anything there is maintenance to do at any local time, and none without one.
 pub const DUE_BY_CLOCK: &str = "due-by-clock";
 
@@ -80,6 +83,9 @@ impl<const VERSION: u32> StateMachine for Counters<VERSION> {
             return Ok(local_now.0.to_string().into());
         }
         let name = std::str::from_utf8(query).map_err(|_| Malformed("not text".into()))?;
+        if name.starts_with(SLOW) {
+            std::thread::sleep(std::time::Duration::from_micros(30));
+        }
         Ok(self.value(name).to_string().into())
     }
 
