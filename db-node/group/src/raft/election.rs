@@ -5,7 +5,9 @@
 //!
 //! 1. It asks all whether an election is worth while (a pre-vote). A peer agrees if it, too, finds the leader lost and if
 //!    the candidate's log is not behind its own. This changes nothing, so that a node which is cut off, and asks again and
-//!    again, disturbs nobody when it is back.
+//!    again, disturbs nobody when it is back. Peers that are ahead say so, and the candidate leaves the other steps to the one
+//!    with the most of the log: at once, whosever turn it is. It does so only once until it hears a leader again, since that
+//!    one may be unable to win.
 //! 2. With a majority it asks all to be free for it (a release): to give up their loyalty to the old leader, which openraft
 //!    would otherwise make them keep until a lease has run out.
 //! 3. With a majority it stands, and is elected by openraft's usual rules. Nothing before is needed for safety: it only
@@ -33,13 +35,13 @@ use agora_proto::raft::raft_request::Body as Request;
 use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::ServerState;
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::adoption::{self, for_nobody};
 use super::log_progress::WRITES;
 use super::log_store::LogStore;
 use super::membership::is_majority;
-use super::types::{LogId, NodeId, Vote};
+use super::types::{LogId, Membership, NodeId, Vote};
 use super::view::{SILENCE, View};
 use super::wire;
 use crate::runtime;
@@ -50,6 +52,8 @@ const TICK: Duration = Duration::from_millis(50);
 const STEP_TIMEOUT: Duration = Duration::from_millis(150);
 /// By how much later each further follower in turn begins; with a slow disk by a write.
 const TURN: Duration = Duration::from_millis(15);
+/// When a majority wants an election, the others have so long to say that they are ahead.
+const STRAGGLERS_WAIT: Duration = Duration::from_millis(5);
 /// What a follower has on its disk should be committed within this time.
 const COMMITTED_WITHIN: Duration = Duration::from_secs(1);
 /// So often patience doubles at most.
@@ -88,6 +92,8 @@ impl Election {
         let mut links = self.view.links.changes();
         // Elections that brought nobody to power, and tries that took all of their time: answers may need more.
         let (mut attempts, mut overdue) = (0, 0);
+        // Whether it has left an election to another follower since it last heard a leader.
+        let mut has_deferred = false;
         let at_first = patience(attempts);
         let mut patience = at_first;
         loop {
@@ -107,7 +113,7 @@ impl Election {
             if !self.leader_is_lost(SILENCE) && !self.commits_nothing(at_first) {
                 overdue = 0;
                 if has_lasted {
-                    patience = at_first;
+                    (patience, has_deferred) = (at_first, false);
                 }
             }
             if !self.is_due(patience) {
@@ -118,9 +124,20 @@ impl Election {
                 continue;
             }
             let (step, begun) = (STEP_TIMEOUT * 2_u32.pow(attempts.max(overdue)), Instant::now());
-            if self.is_wanted(step).await {
-                self.stand(step, || self.is_due(patience)).await;
-                attempts = (attempts + 1).min(DOUBLINGS_MAX);
+            let term = self.view.metrics().current_term;
+            match self.canvass(term + 1, step, !has_deferred).await {
+                Some(candidate) if candidate == self.view.me => {
+                    self.stand(step, || self.is_due(patience)).await;
+                    attempts = (attempts + 1).min(DOUBLINGS_MAX);
+                }
+                Some(ahead) => {
+                    has_deferred = true;
+                    tracing::info!(%ahead, "asking a follower with more of the log to stand");
+                    // It answers when it has tried. What has come of that shows in the next round.
+                    let wish = Request::TakeOver(pb::TakeOver { term });
+                    let _ = timeout(step, self.view.links.request(ahead, wish)).await;
+                }
+                None => {}
             }
             if begun.elapsed() >= step {
                 overdue = (overdue + 1).min(OVERDUE_MAX);
@@ -185,11 +202,32 @@ impl Election {
         TURN.max(self.log.progress().slowness() / WRITES) * u32::try_from(turn).unwrap_or(0)
     }
 
-    /// Asks whether an election is worth while.
-    async fn is_wanted(&self, limit: Duration) -> bool {
-        let last = self.log.last().map(wire::log_id_to_pb);
-        let (candidate, term) = (self.view.me.to_bits(), self.view.metrics().current_term + 1);
-        self.ask_all(Request::PreVote(pb::PreVote { candidate, term, last }), limit).await
+    /// Asks whether an election for a term is worth while, and returns who should stand if it is: this node, unless it defers to one that is ahead.
+    async fn canvass(&self, term: u64, limit: Duration, defers: bool) -> Option<NodeId> {
+        let (me, last) = (self.view.me, self.log.last());
+        let question = pb::PreVote { candidate: me.to_bits(), term, last: last.map(wire::log_id_to_pb) };
+        let membership = self.view.metrics().membership_config.membership().clone();
+        let mut replies = self.ask_others(&membership, &Request::PreVote(question), limit);
+        let (mut agreed, mut best, mut until) = (BTreeSet::from([me]), (last, me), None);
+        loop {
+            let next = if is_majority(&membership, &agreed) {
+                let until = *until.get_or_insert_with(|| Instant::now() + STRAGGLERS_WAIT);
+                let Ok(Some(next)) = timeout_at(until, replies.next()).await else { return Some(best.1) };
+                next
+            } else {
+                replies.next().await?
+            };
+            let (voter, Some(Reply::PreVote(reply))) = next else { continue };
+            let ahead = reply.ahead.map(wire::log_id).filter(|_| defers);
+            if reply.granted || ahead.is_some() {
+                agreed.insert(voter);
+                best = if ahead > best.0 { (ahead, voter) } else { best };
+            } else if reply.removed {
+                self.view.note_removal();
+            } else {
+                self.catch_up(reply.vote).await;
+            }
+        }
     }
 
     /// Asks all to be free for this node, and then for their votes. Waits until somebody is elected, but not for long.
@@ -236,29 +274,36 @@ impl Election {
     /// Asks all voters, and returns whether a majority agrees.
     async fn ask_all(&self, request: Request, limit: Duration) -> bool {
         let membership = self.view.metrics().membership_config.membership().clone();
-        let ask = |voter: NodeId| {
-            let (links, request) = (self.view.links.clone(), request.clone());
-            async move { (voter, timeout(limit, links.request(voter, request)).await) }
-        };
-        let others: BTreeSet<NodeId> =
-            membership.voter_ids().filter(|voter| *voter != self.view.me).collect();
-        let mut replies: FuturesUnordered<_> = others.into_iter().map(ask).collect();
+        let mut replies = self.ask_others(&membership, &request, limit);
         let mut agreed = BTreeSet::from([self.view.me]);
         while !is_majority(&membership, &agreed) {
             let Some((voter, reply)) = replies.next().await else { return false };
             match reply {
-                Ok(Ok(Reply::PreVote(reply) | Reply::Release(reply))) if reply.granted => {
+                Some(Reply::Release(reply)) if reply.granted => {
                     agreed.insert(voter);
                 }
-                Ok(Ok(Reply::ConfirmLeader(reply))) if reply.confirmed => {
+                Some(Reply::ConfirmLeader(reply)) if reply.confirmed => {
                     agreed.insert(voter);
                 }
-                Ok(Ok(Reply::PreVote(reply))) if reply.removed => self.view.note_removal(),
-                Ok(Ok(Reply::PreVote(reply) | Reply::Release(reply))) => self.catch_up(reply.vote).await,
+                Some(Reply::Release(reply)) => self.catch_up(reply.vote).await,
                 _ => {}
             }
         }
         true
+    }
+
+    /// The replies of the other voters as they come; none of those that can't be reached in time.
+    fn ask_others(
+        &self,
+        membership: &Membership,
+        request: &Request,
+        limit: Duration,
+    ) -> FuturesUnordered<impl Future<Output = (NodeId, Option<Reply>)> + use<>> {
+        let ask = |voter: NodeId| {
+            let (links, request) = (self.view.links.clone(), request.clone());
+            async move { (voter, timeout(limit, links.request(voter, request)).await.ok().and_then(Result::ok)) }
+        };
+        membership.voter_ids().filter(|voter| *voter != self.view.me).map(ask).collect()
     }
 
     /// Raises this node's vote to a term that a peer has seen, so that the next election is for a term that can be won.
@@ -279,13 +324,22 @@ impl Election {
         let candidate = NodeId::from(request.candidate);
         let asked = Vote::new(request.term, candidate);
         let mine = self.view.metrics().vote;
-        let granted = candidate != self.view.me
-            && !self.view.leads()
-            && self.leader_is_lost(SILENCE)
-            && request.last.map(wire::log_id) >= self.log.last()
-            && asked >= mine;
-        let removed = self.knows_of_removal(candidate, request.last.map(wire::log_id));
-        pb::PreVoteReply { granted, vote: Some(wire::vote_to_pb(mine)), removed }
+        let (its_last, last) = (request.last.map(wire::log_id), self.log.last());
+        let is_wanted =
+            candidate != self.view.me && !self.view.leads() && self.leader_is_lost(SILENCE) && asked >= mine;
+        let removed = self.knows_of_removal(candidate, its_last);
+        // With a slow disk it would not be elected in time, and in another term it would not stand.
+        let could_stand = self.may_stand()
+            && self.log.progress().slowness() <= STEP_TIMEOUT
+            && self.log.progress().stuck_for() <= TURN
+            && request.term.checked_sub(1) == Some(mine.leader_id().term);
+        let ahead = last.filter(|_| is_wanted && its_last < last && !removed && could_stand);
+        pb::PreVoteReply {
+            granted: is_wanted && its_last >= last,
+            vote: Some(wire::vote_to_pb(mine)),
+            removed,
+            ahead: ahead.map(wire::log_id_to_pb),
+        }
     }
 
     /// Whether a node is no member any more by something that was committed after all that it has in its log.
@@ -308,10 +362,10 @@ impl Election {
         let may_be = candidate != self.view.me && request.term <= wire::TERM_MAX;
         let granted = may_be && free && (asked == mine || (asked > mine && self.adopt(asked).await));
         let vote = Some(wire::vote_to_pb(self.view.metrics().vote));
-        pb::PreVoteReply { granted, vote, removed: false }
+        pb::PreVoteReply { granted, vote, removed: false, ahead: None }
     }
 
-    /// Follows the leader's wish that this node lead in its place.
+    /// Follows the wish of the leader, or of a candidate that is behind, that this node lead in its place.
     pub(crate) async fn take_over(&self, request: pb::TakeOver) {
         // A wish from an earlier term has come too late.
         let is_due = || self.may_stand() && self.view.metrics().current_term == request.term;

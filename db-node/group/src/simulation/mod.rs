@@ -31,6 +31,7 @@ pub(crate) mod machine;
 mod network;
 mod receipts;
 mod shortcuts;
+mod succession;
 mod tests;
 mod warnings;
 mod world;

@@ -45,6 +45,8 @@ struct State {
     services: BTreeMap<usize, PeerService>,
     /// From whom to whom nothing gets.
     cut: BTreeSet<(usize, usize)>,
+    /// Whose requests get nowhere, though their replies do.
+    muzzled: BTreeSet<usize>,
     day: usize,
     /// What each message takes besides.
     distance: Duration,
@@ -83,6 +85,11 @@ impl Network {
 
     pub(super) fn cut(&self, from: usize, to: usize) {
         self.0.lock().cut.insert((from, to));
+    }
+
+    /// From now on a member can be called, but can call nobody.
+    pub(super) fn muzzle(&self, at: usize) {
+        self.0.lock().muzzled.insert(at);
     }
 
     pub(super) fn mend(&self) {
@@ -154,7 +161,7 @@ impl Dial for From {
             let broken = CancellationToken::new();
             let (to_service, arriving) = mpsc::channel(QUEUE);
             let (to_link, replies) = mpsc::channel(QUEUE);
-            let there = Pipe { network: network.clone(), from, to, broken: broken.clone() };
+            let there = Pipe { network: network.clone(), from, to, asks: true, broken: broken.clone() };
             let tap = Arc::new(Mutex::new(Tap::default()));
             let (asking, state) = (Arc::clone(&tap), Arc::clone(&network.0));
             let carried = move |request| {
@@ -164,7 +171,8 @@ impl Dial for From {
             executor::spawn_on(None, there.carry(requests, to_service, carried, Message::encoded_len));
             let answer = async move { service.answer(ReceiverStream::new(arriving)) };
             let answers = executor::spawn_on(Some(to), answer);
-            let back = Pipe { network: network.clone(), from: to, to: from, broken: broken.clone() };
+            let back =
+                Pipe { network: network.clone(), from: to, to: from, asks: false, broken: broken.clone() };
             executor::spawn_on(None, async move {
                 if let Ok(answers) = answers.await {
                     let state = Arc::clone(&back.network.0);
@@ -191,6 +199,8 @@ struct Pipe {
     network: Network,
     from: usize,
     to: usize,
+    /// It carries the requests.
+    asks: bool,
     broken: CancellationToken,
 }
 
@@ -220,6 +230,9 @@ impl Pipe {
         bytes: fn(&A) -> usize,
     ) {
         while let Some(first) = from.recv().await {
+            if self.asks && self.network.0.lock().muzzled.contains(&self.from) {
+                continue;
+            }
             let mut together = vec![first];
             while let Ok(next) = from.try_recv() {
                 together.push(next);
