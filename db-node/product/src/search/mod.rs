@@ -113,12 +113,19 @@ impl SearchIndex {
     }
 
     /// The members of all lists, and which items they are, in a fixed order. How a list keeps them depends on its history.
+    /// Tags that would mislead a search are among them, too; a sound index has none.
     pub fn records(&self) -> impl Iterator<Item = Record> + '_ {
         let mut categories: Vec<_> = self.categories.iter().collect();
         categories.sort_unstable_by_key(|(category, _)| *category);
         let categories = categories.into_iter().map(|(category, list)| list.record(&category.to_be_bytes()));
-        let keywords =
-            self.keywords.sorted().into_iter().map(|(keyword, list)| list.record(keyword.as_bytes()));
+        let tag_of = |created| self.items.get(&created).map(|key| Tag::of(key.category));
+        let keywords = self.keywords.sorted().into_iter().flat_map(move |(keyword, list)| {
+            let mistagged = list.mistagged(tag_of).map(|created| Record {
+                key: keyword.as_bytes().to_vec().into(),
+                value: created.to_be_bytes().to_vec().into(),
+            });
+            std::iter::once(list.record(keyword.as_bytes())).chain(mistagged)
+        });
         let items = self.items.iter().map(|(created, item)| Record {
             key: created.to_be_bytes().to_vec().into(),
             value: [u64::from(item.category), item.number].map(u64::to_be_bytes).concat().into(),

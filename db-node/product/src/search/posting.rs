@@ -259,6 +259,16 @@ impl Posting {
         Record { key: key.to_vec().into(), value: members.into() }
     }
 
+    /// The packed members whose tags are not what they should be. Which members have tags depends on the list's history; that none has a
+    /// wrong one does not.
+    pub fn mistagged(&self, tag_of: impl Fn(u64) -> Option<Tag>) -> impl Iterator<Item = u64> {
+        let bases = self.chunks.iter().flat_map(|chunk| std::iter::repeat_n(chunk.base, chunk.packed_len()));
+        let members = bases.zip(&self.packed).map(|(base, low)| join(base, *low)).enumerate();
+        members
+            .filter(move |(at, created)| self.tags.get(*at).copied() != tag_of(*created))
+            .map(|(_, created)| created)
+    }
+
     /// Calls `visit` for each number below `before`, from the highest on, until it returns false.
     pub fn descend(&self, before: Option<u64>, mut visit: impl FnMut(u64) -> bool) {
         let (start, low) = before.map_or((u64::MAX, None), |before| {

@@ -9,7 +9,8 @@ use super::members::CHUNK;
 use super::posting::{Posting, Tag};
 use super::ranked::{Match, best};
 use super::scan::Scratch;
-use super::tagged;
+use super::{SearchIndex, tagged};
+use crate::item::ItemKey;
 
 /// Creation numbers are below this: two chunks and a bit, with a chunk that nothing is in.
 const NUMBERS: u64 = 2 * CHUNK + 5_000;
@@ -143,5 +144,26 @@ proptest! {
         if let Some((tag, within)) = category.map(Tag::of).zip(within.as_ref()) {
             prop_assert_eq!(tagged::best(tag, |created| within.contains(created), &postings, after, most), Some(expected));
         }
+    }
+}
+
+#[test]
+fn a_wrong_tag_shows_in_the_records_and_a_list_s_history_does_not() {
+    let members = || (1..=120).chain([GAP, GAP + 1]);
+    let records = |list: Posting| {
+        let mut index = SearchIndex::default();
+        index.items.extend(members().map(|number| (number, ItemKey { category: 7, number })));
+        index.keywords.insert("lamp".into(), list);
+        index.records().collect::<Vec<_>>()
+    };
+    let with_wrong =
+        |wrong| members().map(|created| (created, Tag::of(7 + u32::from(created == wrong)))).collect();
+    let sound = records(Posting::of(with_wrong(0)));
+    // Its first chunk has been too large to be packed, and is not yet small enough to be packed again.
+    let mut shrunk = Posting::of(members().chain(121..200).map(|created| (created, Tag::of(7))).collect());
+    (121..200).for_each(|created| shrunk.remove(created, |_| Tag::of(7)));
+    assert_eq!(records(shrunk), sound);
+    for wrong in [1, 120, GAP + 1] {
+        assert_ne!(records(Posting::of(with_wrong(wrong))), sound, "the tag of {wrong}");
     }
 }
