@@ -25,7 +25,7 @@ use agora_proto::database::status_reply::Group;
 use agora_proto::database::{Call, Reply, call, reply};
 use agora_proto::product;
 use futures::future::join_all;
-use nodes::items::{item, register_item, registration};
+use nodes::items::{UNITS, item, register_item, registration};
 use nodes::links::{Cut, Links};
 use nodes::{Nodes, PATIENCE, chosen_log, deadline, limits, seed};
 use parking_lot::Mutex;
@@ -133,8 +133,11 @@ impl Writers {
         let acknowledged = self.check(0).await;
         let query = product::Query { body: Some(product::query::Body::GetTotals(product::GetTotals {})) };
         match self.database.query(&query, deadline()).await.unwrap().body {
-            // However often a write was refused and sent again on its way.
-            Some(product::response::Body::Totals(totals)) => assert_eq!(totals.items, acknowledged as u64),
+            // However often a write was refused and sent again on its way. One that happened twice has added to its own item.
+            Some(product::response::Body::Totals(totals)) => {
+                let items = acknowledged as u64;
+                assert_eq!((totals.items, totals.units_listed), (items, items * UNITS));
+            }
             other => panic!("{other:?}"),
         }
     }

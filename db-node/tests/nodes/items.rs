@@ -7,6 +7,9 @@ use agora_proto::product;
 use super::accounts::idempotency;
 use super::deadline;
 
+/// So many of each item are registered.
+pub const UNITS: u64 = 2;
+
 pub fn registration(seller_id: u64, name: &str) -> product::Command {
     let item = product::RegisterItem {
         seller_id,
@@ -14,7 +17,7 @@ pub fn registration(seller_id: u64, name: &str) -> product::Command {
         category: 3,
         condition: product::Condition::New.into(),
         price_cents: 500,
-        quantity: 2,
+        quantity: UNITS,
         keywords: vec!["all".into(), format!("{} long", name.len())],
     };
     let body = Some(product::command::Body::RegisterItem(item));
