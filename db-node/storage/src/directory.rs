@@ -50,22 +50,20 @@ impl Directory {
     ) -> Result<Directory, StorageError> {
         let path = path.as_ref();
         fs::create_dir_all(path).map_err(StorageError::io(path, "create the directory"))?;
-        let found = identity::read(path)?;
-        if found.is_none() {
-            refuse_strangers(path)?;
-        }
-        if let Some(found) = &found
-            && found.identity != *identity
-        {
-            return Err(StorageError::Foreign {
+        let read_own = || match identity::read(path)? {
+            Some(found) if found.identity != *identity => Err(StorageError::Foreign {
                 directory: path.to_owned(),
-                found: Box::new(found.identity.clone()),
+                found: Box::new(found.identity),
                 wanted: Box::new(identity.clone()),
-            });
+            }),
+            found => Ok(found),
+        };
+        if read_own()?.is_none() {
+            refuse_strangers(path)?;
         }
         let held = Arc::new(lock(path)?);
         // Read again: another process may have created it while this one waited for nothing but the lock.
-        match identity::read(path)? {
+        match read_own()? {
             Some(found) if found.phase == Phase::Complete => Self::open_existing(held, found, medium),
             _ => Self::create(held, identity, medium),
         }
