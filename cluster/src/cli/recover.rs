@@ -47,7 +47,11 @@ pub async fn recover(args: RecoverArgs) -> anyhow::Result<ExitCode> {
         // Given a second time they do nothing: without a directory a node would take itself for a new one.
         out::line(&format!("  [ -d {new} ] && {{ [ ! -e {own} ] || mv {own} {lost}; }} && mv {new} {own}"));
     }
-    out::line("\nand start them again. Whatever is left of the old nodes is not let in any more.");
+    out::line(
+        "\nand start them again. Whatever is left of the old nodes is not let in any more.\n\
+         A directory at which a disk is mounted can't be moved: move away what it holds, or mount an empty disk, \
+         and then `cp -a NEW/. OWN && sync`.",
+    );
     Ok(ExitCode::SUCCESS)
 }
 
