@@ -1,25 +1,19 @@
-//! Tells a program which commit it is built from, for its reports. Without git, or outside of a clone, it does not know.
-//!
-//! This is the build script of the package `chaos`, too. It runs in the folder of the package that is built.
+//! Records the commit that `agora`, `cluster` or `chaos` is built from. Outside a git checkout it is unknown.
 
 use std::path::Path;
 use std::process::Command;
 
-/// All that is compiled into the program. Only commits that changed any of it count: with another one the program stays the same,
-/// and a benchmark of several sittings can go on.
-const SOURCES: [&str; 8] = [
-    ".",
-    "../Cargo.lock",
-    "../Cargo.toml",
-    "../clients",
-    "../cluster",
-    "../db-node",
-    "../frontends",
-    "../proto",
-];
+/// What all three programs are built from, relative to the workspace.
+const SHARED: [&str; 7] = ["Cargo.lock", "Cargo.toml", "clients", "cluster", "db-node", "frontends", "proto"];
 
 fn main() {
-    for source in SOURCES {
+    let (root, own): (&str, &[&str]) = match env!("CARGO_PKG_NAME") {
+        "agora" => (".", &["chaos", "src"]),
+        "chaos" => ("..", &["chaos"]),
+        _ => ("..", &[]),
+    };
+    let sources: Vec<String> = SHARED.iter().chain(own).map(|source| format!("{root}/{source}")).collect();
+    for source in &sources {
         println!("cargo:rerun-if-changed={source}");
     }
     // A line is added to it with every commit.
@@ -27,14 +21,17 @@ fn main() {
     if let Some(log) = log.filter(|log| Path::new(log).exists()) {
         println!("cargo:rerun-if-changed={log}");
     }
-    if let Some(commit) = git(&["log", "-1", "--format=%h", "--abbrev=12", "--"], &SOURCES) {
-        let changed = git(&["diff", "--name-only", "HEAD", "--"], &SOURCES);
-        println!("cargo:rustc-env=AGORA_COMMIT={commit}{}", if changed.is_some() { "-dirty" } else { "" });
+    let dirty = if git(&["diff", "--name-only", "HEAD", "--"], &sources).is_some() { "-dirty" } else { "" };
+    // Reports name the last commit that changed the program, so that `bench --resume` survives other commits.
+    if let Some(commit) = git(&["log", "-1", "--format=%h", "--abbrev=12", "--"], &sources) {
+        println!("cargo:rustc-env=AGORA_COMMIT={commit}{dirty}");
     }
+    let head = git(&["rev-parse", "--short=12", "HEAD"], &[]).unwrap_or_else(|| "unknown".to_owned());
+    println!("cargo:rustc-env=AGORA_VERSION={} (commit {head}{dirty})", env!("CARGO_PKG_VERSION"));
 }
 
 /// What git says, if it says anything.
-fn git(arguments: &[&str], paths: &[&str]) -> Option<String> {
+fn git(arguments: &[&str], paths: &[String]) -> Option<String> {
     let output = Command::new("git").args(arguments).args(paths).output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?.trim().to_owned();
     (output.status.success() && !text.is_empty()).then_some(text)

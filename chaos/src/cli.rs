@@ -264,7 +264,18 @@ fn create(path: &Path) -> anyhow::Result<File> {
 
 /// Runs the command line of this program.
 pub fn run() -> ExitCode {
-    let command = Arguments::parse().command;
+    run_from(std::env::args_os())
+}
+
+/// The command line's definition, for help and completions.
+#[must_use]
+pub fn command() -> clap::Command {
+    <Arguments as clap::CommandFactory>::command()
+}
+
+/// Runs a command line whose first word is the program's name.
+pub fn run_from(args: impl IntoIterator<Item = std::ffi::OsString>) -> ExitCode {
+    let command = Arguments::parse_from(args).command;
     // The timeline is what people look at; who wants the log as well asks for it.
     if std::env::var_os("AGORA_LOG").is_some() {
         agora_process::init_logging();

@@ -17,4 +17,4 @@ mod say;
 pub mod subject;
 pub mod workload;
 
-pub use cli::run;
+pub use cli::{command, run, run_from};

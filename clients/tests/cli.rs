@@ -1,16 +1,12 @@
 //! The programs `buyer` and `seller` as people run them: exit codes, what is printed where, the session that is remembered,
 //! and the shell. Servers are real ones on the loopback, scripted by each test.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::process::{Output, Stdio};
 
+use crate::support::{Refusing, Server, Step};
 use serde_json::Value;
-use support::{Refusing, Server, Step};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};

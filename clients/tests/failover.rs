@@ -1,18 +1,14 @@
 //! What the client library does when frontends refuse connections, hang, close, stumble, or ask for patience. Servers are
 //! real ones on the loopback, scripted by each test.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::support::{Refusing, Seen, Server, Step};
 use agora_clients::model::{Card, Condition, NewAccount, NewItem, Page, Search, Vote};
 use agora_clients::{BuyerClient, Cents, ClientOptions, Error, SellerClient, Start};
 use agora_proto::Purpose;
 use serde_json::json;
-use support::{Refusing, Seen, Server, Step};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 

@@ -1,9 +1,5 @@
 //! The shell at a terminal, as people use it: what it shows, what it completes, and what it remembers.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::fs::File;
 use std::io::{Read, Write};
 use std::path::Path;
@@ -11,8 +7,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use crate::support::{Server, Step};
 use nix::pty::{Winsize, openpty};
-use support::{Server, Step};
 
 const LOGIN: &str = r#"{"token":"t-9","buyer_id":7,"idle_timeout_s":300}"#;
 const CART: &str = r#"{"lines":[{"item_id":"3-17","name":"Lamp","price":"19.99","quantity":2,"available":5}],

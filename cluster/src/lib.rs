@@ -25,7 +25,7 @@ mod process;
 mod status;
 mod verify;
 
-pub use cli::run;
+pub use cli::{command, run, run_matches};
 pub use cluster::{Cluster, GRACE, Moved, Removed};
 pub use control::{ControlError, RunningCluster, Server as ControlServer, serve as serve_control};
 pub use cores::Cores;

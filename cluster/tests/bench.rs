@@ -1,20 +1,12 @@
 //! The benchmarks that break a cluster, in their short forms.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-#[allow(dead_code, reason = "each test program uses a part of it")]
-mod common;
-#[allow(dead_code, reason = "each test program uses a part of it")]
-#[path = "common/tool.rs"]
-mod tool;
-
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use common::{PROGRAM, text};
+use crate::common::{PROGRAM, text};
+use crate::tool::Tool;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
-use tool::Tool;
 
 fn bench(args: &[&str]) -> Value {
     let (is_success, report) = judged(args);

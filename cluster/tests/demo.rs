@@ -1,13 +1,8 @@
 //! The demonstration, as a newcomer runs it.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-#[allow(dead_code, reason = "each test program uses a part of it")]
-mod common;
-
 use std::process::{Command, Stdio};
 
-use common::{PROGRAM, cluster, text};
+use crate::common::{PROGRAM, cluster, text};
 
 #[test]
 fn the_demonstration_tells_its_story_keeps_every_promise_and_leaves_nothing_behind() {

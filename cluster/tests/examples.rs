@@ -1,7 +1,5 @@
 //! The examples are what they claim to be.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
 use std::path::Path;
 
 use agora_process::ClusterFile;

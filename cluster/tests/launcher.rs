@@ -1,23 +1,18 @@
 //! The launcher with a small real cluster: started, steered, stopped; and nothing is left behind.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-#[allow(dead_code, reason = "each test program uses a part of it")]
-mod common;
-
 use std::net::TcpListener;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
-use agora_clients::model::NewAccount;
-use agora_clients::{BuyerClient, ClientOptions};
-use agora_cluster::{Cluster, Condition, Life, StartOptions};
-use common::{
+use crate::common::{
     Launcher, PATIENCE, PROGRAM, alive, all_hold_the_same, cluster, done, gone_within, ready, refused,
     replace, restart, small_cluster, small_cluster_of, small_cluster_with, stands_still, status_of, text,
     until, write,
 };
+use agora_clients::model::NewAccount;
+use agora_clients::{BuyerClient, ClientOptions};
+use agora_cluster::{Cluster, Condition, Life, StartOptions};
 use nix::sys::signal::Signal;
 
 #[test]

@@ -1,24 +1,19 @@
 //! A database whose nodes are added, removed and replaced while it is written to, with real processes.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-#[allow(dead_code, reason = "each test program uses a part of it")]
-mod common;
-
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use crate::common::{
+    Launcher, PATIENCE, all_hold_the_same, cluster, done, processes, ready, refused, remove, replace,
+    restart, small_cluster_of, status_of, text, until, write,
+};
 use agora_clients::model::{Condition, NewAccount, NewItem, Page};
 use agora_clients::{Cents, ClientOptions, ItemId, SellerClient};
 use agora_process::ClusterFile;
 use agora_storage::{Directory, Identity, KeyValue};
-use common::{
-    Launcher, PATIENCE, all_hold_the_same, cluster, done, processes, ready, refused, remove, replace,
-    restart, small_cluster_of, status_of, text, until, write,
-};
 use nix::sys::signal::Signal;
 
 /// A seller who puts one more unit of an item on sale and looks how many there are, again and again, until told to stop.

@@ -1,11 +1,6 @@
 //! Database nodes that move to other addresses while the cluster serves, with real processes: who looks for them follows, nothing is
 //! lost, and what was left of them does no harm.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-#[allow(dead_code, reason = "each test program uses a part of it")]
-mod common;
-
 use std::fs::File;
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::process::CommandExt;
@@ -16,13 +11,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use agora_clients::model::{Condition, NewAccount, NewItem};
-use agora_clients::{BuyerClient, Cents, ClientOptions, ItemId, SellerClient};
-use agora_process::ClusterFile;
-use common::{
+use crate::common::{
     Launcher, PROGRAM, all_hold_the_same, cluster, done, ready, refused, replace, restart, small_cluster,
     small_cluster_of, status_of, text, until, write,
 };
+use agora_clients::model::{Condition, NewAccount, NewItem};
+use agora_clients::{BuyerClient, Cents, ClientOptions, ItemId, SellerClient};
+use agora_process::ClusterFile;
 use nix::sys::signal::Signal;
 
 /// An address of this machine that nobody else takes.

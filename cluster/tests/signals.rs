@@ -1,24 +1,17 @@
 //! Commands that start processes, told to stop once, twice, early and late: they leave nothing behind.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-#[allow(dead_code, reason = "each test program uses a part of it")]
-mod common;
-#[path = "common/tool.rs"]
-mod tool;
-
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use crate::common::{PROGRAM, small_cluster, write};
+use crate::tool::{Tool, told_to_hurry};
 use agora_clients::model::{Condition, NewAccount, NewItem};
 use agora_clients::{BuyerClient, Cents, ClientOptions, SellerClient};
 use agora_process::ClusterFile;
-use common::{PROGRAM, small_cluster, write};
 use nix::sys::signal::Signal;
-use tool::{Tool, told_to_hurry};
 
 const INTERRUPTED: Option<i32> = Some(130);
 /// On a busy machine 19 processes may need more time than a newcomer has patience for.

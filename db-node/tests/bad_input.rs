@@ -1,12 +1,12 @@
 //! What is no call, no message of a peer or too large, at the ports of real nodes: it gets its error and changes nothing.
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
-
-mod garbage;
-mod nodes;
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use crate::garbage::{Call, Garbage, PIPELINE};
+use crate::nodes::accounts::{buyer, create_buyer};
+use crate::nodes::items::{item, register_item};
+use crate::nodes::{Nodes, deadline};
 use agora_customer::CustomerDb;
 use agora_db_client::{Database, Options, Schema};
 use agora_machine::StateMachine;
@@ -18,10 +18,6 @@ use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::raft::raft_peer_client::RaftPeerClient;
 use agora_proto::raft::{raft_reply, raft_request};
 use agora_proto::{broadcast, database, raft};
-use garbage::{Call, Garbage, PIPELINE};
-use nodes::accounts::{buyer, create_buyer};
-use nodes::items::{item, register_item};
-use nodes::{Nodes, deadline};
 use prost::Message;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -40,7 +36,7 @@ const TOO_LARGE: usize = (64 << 20) + 1;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn garbage_at_customer_nodes_changes_nothing_and_they_go_on() {
-    let mut random = StdRng::seed_from_u64(nodes::seed());
+    let mut random = StdRng::seed_from_u64(crate::nodes::seed());
     let mut nodes = Nodes::new(3, 1);
     nodes.start_all();
     let members = Nodes::addresses(&nodes.file.customer);
@@ -97,7 +93,7 @@ async fn garbage_at_customer_nodes_changes_nothing_and_they_go_on() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn garbage_at_product_nodes_changes_nothing_and_they_go_on() {
-    let mut random = StdRng::seed_from_u64(nodes::seed());
+    let mut random = StdRng::seed_from_u64(crate::nodes::seed());
     let mut nodes = Nodes::new(1, 3);
     nodes.start_all();
     let members = Nodes::addresses(&nodes.file.product);

@@ -1,17 +1,14 @@
 //! What real customer nodes survive: kill -9 of any two, of the next owner, of a coordinator at its work, of all; a pause; a full disk;
 //! a data directory that is deleted under a node at work.
 //! Each time nothing acknowledged is lost, writes go on, and in the end all replicas hold the same.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
-
-mod nodes;
 
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use crate::nodes::accounts::Writers;
+use crate::nodes::{Nodes, deadline, limits, seed};
 use agora_process::Role;
-use nodes::accounts::Writers;
-use nodes::{Nodes, deadline, limits, seed};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};

@@ -1,21 +1,18 @@
 //! Real product nodes whose leader dies, is told to stop, or is paused, and one that loses its disk.
 //!
 //! How long writes wait is printed, and bounded if it is measured often enough: `AGORA_ROUNDS=20 cargo test --release -p
-//! agora-db-node --test leaders -- --nocapture --test-threads=1`.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
-
-mod nodes;
+//! agora-db-node leaders:: -- --nocapture --test-threads=1`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::nodes::items::register_item;
+use crate::nodes::{Nodes, chosen_log, deadline};
 use agora_db_client::{CallError, Database, Options, Product};
 use agora_process::{LogStore, Role};
 use agora_proto::product;
 use futures::future::join_all;
-use nodes::items::register_item;
-use nodes::{Nodes, chosen_log, deadline};
 use tokio::task::JoinHandle;
 
 /// Set to how often it shall be measured.

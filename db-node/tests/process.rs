@@ -1,17 +1,14 @@
 //! Real node processes: they serve, survive kill -9 one by one and all at once, stop when told, and refuse to start wrongly.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
-
-mod nodes;
 
 use std::net::TcpListener;
 use std::process::Output;
 use std::time::{Duration, Instant};
 
+use crate::nodes::accounts::{buyer, create_buyer};
+use crate::nodes::items::register_item;
+use crate::nodes::{Nodes, deadline};
 use agora_process::Role;
 use agora_storage::{Directory, Identity, LogBatch};
-use nodes::accounts::{buyer, create_buyer};
-use nodes::items::register_item;
-use nodes::{Nodes, deadline};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_acknowledged_survives_kill_9_of_one_and_of_all() {

@@ -7,15 +7,15 @@
 //!
 //! Every other node keeps its log in sled; with `AGORA_PRODUCT_LOG=sled` or `files` all keep it there. With `AGORA_WAIT_MAX=10`
 //! a test fails if a client has waited for longer than so many seconds.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
-
-mod nodes;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::nodes::items::{UNITS, item, register_item, registration};
+use crate::nodes::links::{Cut, Links};
+use crate::nodes::{Nodes, PATIENCE, chosen_log, deadline, limits, seed};
 use agora_db_client::{Database, Options, Product};
 use agora_process::{Endpoint, LogStore, Role};
 use agora_proto::common::ItemId;
@@ -25,9 +25,6 @@ use agora_proto::database::status_reply::Group;
 use agora_proto::database::{Call, Reply, call, reply};
 use agora_proto::product;
 use futures::future::join_all;
-use nodes::items::{UNITS, item, register_item, registration};
-use nodes::links::{Cut, Links};
-use nodes::{Nodes, PATIENCE, chosen_log, deadline, limits, seed};
 use parking_lot::Mutex;
 use prost::Message;
 use rand::rngs::StdRng;

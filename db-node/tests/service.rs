@@ -1,19 +1,15 @@
 //! The gRPC service in front of a scripted group: pipelining, bounds, bad input, draining.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod garbage;
-mod support;
 
 use std::time::Duration;
 
+use crate::garbage::{Garbage, PIPELINE};
+use crate::support::Scripted;
 use agora_group::Failure;
 use agora_proto::database::failure::Kind;
 use agora_proto::database::{Call, Reply, StatusRequest, call, reply};
 use agora_proto::limits::COMMAND_BYTES;
-use garbage::{Garbage, PIPELINE};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use support::Scripted;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
@@ -173,7 +169,7 @@ async fn garbage_on_the_port_harms_nobody_else() {
     let mut group = Scripted::start(100).await;
     let mut stream = Stream::open(&group).await;
     for (round, garbage) in (0..40).zip(Garbage::ALL.into_iter().cycle()) {
-        garbage::Call::of(PIPELINE).go_wrong(garbage, group.address, &mut random).await;
+        crate::garbage::Call::of(PIPELINE).go_wrong(garbage, group.address, &mut random).await;
         stream.command(round, "x").await;
         group.answer_next("").await;
         assert_eq!(stream.reply().await, (round, Ok("x".into())));

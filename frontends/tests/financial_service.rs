@@ -1,7 +1,6 @@
 //! The financial service as its clients find it: a real service on a free port, with its ledger in a directory.
 
 // The lint spares tests, but not what tests share.
-#![allow(clippy::unwrap_used)]
 
 use std::net::SocketAddr;
 use std::path::Path;

@@ -35,3 +35,15 @@ pub fn buyer_main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
 pub fn seller_main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     run::main::<Seller>(args)
 }
+
+/// The definition of `buyer`'s command line, for help and completions.
+#[must_use]
+pub fn buyer_command() -> clap::Command {
+    run::command::<Buyer>()
+}
+
+/// The definition of `seller`'s command line, for help and completions.
+#[must_use]
+pub fn seller_command() -> clap::Command {
+    run::command::<Seller>()
+}

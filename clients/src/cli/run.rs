@@ -28,13 +28,16 @@ use crate::{Client, Error};
 /// After so long without an answer a person wonders.
 const TAKES_LONG: Duration = Duration::from_secs(2);
 
+pub(super) fn command<P: Program>() -> clap::Command {
+    let texts = P::TEXTS;
+    let command = Arguments::<P::Command>::command().name(texts.name).about(texts.about);
+    with_negative_numbers(command.after_help(texts.examples).after_long_help(long_help::<P>()))
+}
+
 pub(super) fn main<P: Program>(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let texts = P::TEXTS;
-    let command = Arguments::<P::Command>::command().name(texts.name).bin_name(texts.name).about(texts.about);
-    let command = command.after_help(texts.examples).after_long_help(long_help::<P>());
-    let command = with_negative_numbers(command);
     let args: Vec<OsString> = args.into_iter().collect();
-    let matches = command.try_get_matches_from(&args);
+    let matches = command::<P>().try_get_matches_from(&args);
     let arguments = match matches.and_then(|matches| Arguments::<P::Command>::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,
         Err(error) => return ExitCode::from(usage::tell(&error, &texts, usage::wants_json(&args))),

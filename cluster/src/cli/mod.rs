@@ -5,6 +5,7 @@ mod demo;
 mod init;
 pub(crate) mod out;
 mod recover;
+mod serve;
 mod status;
 mod steer;
 mod up;
@@ -16,7 +17,7 @@ use std::time::Duration;
 
 use agora_process::{Role, Shutdown};
 use anyhow::Context;
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use tracing_subscriber::EnvFilter;
 
 use crate::control::{self, Request};
@@ -86,6 +87,8 @@ enum Command {
     Bench(bench::BenchCommand),
     /// Print a cluster file to start from, for one machine or for several.
     Init(init::InitArgs),
+    /// Run one server process of a cluster file in the foreground.
+    Serve(serve::ServeArgs),
 }
 
 #[derive(Debug, Args)]
@@ -180,7 +183,18 @@ fn interrupted() -> ExitCode {
 
 /// Runs the command line of this program.
 pub fn run() -> ExitCode {
-    let cli = Cli::parse();
+    run_matches(&command().get_matches())
+}
+
+/// The cluster commands, for a program that adds its own.
+#[must_use]
+pub fn command() -> clap::Command {
+    Cli::command()
+}
+
+/// Runs what [`command`] has parsed.
+pub fn run_matches(matches: &ArgMatches) -> ExitCode {
+    let cli = Cli::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
     init_logging();
     // Each client of a benchmark has connections of its own.
     agora_process::raise_open_files();
@@ -257,13 +271,12 @@ async fn execute(command: Command) -> anyhow::Result<ExitCode> {
         Command::Demo(args) => demo::demo(args).await,
         Command::Bench(command) => bench::bench(command).await,
         Command::Init(args) => init::init(&args),
+        Command::Serve(args) => serve::serve(&args),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]

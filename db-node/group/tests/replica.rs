@@ -1,17 +1,14 @@
 //! A replica and its store: what is there after reopening, after an installation, and after a failed one.
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
-
-mod support;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::support::{Counters, add, number};
 use agora_group::{MachineKind, Replica, ReplicaError};
 use agora_machine::{Record, StateMachine, Timestamp};
 use agora_storage::{Compaction, Directory, Identity, StateStore};
-use support::{Counters, add, number};
 
 fn state(path: &Path) -> StateStore {
     let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
@@ -210,7 +207,7 @@ fn what_a_state_machine_left_when_it_panicked_is_neither_seen_nor_saved() {
     {
         let replica = open(root.path());
         replica.apply(&[(Timestamp(1), add("a", 1))], b"p1".to_vec()).unwrap();
-        let half = [(Timestamp(2), add("a", 1)), (Timestamp(2), add(support::BUG, 1))];
+        let half = [(Timestamp(2), add("a", 1)), (Timestamp(2), add(crate::support::BUG, 1))];
         let applied = catch_unwind(AssertUnwindSafe(|| replica.apply(&half, b"p2".to_vec())));
         assert!(applied.is_err());
         assert!(matches!(replica.sync(), Err(ReplicaError::Torn)));

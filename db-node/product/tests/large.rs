@@ -2,16 +2,13 @@
 //!
 //! Posting lists have a chunk for each 65,536 registrations, which is packed, an array or a bitmap by its size; the newest 65,536 items
 //! are kept ready to be shown. An index that was built at a start may have other forms than one that has grown.
-#![allow(clippy::expect_used)]
-
-mod common;
 
 use std::cmp::Reverse;
 
+use crate::common::{Shop, shoe};
 use agora_machine::StateMachine;
 use agora_proto::product::command::Body as Do;
 use agora_proto::product::*;
-use common::{Shop, shoe};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};

@@ -1,13 +1,10 @@
 //! A state out of its records: damaged ones are refused by name.
-#![allow(clippy::expect_used)]
 
-mod common;
-
+use crate::common::{Shop, id, purchase, shoe, unkeyed};
 use agora_machine::{Record, StateMachine};
 use agora_product::ProductDb;
 use agora_proto::product::command::Body as Do;
 use agora_proto::product::*;
-use common::{Shop, id, purchase, shoe, unkeyed};
 
 /// A state with a row in each table.
 fn records() -> Vec<Record> {

@@ -1,7 +1,6 @@
 //! A command takes effect once, and bad bytes take none.
 
-mod common;
-
+use crate::common::{Shop, answer, id, keyed, plain, refusal, shoe, unkeyed};
 use agora_machine::{StateMachine, Timestamp};
 use agora_product::ProductDb;
 use agora_proto::common::{Code, Idempotency};
@@ -9,7 +8,6 @@ use agora_proto::limits::COMMAND_BYTES;
 use agora_proto::product::command::Body as Do;
 use agora_proto::product::response::Body;
 use agora_proto::product::*;
-use common::{Shop, answer, id, keyed, plain, refusal, shoe, unkeyed};
 use proptest::prelude::*;
 use prost::Message;
 

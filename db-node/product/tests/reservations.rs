@@ -1,8 +1,6 @@
 //! A purchase's hold on stock: all lines or none, once, and for a time.
-#![allow(clippy::expect_used, clippy::panic)]
 
-mod common;
-
+use crate::common::{Shop, id, invalid, plain, purchase, refusal, shoe, unkeyed};
 use agora_machine::{StateMachine, Timestamp};
 use agora_proto::common::{Code, ItemId};
 use agora_proto::limits::{CART_LINE_UNITS, PURCHASES_AT_ONCE, RESERVATION_HOLD, RESERVATION_KEPT};
@@ -10,7 +8,6 @@ use agora_proto::product::ReservationState::{Committed, Held, Released};
 use agora_proto::product::command::Body as Do;
 use agora_proto::product::response::Body;
 use agora_proto::product::*;
-use common::{Shop, id, invalid, plain, purchase, refusal, shoe, unkeyed};
 
 const HOLD_MS: u64 = RESERVATION_HOLD.as_millis() as u64;
 const KEPT_MS: u64 = RESERVATION_KEPT.as_millis() as u64;

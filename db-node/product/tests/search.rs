@@ -1,13 +1,11 @@
 //! What a search finds, in which order, and how its pages hang together.
 
-mod common;
-
+use crate::common::{Shop, id, invalid, refusal, shoe};
 use agora_machine::StateMachine;
 use agora_proto::common::ItemId;
 use agora_proto::limits::CATEGORY_MAX;
 use agora_proto::product::command::Body as Do;
 use agora_proto::product::*;
-use common::{Shop, id, invalid, refusal, shoe};
 
 fn item(category: u32, name: &str, words: &[&str]) -> RegisterItem {
     let keywords = words.iter().map(|word| (*word).to_string()).collect();

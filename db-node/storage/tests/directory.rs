@@ -1,5 +1,4 @@
 //! What happens to a data directory that is reopened, foreign, damaged or in use.
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
 
 use std::collections::BTreeMap;
 use std::fs;

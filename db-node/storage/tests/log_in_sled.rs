@@ -1,5 +1,4 @@
 //! What a crash leaves of a log in sled, and what is no crash but damage.
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
 
 use std::fs;
 use std::path::{Path, PathBuf};

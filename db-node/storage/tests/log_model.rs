@@ -1,5 +1,4 @@
 //! The log against a model in a plain vector: random appends, truncations, purges and reopenings, each with either medium.
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
 
 use agora_storage::{Directory, Identity, LogBatch, Medium, StorageError};
 use proptest::prelude::*;

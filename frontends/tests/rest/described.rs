@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use super::server::text;
 use crate::api::{Api, User, card, category, lamp, unique};
 use crate::cluster::shared;
-use crate::server::text;
 
 /// A frontend whose answers are held against its description.
 struct Described {

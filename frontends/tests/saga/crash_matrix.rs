@@ -15,10 +15,10 @@ use serde_json::json;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
+use super::books::{self, History};
+use super::points::{ANY, Held, Points};
 use crate::api::{Answer, User, card, category, lamp, unique};
-use crate::books::{self, History};
 use crate::cluster::{Cluster, Shape};
-use crate::points::{ANY, Held, Points};
 
 /// How a purchase goes if nobody dies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

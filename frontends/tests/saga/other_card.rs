@@ -7,10 +7,10 @@ use std::time::Instant;
 use serde_json::json;
 use tokio::task::JoinHandle;
 
+use super::books;
+use super::points::{ANY, Held, Points};
 use crate::api::{Answer, User, card, category, lamp, unique};
-use crate::books;
 use crate::cluster::{Cluster, Shape};
-use crate::points::{ANY, Held, Points};
 
 /// A buyer with four lamps in the cart, of ten that there are, and the key of their purchase.
 struct Wish {

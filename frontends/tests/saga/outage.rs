@@ -14,10 +14,10 @@ use agora_proto::customer::{
 use bytes::Bytes;
 use uuid::Uuid;
 
+use super::books::{self, PATIENCE, PROMISE};
+use super::points::{ANY, Points};
 use crate::api::{User, card, category, lamp, unique};
-use crate::books::{self, PATIENCE, PROMISE};
 use crate::cluster::{Cluster, Shape};
-use crate::points::{ANY, Points};
 
 const SESSIONS: u8 = 20;
 /// With three frontends that claim 16 at a time and wait 4 s for each lot, this would be a minute and a half of waiting.

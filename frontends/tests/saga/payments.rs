@@ -15,10 +15,10 @@ use serde_json::json;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use super::books::{self, History};
+use super::points::{ANY, Points};
 use crate::api::{User, card, category, lamp, unique};
-use crate::books::{self, History};
 use crate::cluster::{Cluster, Shape};
-use crate::points::{ANY, Points};
 
 /// What stands between the frontends and the real financial service, and spoils its answers while it is told to. How it does
 /// depends on what is paid, and on the transaction afterwards.

@@ -5,10 +5,10 @@ use std::time::Instant;
 
 use serde_json::json;
 
+use super::books;
+use super::points::{ANY, Points};
 use crate::api::{User, card, category, lamp, unique};
-use crate::books;
 use crate::cluster::{Cluster, Shape};
-use crate::points::{ANY, Points};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_one_run_pays_while_another_turns_back_is_voided() {

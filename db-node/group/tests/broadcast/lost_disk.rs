@@ -7,7 +7,7 @@ use agora_broadcast::Bounds;
 use agora_group::broadcast::LinkFaults;
 use agora_group::{GroupStatus, Protocol};
 
-use crate::group::{Group, Outcome};
+use super::group::{Group, Outcome};
 
 /// The disk that a member speaks from, and whose disks have seats.
 fn disks(status: &GroupStatus) -> (String, Vec<Option<String>>) {

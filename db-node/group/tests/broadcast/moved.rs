@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use agora_group::{GroupStatus, Protocol};
 
-use crate::group::{Group, Outcome, PATIENCE};
+use super::group::{Group, Outcome, PATIENCE};
 
 /// Where a member is, as another one knows.
 fn place(status: &GroupStatus, member: usize) -> Option<(SocketAddr, u32)> {

@@ -8,7 +8,7 @@ use agora_group::Failure;
 use agora_group::broadcast::LinkFaults;
 use bytes::Bytes;
 
-use crate::group::{Group, Outcome, PATIENCE, execute, query, value};
+use super::group::{Group, Outcome, PATIENCE, execute, query, value};
 use crate::support::{BUG, LOCAL_NOW, add, is_now};
 
 /// Many clients at all running members, each adding 1 to its own counter and to a shared one, and checking that a read

@@ -2,7 +2,7 @@
 
 use agora_group::MachineKind;
 
-use crate::group::{Group, Outcome};
+use super::group::{Group, Outcome};
 use crate::support::Counters;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use agora_group::{Failure, GroupHandle};
 use tokio::task::JoinHandle;
 
-use crate::group::{Group, add_one, eventually};
+use super::group::{Group, add_one, eventually};
 use crate::support::{add, number};
 
 /// Writes and reads that go on all the time, and check each other.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use agora_group::{Failure, Protocol};
 
-use crate::group::{Group, add_one, eventually};
+use super::group::{Group, add_one, eventually};
 
 /// Waits until a member has its seat for certain.
 async fn taken_in(group: &Group, member: usize) {

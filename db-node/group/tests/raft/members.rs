@@ -7,7 +7,7 @@ use agora_group::raft::{Changed, SeatChange};
 use agora_group::{Failure, GroupHandle, Protocol};
 use tokio::task::JoinHandle;
 
-use crate::group::{Group, add_one, eventually};
+use super::group::{Group, add_one, eventually};
 use crate::support;
 
 /// Waits until a member has its seat for certain.

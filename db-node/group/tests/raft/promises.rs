@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use agora_group::{Failure, GroupHandle};
 use futures::future::join_all;
 
-use crate::group::{Group, Written, add_one, eventually, write};
+use super::group::{Group, Written, add_one, eventually, write};
 use crate::support::{LOCAL_NOW, SLOW, add, is_now};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

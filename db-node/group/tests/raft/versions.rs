@@ -2,7 +2,7 @@
 
 use agora_group::MachineKind;
 
-use crate::group::{Group, eventually, write};
+use super::group::{Group, eventually, write};
 use crate::support::{Counters, add};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,20 +3,17 @@
 //!
 //! `AGORA_SEED` replays a run, `PROPTEST_CASES` makes it longer; a failure prints the seed and the smallest history that
 //! shows it.
-#![allow(clippy::expect_used, clippy::panic)]
 
-#[path = "../common/mod.rs"]
-mod common;
 mod marketplace;
 mod steps;
 
+use crate::common::{Store, answer, keyed, unkeyed};
 use agora_machine::{StateMachine, Timestamp};
 use agora_product::ProductDb;
 use agora_proto::common::Code;
 use agora_proto::key_hash;
 use agora_proto::product::response::Body;
 use agora_proto::product::*;
-use common::{Store, answer, keyed, unkeyed};
 use marketplace::{Marketplace, Outcome};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use prost::Message;

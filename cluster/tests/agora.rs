@@ -1,0 +1,79 @@
+//! The `agora` program of the root package: every command is reachable through it.
+#![allow(clippy::unwrap_used, reason = "a test may fail")]
+
+use std::process::{Child, Command, Stdio};
+
+use agora_process::{FreePorts, standard_cluster};
+
+fn agora(line: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_agora"));
+    command.args(line.split_whitespace());
+    command
+}
+
+/// The exit code, and both outputs.
+fn run(command: &mut Command) -> (i32, String) {
+    let output = command.output().unwrap();
+    (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+#[test]
+fn help_version_and_completions_cover_every_program() {
+    for (line, code, expected) in [
+        ("--version", 0, "(commit "),
+        ("bench load --help", 0, "Usage: agora bench load"),
+        ("buyer search --help", 0, "Usage: agora buyer search"),
+        ("help seller sell", 0, "Usage: agora seller sell"),
+        ("chaos run --help", 0, "Usage: agora chaos run"),
+        ("seller --json nonsense", 2, "{\""),
+        ("completions bash", 0, "--idempotency-key"),
+        ("completions zsh", 0, "replace-node"),
+        ("completions fish", 0, "chaos"),
+        ("completions dos", 2, "possible values"),
+    ] {
+        let (exit, text) = run(&mut agora(line));
+        assert!(exit == code && text.contains(expected), "{line}: {exit}: {text}");
+    }
+}
+
+struct Server(Child);
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        drop(self.0.kill());
+        drop(self.0.wait());
+    }
+}
+
+#[test]
+fn serve_runs_every_kind_of_process_without_a_launcher() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut ports = FreePorts::claim(19).unwrap();
+    let file = standard_cluster(directory.path().join("data"), || ports.next().unwrap());
+    std::fs::write(directory.path().join("cluster.toml"), file.to_toml().unwrap()).unwrap();
+    let here = |line: &str| {
+        let mut command = agora(line);
+        command.current_dir(&directory).env("XDG_STATE_HOME", directory.path());
+        command.env("AGORA_PASSWORD", "correct horse");
+        command
+    };
+    let (code, text) = run(&mut here("serve product-9 --config cluster.toml"));
+    assert!(code == 1 && text.contains("product-5"), "{text}");
+
+    let serve = |name| here(&format!("serve {name} --config cluster.toml")).stderr(Stdio::null()).spawn();
+    let mut servers: Vec<_> = file.processes().map(|(_, name, _)| Server(serve(name).unwrap())).collect();
+    let seller = format!("seller --timeout 120 --server {}", file.seller[0].address);
+    let buyer = format!("buyer --timeout 120 --server {}", file.buyer[0].address);
+    for (program, call, expected) in [
+        (&seller, "create-account mina", ""),
+        (&seller, "login mina", ""),
+        (&seller, "sell Lantern --category 1 --keyword lamp --price 24.90 --quantity 5", "1-1"),
+        (&buyer, "create-account ada", ""),
+        (&buyer, "login ada", ""),
+        (&buyer, "search lamp", "Lantern"),
+    ] {
+        let (code, text) = run(&mut here(&format!("{program} {call}")));
+        assert!(code == 0 && text.contains(expected), "{call}: {text}");
+    }
+    assert!(servers.iter_mut().all(|server| server.0.try_wait().unwrap().is_none()));
+}

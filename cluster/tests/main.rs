@@ -1,0 +1,13 @@
+//! The integration tests, in one binary so that they compile and link once.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may fail")]
+
+mod bench;
+mod common;
+mod demo;
+mod examples;
+mod launcher;
+mod members;
+mod moving;
+mod signals;
+#[path = "common/tool.rs"]
+mod tool;

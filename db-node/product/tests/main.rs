@@ -1,0 +1,12 @@
+//! The integration tests, in one binary so that they compile and link once.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may fail")]
+
+mod common;
+mod feedback;
+mod items;
+mod large;
+mod load;
+mod model;
+mod once;
+mod reservations;
+mod search;

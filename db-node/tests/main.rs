@@ -1,0 +1,12 @@
+//! The integration tests, in one binary so that they compile and link once.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may fail")]
+
+mod bad_input;
+mod faults;
+mod garbage;
+mod leaders;
+mod nodes;
+mod process;
+mod product_faults;
+mod service;
+mod support;
