@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use agora_process::Role;
 use clap::{Parser, ValueEnum};
 
-/// One member of a database group. It listens at the address that the cluster file gives it, and keeps its data there
-/// below the cluster's data directory.
+/// One member of a database group. It listens on its address in the cluster file, and stores its data
+/// under the cluster's data directory.
 #[derive(Debug, Parser)]
 #[command(name = "db-node", version)]
 pub(crate) struct Args {

@@ -28,6 +28,6 @@ use args::Args;
 /// Exit codes: as [`agora_process::run_program`].
 pub fn main(args: Vec<OsString>) -> ExitCode {
     agora_process::run_program(args, |args: &Args| {
-        node::run(args).with_context(|| format!("{} {} ends", args.database.role(), args.name))
+        node::run(args).with_context(|| format!("{} {} failed", args.database.role(), args.name))
     })
 }

@@ -114,7 +114,7 @@ impl Running {
             Running::Broadcast(running) => running.stop().await,
             Running::Raft(running) => {
                 if let Err(error) = running.stop().await {
-                    tracing::error!(%error, "the state was not made durable; the log has what it lacks");
+                    tracing::error!(%error, "the state was not synced; the next start replays the log");
                 }
             }
         }

@@ -38,7 +38,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     let (_, address) = file.find(args.database.role(), &args.name)?;
     let members = member::members(args.database, &file);
     let me = members.iter().find(|(_, (name, _))| *name == args.name).map(|(me, _)| *me);
-    let me = me.context("the cluster file gives this node no seat")?;
+    let me = me.context("the cluster file gives this node no member id")?;
     if agora_process::is_launched() {
         agora_process::let_others_go_first(agora_process::Turn::Last);
     }
@@ -125,7 +125,7 @@ async fn serve(
     let outcome = tokio::select! {
         () = stop.cancelled() => Ok(()),
         why = running.failed() => Err(anyhow!(why)),
-        ended = &mut server => Err(anyhow!("the server ended by itself: {ended:?}")),
+        ended = &mut server => Err(anyhow!("the server stopped unexpectedly: {ended:?}")),
     };
     // While calls are drained the member still talks to its peers, or none of them would be answered.
     if outcome.is_ok() {

@@ -142,14 +142,18 @@ async fn nobody_has_moved(address: SocketAddr, introduction: &Introduction<'_>) 
         (
             vec![moved(1, "nowhere", 1)],
             Code::InvalidArgument,
-            "\"nowhere\" is no address at which member 1 can be found",
+            "\"nowhere\" is not a usable address for member 1",
         ),
-        (vec![moved(1, "0.0.0.0:7101", 1)], Code::InvalidArgument, "no address"),
+        (vec![moved(1, "0.0.0.0:7101", 1)], Code::InvalidArgument, "not a usable address"),
         (vec![moved(1, &"x".repeat(100), 1)], Code::InvalidArgument, "at most 64 bytes"),
-        (vec![moved(1, "10.0.0.1:7101", 0)], Code::InvalidArgument, "never to have done so"),
+        (vec![moved(1, "10.0.0.1:7101", 0)], Code::InvalidArgument, "move count is 0"),
         (vec![good.clone(), good.clone()], Code::InvalidArgument, "moved twice"),
-        (vec![good.clone(), moved(2, "10.0.0.1:7101", 1)], Code::InvalidArgument, "so is another one"),
-        (vec![good.clone(); 4], Code::InvalidArgument, "4 members are said to have moved"),
+        (
+            vec![good.clone(), moved(2, "10.0.0.1:7101", 1)],
+            Code::InvalidArgument,
+            "which another member uses",
+        ),
+        (vec![good.clone(); 4], Code::InvalidArgument, "lists 4 moved members"),
         (vec![good.clone(); 1 << 16], Code::OutOfRange, ""),
     ];
     let meet = async |moved, introduction: &Introduction<'_>| {
@@ -198,21 +202,21 @@ async fn nonsense_from_a_peer(address: SocketAddr, hello: raft::RaftRequest) {
     let there = raft::AppliedPosition { log_id: id(1000, 1_000_000), ..elsewhere.clone() };
     let nonsense = [
         (None, "without a body"),
-        (whole_snapshot(&elsewhere, "", 0), "not of the position"),
+        (whole_snapshot(&elsewhere, "", 0), "position does not match"),
         (whole_snapshot(&there, "no records", 1_475_999_662), "ends within a record"),
         // One record, with the key 0x7f and the value 1, which no product database has.
         (whole_snapshot(&there, "\x06\x0a\x01\x7f\x12\x01\x01", 547_694_225), "record"),
         (Some(Body::Hello(raft::Hello::default())), "a second hello"),
         (Some(Body::Append(raft::AppendEntries::default())), "no vote"),
         (append(impossible, None, None), "out of range"),
-        (append(raft::Vote { committed: false, ..leads }, None, None), "does not lead"),
-        (append(raft::Vote { node: node + 1, ..leads }, None, None), "does not lead"),
-        (append(leads, id(1001, 1000), None), "of a later leader"),
+        (append(raft::Vote { committed: false, ..leads }, None, None), "is not the leader of vote"),
+        (append(raft::Vote { node: node + 1, ..leads }, None, None), "is not the leader of vote"),
+        (append(leads, id(1001, 1000), None), "from a later leader"),
         (append(leads, id(1000, 1000), id(999, 1001)), "no log has both"),
         // What has that index was committed long ago.
         (append(leads, id(1000, 1), id(1000, 1)), "no log has both"),
         (Some(Body::Vote(raft::VoteRequest { vote: Some(impossible), last: None })), "out of range"),
-        (Some(Body::Vote(raft::VoteRequest { vote: Some(leads), last: None })), "does not stand"),
+        (Some(Body::Vote(raft::VoteRequest { vote: Some(leads), last: None })), "is not the candidate"),
         (
             Some(Body::Snapshot(raft::SnapshotChunk { vote: Some(impossible), ..Default::default() })),
             "out of range",
@@ -231,7 +235,7 @@ async fn nonsense_from_a_peer(address: SocketAddr, hello: raft::RaftRequest) {
                 name: "new".into(),
                 ..Default::default()
             })),
-            "no seat",
+            "is out of range",
         ),
     ];
     let (nonsense, because): (Vec<_>, Vec<_>) = nonsense.into_iter().unzip();

@@ -280,5 +280,5 @@ async fn a_changed_bit_in_the_last_entry_is_damage_and_no_torn_write() {
     std::fs::write(&path, bytes).unwrap();
     nodes.start(Role::Product, &leader);
     assert_eq!(tokio::task::block_in_place(|| nodes.ended(&leader)).code(), Some(1));
-    assert!(nodes.log(&leader).contains("of its log is damaged"), "{}", nodes.log(&leader));
+    assert!(nodes.log(&leader).contains("of its log is corrupt"), "{}", nodes.log(&leader));
 }

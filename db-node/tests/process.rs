@@ -67,6 +67,10 @@ async fn a_node_tells_its_status_and_stops_when_told() {
         nodes.signal(&name, "-TERM");
         assert_eq!(nodes.ended(&name).code(), Some(0), "{name}");
     }
+    let logs: String = nodes.members().iter().map(|(_, name)| nodes.log(name)).collect();
+    assert!(!logs.contains("state-machine version changed"), "all disks are new: {logs}");
+    assert!(logs.contains("this node is now the leader"), "{logs}");
+    assert!(logs.contains("following a new leader"), "{logs}");
 }
 
 #[test]

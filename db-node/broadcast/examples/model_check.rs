@@ -16,9 +16,9 @@ use clap::Parser;
 use model::{Bounds, Group, Whom};
 use stateright::{Checker, HasDiscoveries, Model};
 
-/// Goes through every order in which messages, disks, crashes, suspicions and competing epochs can come in a group of three.
+/// Explores every interleaving of messages, disk writes, crashes, suspicions and competing epochs in a group of three.
 ///
-/// Each bound says how often something happens at most that does not follow from something else. The number of states grows by a
+/// Each bound limits one kind of spontaneous event. The number of states grows by a
 /// factor of a hundred or so with each, and each state takes about 150 bytes: begin small. Ctrl-C ends it at any moment; nothing is left
 /// behind.
 #[derive(Parser)]
@@ -32,13 +32,13 @@ struct Arguments {
     /// Crashes, each followed by a restart with what was durable.
     #[arg(long, default_value_t = 0)]
     crashes: u8,
-    /// Times that some member takes another one for silent.
+    /// Times that one member suspects another.
     #[arg(long, default_value_t = 0)]
     suspicions: u8,
     /// Epochs that are prepared, in competition or one after the other.
     #[arg(long, default_value_t = 0)]
     epochs: u8,
-    /// Times that time passes at a member, so that whatever waits for that is due.
+    /// Times that a member's timers fire.
     #[arg(long, default_value_t = 0)]
     waits: u8,
     /// Who proposes.
@@ -50,7 +50,7 @@ struct Arguments {
     /// Who is suspected.
     #[arg(long, value_delimiter = ',', default_value = "0,1,2", value_parser = clap::value_parser!(u8).range(0..3))]
     suspected: Vec<u8>,
-    /// A safety rule that nobody keeps, as `rules.rs` calls it, to see how that fails.
+    /// A safety rule to disable, by its name in `rules.rs`.
     #[arg(long, value_parser = rule)]
     broken: Option<Rule>,
     /// How many threads.
@@ -111,7 +111,7 @@ fn main() -> ExitCode {
         .map(|property| property.name)
         .collect();
     if stories.is_empty() {
-        println!("no invariant is hurt");
+        println!("no invariant is violated");
         unreached.iter().for_each(|name| println!("not reached within these bounds: {name}"));
     }
     if stories.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -22,7 +22,7 @@ use world::trace::Detail;
 
 /// Simulates whole groups under all kinds of faults, in virtual time, and checks every invariant at every step.
 ///
-/// The first schedule that fails is shrunk: what it does not need in order to fail is left out. Then it is told, step by step.
+/// The first schedule that fails is shrunk to a minimal one and printed step by step.
 /// Ctrl-C ends it at any moment; nothing is left behind.
 #[derive(Parser)]
 struct Arguments {
@@ -38,10 +38,10 @@ struct Arguments {
     /// How many threads; without it, one per core.
     #[arg(long)]
     threads: Option<usize>,
-    /// A safety rule that nobody keeps, as `rules.rs` calls it, to see how that fails.
+    /// A safety rule to disable, by its name in `rules.rs`.
     #[arg(long, value_parser = rule)]
     broken: Option<Rule>,
-    /// Tell all that arrives and what disks do, too.
+    /// Also print message deliveries and disk operations.
     #[arg(long)]
     everything: bool,
 }
@@ -63,14 +63,14 @@ fn main() -> ExitCode {
     std::panic::set_hook(Box::new(|_| {}));
     eprintln!("schedules of the seeds {first} to {}", first.saturating_add(seeds.saturating_sub(1)));
     let Some(failing) = find_failing(&arguments, first, seeds) else { return ExitCode::SUCCESS };
-    println!("the schedule of seed {failing} fails; it is shrunk");
+    println!("seed {failing} fails; shrinking its schedule");
     let plan = Plan::of(failing);
     let Some(shrunk) = shrink(&plan, arguments.broken) else {
         println!("it does not fail when it is run again: the simulator is not deterministic");
         return ExitCode::FAILURE;
     };
     println!(
-        "of {} deeds {} are left, and of what chance did {}, after {} schedules:\n\n{}",
+        "shrunk {} actions to {}, with {} random faults left, after {} schedules:\n\n{}",
         plan.deeds.len(),
         shrunk.plan.deeds.len(),
         shrunk.plan.quirks.iter().flatten().count(),

@@ -13,7 +13,7 @@ pub struct History {
 
 /// A list of runs that no log can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("epochs and slots of a history must rise")]
+#[error("epochs and slots of a history must increase")]
 pub struct NotAHistory;
 
 /// Where two logs part.

@@ -123,7 +123,7 @@ pub enum BrokenLog {
         accepted: Epoch,
     },
     /// The list of members is that of a larger or a smaller group.
-    #[error("the list of members has {found} seats, in a group of {members}")]
+    #[error("the membership has {found} members, but the group has {members}")]
     Members {
         /// How many seats there are.
         found: usize,
@@ -131,7 +131,7 @@ pub enum BrokenLog {
         members: u16,
     },
     /// The roster is empty, or names a member that does not exist.
-    #[error("the roster is not one of a group of {members}")]
+    #[error("the roster is invalid for a group of {members}")]
     Roster {
         /// How many members there are.
         members: u16,

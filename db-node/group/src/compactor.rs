@@ -74,7 +74,7 @@ fn compact_when_due(
                 .inspect(|()| {
                     tracing::error!(
                         %error,
-                        "the state on disk was damaged, and is written anew from memory: check the disk"
+                        "the state on disk was corrupt and is being rewritten from memory: check the disk"
                     )
                 })
                 .inspect_err(|_| tracing::error!(%error, "the next start will be refused")),
@@ -111,7 +111,7 @@ fn compact_if_worth(
                 "compacted the state"
             );
         }
-        Compaction::Overtaken => tracing::info!("a state was installed over a compaction"),
+        Compaction::Overtaken => tracing::info!("a snapshot install superseded the compaction"),
         Compaction::Stopped => {}
     }
     Ok(())

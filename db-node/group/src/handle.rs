@@ -23,7 +23,7 @@ pub enum Failure {
     #[error("{0}")]
     Malformed(String),
     /// A bound was reached. Nothing happened; worth repeating after this time.
-    #[error("too much is under way; retry after {} ms", retry_after.as_millis())]
+    #[error("too many requests in flight; retry after {} ms", retry_after.as_millis())]
     Overloaded {
         /// When to come back.
         retry_after: Duration,

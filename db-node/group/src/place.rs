@@ -3,7 +3,8 @@
 /// Nodes have changed places in the cluster file, and would be taken for each other.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the disk in {directory} is that of the group's member {was}, but by the cluster file this is member {now}: nodes must stay in the order in which the file listed them first"
+    "the data in {directory} belongs to member {was}, but the cluster file makes this node member {now}: \
+     nodes must stay in their original order in the file"
 )]
 pub struct AnotherPlace {
     directory: String,

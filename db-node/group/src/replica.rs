@@ -31,7 +31,7 @@ pub enum ReplicaError {
     #[error(transparent)]
     Corrupt(#[from] CorruptRecord),
     /// The state machine panicked while it applied commands: what it left is not saved.
-    #[error("the state machine has panicked while it applied commands")]
+    #[error("the state machine panicked while applying commands")]
     Torn,
     /// The records to install could not be read.
     #[error("the records to install can't be read: {0}")]
@@ -410,7 +410,7 @@ impl Core {
     /// The state machine has panicked before: nobody may see, store or give away what it left, as with a poisoned lock.
     fn whole(&self) -> RwLockReadGuard<'_, State> {
         let state = self.state.read();
-        assert!(!state.torn, "the state machine has panicked while it applied commands");
+        assert!(!state.torn, "the state machine panicked while applying commands");
         state
     }
 

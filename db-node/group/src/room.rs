@@ -43,7 +43,7 @@ impl Room {
                 // More was to come. With no more than what had, the next one would fit as soon as this one is removed.
                 *refused = Some((there + there / 4, Instant::now()));
             }
-            io::Error::new(full.kind(), format!("{full}; make room on this disk, it is tried again"))
+            io::Error::new(full.kind(), format!("{full}; free space on this disk, and the node will retry"))
         })
     }
 }

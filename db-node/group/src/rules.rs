@@ -14,7 +14,10 @@ const FIRST: u32 = 1;
 /// A command would be applied by other rules than on other nodes.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{directory} holds commands that the earlier version has not applied yet, and this one applies them by other rules: start that version once more, until `cluster status --verify` says that all nodes hold the same. If the other nodes are updated already, use `cluster replace-node`; if they are lost, `cluster recover` of the earlier version"
+    "{directory} holds commands that the previous version has not applied, and this build has a different \
+     state-machine version: run the previous version again until `agora status --verify` reports that all \
+     nodes agree. If the other nodes are already upgraded, use `agora replace-node`; if they are lost, \
+     use the previous version's `recover` command"
 )]
 pub struct Unapplied {
     /// The data directory.
@@ -34,6 +37,7 @@ pub(crate) fn differ(rules: u32, log: &Log) -> bool {
 /// What a caller is told that follows other rules than this node.
 pub(crate) fn refusal(own: u32, callers: u32) -> String {
     format!(
-        "the node that was called applies commands by rules {own}, and its caller by rules {callers}: all nodes of a database have to be of one version"
+        "the called node has state-machine version {own}, but its caller has version {callers}: all nodes \
+         of a database must run the same version"
     )
 }

@@ -165,7 +165,7 @@ impl Admission {
     fn validate(&self) -> Result<(), String> {
         let bounds = [self.frontend_requests, self.node_calls, self.password_hashes];
         if bounds.contains(&0) || self.client_requests_per_s == 0 {
-            return Err("each bound under [admission] must be at least 1".into());
+            return Err("each limit under [admission] must be at least 1".into());
         }
         if bounds.iter().any(|bound| *bound > COUNT_MAX) {
             return Err(format!(
@@ -204,7 +204,7 @@ pub enum LogStore {
     /// Plain files, which are faster.
     #[default]
     Files,
-    /// sled, as the state.
+    /// sled, like the state.
     Sled,
 }
 
@@ -261,7 +261,7 @@ pub enum ClusterFileError {
         error: std::io::Error,
     },
     /// It is not TOML of this shape.
-    #[error("the cluster file {path} is not right: {error}")]
+    #[error("can't parse the cluster file {path}: {error}")]
     Parse {
         /// The file.
         path: PathBuf,
@@ -269,7 +269,7 @@ pub enum ClusterFileError {
         error: Box<toml::de::Error>,
     },
     /// It has the right shape but makes no cluster.
-    #[error("the cluster file makes no cluster: {0}")]
+    #[error("invalid cluster file: {0}")]
     Invalid(String),
     /// No process has that name.
     #[error("the cluster file names no {role} \"{name}\"; it has: {known}")]
@@ -314,7 +314,7 @@ impl ClusterFile {
         for (role, members) in [(Role::Customer, &self.customer), (Role::Product, &self.product)] {
             if members.is_empty() || members.len() > DATABASE_NODES_MAX {
                 return invalid(format!(
-                    "a database has 1 to {DATABASE_NODES_MAX} nodes, but [[{role}]] stands there {} times",
+                    "a database has 1 to {DATABASE_NODES_MAX} nodes, but [[{role}]] appears {} times",
                     members.len()
                 ));
             }
@@ -330,14 +330,14 @@ impl ClusterFile {
                 return invalid(format!("{role} \"{name}\": a name is 1 to 64 letters, digits, - or _"));
             }
             if LAUNCHERS_OWN.contains(&name) {
-                return invalid(format!("{role} \"{name}\": the launcher has a directory of that name"));
+                return invalid(format!("{role} \"{name}\": the name is reserved for a launcher directory"));
             }
             if names.insert(name, role).is_some() {
                 return invalid(format!("two processes are called \"{name}\""));
             }
             if !can_be_found_at(address) {
                 return invalid(format!(
-                    "\"{name}\" is to be at {address}, where others don't find it: an IP address of one machine is needed, and a port"
+                    "\"{name}\" has the address {address}, which peers can't connect to: give the IP address of one machine and a port"
                 ));
             }
             if let Some(other) = addresses.insert(address, name) {
@@ -366,7 +366,7 @@ impl ClusterFile {
             self.moves.iter().find(|(name, moves)| !is_customer(name) || !(1..=MOVES_MAX).contains(*moves))
         {
             return invalid(format!(
-                "[moves] says {moves} of \"{name}\"; it counts how often a customer node moved, from 1 to {MOVES_MAX}"
+                "[moves] has {moves} for \"{name}\"; it counts how often a customer node moved, from 1 to {MOVES_MAX}"
             ));
         }
         self.admission.validate().map_err(ClusterFileError::Invalid)
@@ -376,13 +376,15 @@ impl ClusterFile {
         let Seats { changes: 1.., next, product } = &self.seats else { return Ok(()) };
         let named: BTreeSet<&str> = self.product.iter().map(|node| node.name.as_str()).collect();
         if product.len() != named.len() || !product.keys().all(|name| named.contains(name.as_str())) {
-            return Err("[seats.product] must give each product node its seat, and nobody else".into());
+            return Err(
+                "[seats.product] must give a member id to each product node, and to no other name".into()
+            );
         }
         if product.values().collect::<BTreeSet<_>>().len() != product.len() {
-            return Err("[seats.product] gives two nodes the same seat".into());
+            return Err("[seats.product] gives two nodes the same member id".into());
         }
         if product.values().any(|seat| seat >= next) || *next > usize::from(u16::MAX) {
-            return Err(format!("`seats.next` must be above all seats, and at most {}", u16::MAX));
+            return Err(format!("`seats.next` must be above all member ids, and at most {}", u16::MAX));
         }
         Ok(())
     }
@@ -555,11 +557,11 @@ mod tests {
             let error = cluster.validate().unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");
         };
-        refused(|c| c.product.clear(), "[[product]] stands there 0 times");
+        refused(|c| c.product.clear(), "[[product]] appears 0 times");
         refused(|c| c.buyer[1].name = "buyer-1".into(), "two processes are called \"buyer-1\"");
         refused(|c| c.seller[0].address = c.buyer[0].address, "same address");
         refused(|c| c.seller[0].name = "../etc".into(), "a name is");
-        refused(|c| c.product[0].name = "run".into(), "the launcher has a directory of that name");
+        refused(|c| c.product[0].name = "run".into(), "reserved for a launcher directory");
         refused(|c| c.links.loss = f64::NAN, "links.loss");
         refused(|c| c.log.keep_slots = 0, "log.keep_slots");
         refused(|c| c.financial.approval_rate = 1.5, "approval_rate");
@@ -605,10 +607,10 @@ mod tests {
         };
         refused(
             |seats| seats.product.retain(|name, _| name != "product-1"),
-            "must give each product node its seat",
+            "must give a member id to each product node",
         );
-        refused(|seats| seats.product.extend([("product-1".to_owned(), 1)]), "the same seat");
-        refused(|seats| seats.next = 5, "above all seats");
+        refused(|seats| seats.product.extend([("product-1".to_owned(), 1)]), "the same member id");
+        refused(|seats| seats.next = 5, "above all member ids");
     }
 
     #[test]
@@ -626,7 +628,7 @@ mod tests {
             cluster.moves.insert(name.into(), moves);
             cluster.validate().unwrap_err().to_string()
         };
-        assert!(refused("customer-9", 1).contains("[moves] says 1 of \"customer-9\""));
+        assert!(refused("customer-9", 1).contains("[moves] has 1 for \"customer-9\""));
         assert!(refused("product-1", 1).contains("how often a customer node moved"));
         assert!(refused("customer-1", 0).contains("from 1"));
         let taken = cluster().with_moved_node("customer-2", cluster().seller[0].address, 1);

@@ -29,13 +29,13 @@ pub fn watch_lifeline(stop: CancellationToken) {
         let mut buffer = [0_u8; 64];
         let mut input = std::io::stdin().lock();
         while matches!(input.read(&mut buffer), Ok(n) if n > 0) {}
-        tracing::warn!("the launcher is gone: stopping");
+        tracing::warn!("the launcher exited: stopping");
         stop.cancel();
         // Nobody is left who could end a process that hangs while it stops.
         std::thread::sleep(ORPHANS_END_WITHIN);
         std::process::exit(1);
     };
     if let Err(error) = std::thread::Builder::new().name("lifeline".into()).spawn(watch) {
-        tracing::error!(%error, "can't watch the lifeline: this process will outlive its launcher");
+        tracing::error!(%error, "can't watch the launcher's pipe: this process will outlive its launcher");
     }
 }

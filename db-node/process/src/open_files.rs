@@ -22,7 +22,7 @@ pub fn connections_possible(wanted: usize) -> usize {
             wanted,
             possible,
             open_files,
-            "fewer connections than wanted: raise the hard limit of open files (ulimit -Hn)"
+            "connection limit reduced: raise the hard limit of open files (ulimit -Hn)"
         );
     }
     possible

@@ -65,7 +65,7 @@ impl Shutdown {
             tracing::info!(signal, "stopping");
             stop.cancel();
             let signal = wishes.next().await;
-            tracing::info!(signal, "told again: hurrying");
+            tracing::info!(signal, "repeated signal: cutting the graceful shutdown short");
             hurry.cancel();
             end_at_once(wishes.next().await);
         });
@@ -74,7 +74,7 @@ impl Shutdown {
 }
 
 fn end_at_once(signal: &str) -> ! {
-    tracing::warn!(signal, "told again: ending at once");
+    tracing::warn!(signal, "repeated signal: exiting immediately");
     std::process::exit(INTERRUPTED)
 }
 

@@ -96,10 +96,7 @@ impl Service {
         self.shared.stop.cancel();
         self.shared.streams.close();
         if tokio::time::timeout(patience, self.shared.streams.wait()).await.is_err() {
-            tracing::warn!(
-                streams = self.shared.streams.len(),
-                "calls are still under way: leaving them unanswered"
-            );
+            tracing::warn!(streams = self.shared.streams.len(), "dropping calls that are still in flight");
         }
     }
 }

@@ -146,7 +146,7 @@ fn take(shared: &Shared, call: Call, free: usize) -> Result<UnderWay, Failure> {
         None => return Err(Failure::Malformed("a call without a command or a query".into())),
     };
     if bytes.len() > COMMAND_BYTES {
-        return Err(Failure::Malformed(format!("{} bytes, but {COMMAND_BYTES} are the most", bytes.len())));
+        return Err(Failure::Malformed(format!("{} bytes, but the limit is {COMMAND_BYTES}", bytes.len())));
     }
     let place = if free > 0 { shared.room.place(bytes.len()) } else { None };
     let place = place.ok_or(Failure::overloaded())?;

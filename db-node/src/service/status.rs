@@ -22,7 +22,7 @@ pub(super) async fn status(shared: &Shared, request: StatusRequest) -> Result<St
     if request.checksum {
         let computed = shared.group.checksum_at(request.checksum_at).await;
         let (applied, checksum) = computed.map_err(|failure| match failure {
-            Failure::Overloaded { .. } => Status::resource_exhausted("enough checksums are being computed"),
+            Failure::Overloaded { .. } => Status::resource_exhausted("too many checksum requests in flight"),
             failure => Status::unavailable(failure.to_string()),
         })?;
         // The two belong together: the checksum is that of the state at this position.

@@ -171,7 +171,7 @@ fn lock(path: &Path) -> Result<Held, StorageError> {
 fn remove(path: &Path, name: &str) -> Result<(), StorageError> {
     match fs::remove_dir_all(path.join(name)) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(StorageError::io(path, "remove what an interrupted start left")(error))
+            Err(StorageError::io(path, "clean up after an interrupted start")(error))
         }
         _ => Ok(()),
     }

@@ -7,11 +7,11 @@ use crate::identity::Identity;
 
 /// What can be done about a data directory that can't be used as it is: the end of an error's text. With an older copy a node would
 /// break its promises, and what was acknowledged could get lost.
-const WAYS_OUT: &str = ". If that can't be mended, and a majority of the node's group is well without it, \
-    move its directory away and start it again, or have `cluster replace-node` do both: with an empty \
-    directory it joins as a new member, and the others bring it up to date. Without such a majority, found \
-    the database anew from what another node has, by `cluster recover`; an older copy of this directory \
-    lacks what the node has promised since";
+const WAYS_OUT: &str = ". If that can't be repaired and the group has a healthy majority without this node, move its directory \
+ away and start it again (`agora replace-node` does both): with an empty directory it joins as a new \
+ member and catches up. Without such a majority, bootstrap the database from another node's data with \
+ `agora recover`. Do not restore an older copy of this directory: it lacks the node's later votes and \
+ acknowledged writes";
 
 /// Why storage refused or failed.
 #[derive(Debug, thiserror::Error)]
@@ -35,7 +35,8 @@ pub enum StorageError {
     /// It holds something, but nothing that a node wrote.
     #[error(
         "directory {} is not empty and has no identity file, so it is not the data directory of a node: \
-         name another directory, or empty this one if nothing in it is needed. If it was this node's, it is damaged{}",
+         name another directory, or empty this one if nothing in it is needed. If it was this node's, it \
+         is corrupt{}",
         directory.display(), WAYS_OUT
     )]
     NotADataDirectory {
@@ -70,7 +71,7 @@ pub enum StorageError {
         known: u32,
     },
     /// Something in it is not as it was written.
-    #[error("data directory {} is damaged: {what}{}", directory.display(), WAYS_OUT)]
+    #[error("data directory {} is corrupt: {what}{}", directory.display(), WAYS_OUT)]
     Damaged {
         /// The data directory.
         directory: PathBuf,
@@ -96,7 +97,7 @@ pub enum StorageError {
         expected: u64,
     },
     /// An entry is larger than the log takes.
-    #[error("an entry of {bytes} bytes is more than the log in {} takes", directory.display())]
+    #[error("an entry of {bytes} bytes is too large for the log in {}", directory.display())]
     TooLarge {
         /// The data directory.
         directory: PathBuf,

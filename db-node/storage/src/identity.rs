@@ -138,7 +138,7 @@ pub(crate) fn read(directory: &Path) -> Result<Option<Found>, StorageError> {
     let text = String::from_utf8(bytes).map_err(|_| damaged("is not text"))?;
     let (body, checksum) = text.rsplit_once("checksum = ").ok_or_else(|| damaged("has no checksum"))?;
     if checksum.trim_end() != format!("{:08x}", crc32fast::hash(body.as_bytes())) {
-        return Err(damaged("does not have the content that its checksum was made of"));
+        return Err(damaged("does not match its checksum"));
     }
     parse(directory, body).map(Some)
 }

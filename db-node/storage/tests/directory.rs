@@ -22,7 +22,7 @@ fn entry(position: u64) -> (u64, Vec<u8>) {
 fn tells_ways_out(refused: &StorageError, path: &Path) {
     let text = refused.to_string();
     assert!(text.contains(&path.display().to_string()), "{text}");
-    assert!(text.contains("cluster replace-node") && text.contains("cluster recover"), "{text}");
+    assert!(text.contains("agora replace-node") && text.contains("agora recover"), "{text}");
 }
 
 #[test]

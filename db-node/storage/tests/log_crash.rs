@@ -102,7 +102,7 @@ fn a_file_that_has_lost_its_end_is_damage_and_changes_nothing() {
             refused_as_damaged(root.path());
             assert!(fs::read(&path).unwrap() == good[..length]);
         }
-        assert!(refused_as_damaged(root.path()).contains("cut short"));
+        assert!(refused_as_damaged(root.path()).contains("is truncated"));
         fs::write(&path, &good).unwrap();
         assert_eq!(open(root.path()).unwrap().last(), Some(entries));
     }

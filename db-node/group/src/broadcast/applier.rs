@@ -99,7 +99,7 @@ impl Batch {
     pub(super) fn add(&mut self, delivery: &Delivery, answers: Answered) {
         if delivery.slot <= self.slot {
             // A snapshot has brought it already, and with it no answers.
-            let unknown = Failure::OutcomeUnknown("this node was caught up by a snapshot".into());
+            let unknown = Failure::OutcomeUnknown("this node caught up from a snapshot".into());
             return answers.into_iter().for_each(|(_, answers)| answer_all(answers, &unknown));
         }
         let mut answers = answers.into_iter().peekable();

@@ -223,7 +223,7 @@ impl Driver {
             if self.member.is_cut_off() {
                 answer_all(self.inputs.commands.take().1, &failure(Refused::Unavailable));
             } else if self.waiting.stands_still() {
-                let why = "this node does not get on with what it was asked before";
+                let why = "this node is stalled on earlier requests";
                 answer_all(self.inputs.commands.take().1, &Failure::Unavailable(why.into()));
             }
             return;
@@ -291,10 +291,7 @@ impl Driver {
                     answer_all(queries.into_iter().map(|query| query.answer).collect(), &failure(why));
                 }
                 Output::Incarnation(incarnation) => {
-                    tracing::info!(
-                        incarnation = incarnation.0,
-                        "taken in: this node has a seat in its group"
-                    );
+                    tracing::info!(incarnation = incarnation.0, "this node joined its group as a voter");
                     self.waiting.begin(incarnation);
                 }
                 // It is said again until it is done: while one is fetched the channel is full.
@@ -351,7 +348,7 @@ fn failure(why: Refused) -> Failure {
     match why {
         Refused::Overloaded => Failure::overloaded(),
         Refused::NotARequest => Failure::Malformed("the command is too large to be replicated".into()),
-        Refused::Unavailable => Failure::Unavailable("this node reaches no majority of its group".into()),
+        Refused::Unavailable => Failure::Unavailable("this node can't reach a majority of its group".into()),
     }
 }
 

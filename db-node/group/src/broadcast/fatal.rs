@@ -23,7 +23,7 @@ impl Fatal {
 
     /// The first failure is the one that is told.
     pub(super) fn raise(&self, why: String) {
-        tracing::error!(why, "this node can't go on");
+        tracing::error!(why, "fatal error: this node is stopping");
         self.bell.send_if_modified(|told| {
             let first = told.is_none();
             told.get_or_insert(why);

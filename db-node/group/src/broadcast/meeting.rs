@@ -76,7 +76,7 @@ async fn try_to_meet(peers: &Peers, peer: &Peer, channel: Channel) -> Result<(),
     *request.metadata_mut() = peers.introduction(peer).metadata().clone();
     let mut client = MeetingsClient::new(channel).max_decoding_message_size(BYTES);
     let answer = timeout(PATIENCE, client.meet(request)).await;
-    let told = answer.map_err(|_| Status::deadline_exceeded("no answer in time"))??.into_inner();
+    let told = answer.map_err(|_| Status::deadline_exceeded("timed out"))??.into_inner();
     let told = from_pb(told, peers.all.len()).map_err(|nonsense| Status::internal(nonsense.to_string()))?;
     learn(peers, peer, &told);
     Ok(())
@@ -84,7 +84,7 @@ async fn try_to_meet(peers: &Peers, peer: &Peer, channel: Channel) -> Result<(),
 
 fn report(peer: &Peer, status: &Status) {
     let (peer, code, why) = (&peer.name, status.code(), status.message());
-    tracing::info!(peer, ?code, why, "could not hear from a peer who has moved");
+    tracing::info!(peer, ?code, why, "can't fetch a peer's address book");
 }
 
 fn learn(peers: &Peers, from: &Peer, told: &[(MemberId, Place)]) {

@@ -114,7 +114,7 @@ pub struct BroadcastOptions {
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The list of members makes no group.
-    #[error("a group has 1 to {max} members, and this one is one of them", max = Config::MOST_MEMBERS)]
+    #[error("a group must have 1 to {max} members, including this node", max = Config::MOST_MEMBERS)]
     Members,
     /// The log can't be restored.
     #[error("the log in {directory} can't be used: {why}{}", StorageError::ways_out(&why.to_string()))]

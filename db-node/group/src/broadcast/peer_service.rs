@@ -65,7 +65,7 @@ impl BroadcastPeer for BroadcastPeerService {
             tracing::debug!(remote = ?request.remote_addr(), why = status.message(), "refused a link");
         })?;
         let opened = shared.opened.get(usize::from(from.id.0));
-        let opened = opened.ok_or_else(|| Status::internal("a member without a number"))?;
+        let opened = opened.ok_or_else(|| Status::internal("the member has no id"))?;
         let mine = opened.fetch_add(1, Ordering::Relaxed) + 1;
         let receiving = async {
             tokio::select! {

@@ -58,7 +58,7 @@ impl Peers {
     pub(super) fn welcome(&self, metadata: &MetadataMap) -> Result<(&Peer, u32), Status> {
         let peer = self.recognize(metadata)?;
         let moves = number(metadata, MOVES).ok_or_else(|| {
-            Status::invalid_argument(format!("{MOVES} must say how often {} has moved", peer.name))
+            Status::invalid_argument(format!("{MOVES} must give the move count of {}", peer.name))
         })?;
         if let Some(place) = self.whereabouts.of(peer.id).filter(|place| place.moves > moves) {
             return Err(moved_away(&peer.name, place.address));
@@ -93,7 +93,7 @@ impl Peers {
             return Err(Status::failed_precondition(format!("this is node {me:?}, not {to:?}")));
         }
         let peer = self.all.iter().find(|peer| peer.name == from && peer.name != me);
-        peer.ok_or_else(|| Status::failed_precondition(format!("{from:?} is no other member of this group")))
+        peer.ok_or_else(|| Status::failed_precondition(format!("{from:?} is not a peer in this group")))
     }
 }
 
@@ -105,9 +105,7 @@ fn number(metadata: &MetadataMap, key: &str) -> Option<u32> {
 
 /// What is told to what was left of a member where it was.
 pub(super) fn moved_away(name: &str, to: SocketAddr) -> Status {
-    Status::failed_precondition(format!(
-        "{name} was moved to {to}; what was left of it elsewhere counts no more"
-    ))
+    Status::failed_precondition(format!("{name} was moved to {to}; its old instance is no longer a member"))
 }
 
 #[cfg(test)]
@@ -145,10 +143,12 @@ mod tests {
         let misled = peers("agora", 0);
         assert!(refused(misled.introduction(&misled.all[2])).contains("this is node \"customer-2\""));
         let myself = peers("agora", 1);
-        assert!(refused(myself.introduction(&myself.all[1])).contains("no other member"));
+        assert!(refused(myself.introduction(&myself.all[1])).contains("not a peer in this group"));
         assert!(refused(Request::new(())).contains("not to \"\""));
         let later = Peers { rules: 8, ..peers("agora", 0) };
-        assert!(refused(later.introduction(&later.all[1])).contains("by rules 7, and its caller by rules 8"));
+        assert!(
+            refused(later.introduction(&later.all[1])).contains("version 7, but its caller has version 8")
+        );
     }
 
     #[test]
@@ -178,7 +178,7 @@ mod tests {
             introduction.metadata_mut().insert(MOVES, nonsense.parse().unwrap());
             let refused = two.welcome(introduction.metadata()).unwrap_err();
             assert_eq!(refused.code(), Code::InvalidArgument);
-            assert!(refused.message().contains("how often customer-1 has moved"), "{refused}");
+            assert!(refused.message().contains("the move count of customer-1"), "{refused}");
         }
         introduction.metadata_mut().remove(MOVES);
         assert_eq!(two.welcome(introduction.metadata()).unwrap().1, 0);

@@ -187,7 +187,8 @@ pub(super) fn read_bound(bytes: &[u8]) -> Result<DiskId, BadRecord> {
     match bytes.split_first() {
         None => Err(BadRecord::Empty),
         Some((&VERSION, disk)) => {
-            let disk = disk.try_into().map_err(|_| BadRecord::Senseless("a disk has 16 bytes".into()))?;
+            let disk =
+                disk.try_into().map_err(|_| BadRecord::Senseless("a disk id must have 16 bytes".into()))?;
             Ok(DiskId(u128::from_be_bytes(disk)))
         }
         Some((&version, _)) => Err(BadRecord::Version(version)),

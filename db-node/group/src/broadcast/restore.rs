@@ -25,16 +25,16 @@ pub enum RestoreError {
         error: BadRecord,
     },
     /// What was read does not fit together.
-    #[error("the log makes no sense: {0}")]
+    #[error("the log is inconsistent: {0}")]
     Broken(#[from] BrokenLog),
     /// The log holds commands that other rules are for.
-    #[error("not all of it was applied by the earlier version")]
+    #[error("it has entries that the previous version did not apply")]
     Unapplied,
     /// Something that must be there is not.
     #[error("the log has no {0}, although this node was started before; its disk has lost data")]
     Missing(&'static str),
     /// The state was applied from another log.
-    #[error("the state stands at slot {applied}, but the log starts after {base}; its disk has lost data")]
+    #[error("the state is at slot {applied}, but the log starts after {base}; its disk has lost data")]
     StateBehindLog {
         /// The slot that the state stands at.
         applied: u64,
@@ -81,9 +81,9 @@ pub(super) fn restore(
         batch.meta.push((BASE, Some(records::base(base))));
         batch.purge_upto = Some(base.slot.0).filter(|upto| *upto > before.0);
         tracing::info!(
-            rules,
+            version = rules,
             first = base.slot.0 + 1,
-            "this version applies commands by other rules than the last one here"
+            "the state-machine version changed since the last start"
         );
     }
     log.write(batch)?;

@@ -78,7 +78,7 @@ impl Running {
         match tokio::task::spawn_blocking(join).await {
             Ok(0) => {}
             Ok(died) => tracing::error!(died, "threads of the group died"),
-            Err(error) => tracing::error!(%error, "the group's threads could not be awaited"),
+            Err(error) => tracing::error!(%error, "can't join the group's threads"),
         }
     }
 }
@@ -86,7 +86,7 @@ impl Running {
 /// A driver that ends without being told to has met a broken invariant, or a thread that it needs did.
 async fn watch_over(driver: JoinHandle<()>, fatal: Fatal, stop: CancellationToken) {
     match driver.await {
-        Err(error) => fatal.raise(format!("the protocol broke down: {error}")),
+        Err(error) => fatal.raise(format!("the protocol failed: {error}")),
         // The thread has let go of what the driver needs, and tells why in a moment.
         Ok(()) if !stop.is_cancelled() && timeout(TELLS_WITHIN, fatal.raised()).await.is_err() => {
             fatal.raise("a thread of the group ended".into());

@@ -104,7 +104,7 @@ impl SnapshotService {
         let asked = self.shared.events.send(Event::BaseAt { to, slot, answer }).await;
         asked.map_err(|_| Status::unavailable("this node is stopping"))?;
         let base = answered.await.map_err(|_| Status::unavailable("this node is stopping"))?;
-        base.ok_or_else(|| Status::unavailable("the log was purged in this very moment; ask again"))
+        base.ok_or_else(|| Status::unavailable("the log was just purged; retry"))
     }
 }
 
@@ -116,10 +116,11 @@ impl Snapshots for SnapshotService {
         let shared = &self.shared;
         let peer = shared.peers.welcome(request.metadata())?.0.clone();
         let permit = Arc::clone(&shared.permits).try_acquire_owned();
-        let permit = permit.map_err(|_| Status::resource_exhausted("enough snapshots are being given"))?;
+        let permit =
+            permit.map_err(|_| Status::resource_exhausted("too many snapshot transfers in flight"))?;
         let (given, (epoch, base), skipped) = self.state_for(peer.id, request.get_ref()).await?;
         let Given { slot, state, .. } = given;
-        tracing::info!(peer = peer.name, slot = slot.0, skipped, "giving a snapshot");
+        tracing::info!(peer = peer.name, slot = slot.0, skipped, "sending a snapshot");
         let start = Start {
             epoch_counter: epoch.counter,
             epoch_coordinator: epoch.coordinator.0.into(),
@@ -133,7 +134,7 @@ impl Snapshots for SnapshotService {
             let goes_on = || drop(events.blocking_send(Event::GivesSnapshot { to, slot }));
             let given = give(start, &*state, &parts, goes_on);
             goes_on();
-            tracing::info!(peer = peer.name, slot = slot.0, complete = given.is_some(), "gave a snapshot");
+            tracing::info!(peer = peer.name, slot = slot.0, complete = given.is_some(), "sent a snapshot");
             drop(permit);
         });
         tokio::spawn(async move {

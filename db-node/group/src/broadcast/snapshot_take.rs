@@ -38,13 +38,13 @@ const FILE: &str = "snapshot";
 pub(super) enum TakeError {
     #[error("can't connect: {0}")]
     Connect(#[from] tonic::transport::Error),
-    #[error("the peer: {0}")]
+    #[error("the peer failed: {0}")]
     Peer(#[from] Status),
-    #[error("the peer sends nothing")]
+    #[error("the transfer stalled")]
     Silent,
-    #[error("it is incomplete or damaged: {0}")]
+    #[error("it is incomplete or corrupt: {0}")]
     Damaged(String),
-    #[error("it can't be put into {0}: {1}")]
+    #[error("it can't be written to {0}: {1}")]
     File(PathBuf, std::io::Error),
     #[error("it can't be installed: {0}")]
     Install(String),
@@ -97,7 +97,7 @@ impl Taker {
         while let Some(from) = self.next_wanted().await {
             match self.take(from).await {
                 Ok(base) => tracing::info!(slot = base.slot.0, "installed a snapshot"),
-                Err(error) => tracing::warn!(from = %from, %error, "could not take a snapshot"),
+                Err(error) => tracing::warn!(from = %from, %error, "can't fetch a snapshot"),
             }
             // What was asked for meanwhile is this one; if it did not help it is asked for again.
             while self.wanted.try_recv().is_ok() {}
@@ -141,7 +141,7 @@ impl Taker {
         let begun = match self.begun.take() {
             Some(begun) if begun.goes_on_with(giver, &base, &start) => begun,
             _ if start.skipped == 0 => Begun::nothing(giver, base.slot),
-            _ => return Err(TakeError::Damaged("it leaves out what was not taken".into())),
+            _ => return Err(TakeError::Damaged("it skips records that were not received".into())),
         };
         let (to_write, written) = write(file.to_owned(), self.room.clone(), begun);
         let ended = pass_on(&mut parts, to_write).await;
@@ -155,7 +155,7 @@ impl Taker {
         };
         match ended {
             Ok(end) if begun.check.finish() == (end.records, end.checksum) => Ok((giver, epoch, base)),
-            Ok(_) => Err(TakeError::Damaged("its checksum is another one".into())),
+            Ok(_) => Err(TakeError::Damaged("checksum mismatch".into())),
             Err(error) => {
                 self.begun = Some(begun);
                 Err(error)
@@ -168,7 +168,9 @@ impl Taker {
         if let Some(Begun { giver, slot, check }) = &self.begun {
             let rest = TakeRequest { slot: slot.0, records: check.records() };
             match self.ask(*giver, rest).await {
-                Err(error) if *giver != from => tracing::info!(%giver, %error, "the rest is not to be had"),
+                Err(error) if *giver != from => {
+                    tracing::info!(%giver, %error, "can't resume the snapshot transfer")
+                }
                 answer => return answer,
             }
         }
@@ -177,7 +179,7 @@ impl Taker {
 
     async fn ask(&self, giver: MemberId, asked: TakeRequest) -> Result<Coming, TakeError> {
         let peer = self.peers.all.get(usize::from(giver.0)).ok_or(TakeError::Silent)?;
-        tracing::info!(peer = peer.name, has = asked.records, "taking a snapshot");
+        tracing::info!(peer = peer.name, has = asked.records, "fetching a snapshot");
         let mut request = Request::new(asked);
         *request.metadata_mut() = self.peers.introduction(peer).metadata().clone();
         let place = self.peers.whereabouts.of(giver).ok_or(TakeError::Silent)?;
@@ -187,7 +189,7 @@ impl Taker {
         let mut parts = taken.into_inner();
         match next(&mut parts).await? {
             part::Part::Start(start) => Ok(Coming { giver, start, parts }),
-            _ => Err(TakeError::Damaged("it does not begin with a start".into())),
+            _ => Err(TakeError::Damaged("its header is missing".into())),
         }
     }
 }
@@ -206,14 +208,14 @@ async fn pass_on(parts: &mut Streaming<Part>, to_write: mpsc::Sender<Records>) -
                 to_write.send(records).await.map_err(|_| TakeError::Stopping)?;
             }
             part::Part::End(end) => return Ok(end),
-            part::Part::Start(_) => return Err(TakeError::Damaged("it begins twice".into())),
+            part::Part::Start(_) => return Err(TakeError::Damaged("it has a second header".into())),
         }
     }
 }
 
 async fn next(parts: &mut Streaming<Part>) -> Result<part::Part, TakeError> {
     let part = timeout(PATIENCE, parts.message()).await.map_err(|_| TakeError::Silent)??;
-    part.and_then(|part| part.part).ok_or_else(|| TakeError::Damaged("it ends too early".into()))
+    part.and_then(|part| part.part).ok_or_else(|| TakeError::Damaged("it is truncated".into()))
 }
 
 fn read_start(start: &Start) -> Result<(Epoch, Base), TakeError> {

@@ -96,7 +96,7 @@ impl StatusReport {
     fn log_changes(&mut self, status: &Status, dropped: u64) {
         if self.members.as_ref() != Some(&status.members) {
             let seats: Vec<_> = status.members.seats.iter().map(|seat| seat.disk).collect();
-            tracing::info!(?seats, changed = status.members.changed.0, "list of members");
+            tracing::info!(?seats, changed = status.members.changed.0, "current membership");
             self.members = Some(Arc::clone(&status.members));
         }
         if self.standing.replace(status.standing) != Some(status.standing) {
@@ -106,7 +106,7 @@ impl StatusReport {
             tracing::info!(?standing, outside, silent, wants, committed = status.committed.0, "standing");
         }
         if dropped > self.dropped {
-            tracing::warn!(frames = dropped - self.dropped, "frames dropped: a peer takes them too slowly");
+            tracing::warn!(frames = dropped - self.dropped, "dropped frames for a slow peer");
             self.dropped = dropped;
         }
     }
@@ -126,16 +126,16 @@ impl StatusReport {
     /// Why there should be another epoch, for people.
     fn reason(&self, reason: &Reason) -> String {
         match reason {
-            Reason::IncarnationGone { member, .. } => format!("{} started again", self.name(*member)),
+            Reason::IncarnationGone { member, .. } => format!("{} restarted", self.name(*member)),
             Reason::DiskLost { member, .. } => {
                 format!("{} came back with a new disk", self.name(*member))
             }
             Reason::Silent { member } => format!("{} is silent", self.name(*member)),
-            Reason::HoldsUpSlot { member, slot } => format!("{} holds up slot {slot}", self.name(*member)),
+            Reason::HoldsUpSlot { member, slot } => format!("{} stalls slot {slot}", self.name(*member)),
             Reason::Slow { member } => format!("{} takes its turns late", self.name(*member)),
             Reason::Unhealthy { member } => format!("{} is not healthy", self.name(*member)),
             Reason::NeverBegan { promised } => format!("epoch {promised} was promised and never began"),
-            Reason::WantsIn => "who begins it has caught up and takes turns again".into(),
+            Reason::WantsIn => "its coordinator has caught up and rejoins the rotation".into(),
         }
     }
 
@@ -156,16 +156,13 @@ impl StatusReport {
             _ => because(outside),
         });
         let moved_away = self.whereabouts.moved_away().map(|place| {
-            format!(
-                "it was moved to {}: this is what was left of it, and its group goes on without this",
-                place.address
-            )
+            format!("it was moved to {}: this old instance is no longer a member", place.address)
         });
         let not_ready_because = match (status.standing, &outside_because) {
             _ if moved_away.is_some() => moved_away,
             (Standing::Serving, _) => None,
             (_, Some(why)) => Some(why.clone()),
-            (_, None) => Some("it is not in step with its group".into()),
+            (_, None) => Some("it is out of sync with its group".into()),
         };
         GroupStatus {
             not_ready_because,
@@ -198,26 +195,26 @@ impl StatusReport {
 fn because(outside: Outside) -> String {
     match outside {
         Outside::Empty => {
-            "it knows of no group: it joins that of its peers, or founds one if all of them know of none, too"
+            "it has no group yet: it will join its peers' group, or bootstrap one if all peers are empty"
                 .into()
         }
         Outside::Learns { at, upto } => {
-            format!("its disk is a new one, without a seat in the group yet: at slot {at} of {upto}")
+            format!("it has a new disk and is not a voter yet: at slot {at} of {upto}")
         }
-        Outside::CutOff => "it hears no majority of its group".into(),
+        Outside::CutOff => "it can't reach a majority of its group".into(),
         Outside::CatchesUp(CatchUp { at, upto, by: Means::Log }) => {
-            format!("it catches up from the logs of others: at slot {at} of {upto}")
+            format!("it is catching up from its peers' logs: at slot {at} of {upto}")
         }
         Outside::CatchesUp(CatchUp { at, upto, by: Means::Snapshot }) => {
             format!(
-                "it takes the whole state of another: at slot {at} of {upto}, and logs reach back less far"
+                "it is fetching a snapshot, since its peers have purged the entries it needs: at slot {at} of {upto}"
             )
         }
-        Outside::ChangesEpoch => "its group changes the epoch".into(),
+        Outside::ChangesEpoch => "an epoch change is in progress".into(),
         Outside::Unhealthy(Health::SlowDisk) => "its disk is slow".into(),
-        Outside::Unhealthy(Health::SkewedClock) => "its clock is off".into(),
+        Outside::Unhealthy(Health::SkewedClock) => "its clock is skewed".into(),
         Outside::Unhealthy(Health::Healthy) | Outside::Waits => {
-            "it is up to date and waits to be taken in".into()
+            "it is up to date and waiting to join the rotation".into()
         }
     }
 }

@@ -48,7 +48,7 @@ impl Waiting {
     /// Requests go out in another incarnation from now on. What went out before may never be delivered here.
     pub(super) fn begin(&mut self, incarnation: Incarnation) {
         self.incarnation = incarnation;
-        let unknown = Failure::OutcomeUnknown("this node has lost its seat in the group meanwhile".into());
+        let unknown = Failure::OutcomeUnknown("this node is no longer a voter in its group".into());
         let requests = std::mem::take(&mut self.requests);
         requests.into_values().for_each(|sent| answer_all(sent.answers, &unknown));
     }
@@ -83,7 +83,7 @@ impl Waiting {
     /// A snapshot covers all own requests up to this one: they are never delivered here, and their answers are not known.
     pub(super) fn covered(&mut self, local_seq: u64) {
         let later = self.requests.split_off(&local_seq.saturating_add(1));
-        let unknown = Failure::OutcomeUnknown("this node was caught up by a snapshot".into());
+        let unknown = Failure::OutcomeUnknown("this node caught up from a snapshot".into());
         let covered = std::mem::replace(&mut self.requests, later);
         covered.into_values().for_each(|sent| answer_all(sent.answers, &unknown));
     }

@@ -43,19 +43,19 @@ pub(super) struct Whereabouts {
 /// Why nothing is learned from what a peer tells.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Nowhere {
-    #[error("{told} members are said to have moved, but the group has {members}")]
+    #[error("the address book lists {told} moved members, but the group has {members}")]
     TooMany { told: usize, members: usize },
     #[error("there is no member {0}")]
     NoMember(u32),
-    #[error("member {0} is said to have moved twice")]
+    #[error("member {0} is listed as moved twice")]
     Twice(u32),
-    #[error("member {0} is said to have moved, but never to have done so")]
+    #[error("member {0} is listed as moved, but its move count is 0")]
     NeverMoved(u32),
     #[error("an address has at most {ADDRESS_BYTES} bytes, but that of member {member} has {bytes}")]
     LongAddress { member: u32, bytes: usize },
-    #[error("{address:?} is no address at which member {member} can be found")]
+    #[error("{address:?} is not a usable address for member {member}")]
     NoAddress { member: u32, address: String },
-    #[error("member {member} is said to be at {address}, and so is another one")]
+    #[error("member {member} is listed at {address}, which another member uses")]
     SameAddress { member: u32, address: SocketAddr },
 }
 
@@ -264,13 +264,13 @@ mod tests {
         assert!(refused(entry(3, "10.0.0.1:1", 1)).contains("no member 3"));
         assert!(refused(entry(u32::MAX, "10.0.0.1:1", 1)).contains("no member 4294967295"));
         assert!(refused(entry(0, "10.0.0.1:1", 1)).contains("moved twice"));
-        assert!(refused(entry(1, "10.0.0.1:1", 0)).contains("never"));
+        assert!(refused(entry(1, "10.0.0.1:1", 0)).contains("move count is 0"));
         assert!(refused(entry(1, &"x".repeat(65), 1)).contains("at most 64 bytes"));
-        assert!(refused(entry(1, "10.0.0.1:7101", 1)).contains("so is another one"));
+        assert!(refused(entry(1, "10.0.0.1:7101", 1)).contains("which another member uses"));
         for nowhere in
             ["", "10.0.0.1", "localhost:7101", "0.0.0.0:7101", "10.0.0.1:0", "224.0.0.1:1", "[::]:1"]
         {
-            assert!(refused(entry(1, nowhere, 1)).contains("can be found"), "{nowhere}");
+            assert!(refused(entry(1, nowhere, 1)).contains("not a usable address"), "{nowhere}");
         }
         let many = pb::Whereabouts { moved: vec![good(); 4] };
         assert_eq!(from_pb(many, 3), Err(Nowhere::TooMany { told: 4, members: 3 }));

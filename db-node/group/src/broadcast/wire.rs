@@ -29,7 +29,7 @@ pub(super) enum Malformed {
     #[error("{0} is unknown")]
     Unknown(&'static str),
     /// A log's shape that no log has.
-    #[error("a history does not rise")]
+    #[error("an epoch history is not increasing")]
     History,
 }
 

@@ -23,7 +23,7 @@ pub(crate) fn known_to(leader: Vote, log: &LogStore, applied: Option<LogId>) -> 
 pub(crate) fn leads(from: NodeId, vote: Vote) -> Result<(), String> {
     match vote.committed && vote.leader_id.node_id == from {
         true => Ok(()),
-        false => Err(format!("{from} does not lead by the vote {vote}")),
+        false => Err(format!("{from} is not the leader of vote {vote}")),
     }
 }
 
@@ -32,7 +32,7 @@ pub(crate) fn stands(from: NodeId, request: &VoteRequest<NodeId>) -> Result<(), 
     let vote = request.vote;
     match !vote.committed && vote.leader_id.node_id == from {
         true => Ok(()),
-        false => Err(format!("{from} does not stand by the vote {vote}")),
+        false => Err(format!("{from} is not the candidate of vote {vote}")),
     }
 }
 
@@ -68,13 +68,13 @@ pub(crate) async fn commit(
 
 /// A snapshot is of a log that has what is `known`, and its members were named within it.
 pub(crate) fn snapshot(vote: Vote, meta: &SnapshotMeta, known: Known) -> Result<(), String> {
-    let last = meta.last_log_id.ok_or("a snapshot of nothing")?;
+    let last = meta.last_log_id.ok_or("a snapshot without a last log id")?;
     let members = *meta.last_membership.log_id();
     in_one_log(last, known.into_iter().chain([members]))?;
     written_by_now(last, vote)?;
     match members {
         Some(members) if members <= last => in_one_log(members, known),
-        _ => Err(format!("a snapshot up to {last} whose members were not named by then")),
+        _ => Err(format!("a snapshot up to {last} without a membership at or before that entry")),
     }
 }
 
@@ -89,6 +89,6 @@ fn in_one_log(id: LogId, others: impl IntoIterator<Item = Option<LogId>>) -> Res
 fn written_by_now(id: LogId, vote: Vote) -> Result<(), String> {
     match id.leader_id <= vote.leader_id {
         true => Ok(()),
-        false => Err(format!("{id} is of a later leader than {vote}")),
+        false => Err(format!("{id} is from a later leader than {vote}")),
     }
 }

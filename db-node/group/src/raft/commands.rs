@@ -162,8 +162,11 @@ fn expire(waiting: &mut VecDeque<Waiting>, has_leader: bool) {
     let now = Instant::now();
     while waiting.front().is_some_and(|first| first.deadline <= now) {
         if let Some(expired) = waiting.pop_front() {
-            let why =
-                if has_leader { "the group takes commands too slowly" } else { "the group has no leader" };
+            let why = if has_leader {
+                "the group is accepting commands too slowly"
+            } else {
+                "the group has no leader"
+            };
             answer(expired, Err(Failure::Unavailable(why.into())));
         }
     }
@@ -208,7 +211,7 @@ async fn carry_out(view: &View, proposer: &Proposer, leader: NodeId, batch: Vec<
         }
     };
     let outcome = timeout_at(deadline, outcome).await;
-    match outcome.unwrap_or_else(|_| Proposed::Unknown("no answer in time".into())) {
+    match outcome.unwrap_or_else(|_| Proposed::Unknown("timed out".into())) {
         Proposed::Applied(responses) if responses.len() == batch.len() => {
             for (one, response) in batch.into_iter().zip(responses) {
                 answer(one, Ok(response));
@@ -220,7 +223,7 @@ async fn carry_out(view: &View, proposer: &Proposer, leader: NodeId, batch: Vec<
                 answer(one, Err(Failure::overloaded()));
             }
         }
-        Proposed::Applied(_) => unknown(batch, "the leader's answer does not fit"),
+        Proposed::Applied(_) => unknown(batch, "the leader's reply does not match the request"),
         Proposed::Unknown(why) => unknown(batch, &why),
     }
     Vec::new()
@@ -253,7 +256,7 @@ async fn forward(view: &View, leader: NodeId, commands: Vec<Bytes>) -> Proposed 
             Ok(Outcome::Overloaded) => Proposed::Overloaded,
             _ => Proposed::Unknown("leadership was lost".into()),
         },
-        Ok(_) => Proposed::Unknown("the leader replied to something else".into()),
+        Ok(_) => Proposed::Unknown("unexpected reply from the leader".into()),
         Err(LinkError::Down) => Proposed::NotLeader,
         Err(error) => Proposed::Unknown(error.to_string()),
     }

@@ -132,7 +132,7 @@ impl Election {
                 }
                 Some(ahead) => {
                     has_deferred = true;
-                    tracing::info!(%ahead, "asking a follower with more of the log to stand");
+                    tracing::info!(%ahead, "asking a follower with a longer log to campaign");
                     // It answers when it has tried. What has come of that shows in the next round.
                     let wish = Request::TakeOver(pb::TakeOver { term });
                     let _ = timeout(step, self.view.links.request(ahead, wish)).await;
@@ -241,7 +241,7 @@ impl Election {
         if !self.ask_all(Request::Release(pb::Release { candidate, term }), limit).await {
             return;
         }
-        tracing::info!(node = %self.view.me, "standing for election");
+        tracing::info!(node = %self.view.me, "campaigning for leadership");
         let mut changes = self.view.leader_changes();
         if self.withdraw().await && self.view.raft.trigger().elect().await.is_ok() {
             // Whoever is elected: its name ends the wait.
@@ -385,7 +385,7 @@ impl Election {
             }
         };
         let handed_over = timeout(STEP_TIMEOUT * 2, done).await.is_ok() && !self.view.leads();
-        tracing::info!(%successor, handed_over, "asked a follower to lead");
+        tracing::info!(%successor, handed_over, "requested a leadership transfer");
     }
 }
 

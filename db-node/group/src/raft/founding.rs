@@ -36,10 +36,10 @@ pub(crate) async fn run(view: View, members: Seats) {
         }
         if let Some(nodes) = all_if_empty(&view, &members).await {
             match view.raft.initialize(nodes).await {
-                Ok(()) => tracing::info!(members = members.len(), "founded the group"),
+                Ok(()) => tracing::info!(members = members.len(), "bootstrapped the group"),
                 // Between the question and now a leader has come.
                 Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
-                Err(error) => tracing::error!(%error, "can't found the group"),
+                Err(error) => tracing::error!(%error, "can't bootstrap the group"),
             }
             return;
         }

@@ -61,7 +61,7 @@ pub(crate) async fn check_quorum(view: View, election: Election) {
             && !election.is_followed(vote, limit).await
             && adopt(&view.raft, for_nobody(vote.leader_id.term + 1)).await
         {
-            tracing::warn!(node = %view.me, "no majority answers: this node leads no more");
+            tracing::warn!(node = %view.me, "lost contact with the majority: stepping down");
             limit = (2 * limit).min(ANSWERED_WITHIN_MAX);
         }
     }

@@ -184,7 +184,7 @@ impl Link {
                 }
                 // Once is enough: a peer that is down stays so for a while.
                 Err(why) if !quiet => {
-                    tracing::info!(peer = self.to, address = %self.address, why, "can't connect to a peer, trying on");
+                    tracing::info!(peer = self.to, address = %self.address, why, "can't connect to a peer; retrying");
                     quiet = true;
                 }
                 _ => {}
@@ -218,7 +218,7 @@ impl Link {
                     match NodeId::from(welcome.node) {
                         peer if peer.seat() == self.to => Ok((peer, requests, replies)),
                         // A leader would take it in as the new disk of that seat.
-                        peer => Err(format!("{peer} answers for seat {}", self.to)),
+                        peer => Err(format!("{peer} answered in place of member {}", self.to)),
                     }
                 }
                 Some(Reply::Hello(refusal)) => {
@@ -229,7 +229,7 @@ impl Link {
                     }
                     Err(why)
                 }
-                _ => Err("the peer did not say hello".to_string()),
+                _ => Err("the peer sent no handshake".to_string()),
             }
         };
         timeout(CONNECT_TIMEOUT, connecting).await.map_err(|_| "the peer does not answer".to_string())?

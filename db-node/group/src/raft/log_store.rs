@@ -278,7 +278,7 @@ impl LogStore {
         self.inner.writer.send(change(done));
         match outcome.await {
             Ok(outcome) => outcome.map_err(|error| error.to_string()),
-            Err(_) => Err("the log's writer is gone".into()),
+            Err(_) => Err("the log writer has stopped".into()),
         }
     }
 
@@ -455,7 +455,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
         if !self.may_forget(log_id.index).await {
-            return Err(write_failed("the snapshot that covers what is to be purged was not installed"));
+            return Err(write_failed("the snapshot that covers the entries to purge was not installed"));
         }
         // By index: an entry that was never committed may be of a later term than the snapshot that takes its place.
         let beyond = self.inner.cache.read().last().map(|last| last.index) <= Some(log_id.index);

@@ -116,7 +116,7 @@ impl LogWriter {
         if let Some(queue) = &self.queue
             && let Err(unsent) = queue(change)
         {
-            tracing::error!(change = ?unsent, "the log's writer is gone");
+            tracing::error!(change = ?unsent, "the log writer has stopped");
         }
     }
 }
@@ -140,7 +140,7 @@ struct Panicked<'a>(&'a LogProgress);
 impl Drop for Panicked<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            let source = std::io::Error::other("the thread that writes it has panicked");
+            let source = std::io::Error::other("the log writer panicked");
             let directory = "of this node".into();
             self.0.failed(&Arc::new(StorageError::Io { directory, action: "write the log", source }));
         }
@@ -175,7 +175,7 @@ fn run(log: &dyn LogDisk, cache: &RwLock<LogCache>, progress: &LogProgress, queu
     {
         let written = log.write(LogBatch { meta: vec![(COMMITTED, Some(committed))], ..LogBatch::default() });
         if let Err(error) = written.and_then(|()| log.sync()) {
-            tracing::error!(%error, "can't write the log at its end");
+            tracing::error!(%error, "the final log write failed");
         }
     }
 }

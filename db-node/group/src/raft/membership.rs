@@ -59,8 +59,8 @@ pub(crate) async fn run(view: View, roster: Roster) {
             }
             match timeout(STEP_TIMEOUT, take(&view, step)).await {
                 Ok(Ok(())) => {}
-                Ok(Err(why)) => tracing::warn!(why, "the change of membership will be looked at again"),
-                Err(_) => tracing::warn!("a change of membership takes long"),
+                Ok(Err(why)) => tracing::warn!(why, "the membership change will be retried"),
+                Err(_) => tracing::warn!("a membership change is slow"),
             }
         }
     }

@@ -117,9 +117,9 @@ impl Network {
         let Reply::Append(reply) = reply.map_err(rpc_error)? else { return Err(rpc_error(unexpected())) };
         match wire::append_reply(reply) {
             Ok(AppendEntriesResponse::HigherVote(vote)) => Err(RPCError::Unreachable(self.yield_to(vote))),
-            Ok(AppendEntriesResponse::Conflict) if request.prev_log_id.is_none() => Err(rpc_error(
-                LinkError::Failed("it claims to lack what comes before the first entry".into()),
-            )),
+            Ok(AppendEntriesResponse::Conflict) if request.prev_log_id.is_none() => {
+                Err(rpc_error(LinkError::Failed("it reports a conflict before the first entry".into())))
+            }
             Ok(reply) => Ok(reply),
             Err(malformed) => Err(rpc_error(LinkError::Failed(malformed.0))),
         }
@@ -249,7 +249,7 @@ fn rpc_error(error: LinkError) -> RpcError {
 }
 
 fn unexpected() -> LinkError {
-    LinkError::Failed("it replied to something else".into())
+    LinkError::Failed("it sent an unexpected reply".into())
 }
 
 /// 0 stands for none.
@@ -325,8 +325,8 @@ impl RaftNetwork<TypeConfig> for Peer {
         let has_forgotten =
             reply == AppendEntriesResponse::Conflict && request.prev_log_id <= self.acknowledged;
         if has_forgotten {
-            tracing::error!(peer = %self.target, "a follower lacks entries that it has acknowledged, and is sent them again: \
-                was an old copy of its data put back? A node that has lost anything has to start with an empty directory");
+            tracing::error!(peer = %self.target, "a follower lost entries that it had acknowledged; resending them. Was an old copy of its \
+             data restored? A node that has lost data must start with an empty directory");
             // Until it is found out how much it has, nothing is answered in its name.
             (self.acknowledged, self.told) = (None, None);
         }

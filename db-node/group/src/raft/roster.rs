@@ -58,7 +58,7 @@ const WITHIN: Duration = Duration::from_secs(10);
 const STEP_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long a leader may take to make sure that it is one.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
-const UNDER_WAY: &str = "another change of the membership is under way";
+const UNDER_WAY: &str = "another membership change is in progress";
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -153,7 +153,7 @@ impl Roster {
                 let request = Request::ChangeSeat(to_pb(change));
                 match timeout(WITHIN, self.view.links.request(leader, request)).await {
                     Ok(Ok(Reply::ChangeSeat(reply))) => from_pb(reply),
-                    Ok(Ok(_)) => Changed::NotNow("the leader replied to something else".into()),
+                    Ok(Ok(_)) => Changed::NotNow("unexpected reply from the leader".into()),
                     Ok(Err(error)) => Changed::NotNow(error.to_string()),
                     Err(_) => Changed::NotNow("the leader does not answer".into()),
                 }
@@ -180,8 +180,8 @@ impl Roster {
             }
         };
         let changed = timeout(STEP_TIMEOUT, made).await;
-        let changed = changed.unwrap_or_else(|_| Changed::NotNow("it takes long".into()));
-        tracing::info!(?change, ?changed, "was asked to change the group's membership");
+        let changed = changed.unwrap_or_else(|_| Changed::NotNow("it is still in progress".into()));
+        tracing::info!(?change, ?changed, "received a membership change request");
         changed
     }
 
@@ -189,15 +189,15 @@ impl Roster {
     /// what is so already, and what can't be, is said without writing anything, and is to hold all the same.
     async fn make_certain(&self) -> Result<(), String> {
         if !self.view.leads() {
-            return Err("the node that was asked does not lead any more".into());
+            return Err("the contacted node is no longer the leader".into());
         }
         let confirmed =
             timeout(CONFIRM_TIMEOUT, self.read_index.confirm(self.view.me, None)).await.ok().flatten();
-        let index = confirmed.ok_or("no majority confirms that the node that was asked leads")?;
+        let index = confirmed.ok_or("the contacted node can't confirm its leadership with a majority")?;
         let mut changes = self.view.metrics_changes();
         let is_applied = |metrics: &Metrics| metrics.last_applied.map_or(0, |id| id.index) >= index;
         let applied = changes.wait_for(|metrics| metrics.running_state.is_err() || is_applied(metrics)).await;
-        let metrics = applied.map_err(|_| "the node that was asked is stopping")?;
+        let metrics = applied.map_err(|_| "the contacted node is stopping")?;
         match metrics.running_state.is_ok() && *metrics.membership_config.log_id() <= metrics.last_applied {
             true => Ok(()),
             false => Err(UNDER_WAY.into()),
@@ -218,7 +218,7 @@ impl Roster {
         let node = match self.view.links.who_is_at(seat, address).await {
             Ok(node) => node,
             Err(why) => {
-                return Changed::NotNow(format!("no node for seat {seat} answers at {address}: {why}"));
+                return Changed::NotNow(format!("no node with member id {seat} answers at {address}: {why}"));
             }
         };
         match self.view.raft.add_learner(node, about, false).await {
@@ -245,7 +245,7 @@ impl Roster {
             if staying.len() < VOTERS_MIN {
                 let left = staying.len();
                 return Changed::Refused(format!(
-                    "{left} voters would be left, and {VOTERS_MIN} are the fewest that bear the loss of one"
+                    "{left} voters would be left, but tolerating one failure needs at least {VOTERS_MIN}"
                 ));
             }
             let (answer, fit) = self.look_at(&staying).await;
@@ -254,7 +254,9 @@ impl Roster {
             }
             if self.view.me.seat() == seat {
                 self.hand_over().await;
-                return Changed::NotNow("the leader is to go, and lets another one lead first".into());
+                return Changed::NotNow(
+                    "the leader is being removed and is transferring leadership first".into(),
+                );
             }
         }
         // Learners first: one that is left in the seat would be taken for a node that is being added.
@@ -297,13 +299,9 @@ fn why_not_without(left: usize, answer: usize, fit: usize) -> Option<Changed> {
     if fit > left / 2 {
         None
     } else if answer > left / 2 {
-        Some(Changed::NotNow(format!(
-            "of the {left} voters that would be left only {fit} are up to date yet"
-        )))
+        Some(Changed::NotNow(format!("only {fit} of the {left} remaining voters are up to date")))
     } else {
-        Some(Changed::Refused(format!(
-            "of the {left} voters that would be left only {answer} answer: no majority"
-        )))
+        Some(Changed::Refused(format!("of the {left} remaining voters, only {answer} answer: no majority")))
     }
 }
 
@@ -335,12 +333,14 @@ fn place_for(membership: &Membership, seat: usize, about: &Member) -> Place {
             return match other == about {
                 true if votes => Place::Taken(Changed::Done),
                 true => Place::Taken(Changed::Learning),
-                false => refused(format!("seat {seat} is that of {:?} at {}", other.name, other.address)),
+                false => {
+                    refused(format!("member id {seat} belongs to {:?} at {}", other.name, other.address))
+                }
             };
         }
         if other.address == about.address || (other.name == about.name && !about.name.is_empty()) {
             return refused(format!(
-                "{:?} at {} has seat {} already",
+                "{:?} at {} already has member id {}",
                 other.name,
                 other.address,
                 node.seat()
@@ -352,12 +352,13 @@ fn place_for(membership: &Membership, seat: usize, about: &Member) -> Place {
     }
     let seats: BTreeSet<usize> = membership.nodes().map(|(node, _)| node.seat()).collect();
     if seats.len() >= SEATS_MAX {
-        return refused(format!("the group has {} members, and {SEATS_MAX} are the most", seats.len()));
+        return refused(format!("the group has {} members; the maximum is {SEATS_MAX}", seats.len()));
     }
     match learning {
-        Some(other) => {
-            refused(format!("{:?} at {} is just being added: one after the other", other.name, other.address))
-        }
+        Some(other) => refused(format!(
+            "{:?} at {} is still being added: add one node at a time",
+            other.name, other.address
+        )),
         None => Place::Free,
     }
 }
@@ -377,7 +378,7 @@ fn is_of_another(
     };
     let mut of_seat = membership.nodes().filter(|(node, _)| node.seat() == seat);
     let (_, other) = of_seat.find(|(_, other)| !is_meant(other))?;
-    Some(format!("seat {seat} is that of {:?} at {}", other.name, other.address))
+    Some(format!("member id {seat} belongs to {:?} at {}", other.name, other.address))
 }
 
 #[cfg(test)]
@@ -422,14 +423,16 @@ mod tests {
     #[test]
     fn what_can_not_be_is_refused_with_the_reason() {
         let group = membership(&[&[0, 1, 2]], &[]);
-        assert!(refusal(&group, 2, &about(3)).contains("seat 2 is that of \"product-2\" at 10.0.0.1:102"));
-        assert!(refusal(&group, 3, &about(1)).contains("has seat 1 already"));
+        assert!(
+            refusal(&group, 2, &about(3)).contains("member id 2 belongs to \"product-2\" at 10.0.0.1:102")
+        );
+        assert!(refusal(&group, 3, &about(1)).contains("already has member id 1"));
         let same_name = Member { address: "10.0.0.9:1".into(), ..about(1) };
-        assert!(refusal(&group, 3, &same_name).contains("has seat 1 already"));
+        assert!(refusal(&group, 3, &same_name).contains("already has member id 1"));
         let full = membership(&[&[0, 1, 2, 3, 4, 5, 6, 7, 8]], &[]);
-        assert!(refusal(&full, 9, &about(9)).contains("9 are the most"));
+        assert!(refusal(&full, 9, &about(9)).contains("the maximum is 9"));
         let busy = membership(&[&[0, 1, 2]], &[3]);
-        assert!(refusal(&busy, 4, &about(4)).contains("\"product-3\" at 10.0.0.1:103 is just being added"));
+        assert!(refusal(&busy, 4, &about(4)).contains("\"product-3\" at 10.0.0.1:103 is still being added"));
     }
 
     #[test]
@@ -477,7 +480,7 @@ mod tests {
             [(2, "product-3", None), (2, "product-2", at(103)), (3, "product-4", at(103))]
         {
             let why = is_of_another(&group, seat, name, address).unwrap();
-            assert!(why.contains(&format!("seat {seat} is that of \"product-{seat}\"")), "{why}");
+            assert!(why.contains(&format!("member id {seat} belongs to \"product-{seat}\"")), "{why}");
         }
         // From the days before names.
         let nameless = NodeId::from(1_u64 << 48 | 9);

@@ -53,11 +53,12 @@ impl SeatChange {
     /// It makes no sense; tells why.
     pub fn parse(seat: u64, name: String, address: &str, remove: bool) -> Result<SeatChange, String> {
         if name.is_empty() || name.len() > NAME_BYTES_MAX {
-            return Err(format!("a node's name has 1 to {NAME_BYTES_MAX} bytes"));
+            return Err(format!("a node's name must have 1 to {NAME_BYTES_MAX} bytes"));
         }
         // What is no seat here is none anywhere.
-        let seat = u16::try_from(seat).map(usize::from).map_err(|_| format!("there is no seat {seat}"))?;
-        let parsed = || address.parse().map_err(|_| format!("{address:?} is no address"));
+        let seat =
+            u16::try_from(seat).map(usize::from).map_err(|_| format!("member id {seat} is out of range"))?;
+        let parsed = || address.parse().map_err(|_| format!("{address:?} is not a valid address"));
         if !remove {
             return Ok(SeatChange::Add { seat, name, address: parsed()? });
         }
@@ -96,7 +97,9 @@ pub(crate) fn reply(changed: Changed) -> pb::ChangeSeatReply {
         Changed::Refused(why) => (PbOutcome::Refused, why),
         Changed::NotNow(why) => (PbOutcome::NotNow, why),
         // Whoever brought it to the leader asks again.
-        Changed::Overloaded => (PbOutcome::NotNow, "the leader is asked for too many changes".into()),
+        Changed::Overloaded => {
+            (PbOutcome::NotNow, "the leader has too many pending membership changes".into())
+        }
     };
     pb::ChangeSeatReply { outcome: outcome.into(), why }
 }

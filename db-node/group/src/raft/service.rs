@@ -117,7 +117,7 @@ impl PeerService {
         replies: mpsc::Sender<Result<pb::RaftReply, Status>>,
     ) {
         let greeted = timeout(GREETS_WITHIN, self.greet(&mut requests, &replies)).await;
-        let from = match greeted.unwrap_or_else(|_| Err("a peer does not say who it is".into())) {
+        let from = match greeted.unwrap_or_else(|_| Err("a peer did not identify itself".into())) {
             Ok(from) => from,
             Err(why) => {
                 // The peer says so as well, and once; this end is asked again and again.
@@ -148,7 +148,7 @@ impl PeerService {
                 };
                 let body = handled.unwrap_or_else(|why| {
                     if complaints.lock().is_news(&why) {
-                        tracing::warn!(peer = %from, why, "can't do what a peer asks");
+                        tracing::warn!(peer = %from, why, "a peer's request failed");
                     }
                     Reply::Failed(why)
                 });
@@ -175,7 +175,7 @@ impl PeerService {
             refused_because: refused_because.clone(),
             node: self.inner.view.me.to_bits(),
         });
-        replies.send(Ok(reply(id, body))).await.map_err(|_| "it left".to_string())?;
+        replies.send(Ok(reply(id, body))).await.map_err(|_| "it disconnected".to_string())?;
         if refused_because.is_empty() { Ok(NodeId::from(hello.from)) } else { Err(refused_because) }
     }
 }
@@ -199,11 +199,12 @@ impl Inner {
         }
         // Any other may be a member that this node has not heard of yet.
         if from == me {
-            return format!("this node has seat {me} itself: the cluster files differ");
+            return format!("this node has member id {me} itself: the cluster files differ");
         }
         if group_name::differ(self.view.links.group(), hello.group) {
-            return "the two have data of different groups, of which one was founded anew under the same name: \
-                    whichever has the wrong data directory needs its right one, or an empty one, which `cluster replace-node` gives it".into();
+            return "the two nodes hold data of different groups that were bootstrapped under the same name: give \
+             the node with the wrong data directory its correct one, or an empty one with `agora \
+             replace-node`".into();
         }
         String::new()
     }
@@ -268,7 +269,7 @@ impl Inner {
             None => raft.append_entries(request).await,
         };
         let reply = reply.map_err(|error| error.to_string())?;
-        wire::append_reply_to_pb(reply).ok_or_else(|| "only some of the entries were taken".into())
+        wire::append_reply_to_pb(reply).ok_or_else(|| "only some of the entries were accepted".into())
     }
 
     /// What an append with many commands says is committed, as a heartbeat that the leader might have sent just before it.

@@ -72,7 +72,7 @@ fn read_varint(file: &mut impl BufRead) -> Result<u64, String> {
             return Ok(value);
         }
     }
-    Err("a length that does not end".into())
+    Err("an unterminated length prefix".into())
 }
 
 #[cfg(test)]

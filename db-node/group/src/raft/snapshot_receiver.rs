@@ -153,14 +153,14 @@ fn take(
     current.checksum.update(&chunk.records);
     if current.checksum.clone().finalize() != chunk.checksum {
         *incoming = None;
-        return Err("a piece of a snapshot does not match its checksum".into());
+        return Err("a snapshot chunk does not match its checksum".into());
     }
     (current.next, current.last_piece_at) = (current.next + 1, Instant::now());
     // Said here, since openraft takes a disk that is full when it installs a snapshot for the end of this node.
     if let Err(full) = room.make_sure(&current.received.path) {
         *incoming = None;
         return Err(format!(
-            "no room for a snapshot: it can't be put into {}: {full}",
+            "no disk space for a snapshot: it can't be written to {}: {full}",
             room.directory.display()
         ));
     }
@@ -245,7 +245,7 @@ mod tests {
         std::fs::File::options().write(true).open(path).unwrap().set_len(8 << 40).unwrap();
         for next in [chunk(1, b"two", b"one two"), chunk(0, b"one ", b"one ")] {
             let refused = take(&room, &mut incoming, &next, false);
-            assert!(refused.is_err_and(|why| why.contains("make room")));
+            assert!(refused.is_err_and(|why| why.contains("free space")));
             assert_eq!((incoming.is_none(), files(scratch.path())), (true, 0));
         }
     }

@@ -57,7 +57,7 @@ pub(crate) async fn send(
             checksum: checksum.clone().finalize(),
             last: last.then(|| meta.clone()),
         };
-        tracing::debug!(peer = %target, number, bytes = chunk.encoded_len(), "sending a piece of a snapshot");
+        tracing::debug!(peer = %target, number, bytes = chunk.encoded_len(), "sending a snapshot chunk");
         let reply = links.request(target, Request::Snapshot(chunk));
         let reply = match last {
             true => reply.await,
@@ -65,19 +65,21 @@ pub(crate) async fn send(
         };
         match reply? {
             Reply::Snapshot(reply) if reply.start_again => {
-                return Err(LinkError::Failed("it lost an earlier piece".into()));
+                return Err(LinkError::Failed("it lost an earlier chunk".into()));
             }
             Reply::Snapshot(pb::SnapshotReply { vote: theirs @ Some(_), .. }) => {
                 let theirs = wire::peers_vote(theirs).map_err(|malformed| LinkError::Failed(malformed.0))?;
                 if !last && theirs <= vote {
-                    return Err(LinkError::Failed("it claims to have installed a part".into()));
+                    return Err(LinkError::Failed(
+                        "it claims to have installed an incomplete snapshot".into(),
+                    ));
                 }
-                tracing::info!(peer = %target, pieces = number + 1, last, "a snapshot was answered");
+                tracing::info!(peer = %target, pieces = number + 1, last, "received the reply to a snapshot");
                 return Ok(theirs);
             }
             Reply::Snapshot(_) if last => return Err(LinkError::Failed("no vote in its reply".into())),
             Reply::Snapshot(_) => number += 1,
-            _ => return Err(LinkError::Failed("it replied to something else".into())),
+            _ => return Err(LinkError::Failed("it sent an unexpected reply".into())),
         }
     }
 }

@@ -75,7 +75,7 @@ pub struct RaftOptions {
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The list of members does not have this member.
-    #[error("there is no seat {me} among those of {members} members")]
+    #[error("member id {me} is not among the {members} members")]
     NoSuchMember {
         /// The seat asked for.
         me: usize,
@@ -105,7 +105,7 @@ pub enum StartError {
     #[error(transparent)]
     Unapplied(#[from] Unapplied),
     /// The start was cut off.
-    #[error("the start was cut off: {0}")]
+    #[error("startup was interrupted: {0}")]
     CutOff(String),
 }
 
@@ -152,7 +152,7 @@ impl Running {
         // An error means that nobody publishes any more, which comes to the same.
         let _ = status.wait_for(has_ended).await;
         let why = status.borrow().not_ready_because.clone();
-        let why = why.as_deref().unwrap_or("nobody says why");
+        let why = why.as_deref().unwrap_or("reason unknown");
         // The error that came first may be an internal one: what people have to look at is named in any case.
         format!("openraft has shut down: {why} (its data directory is {})", self.data)
     }
@@ -162,7 +162,7 @@ impl Running {
         let Leaving { view, election, proposer } = &self.leaving;
         let handed_over = leadership::hand_over(view, election, proposer);
         if timeout(GRACE, handed_over).await.is_err() {
-            tracing::warn!("can't hand over: what is under way does not end");
+            tracing::warn!("can't transfer leadership: requests in flight did not finish");
         }
     }
 
@@ -175,7 +175,7 @@ impl Running {
         self.closing.cancel();
         self.callers.close();
         if timeout(GRACE, self.callers.wait()).await.is_err() {
-            tracing::warn!("stopping with commands or queries under way");
+            tracing::warn!("stopping with commands or queries in flight");
         }
         let Running { raft, leaving, roster, stop, tasks, sync, .. } = self;
         drop((leaving, roster));
@@ -222,7 +222,7 @@ impl Running {
 async fn shut_down(raft: &Raft, stop: &CancellationToken, tasks: &TaskTracker) {
     stop.cancel();
     if let Err(error) = raft.shutdown().await {
-        tracing::error!(%error, "openraft did not shut down well");
+        tracing::error!(%error, "openraft did not shut down cleanly");
     }
     tasks.close();
     tasks.wait().await;
@@ -289,11 +289,14 @@ fn follow_rules(rules: u32, log: &Log, replica: &Replica) -> Result<(), String> 
             batch.purge_upto = Some(position(applied.index));
             batch.meta.push((PURGED, Some(applied.encode_to_vec())));
         }
-        tracing::info!(
-            rules,
-            ?applied,
-            "this version applies commands by other rules than the last one here"
-        );
+        // A new disk has no recorded version, which reads as the first one, but it has applied nothing.
+        if applied.is_some() {
+            tracing::info!(
+                version = rules,
+                ?applied,
+                "the state-machine version changed since the last start"
+            );
+        }
     }
     log.write(batch).and_then(|()| log.sync()).map_err(|error| error.to_string())
 }

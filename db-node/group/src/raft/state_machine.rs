@@ -72,7 +72,7 @@ impl Progress {
         let progress = Progress::decode(position)?;
         match progress.applied == meta.last_log_id && progress.membership == meta.last_membership {
             true => Ok(progress),
-            false => Err("it is not of the position that it claims".into()),
+            false => Err("its position does not match its metadata".into()),
         }
     }
 }

@@ -41,7 +41,7 @@ pub(crate) fn current(
         && let Protocol::Raft { leader, role, .. } = &mut protocol
     {
         (*leader, *role) = (None, "follower");
-        not_ready_because = Some("the disk has not taken in yet that this node leads no more".into());
+        not_ready_because = Some("this node is stepping down, and its new vote is not on disk yet".into());
     }
     GroupStatus {
         not_ready_because,
@@ -58,7 +58,7 @@ fn why_not_ready(view: &View, metrics: &Metrics, directory: &str) -> Option<Stri
         return Some(error.to_string());
     }
     if view.is_removed() {
-        return Some("this node was removed from the group, or another one has its seat".into());
+        return Some("this node was removed from the group, or another node has its member id".into());
     }
     if metrics.current_leader.is_none_or(|leader| leader != view.me && !view.links.is_up(leader))
         && let Some(why) = view.links.refusal()
@@ -67,7 +67,7 @@ fn why_not_ready(view: &View, metrics: &Metrics, directory: &str) -> Option<Stri
     }
     match metrics.current_leader {
         None if metrics.membership_config.voter_ids().next().is_none() => {
-            Some("the group is not founded yet, or has not taken this node in yet".into())
+            Some("the group is not bootstrapped yet, or has not added this node yet".into())
         }
         None => Some("no leader is known".into()),
         Some(leader) if leader != view.me && !view.links.is_up(leader) => {
@@ -92,19 +92,19 @@ fn why_not_in_its_seat(view: &View, metrics: &Metrics) -> Option<String> {
         return Some("the group does not know this node: it was removed, or has to be added first".into());
     }
     if membership.voter_ids().all(|voter| voter != me) {
-        return Some("this node is new in the group and learns what it missed".into());
+        return Some("this node is new in the group and catching up".into());
     }
     let has_predecessor = membership.voter_ids().any(|voter| voter != me && voter.seat() == me.seat());
     (has_predecessor || metrics.last_applied < *membership.log_id())
-        .then(|| "the group is being told that this node is a member of it".into())
+        .then(|| "the membership change that adds this node is in progress".into())
 }
 
 /// Whoever reads at a follower waits until that has all that is committed.
 fn why_behind(view: &View, metrics: &Metrics) -> Option<String> {
     match view.committed() {
-        0 => Some("the leader has not said yet how far the group is".into()),
+        0 => Some("the leader has not reported its commit index yet".into()),
         committed if metrics.last_applied.map_or(0, |id| id.index) + LAG_MAX < committed => {
-            Some("this node is behind the group and learns what it missed".into())
+            Some("this node is behind the group and catching up".into())
         }
         _ => None,
     }
@@ -167,7 +167,12 @@ pub(crate) async fn run(
             changed = changes.changed() => match changed {
                 Ok(()) => {
                     let leader = *changes.borrow_and_update();
-                    tracing::info!(term = leader.term, leader = leader.node.map(tracing::field::display), "the group's leader is another one");
+                    let change = match leader.node {
+                        Some(node) if node == view.me => "this node is now the leader",
+                        Some(_) => "following a new leader",
+                        None => "no leader is known",
+                    };
+                    tracing::info!(term = leader.term, leader = leader.node.map(tracing::field::display), "{change}");
                 },
                 Err(_) => break,
             },
@@ -175,11 +180,11 @@ pub(crate) async fn run(
         }
     }
     if let Err(openraft::error::Fatal::StorageError(error)) = &view.metrics().running_state {
-        tracing::error!(%error, "this member can't go on");
+        tracing::error!(%error, "fatal error: this node is stopping");
     }
     let mut last = current(&view, &log, &applied, &directory);
     // openraft does not say so itself if it has panicked.
-    last.not_ready_because.get_or_insert_with(|| "this member has ended".into());
+    last.not_ready_because.get_or_insert_with(|| "this member has stopped".into());
     if let Some(Protocol::Raft { role, .. }) = &mut last.protocol {
         *role = "shutdown";
     }

@@ -115,7 +115,7 @@ impl View {
     /// A peer knows for certain that this node is no member any more.
     pub(crate) fn note_removal(&self) {
         if !self.removed.swap(true, Ordering::Relaxed) {
-            tracing::warn!(node = %self.me, "this node was removed from the group, or another one has its seat");
+            tracing::warn!(node = %self.me, "this node was removed from the group, or another node has its member id");
         }
     }
 

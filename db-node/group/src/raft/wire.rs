@@ -81,7 +81,7 @@ fn membership(membership: pb::Membership) -> Result<Membership, Malformed> {
         .map(|voters| voters.nodes.into_iter().map(NodeId::from).collect())
         .collect();
     if configs.iter().flatten().any(|voter| !nodes.contains_key(voter)) {
-        return Err(Malformed("a voter that is no member".into()));
+        return Err(Malformed("a voter that is not a member".into()));
     }
     Ok(Membership::new(configs, nodes))
 }

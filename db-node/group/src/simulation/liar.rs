@@ -362,7 +362,7 @@ fn a_follower_that_claims_to_have_installed_a_part_of_a_snapshot_is_not_believed
         world.settle().await;
     };
     let warnings = warnings::during(|| _ = executor::run(QUIET, lied_to));
-    assert_eq!(warnings.matches("it claims to have installed a part").count(), 1);
+    assert_eq!(warnings.matches("it claims to have installed an incomplete snapshot").count(), 1);
 }
 
 /// openraft would go by the one, and the member by the other when it starts again.
@@ -395,7 +395,7 @@ fn a_snapshot_that_names_its_members_in_two_ways_is_refused_and_each_reason_is_l
         assert!(matches!(stream.ask(snapshot(&both, &both)).await, Reply::Snapshot(_)));
     };
     let warnings = warnings::during(|| _ = executor::run(QUIET, lied_to));
-    for why in ["a second hello", "it is not of the position that it claims"] {
+    for why in ["a second hello", "its position does not match its metadata"] {
         assert_eq!(warnings.matches(why).count(), 1, "{why}");
     }
 }

@@ -365,7 +365,7 @@ fn a_follower_that_is_given_an_old_copy_of_its_disk_catches_up() {
             assert_eq!(world.term(leader), term, "it took another leader");
         };
         let warnings = warnings::during(|| _ = executor::run(QUIET, put_back));
-        assert_eq!(warnings.matches("was an old copy of its data put back?").count(), 1);
+        assert_eq!(warnings.matches("Was an old copy of its data restored?").count(), 1);
     }
 }
 

@@ -85,7 +85,7 @@ async fn no_group_is_founded_while_one_member_does_not_answer() {
     group.restart(0).await;
     group.restart(1).await;
     let knows_of_none = |status: &GroupStatus| {
-        status.not_ready_because.as_ref().is_some_and(|why| why.contains("knows of no group"))
+        status.not_ready_because.as_ref().is_some_and(|why| why.contains("has no group yet"))
     };
     for index in [0, 1] {
         group.until(index, "at work", knows_of_none).await;

@@ -200,7 +200,7 @@ async fn a_state_machine_that_panics_ends_its_node_and_leaves_nobody_waiting() {
     let why = group.failed(0).await;
     let by_the_applier = why.contains("panicked") && why.contains("a bug in the state machine");
     // Who answers queries may find the state that it left before the applier has said so itself.
-    let by_a_reader = why.contains("the state machine has panicked while it applied commands");
+    let by_a_reader = why.contains("the state machine panicked while applying commands");
     // Or the applier stands still before it has said anything.
     let by_nobody = why == "a thread of the group ended";
     assert!(by_the_applier || by_a_reader || by_nobody, "{why}");

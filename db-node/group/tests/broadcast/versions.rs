@@ -15,7 +15,7 @@ async fn who_is_updated_too_early_is_refused_and_gets_the_state_of_the_others_wh
     group.restart(2).await;
     let is_refused = |status: &agora_group::GroupStatus| {
         let why = status.not_ready_because.as_ref();
-        why.is_some_and(|why| why.contains("all nodes of a database have to be of one version"))
+        why.is_some_and(|why| why.contains("all nodes of a database must run the same version"))
     };
     group.until(2, "refused", is_refused).await;
 

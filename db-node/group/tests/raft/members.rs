@@ -187,11 +187,14 @@ async fn what_would_leave_a_group_that_can_not_go_on_is_refused() {
     serves(&group, new).await;
     let taken = SeatChange::Add { seat: 9, name: "x".into(), address: wrong };
     let refused = decided(|| group.ask(leader, taken.clone())).await;
-    assert!(matches!(&refused, Changed::Refused(why) if why.contains("has seat")), "{refused:?}");
+    assert!(
+        matches!(&refused, Changed::Refused(why) if why.contains("already has member id")),
+        "{refused:?}"
+    );
     // Somebody takes one of those that vote for one of his own, which never got that seat.
     let mistaken = SeatChange::Remove { seat: new, name: "spare".into(), address: None };
     let refused = decided(|| group.ask(others[0], mistaken.clone())).await;
-    assert!(matches!(&refused, Changed::Refused(why) if why.contains("is that of")), "{refused:?}");
+    assert!(matches!(&refused, Changed::Refused(why) if why.contains("belongs to")), "{refused:?}");
     remove(&group, leader, others[2]).await;
     let mut left = vec![leader, others[0], new];
     left.sort_unstable();

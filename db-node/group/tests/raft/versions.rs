@@ -17,7 +17,7 @@ async fn who_is_updated_too_early_is_refused_and_gets_the_state_of_the_others_wh
     group.restart(early).await;
     let is_refused = async || {
         let why = group.handle(early).status().not_ready_because;
-        why.filter(|why| why.contains("all nodes of a database have to be of one version"))
+        why.filter(|why| why.contains("all nodes of a database must run the same version"))
     };
     eventually("a refusal", is_refused).await;
 

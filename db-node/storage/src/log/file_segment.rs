@@ -41,7 +41,7 @@ pub(super) struct FileSegment {
 impl FileSegment {
     /// An empty one; what an earlier attempt has left is overwritten.
     pub(super) fn create(address: Address) -> Result<FileSegment, StorageError> {
-        let failed = StorageError::io(&address.home, "begin a segment of the log");
+        let failed = StorageError::io(&address.home, "create a log segment");
         Self::over(address, File::options().create(true).truncate(true)).map_err(failed)
     }
 

@@ -77,11 +77,11 @@ fn replay_all(segments: Vec<Arc<dyn Segment>>, home: &Path) -> Result<(Index, Fo
         // The segment before says that this one follows only once its first frame is durable.
         let lost_its_beginning = found.last().is_some_and(|(_, before)| before.ended) && replayed.end == 0;
         if !sound || lost_its_beginning || replayed.end < durable {
-            let what = format!("segment {number:016x} of its log is damaged at byte {}", replayed.end);
+            let what = format!("segment {number:016x} of its log is corrupt at byte {}", replayed.end);
             return Err(damaged(what));
         }
         if is_last && frame::reaches_into_margin(&bytes, replayed.end, replayed.margin) {
-            let what = format!("segment {number:016x} of its log was cut short, at byte {}", bytes.len());
+            let what = format!("segment {number:016x} of its log is truncated at byte {}", bytes.len());
             return Err(damaged(what));
         }
         if replayed.ended && is_last {

@@ -92,8 +92,7 @@ impl Address {
         let mut all = Vec::new();
         for entry in fs::read_dir(directory).map_err(&failed)? {
             let path = entry.map_err(&failed)?.path();
-            let unknown =
-                || StorageError::damaged(home, format!("{} is no segment of its log", path.display()));
+            let unknown = || StorageError::damaged(home, format!("{} is not a log segment", path.display()));
             let (number, medium) = Self::parse(&path).ok_or_else(unknown)?;
             all.push(Address { home: home.to_owned(), directory: directory.to_owned(), number, medium });
         }
@@ -115,7 +114,7 @@ impl Address {
 
     /// An empty segment there.
     pub(super) fn create(self) -> Result<Arc<dyn Segment>, StorageError> {
-        agora_sabotage::room().map_err(self.failed("begin a segment of the log"))?;
+        agora_sabotage::room().map_err(self.failed("create a log segment"))?;
         Ok(match self.medium {
             Medium::Files => Arc::new(FileSegment::create(self)?),
             Medium::Sled => Arc::new(SledSegment::create(self)?),

@@ -88,7 +88,7 @@ impl Witness {
 }
 
 fn not_as_written(address: &Address) -> StorageError {
-    let what = format!("segment {:016x} of its log is not as it was written", address.number);
+    let what = format!("segment {:016x} of its log fails its integrity check", address.number);
     StorageError::damaged(&address.home, what)
 }
 
@@ -101,10 +101,10 @@ pub(super) fn remove_remains(address: &Address) -> Result<(), StorageError> {
 impl SledSegment {
     /// An empty one.
     pub(super) fn create(address: Address) -> Result<SledSegment, StorageError> {
-        fs::create_dir(address.path()).map_err(address.failed("begin a segment of the log"))?;
+        fs::create_dir(address.path()).map_err(address.failed("create a log segment"))?;
         let database = Database::create(&address.path(), &address.home, &LOG)?;
         database.sync()?;
-        let witness = Witness::create(&address).map_err(address.failed("begin a segment of the log"))?;
+        let witness = Witness::create(&address).map_err(address.failed("create a log segment"))?;
         Ok(Self::over(address, database, witness))
     }
 

@@ -100,7 +100,7 @@ impl Base {
             let part = open(&path)?.ok_or_else(|| damaged("missing"))?;
             let checksum = part.checksum().map_err(&failed)?;
             let last = checksum.and_then(|checksum| value.strip_prefix(&checksum));
-            let last = last.ok_or_else(|| damaged("not as it was written"))?.to_vec();
+            let last = last.ok_or_else(|| damaged("corrupt"))?.to_vec();
             spans.0.push(Span { part, path, keys: Some([first, last]) });
         }
         Ok(Some(Base(Arc::new(spans))))

@@ -130,7 +130,7 @@ impl StateStore {
     /// The disk is too full.
     pub fn make_sure_of_room_for_copy(&self) -> Result<(), StorageError> {
         let (Sizes { live, recent, .. }, path) = (self.sizes()?, &self.inner.held.path);
-        room::make_sure_of(live + recent, path).map_err(StorageError::io(path, "write the state anew"))
+        room::make_sure_of(live + recent, path).map_err(StorageError::io(path, "rewrite the state"))
     }
 
     /// Writes the state anew, densely, while changes go on. Blocks for as long as that takes; the caller is asked on the way

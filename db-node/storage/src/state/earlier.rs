@@ -39,7 +39,7 @@ pub(super) fn upgrade(directory: &Path, earlier: Found) -> Result<(Found, Genera
     }
     generation::remove_all_but(directory, earlier.state)?;
     let bytes = generation::bytes(directory)?;
-    room::make_sure_of(bytes, directory).map_err(StorageError::io(directory, "write the state anew"))?;
+    room::make_sure_of(bytes, directory).map_err(StorageError::io(directory, "rewrite the state"))?;
     let number = earlier.state + 1;
     let written = write(directory, number, base, changed);
     let generation = written.inspect_err(|_| drop(generation::remove(directory, number)))?;
@@ -102,7 +102,7 @@ fn changed(directory: &Path, number: u64) -> Result<Changed, StorageError> {
     }
     let expected = database.with(|_| tree.get(SUM))?;
     if marker == WITH_SUM && expected.is_none_or(|expected| expected != sum.to_be_bytes()) {
-        return Err(StorageError::damaged(directory, "its state is not as it was written"));
+        return Err(StorageError::damaged(directory, "its state fails its integrity check"));
     }
     Ok(Changed { records, position })
 }

@@ -229,9 +229,9 @@ impl StateStore {
 
 impl Current {
     fn check(&self, directory: &Path) -> Result<(), StorageError> {
-        let undecided = std::io::Error::other("its identity file could not be replaced for certain");
+        let undecided = std::io::Error::other("replacing its identity file may have failed");
         if self.undecided {
-            Err(StorageError::io(directory, "tell the current state")(undecided))
+            Err(StorageError::io(directory, "determine the current state")(undecided))
         } else {
             Ok(())
         }

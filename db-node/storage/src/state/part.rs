@@ -108,7 +108,7 @@ impl Failure {
     fn of(self, directory: &Path) -> StorageError {
         match self {
             Failure::Io(error) => StorageError::io(directory, "read the state")(error),
-            Failure::Damage => StorageError::damaged(directory, "its state is not as it was written"),
+            Failure::Damage => StorageError::damaged(directory, "its state fails its integrity check"),
         }
     }
 }

@@ -195,7 +195,7 @@ impl Recent {
     }
 
     fn not_as_written(&self) -> StorageError {
-        StorageError::damaged(&self.directory, "its state is not as it was written")
+        StorageError::damaged(&self.directory, "its state fails its integrity check")
     }
 
     fn end(&self) -> MutexGuard<'_, End> {
@@ -203,7 +203,7 @@ impl Recent {
     }
 
     fn check(&self, end: &End) -> Result<(), StorageError> {
-        let failed = || std::io::Error::other("an earlier change of it has failed");
+        let failed = || std::io::Error::other("an earlier write to it failed");
         if end.failed { Err(StorageError::io(&self.directory, "write the state")(failed())) } else { Ok(()) }
     }
 

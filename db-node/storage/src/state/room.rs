@@ -23,7 +23,7 @@ pub fn make_sure_of(bytes: u64, directory: &Path) -> io::Result<()> {
         _ => Err(io::Error::new(
             io::ErrorKind::StorageFull,
             format!(
-                "{} MiB are free, too few to take {} of them and leave {} for the log",
+                "{} MiB are free, not enough to write {} MiB and reserve {} MiB for the log",
                 free >> 20,
                 bytes >> 20,
                 reserve >> 20
