@@ -29,7 +29,7 @@ const PAUSE_MS_DEFAULT: u64 = 20;
 /// in whatever took eight minutes, with what comes before the faults and after them: on a slow machine more than a minute.
 const IDLERS_FROM: Duration = Duration::from_secs(6 * 60 + 30);
 
-/// Breaks a cluster on purpose and checks what it promised.
+/// Inject faults into a cluster and check its guarantees.
 #[derive(Parser)]
 #[command(name = "chaos", version, max_term_width = 110)]
 struct Arguments {
@@ -39,55 +39,57 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Start a cluster, let clients work on it, kill and restart its processes, and check that every promise was kept
+    /// Start a cluster, inject faults under client load, and check every guarantee
     #[command(
-        after_help = "Examples:\n  chaos run --plan replica-kill --minutes 2\n  chaos run --plan frontends --clients 100\n  chaos run --plan leaders --seconds 30 \
-                            --seed 7 --history history.jsonl --report out\n  chaos run --plan everything --cluster data\n\nExit codes:\n  0  every promise was kept\n  1  a \
-                            promise was broken\n  2  it could not be run to its end, or not everything could be checked\n\nCtrl-C ends a run: what was done to the cluster is undone, and a \
-                            cluster of its own is stopped. A second Ctrl-C does not wait for any of that, but leaves nothing behind \
-                            either."
+        after_help = "Examples:\n  agora chaos run --plan replica-kill --minutes 2\n  agora chaos run --plan \
+            frontends --clients 100\n  agora chaos run --plan leaders --seconds 30 --seed 7 --history \
+            history.jsonl --report out\n  agora chaos run --plan everything --cluster data\n\nExit \
+            codes:\n  0  all guarantees held\n  1  a guarantee was violated\n  2  the run or its checks did \
+            not complete\n\nCtrl-C ends the run, reverts its faults and stops the cluster if the run \
+            started it. A second Ctrl-C skips the wait, but still cleans up."
     )]
     Run(Box<RunArguments>),
-    /// Judge histories again that were kept with --history: whatever needs no more than the history
+    /// Recheck histories saved with --history (only the checks that need no cluster)
     #[command(
-        after_help = "Examples:\n  chaos check history.jsonl\n  chaos check runs/*.jsonl\n\nExit codes:\n  0  all that they show was promised\n  1  a promise was broken\n  2  one \
-                            can't be read to its end, has nothing to check, or not everything could be decided\n\nA history whose end is missing can't be judged. What the final state \
-                            of a marketplace showed is not in its history."
+        after_help = "Examples:\n  agora chaos check history.jsonl\n  agora chaos check runs/*.jsonl\n\nExit \
+            codes:\n  0  all guarantees held\n  1  a guarantee was violated\n  2  a history is unreadable \
+            or has nothing to check, or a check was undecided\n\nA truncated history can't be checked. A \
+            history does not include the cluster's final state."
     )]
     Check(CheckArguments),
 }
 
 #[derive(Args)]
 struct CheckArguments {
-    /// The histories, one JSON object a line
+    /// History files (JSON Lines)
     #[arg(required = true, value_name = "HISTORY")]
     histories: Vec<PathBuf>,
 }
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RunArguments {
-    /// What to break
+    /// The fault plan
     #[arg(long, value_enum, default_value_t = Kind::ReplicaKill)]
     pub plan: Kind,
-    /// How long the faults go on [default: one minute]
+    /// How long to inject faults [default: one minute]
     #[arg(long, conflicts_with = "seconds", value_parser = clap::value_parser!(u64).range(1..=24 * 60))]
     minutes: Option<u64>,
     /// The same in seconds
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=24 * 3600))]
     seconds: Option<u64>,
-    /// What faults and clients' choices are drawn from [default: any]
+    /// Random seed for faults and workload [default: random]
     #[arg(long)]
     seed: Option<u64>,
-    /// End before that when there were so many operations
+    /// Stop early after this many operations
     #[arg(long, value_name = "N", default_value_t = EVENTS_MAX, value_parser = operations)]
     pub operations: usize,
     /// Let replica-kill and leaders hit customer nodes, too; other plans always do
     #[arg(long)]
     customer_nodes: bool,
-    /// Do not kill all processes at once when the clients have finished, before the final state is read
+    /// Skip the whole-cluster crash between the workload and reading the final state
     #[arg(long, conflicts_with = "cluster")]
     no_power_cut: bool,
-    /// Write every operation to this file, one JSON object a line
+    /// Write every operation to this file (JSON Lines)
     #[arg(long, value_name = "FILE")]
     pub history: Option<PathBuf>,
     /// Write report.html and report.json into this directory
@@ -96,33 +98,33 @@ pub(crate) struct RunArguments {
     /// Write the report to this file
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Break the cluster that runs on this data directory, and let it run on: only its processes, not its links. Nobody else
-    /// may use it meanwhile
+    /// Test the cluster running on this data directory, and leave it running. Injects process faults only. No
+    /// other client may use it during the run
     #[arg(long, value_name = "DIR", conflicts_with = "data")]
     pub cluster: Option<PathBuf>,
-    /// How long a process may take to be ready when what was done to it is over; clients may take two and a half times that
+    /// Time limit for a process to become ready after a fault; clients get 2.5 times as long
     #[arg(long, value_name = "SECONDS", default_value_t = READY_WITHIN_DEFAULT, value_parser = clap::value_parser!(u64).range(1..=3600))]
     ready_within: u64,
-    /// Where the cluster keeps its data and logs; must be new [default: a temporary directory, kept
-    /// unless every promise held]
+    /// A new directory for the cluster's data and logs [default: a temporary directory, deleted if all
+    /// guarantees held]
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// So many clients in all: a fifth sell, half buy, the others fill and save carts
+    /// Total number of clients: a fifth sell, half buy, the rest fill and save carts
     #[arg(long, value_name = "N", conflicts_with_all = ["sellers", "shoppers", "savers"], value_parser = clap::value_parser!(u32).range(3..=3000))]
     clients: Option<u32>,
     /// Sellers
     #[arg(long, value_name = "N", default_value_t = SELLERS_DEFAULT, value_parser = clap::value_parser!(u32).range(1..=1000))]
     sellers: u32,
-    /// Buyers who buy
+    /// Buyers who make purchases
     #[arg(long, value_name = "N", default_value_t = SHOPPERS_DEFAULT, value_parser = clap::value_parser!(u32).range(1..=1000))]
     shoppers: u32,
     /// Buyers who fill and save their carts
     #[arg(long, value_name = "N", default_value_t = SAVERS_DEFAULT, value_parser = clap::value_parser!(u32).range(1..=1000))]
     savers: u32,
-    /// Clients who share accounts and change the same things at the same time
+    /// Clients that share accounts and make conflicting updates
     #[arg(long, value_name = "N", default_value_t = RIVALS_DEFAULT, value_parser = clap::value_parser!(u32).range(0..=1000))]
     rivals: u32,
-    /// The longest pause between two calls of a client
+    /// Maximum think time between a client's calls
     #[arg(long, value_name = "MS", default_value_t = PAUSE_MS_DEFAULT, value_parser = clap::value_parser!(u64).range(0..=60_000))]
     pause_ms: u64,
 }
@@ -337,7 +339,7 @@ fn judged(path: &Path, history: &[Event]) -> Ending {
     let ending = Ending::of(&checks, None, true, &doubts);
     say!("{}: {} operations", path.display(), history.len());
     print_checks(&checks);
-    say!("{}, as far as the history alone shows it", ending.tell());
+    say!("{} (history checks only)", ending.tell());
     ending
 }
 
@@ -384,11 +386,7 @@ mod tests {
     fn the_command_to_run_a_plan_again_is_whole() {
         let line = ["chaos", "run", "--plan", "replica-kill", "--minutes", "2", "--rivals", "0"];
         let again = run_arguments(line).again(7);
-        let features = if agora_sabotage::ARMED { " --features sabotage" } else { "" };
-        assert!(
-            again.starts_with("cargo run") && again.contains(&format!("-p chaos{features} -- run ")),
-            "{again}"
-        );
+        assert!(again.starts_with(&format!("{} run ", Program::THIS.command())), "{again}");
         assert!(again.ends_with("--plan replica-kill --seed 7 --seconds 120 --rivals 0"), "{again}");
     }
 

@@ -70,7 +70,7 @@ impl Collector {
         let response = self.customer.query(&query, deadline).await;
         match response.context("can't read the customer database's purchases")?.body {
             Some(customer::response::Body::Unfinished(unfinished)) => Ok(unfinished.purchases),
-            other => bail!("the customer database answers something else than its purchases: {other:?}"),
+            other => bail!("unexpected response to the customer database's purchases query: {other:?}"),
         }
     }
 
@@ -129,9 +129,9 @@ impl Collector {
         let query = Query { body: Some(query::Body::GetTotals(GetTotals {})) };
         let deadline = std::time::Instant::now() + CALL_WITHIN;
         let response =
-            self.product.query(&query, deadline).await.context("can't read the product database's books")?;
+            self.product.query(&query, deadline).await.context("can't read the product database's totals")?;
         let Some(response::Body::Totals(totals)) = response.body else {
-            bail!("the product database answers something else than its books: {response:?}");
+            bail!("unexpected response to the product database's totals query: {response:?}");
         };
         Ok(Totals {
             items: totals.items,
@@ -147,7 +147,7 @@ impl Collector {
         let url = format!("{}/ledger", self.cluster.endpoints().financial.trim_end_matches('/'));
         let http = reqwest::Client::builder().no_proxy().timeout(CALL_WITHIN).build()?;
         let answer = http.get(url).send().await.and_then(reqwest::Response::error_for_status);
-        answer.context("can't read the ledger")?.json().await.context("can't understand the ledger")
+        answer.context("can't read the ledger")?.json().await.context("can't parse the ledger")
     }
 
     async fn replicas(&self, role: Role) -> ReplicaReading {
@@ -156,7 +156,8 @@ impl Collector {
         let give_up = Instant::now() + self.rest_within;
         let state = loop {
             let status = self.cluster.status(Checksums::Compute).await.ok();
-            let detail = || status.as_ref().map_or_else(|| "nobody answers".into(), |it| positions(it, role));
+            let detail =
+                || status.as_ref().map_or_else(|| "no node responds".into(), |it| positions(it, role));
             match status.as_ref().map_or(Verdict::Silent, |status| compare(status, role)) {
                 Verdict::Agree { nodes: told, applied, .. } if told == nodes => {
                     break ReplicaState::Equal { told, applied };
@@ -193,12 +194,13 @@ fn positions(status: &ClusterStatus, role: Role) -> String {
 async fn accounts(place: &Place, people: &People, readings: &mut Readings) -> anyhow::Result<()> {
     for seller in &people.sellers {
         let reading = seller_reading(place, &seller.username).await;
-        let reading = reading.with_context(|| format!("can't read what {} has", seller.username))?;
+        let reading = reading.with_context(|| format!("can't read the items of {}", seller.username))?;
         readings.sellers.insert(seller.user_id, reading);
     }
     for buyer in &people.buyers {
         let purchases = purchases(place, &buyer.username).await;
-        let purchases = purchases.with_context(|| format!("can't read what {} bought", buyer.username))?;
+        let purchases =
+            purchases.with_context(|| format!("can't read the purchases of {}", buyer.username))?;
         readings.purchases.insert(buyer.user_id, purchases);
     }
     Ok(())

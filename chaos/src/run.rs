@@ -42,7 +42,7 @@ pub(crate) async fn run(arguments: &RunArguments, history: Option<File>) -> anyh
     let limits = plan.limits();
     anyhow::ensure!(
         !plan.steps.is_empty(),
-        "nothing of this plan can be done; {}",
+        "no fault of this plan can be injected; {}",
         limits.as_deref().unwrap_or_default()
     );
     say!("Seed {seed}: {} faults in {}", plan.steps.len(), humantime::format_duration(arguments.length()));
@@ -116,7 +116,7 @@ async fn judge(
     let arguments = arguments.clone();
     let judging = tokio::task::spawn_blocking(move || played.judge(&arguments, plan));
     let judged = shutdown.hurry.run_until_cancelled(judging).await;
-    Ok(judged.context("interrupted before the run was judged")??)
+    Ok(judged.context("interrupted before the run was checked")??)
 }
 
 /// Lets clients work while the plan is carried out, and reads what there is then. Gives up when it has to hurry.
@@ -130,7 +130,7 @@ async fn play(
     let played = play_to_the_end(arguments, plan, stage, history, &shutdown.stop);
     let gave_up = match arguments.reach() {
         Reach::Everything => "interrupted",
-        Reach::Processes => "interrupted: what was done to the cluster may not be undone",
+        Reach::Processes => "interrupted: some faults may still be active",
     };
     shutdown.hurry.run_until_cancelled(played).await.context(gave_up)?
 }
@@ -197,7 +197,7 @@ async fn play_to_the_end(
     if interrupt.is_cancelled() {
         say!("Interrupted: stopping the cluster");
     } else if played.failure.is_none() {
-        say!("Waiting until all is well, then checking");
+        say!("Waiting for recovery, then checking");
         interrupt.run_until_cancelled(played.look(stage, &place, workload, arguments)).await;
     }
     Ok(played)
@@ -258,7 +258,7 @@ impl Played {
         let wrong: Vec<String> = unwell.into_iter().chain(unread).collect();
         if !wrong.is_empty() {
             // The faults are over, and yet the marketplace does not serve.
-            let promise = "the marketplace serves again when the faults are over";
+            let promise = "the marketplace is available again after the faults";
             self.checks.push(Check::told("recovery", promise, 1, &wrong));
         }
         let readings = readings.since(&stage.before);
@@ -271,7 +271,7 @@ impl Played {
     /// Takes note of processes that ended as they should not have when the faults were over.
     fn note_ends(&mut self, cluster: &Subject, wrong: &[String]) {
         if !wrong.is_empty() {
-            let promise = "to the end nobody dies by itself, and who is told to stop does so in good order";
+            let promise = "no process exits unexpectedly up to the end, and shutdown is graceful";
             self.checks.push(Check::told("stop", promise, cluster.names().len() as u64, wrong));
         }
     }
@@ -304,7 +304,8 @@ impl Played {
         let seconds = until_ns.saturating_sub(from_ns) as f64 / 1e9;
         let cut_short = recorder.full().is_cancelled().then(|| {
             format!(
-                "after {seconds:.0} s there were {} operations, which is enough: no more calls and faults began",
+                "reached the operation limit after {seconds:.0} s ({} operations): no further calls or \
+                 faults were started",
                 arguments.operations
             )
         });
@@ -335,7 +336,7 @@ impl Played {
 /// of one altogether; a database that elects a leader may take longer than a call is willing to wait.
 fn answers(operations: usize, call_errors: &BTreeMap<String, u64>) -> Check {
     let wrong: Vec<String> = call_errors.iter().map(|(error, count)| format!("{count} × {error}")).collect();
-    let promise = "while frontends die, every call of a client is answered";
+    let promise = "every call is answered despite frontend failures";
     Check::told("answers", promise, operations as u64, &wrong)
 }
 
@@ -402,11 +403,11 @@ async fn break_it(
         wrong.push(format!("clients still had no answer {waited} after the faults"));
     }
     match faults {
-        Err(error) if error.is_of_process() => wrong.push(format!("a process did not come back: {error}")),
-        Err(error) => failure = Some(format!("a fault could not be inflicted or undone: {error}")),
+        Err(error) if error.is_of_process() => wrong.push(format!("a process did not recover: {error}")),
+        Err(error) => failure = Some(format!("a fault could not be injected or reverted: {error}")),
         Ok(()) => {}
     }
-    let promise = "no process dies by itself; who is told to stop does so; killed ones come back; clients get their answers";
+    let promise = "no process exits unexpectedly; shutdown is graceful; killed processes recover; clients get responses";
     let processes = Check::told("processes", promise, cluster.names().len() as u64, &wrong);
     Broken { workload, processes, failure, until_ns }
 }

@@ -260,14 +260,14 @@ fn wrong_end(name: &str, before: &Life, after: &Life) -> Option<String> {
         (Life::Down { wanted: Wanted::Yes, .. }, _) => None,
         (_, Life::Down { how, wanted: Wanted::No }) => Some(by_itself(name, &how.to_string())),
         (_, Life::Down { how, .. }) if !how.is_in_good_order() => {
-            Some(format!("{name} was told to stop, and ended with {how}"))
+            Some(format!("{name} did not shut down gracefully: {how}"))
         }
         _ => None,
     }
 }
 
 fn by_itself(name: &str, how: &str) -> String {
-    format!("{name} died by itself: {how}")
+    format!("{name} exited unexpectedly: {how}")
 }
 
 #[cfg(test)]
@@ -282,13 +282,10 @@ mod tests {
         let told = |before: &Life, after: &Life| wrong_end("buyer-1", before, after).unwrap_or_default();
         assert_eq!(told(&up, &down(0, Wanted::Yes)), "");
         assert_eq!(told(&killed, &killed), "", "chaos did that");
-        assert_eq!(
-            told(&up, &down(101, Wanted::Yes)),
-            "buyer-1 was told to stop, and ended with exit code 101"
-        );
-        assert_eq!(told(&up, &killed), "buyer-1 was told to stop, and ended with SIGKILL");
+        assert_eq!(told(&up, &down(101, Wanted::Yes)), "buyer-1 did not shut down gracefully: exit code 101");
+        assert_eq!(told(&up, &killed), "buyer-1 did not shut down gracefully: SIGKILL");
         let died = down(0, Wanted::No);
-        assert_eq!([told(&died, &died), told(&up, &died)], ["buyer-1 died by itself: exit code 0"; 2]);
+        assert_eq!([told(&died, &died), told(&up, &died)], ["buyer-1 exited unexpectedly: exit code 0"; 2]);
     }
 
     #[test]

@@ -48,7 +48,7 @@ struct Back(Vec<usize>);
 impl Drop for Back {
     fn drop(&mut self) {
         if let Err(error) = system::set(&self.0) {
-            tracing::warn!(%error, "a thread stays on the processors of the cluster");
+            tracing::warn!(%error, "could not move a thread off the cluster's CPUs");
         }
     }
 }

@@ -62,7 +62,7 @@ pub enum ClusterError {
         error: io::Error,
     },
     /// A process ended before it was ready.
-    #[error("{name} ended at start ({how}); the end of its log {log}:\n{tail}")]
+    #[error("{name} exited during startup ({how}); the end of its log {log}:\n{tail}")]
     DiedAtStart {
         /// The process.
         name: String,
@@ -85,7 +85,7 @@ pub enum ClusterError {
     #[error("interrupted: the cluster is being stopped")]
     Interrupted,
     /// No process has that name.
-    #[error("no process is called \"{name}\"; there are {known}")]
+    #[error("unknown process \"{name}\"; expected one of {known}")]
     NoSuchProcess {
         /// What was asked for.
         name: String,
@@ -93,7 +93,7 @@ pub enum ClusterError {
         known: String,
     },
     /// An alias such as `product-leader` means no process at the moment.
-    #[error("nobody is \"{alias}\" at the moment: {why}")]
+    #[error("no process is currently \"{alias}\": {why}")]
     Unresolved {
         /// The alias.
         alias: &'static str,
@@ -101,15 +101,15 @@ pub enum ClusterError {
         why: String,
     },
     /// It keeps no data that a group could bring back.
-    #[error("{name} is no database node: only these have data that their group can bring back")]
+    #[error("{name} is not a database node, so it has no replicated data")]
     NotADatabase {
         /// The process.
         name: String,
     },
     /// Without this node its group has no majority.
     #[error(
-        "{name} can't be replaced now: of its group's {members} nodes only {ready} others are ready, and no majority would be \
-         left that remembers everything"
+        "{name} can't be replaced now: of its group's {members} nodes only {ready} others are ready, so \
+         no majority would be left"
     )]
     GroupNeedsIt {
         /// The node.
@@ -121,7 +121,8 @@ pub enum ClusterError {
     },
     /// A node's data directory is a whole disk.
     #[error(
-        "a disk is mounted at {}, so what is there can't be set aside: with the node stopped, move it away, or mount an empty disk there",
+        "{} is a mount point and can't be renamed: stop the node, then move the contents away or mount \
+         an empty disk there",
         path.display()
     )]
     MountPoint {
@@ -129,15 +130,13 @@ pub enum ClusterError {
         path: PathBuf,
     },
     /// Nobody could find a node there.
-    #[error(
-        "{address} is no address at which others find a node: give an IP address of one machine, and a port"
-    )]
+    #[error("{address} is not an address that peers can connect to: give a specific IP address and port")]
     NoAddress {
         /// The address.
         address: SocketAddr,
     },
     /// It is where it shall go.
-    #[error("{name} is at {address} already; without --address it gets an empty directory there")]
+    #[error("{name} is already at {address}; omit --address to replace it in place")]
     AlreadyThere {
         /// The node.
         name: String,
@@ -146,8 +145,8 @@ pub enum ClusterError {
     },
     /// The address is that of another product node, which an earlier attempt may have added.
     #[error(
-        "{address} is the address of {other}. If that came to take the place of {name}, `cluster remove-node {name}` does the rest; \
-         otherwise choose another one"
+        "{address} is the address of {other}. If that node replaces {name}, finish with `agora \
+         remove-node {name}`; otherwise choose another address"
     )]
     AddressOfPeer {
         /// The node that was to go there.
@@ -169,7 +168,8 @@ pub enum ClusterError {
     },
     /// It is no process of this launcher, and lives.
     #[error(
-        "{name} still runs at {address}, and not by this launcher: stop it there first, with `cluster kill {name}`; nothing was changed"
+        "{name} still runs at {address}, outside this launcher: stop it there first with `agora kill \
+         {name}`; nothing was changed"
     )]
     StillRuns {
         /// The node.
@@ -179,8 +179,8 @@ pub enum ClusterError {
     },
     /// A product node is started by the launcher that moves it.
     #[error(
-        "{address} is not on this machine, and a product node is moved by the launcher of the machine that it goes to: run the \
-         same command there. (A launcher needs a cluster file with at least one process of its machine; a frontend will do)"
+        "{address} is not on this machine: to move a product node, run this command on the destination \
+         machine. (Its launcher needs a cluster file with at least one local process, such as a frontend)"
     )]
     NotOnThisMachine {
         /// Where it shall go.
@@ -188,8 +188,8 @@ pub enum ClusterError {
     },
     /// The group would not let it go.
     #[error(
-        "{name} can't be moved: a product group of {count} lets none of its nodes go, for 3 are the fewest that bear the loss of \
-         one. Add nodes first (add-node)"
+        "{name} can't be moved: a product group of {count} is too small, since tolerating one failure \
+         takes 3 nodes. Add nodes first with `agora add-node`"
     )]
     TooFewToMove {
         /// The node.
@@ -198,7 +198,9 @@ pub enum ClusterError {
         count: usize,
     },
     /// The node that is to take the place of another is a member, and not yet all that it has to be.
-    #[error("{why}. {old} is still there: once the new one votes, `cluster remove-node {old}` does the rest")]
+    #[error(
+        "{why}. {old} is still a member: once the new node is a voter, finish with `agora remove-node {old}`"
+    )]
     MoveBegun {
         /// The one that is to go.
         old: String,
@@ -207,7 +209,8 @@ pub enum ClusterError {
     },
     /// There is a new node, and the old one is there, too.
     #[error(
-        "{new} is there in the place of {old}, but {old} could not be removed: {why}. `cluster remove-node {old}` does the rest"
+        "{new} was added to replace {old}, but {old} could not be removed: {why}. Finish with `agora \
+         remove-node {old}`"
     )]
     HalfMoved {
         /// The node that was to go.
@@ -219,8 +222,9 @@ pub enum ClusterError {
     },
     /// Only the product group's members can be changed.
     #[error(
-        "the {role} group's members are fixed: its atomic broadcast is made for a roster of fixed seats. Nodes can be added to the \
-         product database and removed from it; a node of either can be replaced, and moved to another address (replace-node)"
+        "the {role} group's members are fixed: its atomic broadcast uses a fixed set of member ids. Only \
+         the product database can add and remove nodes; `agora replace-node` replaces or moves a node of \
+         either"
     )]
     FixedMembers {
         /// Which group.
@@ -228,7 +232,7 @@ pub enum ClusterError {
     },
     /// There is room for no more.
     #[error(
-        "the {role} database has {count} nodes, and more are not allowed: each one more makes each write wait for more disks"
+        "the {role} database already has the maximum of {count} nodes: a larger quorum slows every write"
     )]
     GroupFull {
         /// Which group.
@@ -237,12 +241,12 @@ pub enum ClusterError {
         count: usize,
     },
     /// One change of the members at a time.
-    #[error("a node is just being added, removed, moved or replaced; one after the other")]
+    #[error("another membership change is in progress; retry when it has finished")]
     ChangeUnderWay,
     /// The data directory has another cluster, of which something would be forgotten.
     #[error(
-        "{path} is that of the cluster \"{kept}\", which has had nodes added, removed or moved; for \"{given}\" choose another \
-         --data directory, or move this one aside"
+        "{path} belongs to the cluster \"{kept}\" and records membership changes; for \"{given}\" choose \
+         another --data directory, or move this one aside"
     )]
     AnotherCluster {
         /// The data directory's own file.
@@ -254,8 +258,9 @@ pub enum ClusterError {
     },
     /// Two files tell different stories of a cluster.
     #[error(
-        "the given cluster file and {path} have both seen product nodes added or removed, and not the same {changes} changes; \
-         find out which of them the group has followed (`status` shows its members), and give only that one"
+        "the given cluster file and {path} have diverged: both record product membership changes, but \
+         not the same {changes} changes. Use only the file that matches the group (`agora status` shows \
+         its members)"
     )]
     ChangedApart {
         /// The data directory's own file.
@@ -275,7 +280,8 @@ pub enum ClusterError {
     },
     /// The group did not say.
     #[error(
-        "{name} was not {what} its group within {}: {why}. It may still come about; the same again, for {name} by this name, finds out",
+        "{name} was not {what} its group within {}: {why}. The change may still commit; repeat the \
+         command with the name {name} to find out",
         humantime::format_duration(*waited)
     )]
     Undecided {
@@ -290,8 +296,9 @@ pub enum ClusterError {
     },
     /// A new node is a member, and the cluster's file does not say so.
     #[error(
-        "{name} was added and runs, but {why}. Once that is mended, the next change of members writes it down, too. If the cluster is \
-         started again before, it leaves {name} out: then `add-node product --name {name}` takes it back with its data"
+        "{name} was added and is running, but {why}. Once that is fixed, the next membership change \
+         records it. If the cluster restarts before then, it omits {name}: `agora add-node product \
+         --name {name}` restores it with its data"
     )]
     NotWrittenDown {
         /// The node.
@@ -301,8 +308,8 @@ pub enum ClusterError {
     },
     /// A new node is a member, and has no vote yet.
     #[error(
-        "{name} was added, and has no vote yet after {}: {says}. It goes on learning; `status` shows when it has caught up, and \
-         `remove-node {name}` takes it away",
+        "{name} was added, but is still a learner after {}: {says}. `agora status` shows when it has \
+         caught up; `agora remove-node {name}` removes it",
         humantime::format_duration(*waited)
     )]
     StillLearning {
@@ -394,7 +401,7 @@ fn list(taken: &[Taken]) -> String {
 
 fn paused_now(paused: &[String]) -> String {
     match paused {
-        [] => "none is paused at all".into(),
+        [] => "no process is paused".into(),
         paused => format!("paused now: {}", paused.join(", ")),
     }
 }

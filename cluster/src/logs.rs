@@ -48,7 +48,7 @@ pub(crate) fn keep_bounded<T: Send + Sync + 'static>(log: PathBuf, owner: Weak<T
             let log = log.clone();
             let turned = tokio::task::spawn_blocking(move || turn(&log, MAX_BYTES));
             if let Ok(Err(error)) = turned.await {
-                tracing::warn!(%error, "can't keep the log files below their bound");
+                tracing::warn!(%error, "can't rotate the log files");
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }

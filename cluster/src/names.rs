@@ -84,11 +84,13 @@ pub(crate) fn resolve(alias: Alias, status: &ClusterStatus) -> Result<String, Cl
             let followers = status.live(Role::Product).filter(|node| node.name != leader && node.ready);
             // One of this machine can be steered from here.
             let follower = followers.min_by_key(|node| node.condition == Condition::Elsewhere);
-            follower.map(|node| node.name.as_str()).ok_or_else(|| unresolved("the leader is alone"))?
+            follower
+                .map(|node| node.name.as_str())
+                .ok_or_else(|| unresolved("the leader has no live follower"))?
         }
         Alias::CustomerSequencer => status
             .customer_sequencer()
-            .ok_or_else(|| unresolved("no live customer node names a live owner of the next slot"))?,
+            .ok_or_else(|| unresolved("no live customer node knows a live sequencer"))?,
     };
     Ok(name.to_owned())
 }
@@ -140,7 +142,7 @@ mod tests {
         ];
         nodes[0].set_condition(Condition::Dead);
         let error = resolve(Alias::ProductLeader, &status(nodes)).unwrap_err().to_string();
-        assert!(error.contains("nobody is \"product-leader\""), "{error}");
+        assert!(error.contains("no process is currently \"product-leader\""), "{error}");
     }
 
     #[test]
@@ -155,7 +157,7 @@ mod tests {
         assert!(!may_be_played(Alias::ProductLeader, &status));
         status.processes.drain(..2);
         assert!(may_be_played(Alias::ProductLeader, &status));
-        assert!(!may_be_played(Alias::ProductFollower, &status), "the leader is alone");
+        assert!(!may_be_played(Alias::ProductFollower, &status), "the leader has no live follower");
     }
 
     #[test]

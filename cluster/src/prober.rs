@@ -1,6 +1,8 @@
 //! Asks processes how they are: database nodes over gRPC, the others over HTTP.
 
 use std::collections::HashMap;
+use std::error::Error;
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -21,6 +23,8 @@ const PING_AFTER: Duration = Duration::from_secs(3);
 const CHECKSUM_PATIENCE: Duration = Duration::from_secs(60);
 /// How long a node may take to bring a wish to its group: somewhat longer than it asks by itself.
 const CHANGE_PATIENCE: Duration = Duration::from_secs(25);
+/// A refused connection, which is normal while a process starts or restarts.
+const NOT_LISTENING: &str = "not listening yet";
 
 /// Whether a node also computes the checksum of its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,8 +123,7 @@ impl Prober {
         let reply = tokio::time::timeout(patience, client.status(request)).await;
         match reply {
             Ok(Ok(reply)) => Ok(reply.into_inner()),
-            Ok(Err(status)) if status.message().is_empty() => Err(format!("gRPC status {}", status.code())),
-            Ok(Err(status)) => Err(status.message().to_owned()),
+            Ok(Err(status)) => Err(describe(&status)),
             Err(_) => Err(no_answer(patience)),
         }
     }
@@ -134,8 +137,7 @@ impl Prober {
         let mut client = self.node(address)?;
         match tokio::time::timeout(CHANGE_PATIENCE, client.change_seat(request)).await {
             Ok(Ok(reply)) => Ok(reply.into_inner()),
-            Ok(Err(status)) if status.message().is_empty() => Err(format!("gRPC status {}", status.code())),
-            Ok(Err(status)) => Err(status.message().to_owned()),
+            Ok(Err(status)) => Err(describe(&status)),
             Err(_) => Err(no_answer(CHANGE_PATIENCE)),
         }
     }
@@ -175,13 +177,40 @@ impl Prober {
         let answer = self.http.get(format!("http://{address}/{path}")).timeout(PATIENCE).send().await;
         match answer {
             Ok(answer) if answer.status().is_success() => Ok(()),
-            Ok(answer) => Err(format!("/{path} answers {}", answer.status())),
+            Ok(answer) => Err(format!("/{path} returned {}", answer.status())),
             Err(error) if error.is_timeout() => Err(no_answer(PATIENCE)),
-            Err(_) => Err("does not listen yet".to_owned()),
+            Err(_) => Err(NOT_LISTENING.to_owned()),
         }
+    }
+}
+
+/// Why a gRPC call failed. tonic calls every failure to connect "tcp connect error"; the cause is in its sources.
+fn describe(status: &tonic::Status) -> String {
+    let mut causes = std::iter::successors(status.source(), |&cause| cause.source());
+    match causes.find_map(|cause| cause.downcast_ref::<io::Error>()) {
+        Some(error) if error.kind() == io::ErrorKind::ConnectionRefused => NOT_LISTENING.to_owned(),
+        Some(error) => format!("unreachable: {error}"),
+        None if status.message().is_empty() => format!("gRPC status {}", status.code()),
+        None => status.message().to_owned(),
     }
 }
 
 fn no_answer(patience: Duration) -> String {
     format!("no answer within {}", humantime::format_duration(patience))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_starting_process_is_reported_as_not_listening() {
+        // Bound but not listening: the port is ours, and refuses connections.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let (prober, address) = (Prober::default(), socket.local_addr().unwrap());
+        for role in [Role::Customer, Role::Product, Role::Buyer] {
+            assert_eq!(prober.ready(role, address).await.unwrap_err(), NOT_LISTENING);
+        }
+    }
 }

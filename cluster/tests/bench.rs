@@ -54,7 +54,8 @@ fn a_node_is_down_for_long() -> Result<(), String> {
     assert!(report["writes"].as_u64().unwrap() > 100, "{report}");
     assert_eq!((&report["replicas_equal"], &report["took_state"]), (&5.into(), &true.into()), "{report}");
     let promises = report["verdict"]["promises"].as_array().unwrap();
-    let is_of_logs = |promise: &&Value| promise["promise"].as_str().unwrap().starts_with("a log has at most");
+    let is_of_logs =
+        |promise: &&Value| promise["promise"].as_str().unwrap().starts_with("a log retains at most");
     let (of_logs, others): (Vec<_>, Vec<_>) = promises.iter().partition(is_of_logs);
     assert_eq!((of_logs.len(), others.len()), (1, 6), "{report}");
     assert!(others.iter().all(|promise| promise["kept"] == true), "{report}");
@@ -102,11 +103,10 @@ fn a_soak_in_which_a_promise_is_not_kept_says_which_and_fails() {
     assert_eq!(output.status.code(), Some(1), "{said}");
     let report: Value = serde_json::from_str(&told).unwrap_or_else(|error| panic!("{error}: {told}\n{said}"));
     assert_eq!((&report["verdict"]["kept"], &report["caught_up_s"]), (&false.into(), &Value::Null));
-    let line =
-        "not kept: while load goes on, customer-3 is up to date, takes turns and answers calls within 0.0 s";
+    let line = "not met: under load, customer-3 catches up, rejoins the roster and serves calls within 0.0 s";
     assert!(said.contains(line), "{said}");
     // The others are judged all the same.
-    assert!(said.contains("\nkept: all calls are answered"), "{said}");
+    assert!(said.contains("\nmet: all calls are answered"), "{said}");
 }
 
 #[test]
@@ -196,13 +196,15 @@ fn an_overload_tells_its_curve_and_whether_the_promise_is_kept() {
     };
     assert_eq!(output.status.code(), Some(code), "{said}");
     assert_eq!([&curve["verdict"]["verdict"], &curve["told"]["verdict"]], [verdict, told_at_once]);
-    let [line, told_line] = [verdict, told_at_once].map(|it| format!("{}: ", it.replace('_', " ")));
+    let [line, told_line] = [verdict, told_at_once].map(|it| {
+        format!("{}: ", it.replace('_', " ").replace("kept", "met").replace("judged", "evaluated"))
+    });
     let last: Vec<_> =
-        said.lines().filter(|said| said.contains("judged: ") || said.contains("kept: ")).collect();
+        said.lines().filter(|said| said.contains("evaluated: ") || said.contains("met: ")).collect();
     assert!(last.len() == 2 && last[0].starts_with(&line) && last[1].starts_with(&told_line), "{said}");
     let file = |name: &str| std::fs::read_to_string(report.join(name)).unwrap();
     assert!(file("overload.md").contains(&line) && file("overload.md").contains("(overload.svg)"));
-    assert!(file("overload.svg").contains("done within 1 s"));
+    assert!(file("overload.svg").contains("goodput (within 1 s)"));
     assert_eq!(file("overload.json").trim(), told.trim());
 }
 
@@ -309,7 +311,7 @@ fn a_load_takes_turns_with_that_of_another_build_and_both_are_compared() {
     let again = text(&Command::new(PROGRAM).args(["bench", "compare"]).args(&files).output().unwrap().stdout);
     let rows: Vec<_> = again.lines().filter(|line| line.contains("product listing, 50 /s")).collect();
     assert!(rows.len() >= 3 && rows.iter().all(|row| told.contains(row)), "{told}\n{again}");
-    assert!(!again.contains("did not take turns"), "{again}");
+    assert!(!again.contains("were not interleaved"), "{again}");
 }
 
 #[test]

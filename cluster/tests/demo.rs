@@ -22,9 +22,9 @@ fn the_demonstration_tells_its_story_keeps_every_promise_and_leaves_nothing_behi
         "kill -9 of all of them: 10 nodes",
         "both pay at the same time, and one gets it",
         "the bank charged every purchase, once, and nothing else",
-        "all replicas of the customer database hold the same",
-        "all replicas of the product database hold the same",
-        "every promise kept",
+        "all replicas of the customer database agree",
+        "all replicas of the product database agree",
+        "all guarantees held",
     ] {
         assert!(story.contains(told), "{told:?} is missing:\n{story}");
     }

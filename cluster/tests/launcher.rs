@@ -72,7 +72,7 @@ fn a_database_node_is_replaced_by_one_with_an_empty_disk() {
     let launcher = Launcher::up(&config);
     sign_up(&launcher);
     let before = ready("customer-2", &data);
-    assert!(replace(&["customer-2"], &data).contains("customer-2: replaced, and taken in"));
+    assert!(replace(&["customer-2"], &data).contains("customer-2: replaced and rejoined"));
     let after = ready("customer-2", &data);
     assert_ne!(before["disk"], after["disk"]);
     assert_eq!(after["seats"][1], after["disk"]);
@@ -87,11 +87,11 @@ fn steer(data: &Path) {
     assert_eq!((&before["state"], &before["up"]), (&"up".into(), &true.into()));
     assert!(done(&["kill", "seller-1"], data).contains("seller-1: killed"));
     let dead = status_of("seller-1", data);
-    assert_eq!((&dead["state"], &dead["not_ready_because"]), (&"dead".into(), &"ended: SIGKILL".into()));
+    assert_eq!((&dead["state"], &dead["not_ready_because"]), (&"dead".into(), &"exited: SIGKILL".into()));
     assert!(refused(&["kill", "seller-1"], data).contains("seller-1 is not running"));
     done(&["restart", "seller-1"], data);
     // The command has waited until it was ready. It may be late to say so again, but it listens.
-    assert_ne!(status_of("seller-1", data)["not_ready_because"], "does not listen yet");
+    assert_ne!(status_of("seller-1", data)["not_ready_because"], "not listening yet");
     let back = ready("seller-1", data);
     assert_eq!(back["state"], "up");
     assert_ne!(back["pid"], before["pid"]);
@@ -101,8 +101,8 @@ fn steer(data: &Path) {
     done(&["resume", "product-1"], data);
     assert_eq!(status_of("product-1", data)["state"], "up");
     assert!(refused(&["resume", "product-1"], data).contains("product-1 is not paused"));
-    assert!(refused(&["kill", "product-7"], data).contains("no process is called \"product-7\""));
-    assert!(refused(&["replace-node", "seller-1"], data).contains("no database node"));
+    assert!(refused(&["kill", "product-7"], data).contains("unknown process \"product-7\""));
+    assert!(refused(&["replace-node", "seller-1"], data).contains("not a database node"));
     assert!(refused(&["replace-node", "customer-1"], data).contains("can't be replaced now"));
     until("the table tells who leads", || done(&["status"], data).contains("LEADER"));
     all_hold_the_same("customer", 1, data);
@@ -275,7 +275,7 @@ fn a_process_that_dies_at_start_is_told_with_the_end_of_its_log() {
     std::fs::write(data.join("product-1"), "in the way").unwrap();
     let config = write(&small_cluster(&data), directory.path());
     let told = refused(&["up", "--config", config.to_str().unwrap()], &data);
-    assert!(told.contains("product-1 ended at start (exit code"), "{told}");
+    assert!(told.contains("product-1 exited during startup (exit code"), "{told}");
     assert!(told.contains("product-1.log"), "{told}");
     assert!(std::fs::metadata(data.join("logs/product-1.log")).unwrap().len() > 0);
 }
@@ -366,7 +366,7 @@ async fn who_was_paused_or_killed_as_the_leader_is_brought_back_by_that_name_tho
     another_leads(&paused).await;
     assert_eq!(cluster.resume("product-leader").await.unwrap(), paused);
     let refused = cluster.resume("product-leader").await.unwrap_err().to_string();
-    assert!(refused.contains("none is paused at all"), "{refused}");
+    assert!(refused.contains("no process is paused"), "{refused}");
 
     let killed = cluster.kill("product-leader").await.unwrap();
     another_leads(&killed).await;

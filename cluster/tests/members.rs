@@ -100,14 +100,14 @@ fn a_product_node_is_added_and_the_leader_removed_under_load_and_nothing_is_lost
     let mut launcher = Launcher::up(&config);
     assert!(refused(&["add-node", "customer"], &data).contains("the customer group's members are fixed"));
     assert!(refused(&["remove-node", "customer-1"], &data).contains("members are fixed"));
-    assert!(refused(&["remove-node", "seller-1"], &data).contains("no database node"));
-    assert!(refused(&["remove-node", "product-9"], &data).contains("no process is called \"product-9\""));
+    assert!(refused(&["remove-node", "seller-1"], &data).contains("not a database node"));
+    assert!(refused(&["remove-node", "product-9"], &data).contains("unknown process \"product-9\""));
     assert!(refused(&["remove-node", "product-2"], &data).contains("2 voters would be left"));
 
     let item = put_on_sale(&launcher);
     let load = Load::on(&launcher, item);
     load.goes_on();
-    assert!(done(&["add-node", "product"], &data).contains("product-4: added, and votes"));
+    assert!(done(&["add-node", "product"], &data).contains("product-4: added as a voter"));
     let new = ready("product-4", &data);
     // If the leader was silent for a moment, this one may lead.
     assert!(new["raft_role"] == "follower" || new["raft_role"] == "leader", "{new}");
@@ -163,7 +163,7 @@ fn product_nodes_are_replaced_under_load_and_count_and_nothing_is_lost_with_thei
         let next = old.iter().find(has_role).unwrap_or(&old[0]).clone();
         let told = replace(&[&next], &data);
         let (replaced, what) = told.split_once(": ").unwrap();
-        assert!(what.starts_with("replaced, and taken in"), "{told}");
+        assert!(what.starts_with("replaced and rejoined"), "{told}");
         assert!(data.join(format!("{replaced}.replaced-1")).is_dir());
         old.retain(|name| name != replaced);
         load.goes_on();
@@ -253,7 +253,7 @@ fn the_names_and_numbers_of_added_nodes_are_checked() {
     assert!(told.contains("two processes are called \"product-1\""), "{told}");
     let told = refused(&["add-node", "product", "--name", "../x"], &data);
     assert!(told.contains("a name is"), "{told}");
-    assert!(done(&["add-node", "product", "--name", "spare"], &data).contains("spare: added, and votes"));
+    assert!(done(&["add-node", "product", "--name", "spare"], &data).contains("spare: added as a voter"));
     assert!(!data.join("run/spare.joining.toml").exists());
     drop(launcher);
 }
@@ -267,7 +267,7 @@ fn a_node_that_was_added_and_not_written_down_keeps_its_disk_and_is_gone_on_with
     let (add, in_the_way) = (["add-node", "product", "--name", "spare"], data.join("cluster.toml.new"));
     std::fs::create_dir(&in_the_way).unwrap();
     let told = refused(&add, &data);
-    assert!(told.contains("spare was added and runs") && told.contains(&add.join(" ")), "{told}");
+    assert!(told.contains("spare was added and is running") && told.contains(&add.join(" ")), "{told}");
     std::fs::remove_dir(&in_the_way).unwrap();
     let told = refused(&add, &data);
     assert!(told.contains("two processes are called"), "{told}");
@@ -277,7 +277,7 @@ fn a_node_that_was_added_and_not_written_down_keeps_its_disk_and_is_gone_on_with
 
     let _launcher = Launcher::up(&config);
     assert!(processes(&data).iter().all(|process| process["name"] != "spare"));
-    assert!(done(&add, &data).contains("spare: added, and votes"));
+    assert!(done(&add, &data).contains("spare: added as a voter"));
     assert!(!data.join("spare.replaced-1").exists());
     all_hold_the_same("product", 3, &data);
 }
@@ -300,7 +300,7 @@ fn a_replica_that_differs_in_one_letter_is_found_out_and_can_be_replaced() {
     until("it is found out", || {
         let output = cluster(&["status", "--verify"], &data);
         let told = text(&output.stdout);
-        assert!(!told.contains("product replicas: all 3 hold the same"), "{told}");
+        assert!(!told.contains("product replicas: all 3 agree"), "{told}");
         let names_it = |line: &str| line.contains("product replicas: DIFFER") && line.contains("product-3");
         told.lines().any(names_it) && output.status.code() == Some(1)
     });

@@ -140,11 +140,11 @@ fn a_customer_node_moves_to_another_port_under_load_and_all_that_look_for_it_fol
     assert!(move_to("customer-2", &taken.0.to_string()).contains("is taken, and customer-2 needs it"));
     assert!(move_to("customer-2", &other.to_string()).contains("is the address of customer-3"));
     let own = file.customer[1].address.to_string();
-    assert!(move_to("customer-2", &own).contains("already; without --address"));
-    assert!(move_to("customer-2", "0.0.0.0:7999").contains("is no address at which others find a node"));
-    assert!(move_to("seller-1", "127.0.0.1:7999").contains("no database node"));
-    assert!(move_to("product-1", "127.0.0.1:7999").contains("lets none of its nodes go"));
-    assert!(move_to("customer-9", "127.0.0.1:7999").contains("no process is called"));
+    assert!(move_to("customer-2", &own).contains("; omit --address to replace it in place"));
+    assert!(move_to("customer-2", "0.0.0.0:7999").contains("is not an address that peers can connect to"));
+    assert!(move_to("seller-1", "127.0.0.1:7999").contains("not a database node"));
+    assert!(move_to("product-1", "127.0.0.1:7999").contains("is too small, since tolerating one failure"));
+    assert!(move_to("customer-9", "127.0.0.1:7999").contains("unknown process"));
     let wrong = cluster(&["replace-node", "customer-2", "--address", "nowhere"], &data);
     assert_eq!(wrong.status.code(), Some(2), "{}", text(&wrong.stderr));
     assert!(!data.join("customer-2.replaced-1").exists(), "something was touched");
@@ -154,7 +154,7 @@ fn a_customer_node_moves_to_another_port_under_load_and_all_that_look_for_it_fol
     load.goes_on();
     let (before, new) = (ready("customer-2", &data), free_address());
     let told = replace(&["customer-2", "--address", &new.to_string()], &data);
-    assert!(told.contains(&format!("customer-2: moved to {new}, and taken in")), "{told}");
+    assert!(told.contains(&format!("customer-2: moved to {new} and rejoined")), "{told}");
     let after = ready("customer-2", &data);
     assert_eq!(after["address"], new.to_string());
     assert_ne!(before["disk"], after["disk"]);
@@ -203,11 +203,8 @@ fn a_customer_node_moves_to_another_machine_and_back() {
     let launcher = Launcher::up(&write(&file, directory.path()));
     // Nobody has this address.
     let told = replace(&["customer-2", "--address", "192.0.2.7:7102"], &data);
-    assert!(
-        told.contains("customer-2: does not run here any more, and is entered at 192.0.2.7:7102"),
-        "{told}"
-    );
-    assert!(told.contains("cluster up --config"), "{told}");
+    assert!(told.contains("customer-2: stopped here and assigned to 192.0.2.7:7102"), "{told}");
+    assert!(told.contains("agora up --config"), "{told}");
     assert!(data.join("customer-2.moved-1").is_dir() && !data.join("customer-2").exists());
     let away = status_of("customer-2", &data);
     assert_eq!((&away["state"], &away["ready"]), (&"elsewhere".into(), &false.into()));
@@ -216,7 +213,7 @@ fn a_customer_node_moves_to_another_machine_and_back() {
     assert!(told.contains("no majority would be left"), "{told}");
     // Its machine came to nothing.
     let back = file.customer[1].address.to_string();
-    assert!(replace(&["customer-2", "--address", &back], &data).contains("and taken in"));
+    assert!(replace(&["customer-2", "--address", &back], &data).contains("and rejoined"));
     let written = ClusterFile::read(&data.join("cluster.toml")).unwrap();
     assert_eq!(written.moves_of("customer-2"), 2);
 
@@ -269,13 +266,10 @@ fn a_product_node_goes_and_another_one_comes_where_it_is_wanted() {
     let item = put_on_sale(&launcher);
     let load = Load::on(&launcher, item);
     let told = refused(&["replace-node", "product-2", "--address", "192.0.2.7:7202"], &data);
-    assert!(told.contains("by the launcher of the machine that it goes to"), "{told}");
+    assert!(told.contains("run this command on the destination machine"), "{told}");
     let new = free_address();
     let told = done(&["replace-node", "product-2", "--address", &new.to_string()], &data);
-    assert!(
-        told.contains(&format!("product-4: added at {new}, and votes, in the place of product-2")),
-        "{told}"
-    );
+    assert!(told.contains(&format!("product-4: added as a voter at {new}, replacing product-2")), "{told}");
     let written = ClusterFile::read(&data.join("cluster.toml")).unwrap();
     let names: Vec<_> = written.product.iter().map(|node| node.name.as_str()).collect();
     assert_eq!(

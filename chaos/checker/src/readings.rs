@@ -77,7 +77,8 @@ impl Readings {
             None if self.has(Part::Books) => {
                 self.miss(
                     Part::Books,
-                    "others used the marketplace meanwhile: its books tell nothing".into(),
+                    "other clients used the marketplace during the run, so its totals can't be checked"
+                        .into(),
                 );
             }
             None => {}

@@ -36,7 +36,7 @@ pub enum InjectError {
     #[error(transparent)]
     Cluster(#[from] SubjectError),
     /// Its machine can't be sabotaged.
-    #[error("can't sabotage the machine of {process}: {error}")]
+    #[error("can't inject a machine fault into {process}: {error}")]
     Sabotage {
         /// Whose.
         process: String,
@@ -121,7 +121,7 @@ impl Injector {
             let (fault, target) = (step.fault, step.target.to_string());
             if begin.elapsed() > plan.length {
                 // Those before had to wait for somebody to hit.
-                let why = "the time is over".to_owned();
+                let why = "the run is over".to_owned();
                 self.timeline.add(Happening::LeftOut { fault, target, why });
                 continue;
             }
@@ -134,7 +134,7 @@ impl Injector {
                 names = self.choose(step).await;
             }
             if names.is_empty() {
-                let why = "enough is out already, or nobody plays that part".to_owned();
+                let why = "too many processes are down, or none has that role".to_owned();
                 self.timeline.add(Happening::LeftOut { fault, target, why });
                 continue;
             }
@@ -286,7 +286,7 @@ impl Injector {
                 let how = self.cluster.ended_badly(name);
                 self.unruly
                     .lock()
-                    .extend(how.map(|how| format!("{name} was told to stop, and ended with {how}")));
+                    .extend(how.map(|how| format!("{name} did not shut down gracefully: {how}")));
             }
             Fault::Pause => self.cluster.pause(name).await?,
             Fault::Wipe => {
@@ -423,7 +423,7 @@ impl Injector {
                 inspection.died.push(format!("{name}: {how}"));
                 self.hit.lock().insert(name.clone());
                 if let Err(error) = self.bring_back(&name).await {
-                    let told = format!("{name} can't be brought back: {error}");
+                    let told = format!("{name} can't be restored: {error}");
                     match error.is_of_process() {
                         true => inspection.died.push(told),
                         false => inspection.failure = Some(told),

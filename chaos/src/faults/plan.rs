@@ -13,27 +13,27 @@ use serde::Serialize;
 
 use super::fault::{Fault, Target};
 
-/// What a plan is about.
+/// The kind of fault plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
-    /// Frontends and product nodes, leaders and followers, are killed and restarted
+    /// Kill and restart frontends and product nodes, both leaders and followers
     ReplicaKill,
-    /// Only frontends are killed, stopped, paused, and restarted in turn
+    /// Kill, stop and pause frontends, with rolling restarts
     Frontends,
-    /// Only product leaders are killed, stopped and paused
+    /// Kill, stop and pause product leaders
     Leaders,
-    /// Only customer nodes whose turn is next are
+    /// Kill, stop and pause the customer sequencer (the owner of the next slot)
     Sequencers,
-    /// Database nodes are cut off, in one direction or both, from all or from one other, and slowed down; messages between
-    /// customer nodes are lost, doubled and delayed
+    /// Partition database nodes (one-way or two-way, full or partial) and slow their links; drop, duplicate
+    /// and delay messages between customer nodes
     Partitions,
-    /// Data directories are deleted, all nodes of a database and all processes are killed at once, and restarted in turn; with
-    /// the feature `sabotage` disks are slow, hardly answer and are full, too
+    /// Wipe data directories, crash a whole group or cluster, and do rolling restarts; the `sabotage` feature
+    /// adds slow, stalled and full disks
     Disks,
-    /// Clocks of database nodes are set wrong while they run; needs a build with the feature `sabotage`
+    /// Skew the clocks of running database nodes; needs the `sabotage` feature
     Clocks,
-    /// All of it, and the financial service dies, too
+    /// All of the above, plus crashes of the financial service
     Everything,
 }
 
@@ -139,7 +139,8 @@ impl Plan {
         let Links { loss, duplication, delay_ms_max, .. } = self.links;
         (self.links != Links::default()).then(|| {
             format!(
-                "of the messages between customer nodes {:.0} % are lost, {:.0} % doubled, all up to {delay_ms_max} ms late",
+                "messages between customer nodes: {:.0} % dropped, {:.0} % duplicated, all delayed by up \
+                 to {delay_ms_max} ms",
                 loss * 100.0,
                 duplication * 100.0
             )
@@ -151,10 +152,8 @@ impl Plan {
     pub fn limits(&self) -> Option<String> {
         let faults: Vec<String> = self.impossible.iter().map(Fault::to_string).collect();
         let why = match self.reach {
-            Reach::Everything => {
-                "only a build for tests can do that (--features sabotage, without --release)"
-            }
-            Reach::Processes => "links and machines of a cluster that runs already are out of reach",
+            Reach::Everything => "needs a test build: --features sabotage, without --release",
+            Reach::Processes => "network, disk and clock faults can't be injected into an existing cluster",
         };
         (!faults.is_empty()).then(|| format!("not in this run: {} ({why})", faults.join(", ")))
     }

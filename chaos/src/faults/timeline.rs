@@ -76,11 +76,11 @@ impl fmt::Display for Happening {
             Happening::Began { fault, process, part } => write!(f, "{process}, {part}, is {fault}"),
             Happening::Undone { fault, process } => write!(f, "{process} is no longer {fault}"),
             Happening::Ready { process, .. } => write!(f, "{process} is ready again"),
-            Happening::Background { ails } => write!(f, "all the time: {ails}"),
+            Happening::Background { ails } => write!(f, "whole run: {ails}"),
             Happening::LeftOut { fault, target, why } => {
-                write!(f, "left out: {target} is not {fault} ({why})")
+                write!(f, "skipped: {target} is not {fault} ({why})")
             }
-            Happening::Died { process, how } => write!(f, "{process} died by itself: {how}"),
+            Happening::Died { process, how } => write!(f, "{process} exited unexpectedly: {how}"),
             Happening::Leads { group, process, term } => write!(f, "{group} {term}: {process}"),
         }
     }

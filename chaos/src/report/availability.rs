@@ -76,8 +76,8 @@ pub struct FaultGap {
 }
 
 /// What is to be known of these times before anything is made of them.
-pub(super) const SHARED: &str = "A time without a success counts for every kind of fault that overlaps it, whichever is to blame. \
-     In brackets: the longest that only this kind had to do with.";
+pub(super) const SHARED: &str = "A gap between successes counts for every kind of fault that overlaps it, whichever caused it. In \
+    brackets: the longest gap that overlapped this kind alone.";
 
 impl FaultGap {
     /// The longest time without a success of these operations, and the longest that only this kind of fault had to do with.

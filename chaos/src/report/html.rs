@@ -22,10 +22,10 @@ pub(super) fn page(report: &Report) -> String {
     // Writing into a string does not fail.
     let _ = write!(
         page,
-        "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><title>chaos, seed {seed}</title><style>{STYLE}</style>\
-         <h1>{ending} <small>plan {kind}, seed {seed}</small></h1>\
-         <p>{operations} operations of {clients} clients in {seconds:.1} s; {hits}. \
-         The same plan again: <code>{again}</code><br>This was {program}.</p>",
+        "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><title>chaos, seed \
+         {seed}</title><style>{STYLE}</style><h1>{ending} <small>plan {kind}, seed \
+         {seed}</small></h1><p>{operations} operations of {clients} clients in {seconds:.1} s; {hits}. \
+         Reproduce: <code>{again}</code><br>Build: {program}.</p>",
         seed = report.plan.seed,
         ending = report.ending.tell(),
         kind = kind(report),
@@ -51,7 +51,7 @@ pub(super) fn page(report: &Report) -> String {
 }
 
 fn checks(page: &mut String, checks: &[Check]) {
-    page.push_str("<h2>What was checked</h2><table><tr><th>check<th>promise<th>examined<th>result");
+    page.push_str("<h2>Checks</h2><table><tr><th>check<th>guarantee<th>examined<th>result");
     for check in checks {
         let (class, result) = (if check.held() { "held" } else { "broken" }, check.result());
         let _ = write!(
@@ -73,11 +73,7 @@ fn checks(page: &mut String, checks: &[Check]) {
 fn violations(page: &mut String, check: &Check) {
     if !check.undecided.is_empty() {
         let about = escaped(&check.undecided.join(", "));
-        let _ = write!(
-            page,
-            "<p class=broken>{}: too many possibilities to decide about {about}</p>",
-            check.name
-        );
+        let _ = write!(page, "<p class=broken>{}: search limit reached for {about}</p>", check.name);
     }
     for violation in &check.violations {
         let _ = write!(page, "<h3 class=broken>{}: {}</h3><pre>", check.name, escaped(&violation.what));
@@ -86,7 +82,7 @@ fn violations(page: &mut String, check: &Check) {
             let _ = writeln!(page, "{}", escaped(&line));
         }
         if violation.omitted > 0 {
-            let _ = writeln!(page, "{} operations from the middle are left out", violation.omitted);
+            let _ = writeln!(page, "{} operations from the middle are omitted", violation.omitted);
         }
         page.push_str("</pre>");
     }
@@ -96,11 +92,11 @@ fn availability(page: &mut String, report: &Report) {
     let figures = &report.availability;
     let _ = write!(
         page,
-        "<h2>Availability</h2><table><tr><th>share of calls<th>within 100 ms<th>within 1 s<th>ever\
-         <tr><td>succeeded<td class=n>{:.3} %<td class=n>{:.3} %<td class=n>{:.3} %\
-         <tr><td>answered<td class=n>{:.3} %<td class=n>{:.3} %<td class=n>{:.3} %</table>\
-         <p>A call that a rule of the marketplace refuses has been answered, and is no success.</p>\
-         <table><tr><th>longest time without a success<th>ms<th>at",
+        "<h2>Availability</h2><table><tr><th>share of calls<th>within 100 ms<th>within 1 \
+         s<th>ever<tr><td>succeeded<td class=n>{:.3} %<td class=n>{:.3} %<td class=n>{:.3} \
+         %<tr><td>answered<td class=n>{:.3} %<td class=n>{:.3} %<td class=n>{:.3} %</table><p>A call \
+         refused by a business rule counts as answered, but not as succeeded.</p><table><tr><th>longest \
+         time without a success<th>ms<th>at",
         figures.succeeded_within_100_ms * 100.0,
         figures.succeeded_within_1_s * 100.0,
         figures.succeeded * 100.0,
@@ -113,7 +109,7 @@ fn availability(page: &mut String, report: &Report) {
     }
     page.push_str("</table>");
     gaps_by_fault(page, report);
-    page.push_str("<table><tr><th>not done because<th>times");
+    page.push_str("<table><tr><th>error<th>times");
     for (error, times) in &figures.errors {
         let _ = write!(page, "<tr><td>{}<td class=n>{times}", escaped(error));
     }
@@ -123,7 +119,8 @@ fn availability(page: &mut String, report: &Report) {
 /// Each kind of fault, when there were such, and how long clients and processes had to wait.
 fn gaps_by_fault(page: &mut String, report: &Report) {
     page.push_str(
-        "<table><tr><th rowspan=2>while<th rowspan=2>times<th rowspan=2>first<th rowspan=2>last<th rowspan=2>longest until ready again",
+        "<table><tr><th rowspan=2>while<th rowspan=2>times<th rowspan=2>first<th rowspan=2>last<th \
+         rowspan=2>longest recovery",
     );
     let _ = write!(page, "<th colspan={}>longest time without a success, ms (alone)<tr>", KINDS.len());
     for kind in KINDS {
@@ -153,10 +150,10 @@ fn happenings(page: &mut String, report: &Report) {
         let fold = match &entry.happening {
             // The bars are made of them.
             Happening::Began { .. } | Happening::Undone { .. } | Happening::Ready { .. } => continue,
-            Happening::LeftOut { why, .. } => format!("left out: {why}"),
-            Happening::Leads { group, .. } => format!("leads: {group}"),
-            Happening::Died { .. } => "died by itself".to_owned(),
-            Happening::Background { .. } => "all the time".to_owned(),
+            Happening::LeftOut { why, .. } => format!("skipped: {why}"),
+            Happening::Leads { group, .. } => format!("leader: {group}"),
+            Happening::Died { .. } => "exited unexpectedly".to_owned(),
+            Happening::Background { .. } => "whole run".to_owned(),
         };
         let line = format!("{:9.3} s  {}", entry.at().as_secs_f64(), entry.happening);
         folds.entry(fold).or_default().push(line);
@@ -265,6 +262,6 @@ mod tests {
             assert!(page.contains(&format!("target {n} ")));
             assert_eq!(page.matches(&format!("part {n},")).count(), 3, "a line, and a bar in two colours");
         }
-        assert!(page.contains("<summary>left out: enough is out (3000)</summary>"));
+        assert!(page.contains("<summary>skipped: enough is out (3000)</summary>"));
     }
 }

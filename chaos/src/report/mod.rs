@@ -65,12 +65,12 @@ impl Ending {
     #[must_use]
     pub fn tell(self) -> &'static str {
         match self {
-            Ending::Held => "Every promise was kept",
-            Ending::Violation => "A promise was broken",
-            Ending::Undecided => "Not everything could be checked; what could be held",
+            Ending::Held => "All guarantees held",
+            Ending::Violation => "A guarantee was violated",
+            Ending::Undecided => "Not everything could be checked; the completed checks passed",
             Ending::Interrupted => "Interrupted: not everything could be checked",
-            Ending::Vacuous => "Nothing is shown",
-            Ending::Failed => "Chaos itself failed: not everything could be done and checked",
+            Ending::Vacuous => "Inconclusive",
+            Ending::Failed => "The chaos tool failed: the run and its checks are incomplete",
         }
     }
 
@@ -147,11 +147,10 @@ impl Report {
 
     /// What else is to be known of the run before anything is made of it: what was not done, and what it does not show.
     pub(crate) fn caveats(&self) -> impl Iterator<Item = String> {
-        let doubts =
-            (!self.doubts.is_empty()).then(|| format!("nothing is shown: {}", self.doubts.join("; ")));
+        let doubts = (!self.doubts.is_empty()).then(|| format!("inconclusive: {}", self.doubts.join("; ")));
         let unread = self.readings.iter().flat_map(|readings| &readings.unread);
         let unread = unread.map(|unread| format!("{} could not be read: {}", unread.part, unread.why));
-        let failure = self.failure.iter().map(|failure| format!("chaos itself failed: {failure}"));
+        let failure = self.failure.iter().map(|failure| format!("the chaos tool failed: {failure}"));
         let others = [self.limits.clone(), self.cut_short.clone(), doubts];
         others.into_iter().flatten().chain(unread).chain(failure)
     }
@@ -160,7 +159,7 @@ impl Report {
     pub(crate) fn hits(&self) -> String {
         let left_out = |entry: &&Entry| matches!(entry.happening, Happening::LeftOut { .. });
         format!(
-            "processes were hit by faults {} times; {} faults were left out",
+            "processes were hit by faults {} times; {} faults were skipped",
             self.availability.gaps_by_fault.iter().map(|gap| gap.times).sum::<usize>(),
             self.timeline.iter().filter(left_out).count()
         )
@@ -176,7 +175,7 @@ impl Report {
 /// Why it would say nothing that all of these checks held: nothing was broken, nothing was done, or one had nothing to look at.
 pub(crate) fn doubts(checks: &[Check], faults: usize, successes: u64) -> Vec<String> {
     let nothing = checks.iter().filter(|check| check.examined == 0);
-    let no_fault = (faults == 0).then(|| "no fault was inflicted while clients were at work".to_owned());
+    let no_fault = (faults == 0).then(|| "no fault was injected while clients were running".to_owned());
     let no_success = (successes == 0).then(|| "no operation succeeded".to_owned());
     let nothing = nothing.map(|check| format!("there was nothing to check for \"{}\"", check.name));
     no_fault.into_iter().chain(no_success).chain(nothing).collect()

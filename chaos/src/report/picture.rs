@@ -175,7 +175,7 @@ impl Picture<'_> {
             faults.into_iter().map(|fault| (fill(fault), fault.to_string())).collect();
         entries.extend(self.background().map(|what| (BACKGROUND.to_owned(), what.to_owned())));
         let mut svg = String::new();
-        let y = swatches(&mut svg, 3.0, "Faults, light until the process was ready again:", &entries);
+        let y = swatches(&mut svg, 3.0, "Faults (lighter during recovery):", &entries);
         let leaders: BTreeSet<usize> = self
             .timeline
             .iter()
@@ -188,8 +188,7 @@ impl Picture<'_> {
             .into_iter()
             .map(|number| (NODES[number % NODES.len()].to_owned(), format!("node {number}")))
             .collect();
-        let title =
-            "Who leads the product group, who coordinates the customer group (two shades, term by term):";
+        let title = "Product leader and customer coordinator (shades alternate by term or epoch):";
         let y = swatches(&mut svg, y, title, &entries);
         (svg, y + GAP)
     }

@@ -41,7 +41,7 @@ pub fn print(report: &Report) {
     for gap in &availability.longest_gaps {
         say!("  longest time without a success, {}: {:.0} ms, at {:.1} s", gap.of, gap.ms, gap.at_s);
     }
-    say!("  (refused by a rule of the marketplace is answered, and is no success)");
+    say!("  (a call refused by a business rule counts as answered, but not as succeeded)");
     say!("{}", gaps(&availability.gaps_by_fault));
     say!("  ({SHARED})");
     for (error, count) in &availability.errors {
@@ -55,7 +55,7 @@ pub fn print(report: &Report) {
     for caveat in report.caveats() {
         say!("Note: {caveat}");
     }
-    say!("{}. Seed {}. Again: {}", report.ending.tell(), report.plan.seed, report.again);
+    say!("{}. Seed {}. Reproduce: {}", report.ending.tell(), report.plan.seed, report.again);
     say!("({})", report.program);
 }
 
@@ -86,7 +86,7 @@ fn gaps(gaps: &[FaultGap]) -> Table {
 fn table(checks: &[Check]) -> Table {
     let mut table = Table::new();
     table.load_preset(UTF8_FULL_CONDENSED).set_content_arrangement(ContentArrangement::Dynamic);
-    table.set_header(["check", "promise", "examined", "result"]);
+    table.set_header(["check", "guarantee", "examined", "result"]);
     for check in checks {
         let (name, promise) = (check.name.to_owned(), check.promise.to_owned());
         table.add_row([name, promise, check.examined.to_string(), check.result()]);
@@ -105,10 +105,10 @@ fn violations(check: &Check) {
         }
     }
     if check.violations.iter().any(|violation| violation.omitted > 0) {
-        say!("{}: of more than {EVIDENCE_MAX} operations, those in the middle are left out", check.name);
+        say!("{}: more than {EVIDENCE_MAX} operations; those in the middle are omitted", check.name);
     }
     if !check.undecided.is_empty() {
-        say!("{}: too many possibilities to decide about {}", check.name, check.undecided.join(", "));
+        say!("{}: search limit reached for {}", check.name, check.undecided.join(", "));
     }
     if check.more > 0 {
         say!("{}: and {} more", check.name, check.more);

@@ -26,9 +26,12 @@ impl Program {
         release: !cfg!(debug_assertions),
     };
 
-    /// How one like it is started from the sources.
+    /// The command that runs an equivalent build. Test builds are not installed, so they need cargo.
     #[must_use]
     pub fn command(self) -> String {
+        if self.release && !self.armed {
+            return "agora chaos".to_owned();
+        }
         let release = if self.release { " --release" } else { "" };
         let armed = if self.armed { " --features sabotage" } else { "" };
         format!("cargo run{release} -p chaos{armed} --")
@@ -51,7 +54,7 @@ mod tests {
     #[test]
     fn the_command_has_what_makes_the_build_what_it_is() {
         let command = |armed, release| Program { armed, release, ..Program::THIS }.command();
-        assert_eq!(command(false, true), "cargo run --release -p chaos --");
+        assert_eq!(command(false, true), "agora chaos");
         assert_eq!(command(true, false), "cargo run -p chaos --features sabotage --");
         assert!(Program::THIS.to_string().contains(if agora_sabotage::ARMED {
             "with the"

@@ -26,7 +26,7 @@ impl Data {
     pub fn new(given: Option<&Path>) -> anyhow::Result<Data> {
         let Some(path) = given else {
             let temporary = tempfile::Builder::new().prefix("agora-chaos-").tempdir();
-            return Ok(Data::Temporary(temporary.context("can't make a directory")?));
+            return Ok(Data::Temporary(temporary.context("can't create a directory")?));
         };
         std::fs::create_dir_all(path).with_context(|| format!("can't create {}", path.display()))?;
         let mut entries =
@@ -81,7 +81,7 @@ impl Stage {
         let mut network = None;
         if plan.cuts_links() {
             let (proxies, views) =
-                Network::start(&options.file).await.context("can't put proxies in between")?;
+                Network::start(&options.file).await.context("can't start the link proxies")?;
             (network, options.views) = (Some(proxies), views);
         }
         let cluster = Cluster::start(options).await.context("can't start the cluster")?;
@@ -92,7 +92,7 @@ impl Stage {
     /// Takes the cluster whose launcher runs on this data directory, if all of it is well.
     pub async fn running(data: &Path) -> anyhow::Result<Stage> {
         let cluster = Subject::Running(RunningCluster::find(data).await?);
-        cluster.wait_ready(READY_WITHIN).await.context("the cluster is not well")?;
+        cluster.wait_ready(READY_WITHIN).await.context("the cluster is unhealthy")?;
         let collector = Collector::new(cluster.clone(), READY_WITHIN);
         collector.settle().await?;
         let before = collector.books().await?;

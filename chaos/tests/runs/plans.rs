@@ -57,16 +57,16 @@ fn holds_with(plan: &str, seconds: u64, seed: u64, faults: &[&str], more: &[&str
         .unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     let log = String::from_utf8_lossy(&output.stderr);
-    if output.status.code() == Some(2) && text.contains("Nothing is shown") {
+    if output.status.code() == Some(2) && text.contains("Inconclusive") {
         println!("{plan} had too little time: {text}");
         return None;
     }
     if output.status.code() != Some(0) {
         // Whoever looks for the reason needs the logs of the processes.
-        println!("kept: {}", directory.keep().display());
+        println!("met: {}", directory.keep().display());
         panic!("{plan} with seed {seed} ended with {}: {text}{log}", output.status);
     }
-    assert!(text.contains("Every promise was kept"), "{text}");
+    assert!(text.contains("All guarantees held"), "{text}");
     let report = directory.path().join("report.json");
     let report: Value = serde_json::from_slice(&std::fs::read(report).unwrap()).unwrap();
     enough_stayed(&report);
@@ -209,7 +209,7 @@ fn what_chaos_itself_can_not_do_is_no_broken_promise() {
     let report: Value = serde_json::from_slice(&std::fs::read(report).unwrap()).unwrap();
     assert_eq!(report["ending"], "failed");
     assert!(
-        report["failure"].as_str().unwrap().contains("can't sabotage the machine"),
+        report["failure"].as_str().unwrap().contains("can't inject a machine fault"),
         "{}",
         report["failure"]
     );

@@ -21,7 +21,7 @@ fn chaos(args: &[&str]) -> Output {
 /// A run of a few seconds; or of more, if the machine was too busy for that to show anything.
 fn run_until_something_is_shown(run: impl Fn(&str) -> Output) -> Output {
     let output = run("6");
-    let is_vacuous = String::from_utf8_lossy(&output.stdout).contains("Nothing is shown");
+    let is_vacuous = String::from_utf8_lossy(&output.stdout).contains("Inconclusive");
     if is_vacuous { run("30") } else { output }
 }
 
@@ -53,7 +53,7 @@ fn promises_hold_while_frontends_and_product_nodes_are_killed() {
     });
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(0), "{text}{}", String::from_utf8_lossy(&output.stderr));
-    assert!(text.contains("Every promise was kept") && text.contains(&format!("Seed {seed}")), "{text}");
+    assert!(text.contains("All guarantees held") && text.contains(&format!("Seed {seed}")), "{text}");
 
     let report = json(&reports.join("report.json"));
     assert_eq!(report["ending"], "held");
@@ -68,9 +68,7 @@ fn promises_hold_while_frontends_and_product_nodes_are_killed() {
     );
 
     let page = std::fs::read_to_string(reports.join("report.html")).unwrap();
-    assert!(
-        page.contains("Every promise was kept") && page.contains("<svg") && page.contains("product term")
-    );
+    assert!(page.contains("All guarantees held") && page.contains("<svg") && page.contains("product term"));
     assert!(
         !page.contains("http://") || page.matches("http://").count() == page.matches("www.w3.org").count()
     );
@@ -94,7 +92,8 @@ fn promises_hold_while_frontends_and_product_nodes_are_killed() {
     let program = &report["program"];
     let armed = program["armed"].as_bool().unwrap();
     let again = report["again"].as_str().unwrap();
-    assert!(again.starts_with("cargo run") && again.contains(" -p chaos") && text.contains(again), "{again}");
+    let command = if program["release"] == true { "agora chaos run " } else { "cargo run -p chaos " };
+    assert!(again.starts_with(command) && text.contains(again), "{again}");
     assert_eq!(again.contains("--features sabotage"), armed);
     assert_eq!(report["customer_nodes"], "spared");
     a_kept_history_is_judged_again(&history);
@@ -108,7 +107,7 @@ fn a_kept_history_is_judged_again(history: &Path) {
     };
     let (code, said) = judge(&[history]);
     assert_eq!(code, Some(0), "{said}");
-    assert!(said.contains("Every promise was kept, as far as the history alone shows it"), "{said}");
+    assert!(said.contains("All guarantees held (history checks only)"), "{said}");
 
     let whole = std::fs::read_to_string(history).unwrap();
     let spoiled = history.with_extension("spoiled");
@@ -119,7 +118,7 @@ fn a_kept_history_is_judged_again(history: &Path) {
     std::fs::write(&spoiled, whole.replace(line, &event.to_string())).unwrap();
     let (code, said) = judge(&[history, &spoiled]);
     assert_eq!(code, Some(1), "{said}");
-    assert!(said.contains("A promise was broken") && said.contains("99999.99"), "{said}");
+    assert!(said.contains("A guarantee was violated") && said.contains("99999.99"), "{said}");
 
     let cut = history.with_extension("cut");
     std::fs::write(&cut, &whole[..whole.len() - 20]).unwrap();
@@ -177,7 +176,7 @@ async fn a_cluster_that_runs_is_broken_and_runs_on() {
         let output = run("replica-kill").await.unwrap();
         let text = String::from_utf8_lossy(&output.stdout);
         assert_eq!(output.status.code(), Some(0), "{text}{}", String::from_utf8_lossy(&output.stderr));
-        assert!(text.contains("Every promise was kept") && text.contains("is killed"), "{text}");
+        assert!(text.contains("All guarantees held") && text.contains("is killed"), "{text}");
     }
     assert_eq!(run("partitions").await.unwrap().status.code(), Some(2), "its links are out of reach");
     cluster.wait_ready(PATIENCE).await.unwrap();
@@ -212,9 +211,9 @@ fn a_run_ends_when_there_are_operations_enough() {
     let run = ["run", "--plan", "replica-kill", "--seconds", "600", "--operations", "400", "--seed", &seed];
     let output = chaos(&[&run[..], &["--json", report.to_str().unwrap()]].concat());
     let text = String::from_utf8_lossy(&output.stdout);
-    assert!(text.contains("there were 400 operations, which is enough"), "{text}");
+    assert!(text.contains("(400 operations): no further calls"), "{text}");
     let report = json(&report);
-    assert!(report["cut_short"].as_str().unwrap().contains("there were 400 operations"), "{report:#}");
+    assert!(report["cut_short"].as_str().unwrap().contains("(400 operations)"), "{report:#}");
     assert!(report["seconds"].as_f64().unwrap() < 300.0, "{text}");
     // Whether a fault had come by then is chance.
     let (ending, code) = (report["ending"].as_str().unwrap(), output.status.code());

@@ -58,7 +58,7 @@ impl Site {
         change: impl FnOnce(&mut StartOptions),
     ) -> anyhow::Result<Self> {
         let directory = tempfile::Builder::new().prefix("agora-bench-").tempdir();
-        let directory = directory.context("can't make a temporary directory")?;
+        let directory = directory.context("can't create a temporary directory")?;
         let mut options = StartOptions::standard(directory.path(), Ports::Free)?;
         options.shutdown = shutdown.clone();
         // No purchase fails of a declined card: how often cards are declined is not what is measured.
@@ -114,13 +114,13 @@ impl Site {
                 // The launcher answers a kill when the process is gone, and a pause at once. To all others they are the same.
                 let Response::Done(name) = call(data, &Request::Pause { name: name.to_owned() }).await?
                 else {
-                    bail!("the launcher does not say who {name} is");
+                    bail!("the launcher can't resolve {name}");
                 };
                 dies(Instant::now());
                 call(data, &Request::Kill { name: name.clone() }).await?;
                 Ok(name)
             }
-            Hold::Distant => bail!("processes can be killed through their launcher only: see --data"),
+            Hold::Distant => bail!("killing a process needs its launcher: use --data"),
         }
     }
 

@@ -20,7 +20,7 @@ pub struct DemoArgs {
     /// Keep the cluster's data and logs in this new directory [default: a temporary one, kept only if something fails]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// How long the cluster may take to get ready.
+    /// Time limit for the cluster to become ready.
     #[arg(long, value_name = "TIME", value_parser = time, default_value = "30s")]
     ready_within: Duration,
 }
@@ -42,7 +42,7 @@ impl Place {
             }
             None => {
                 let directory = tempfile::Builder::new().prefix("agora-demo-").tempdir();
-                directory.map(Place::Temporary).context("can't make a temporary directory")
+                directory.map(Place::Temporary).context("can't create a temporary directory")
             }
         }
     }
@@ -88,7 +88,7 @@ pub async fn demo(args: DemoArgs) -> anyhow::Result<ExitCode> {
         Ok(steps) => {
             let took = began.elapsed().as_secs_f64();
             out::line(&format!(
-                "\n{steps} steps, every promise kept, everything stopped again: {took:.1} s."
+                "\n{steps} steps in {took:.1} s: all guarantees held, all processes stopped."
             ));
             Ok(ExitCode::SUCCESS)
         }

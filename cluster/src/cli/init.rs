@@ -12,11 +12,11 @@ use crate::plan::{HIGHEST_BASE, STANDARD_BASE, standard};
 
 #[derive(Debug, Args)]
 pub struct InitArgs {
-    /// The IP address of a machine; repeat it for each. The processes are dealt out to the machines in turn, so that
-    /// each database survives the loss of a machine if there are three or more. Without: one machine, 127.0.0.1.
+    /// IP address of a machine; repeat for each. Processes are assigned round-robin, so with three or more
+    /// machines each database survives the loss of one [default: 127.0.0.1]
     #[arg(long, value_name = "IP")]
     host: Vec<IpAddr>,
-    /// Shifts all ports: 7000 is the standard.
+    /// Base for all port numbers.
     #[arg(long, value_name = "PORT", default_value_t = STANDARD_BASE, value_parser = clap::value_parser!(u16).range(1..=HIGHEST_BASE.into()))]
     base_port: u16,
     /// Where the processes keep their data.
@@ -28,10 +28,8 @@ pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
     let mut file = standard(args.base_port, args.data.clone())?;
     deal_out(&mut file, &args.host);
     file.validate()?;
-    out::line(
-        "# The same file serves every machine. On each of them: `cluster up --config FILE` starts the processes whose",
-    );
-    out::line("# addresses belong to it.");
+    out::line("# Use the same file on every machine. `agora up --config FILE` starts the processes whose");
+    out::line("# addresses belong to that machine.");
     out::line(&file.to_toml()?);
     Ok(ExitCode::SUCCESS)
 }

@@ -25,11 +25,11 @@ use crate::control::{self, Request};
 /// As shells have it for a program that was ended by Ctrl-C.
 const INTERRUPTED: u8 = 130;
 
-/// Launches, watches, steers and measures an Agora cluster: five customer-database nodes, five product-database nodes, four
-/// buyer frontends, four seller frontends and a financial service.
+/// Run, operate and benchmark an Agora cluster: five customer-database nodes, five product-database nodes,
+/// four buyer frontends, four seller frontends and a financial service.
 ///
-/// Ctrl-C, SIGTERM or the end of the terminal ends a command that has started processes in good order: nothing is left. If that
-/// takes too long, a second Ctrl-C kills the processes; a third one gives up, and may leave a temporary directory.
+/// On Ctrl-C, SIGTERM or SIGHUP, a command gracefully shuts down the processes it started. A second Ctrl-C
+/// kills them. A third exits immediately and may leave a temporary directory.
 #[derive(Debug, Parser)]
 #[command(name = "cluster", version, max_term_width = 110)]
 struct Cli {
@@ -39,53 +39,58 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Start a cluster and stay; Ctrl-C or SIGTERM stops all of it, a second one by force.
+    /// Run a cluster in the foreground; Ctrl-C or SIGTERM stops it, and a second one kills it.
     ///
-    /// Processes that give up later are started again; those that were killed are not.
+    /// Processes that later exit with an error are restarted; killed processes are not.
     Up(up::UpArgs),
-    /// Show each process of the running cluster: role, state, leader or turn, term or epoch, position, disk use.
+    /// Show each process of the running cluster: role, state, leader or sequencer, term or epoch, log
+    /// position, disk use.
     Status(status::StatusArgs),
-    /// End a process at once, as a crash would (SIGKILL).
+    /// Crash a process (SIGKILL).
     Kill(NameArgs),
-    /// Make a process stand still (SIGSTOP): alive, holding its connections, and silent.
+    /// Freeze a process (SIGSTOP): its connections stay open, but it does not respond.
     Pause(NameArgs),
-    /// Let a paused process go on.
+    /// Resume a paused process (SIGCONT).
     Resume(StoppedArgs),
-    /// Start a process again, whether it runs or not. Waits until it is ready; for a database node only if a majority of its group runs.
+    /// Restart a running or stopped process. Waits until it is ready, unless it is a database node whose
+    /// group has no majority running.
     Restart(StoppedArgs),
-    /// Start a database node with an empty data directory, here or at another address.
+    /// Replace a database node with an empty one, in place or at another address.
     ///
-    /// Waits until its group has taken it in as a new member. What it had is set aside beside it.
+    /// Waits until the node has joined its group as a new member. The old data directory is renamed and kept.
     ///
-    /// A customer node that is given another address keeps its name; the other nodes and the frontends follow it by themselves. If
-    /// the address belongs to another machine, the node is only stopped and entered there in the cluster file, which that machine's
-    /// `up` starts it by; if a launcher runs there, give the command to that one, after `kill` to the one where the node is. A
-    /// product node goes, and a new one of the next number comes at the address, which must belong to this machine.
+    /// With --address, a customer node keeps its name, and its peers and the frontends discover the new
+    /// address. If the address is on another machine, the command only stops the node and updates the cluster
+    /// file: run `agora up` there with that file. If a launcher already runs there, `agora kill` the node on
+    /// the old machine, then run this command on the new one.
     ///
-    /// Nothing is touched if the group has no majority without the node.
+    /// For a product node, --address adds a new node at that address, which must be on this machine, then
+    /// removes the old one.
+    ///
+    /// Changes nothing if the group has no majority without the node.
     ReplaceNode(ReplaceNodeArgs),
-    /// Add a node to the product database while it runs.
+    /// Add a node to the running product database.
     ///
-    /// It learns what there is, and gets a vote when it has caught up. Waits for that. There may be 9. The customer database's nodes are
-    /// fixed.
+    /// The node joins as a learner; the command waits until it has caught up and is a voter. The limit is 9
+    /// nodes. The customer database's membership is fixed.
     AddNode(AddNodeArgs),
-    /// Remove a node from the product database while it runs.
+    /// Remove a node from the running product database.
     ///
-    /// It may be dead or alive; it is stopped, and its data is set aside. 3 nodes must be left.
+    /// The node may be up or down. It is stopped, and its data is set aside. At least 3 nodes must remain.
     RemoveNode(NodeArgs),
-    /// Begin a database anew from what one node has, when the majority of its nodes is lost for good.
+    /// Rebuild a database from one node's data after permanently losing the majority.
     ///
-    /// Makes new data directories for all of its nodes, and says what to do with them. What that node had not heard of is lost. With a copy
-    /// of a stopped node's directory it brings back a backup in the same way.
+    /// Creates new data directories for all nodes and prints the next steps. Writes that had not reached that
+    /// node are lost. Also restores a backup (a copy of a stopped node's directory).
     Recover(recover::RecoverArgs),
-    /// Stop the running cluster and its launcher, and wait until they are gone.
+    /// Stop the running cluster and its launcher, and wait for them to exit.
     Stop(DataArgs),
-    /// Start a cluster of its own, go shopping while processes are killed, and check every promise.
+    /// Start a temporary cluster, shop while processes are killed, and check every guarantee.
     Demo(demo::DemoArgs),
-    /// Measure a cluster: one of its own, or the one that runs.
+    /// Benchmark a temporary or running cluster.
     #[command(subcommand)]
     Bench(bench::BenchCommand),
-    /// Print a cluster file to start from, for one machine or for several.
+    /// Print a starter cluster file for one or more machines.
     Init(init::InitArgs),
     /// Run one server process of a cluster file in the foreground.
     Serve(serve::ServeArgs),
@@ -100,8 +105,8 @@ struct DataArgs {
 
 #[derive(Debug, Args)]
 struct NameArgs {
-    /// A process, like `product-2` or `buyer-1`, or the part that it plays at the moment: `product-leader`,
-    /// `product-follower`, `customer-sequencer`.
+    /// A process, like `product-2` or `buyer-1`, or its current role: `product-leader`, `product-follower`,
+    /// `customer-sequencer`.
     name: String,
     #[command(flatten)]
     data: DataArgs,
@@ -109,8 +114,8 @@ struct NameArgs {
 
 #[derive(Debug, Args)]
 struct StoppedArgs {
-    /// A process, like `product-2` or `buyer-1`, or the part by whose name it was paused or killed: `product-leader`,
-    /// `product-follower`, `customer-sequencer`.
+    /// A process, like `product-2` or `buyer-1`, or the role under which it was paused or killed:
+    /// `product-leader`, `product-follower`, `customer-sequencer`.
     name: String,
     #[command(flatten)]
     data: DataArgs,
@@ -118,7 +123,8 @@ struct StoppedArgs {
 
 #[derive(Debug, Args)]
 struct NodeArgs {
-    /// A node of the product database, like `product-2`, or the part that it plays: `product-leader`, `product-follower`.
+    /// A node of the product database, like `product-2`, or its current role: `product-leader`,
+    /// `product-follower`.
     name: String,
     #[command(flatten)]
     data: DataArgs,
@@ -126,10 +132,10 @@ struct NodeArgs {
 
 #[derive(Debug, Args)]
 struct ReplaceNodeArgs {
-    /// A database node, like `customer-2`, or the part that it plays, or as which it was paused or killed: `product-leader`,
-    /// `product-follower`, `customer-sequencer`.
+    /// A database node, like `customer-2`, its current role, or the role under which it was paused or killed:
+    /// `product-leader`, `product-follower`, `customer-sequencer`.
     name: String,
-    /// Where it is to be from then on, as in 10.0.0.7:7102 [default: where it is]
+    /// The node's new address, like 10.0.0.7:7102 [default: unchanged]
     #[arg(long, value_name = "IP:PORT")]
     address: Option<SocketAddr>,
     #[command(flatten)]
@@ -140,7 +146,7 @@ struct ReplaceNodeArgs {
 struct AddNodeArgs {
     /// Which database.
     database: Database,
-    /// What the node is to be called [default: the next number, as in `product-6`]
+    /// Name of the new node [default: the next number, as in `product-6`]
     #[arg(long)]
     name: Option<String>,
     #[command(flatten)]
@@ -172,12 +178,12 @@ fn listen() -> anyhow::Result<Shutdown> {
 
 /// Reads a length of time.
 fn time(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text).map_err(|_| "a number with a unit is needed, like 90s or 5m".to_owned())
+    humantime::parse_duration(text).map_err(|_| "expected a number with a unit, like 90s or 5m".to_owned())
 }
 
 /// How a command ends that was told to stop before it was done.
 fn interrupted() -> ExitCode {
-    out::note("interrupted; everything is stopped again");
+    out::note("interrupted; all processes stopped");
     ExitCode::from(INTERRUPTED)
 }
 
@@ -252,14 +258,14 @@ async fn execute(command: Command) -> anyhow::Result<ExitCode> {
         }
         Command::ReplaceNode(ReplaceNodeArgs { name, address, data }) => {
             let request = Request::ReplaceNode { name, address };
-            steer::steer_and_tell(&data.data, request, "replaced, and taken in").await
+            steer::steer_and_tell(&data.data, request, "replaced and rejoined").await
         }
         Command::AddNode(AddNodeArgs { database, name, data }) => {
             let request = Request::AddNode { database: database.into(), name };
-            steer::steer_and_tell(&data.data, request, "added, and votes").await
+            steer::steer_and_tell(&data.data, request, "added as a voter").await
         }
         Command::RemoveNode(NodeArgs { name, data }) => {
-            let removed = "removed, and stopped; its data is set aside";
+            let removed = "removed and stopped; its data is set aside";
             steer::steer_and_tell(&data.data, Request::RemoveNode { name }, removed).await
         }
         Command::Recover(args) => recover::recover(args).await,

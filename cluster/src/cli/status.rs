@@ -27,14 +27,14 @@ const AHEAD_MAX: Duration = Duration::from_millis(1600);
 
 #[derive(Debug, Args)]
 pub struct StatusArgs {
-    /// Print JSON; with --verify, what it says of each database under `replicas`.
+    /// Print JSON; --verify adds each database's verdict under `replicas`.
     #[arg(long)]
     json: bool,
-    /// Also compare the replicas of each database by the checksums of their states, also while they are written to; exit code 1 if they
-    /// differ, or could not be compared. Nodes that do not answer are named, and left out.
+    /// Also compare the state checksums of each database's replicas; works under write load. Exits with 1 if
+    /// they differ or can't be compared. Unresponsive nodes are listed and skipped.
     #[arg(long)]
     verify: bool,
-    /// Ask the processes of this cluster file themselves, whoever has started them, and no launcher.
+    /// Query the processes of this cluster file directly, without a launcher.
     #[arg(long, value_name = "FILE", conflicts_with = "data")]
     config: Option<PathBuf>,
     #[command(flatten)]
@@ -100,7 +100,7 @@ async fn fetch(source: &Source<'_>, checksums: Checksums) -> anyhow::Result<Clus
     };
     match call(data, &Request::status(checksums)).await? {
         Response::Status(status) => Ok(status),
-        other => bail!("the launcher answers something else: {other:?}"),
+        other => bail!("unexpected response from the launcher: {other:?}"),
     }
 }
 
@@ -139,19 +139,19 @@ async fn where_they_will_be(source: &Source<'_>, after: Duration) -> anyhow::Res
 pub(crate) fn describe(verdict: &Verdict) -> String {
     match verdict {
         Verdict::Agree { nodes, silent, applied, checksum } if silent.is_empty() => {
-            format!("all {nodes} hold the same at {applied} (checksum {checksum})")
+            format!("all {nodes} agree at {applied} (checksum {checksum})")
         }
         Verdict::Alone { silent } => {
             format!("not compared, since only one answered; {} did not", silent.join(", "))
         }
         Verdict::Agree { nodes, silent, applied, checksum } => format!(
-            "{nodes} of {} compared, which hold the same at {applied} (checksum {checksum}); {} did not answer",
+            "{nodes} of {} compared, and they agree at {applied} (checksum {checksum}); {} did not answer",
             nodes + silent.len(),
             silent.join(", "),
         ),
-        Verdict::Moving => "still on the move, not compared".into(),
+        Verdict::Moving => "not compared: no common log position".into(),
         Verdict::Differ { detail } => format!("DIFFER: {detail}"),
-        Verdict::Silent => "no node told its checksum".into(),
+        Verdict::Silent => "no node reported a checksum".into(),
     }
 }
 
@@ -163,7 +163,7 @@ fn table(status: &ClusterStatus) -> Table {
         "state",
         "pid",
         "address",
-        "in its group",
+        "group role",
         "term/epoch",
         "applied",
         "disk",
@@ -211,7 +211,7 @@ fn groups(status: &ClusterStatus) -> Vec<String> {
         let because = reason.map(|reason| format!(", because {reason}")).unwrap_or_default();
         let turns = node.roster.as_deref().unwrap_or_default().join(", ");
         format!(
-            "customer group: epoch {}, begun by {begun_by}{because}; turns: {turns}",
+            "customer group: epoch {}, started by {begun_by}{because}; roster: {turns}",
             node.epoch_or_term()
         )
     });
@@ -234,15 +234,15 @@ fn state(process: &ProcessStatus) -> String {
 
 fn part(process: &ProcessStatus) -> String {
     if let Some(why) = &process.outside_because {
-        return format!("takes no turns: {why}");
+        return format!("not in roster: {why}");
     }
     if let Some(roster) = &process.roster {
         let next = process.next_owner.as_deref().unwrap_or("nobody");
         let turns = match roster.len() {
-            _ if !roster.contains(&process.name) => "takes no turns".to_owned(),
-            members => format!("one of {members} that take turns"),
+            _ if !roster.contains(&process.name) => "not in roster".to_owned(),
+            members => format!("in roster of {members}"),
         };
-        return if next == process.name { format!("{turns}, next") } else { turns };
+        return if next == process.name { format!("{turns}, sequencer") } else { turns };
     }
     let leader =
         || process.leader.as_ref().map_or("no leader".to_owned(), |leader| format!("leader is {leader}"));
@@ -272,9 +272,9 @@ mod tests {
         (three.epoch, three.outside_because) = (Some(6), Some("it catches up".into()));
         let status =
             ClusterStatus { cluster: "x".into(), data: "d".into(), processes: vec![one, two, three] };
-        let told = "customer group: epoch 7, begun by customer-2, because customer-3 is silent; turns: customer-1, customer-2";
+        let told = "customer group: epoch 7, started by customer-2, because customer-3 is silent; roster: customer-1, customer-2";
         assert_eq!(groups(&status), [told]);
-        assert!(table(&status).to_string().contains("takes no turns: it catches up"));
+        assert!(table(&status).to_string().contains("not in roster: it catches up"));
     }
 
     #[test]
@@ -313,10 +313,10 @@ mod tests {
         leader.raft_role = Some("leader".into());
         leader.term = Some(3);
         let mut dead = ProcessStatus::new("product-2", Role::Product, address);
-        dead.not_ready_because = Some("ended: SIGKILL".into());
+        dead.not_ready_because = Some("exited: SIGKILL".into());
         let processes = vec![leader, dead];
         let status = ClusterStatus { cluster: "x".into(), data: "d".into(), processes };
         let text = table(&status).to_string();
-        assert!(text.contains("LEADER") && text.contains("dead, ended: SIGKILL"), "{text}");
+        assert!(text.contains("LEADER") && text.contains("dead, exited: SIGKILL"), "{text}");
     }
 }

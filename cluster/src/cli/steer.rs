@@ -30,7 +30,7 @@ pub async fn steer_and_tell(data: &Path, request: Request, done: &str) -> anyhow
         () = tell(data) => Ok(ExitCode::FAILURE),
         Ok(()) = tokio::signal::ctrl_c() => {
             // Who takes it for called off, and names the leader once more, takes away a second node.
-            out::note("not waiting any longer; the launcher goes on with the change, and `status` shows what becomes of it");
+            out::note("stopped waiting; the launcher continues the change, and `agora status` shows its progress");
             Ok(ExitCode::from(INTERRUPTED))
         }
     }
@@ -51,7 +51,7 @@ pub async fn tell(data: &Path) {
         let late = status.processes.iter().filter(is_node);
         for (name, says) in late.filter_map(says) {
             if told.get(&name) != Some(&says) {
-                out::note(&format!("{name}: {says}"));
+                out::note(&format!("waiting: {name}: {says}"));
                 told.insert(name, says);
             }
         }
@@ -60,6 +60,6 @@ pub async fn tell(data: &Path) {
 
 fn says(process: &ProcessStatus) -> Option<(String, String)> {
     let why = process.not_ready_because.as_ref()?;
-    let applied = process.applied.map(|applied| format!(" (has applied {applied})")).unwrap_or_default();
+    let applied = process.applied.map(|applied| format!(" (applied {applied})")).unwrap_or_default();
     Some((process.name.clone(), format!("{why}{applied}")))
 }

@@ -22,7 +22,7 @@ use crate::options::{READY_WITHIN, StartOptions};
 use crate::plan::{HIGHEST_BASE, STANDARD_BASE, standard};
 use crate::prober::Checksums;
 use crate::process::{Life, Wanted};
-use crate::status::Condition;
+use crate::status::{Condition, ProcessStatus};
 
 /// Where a cluster is kept, and looked for, if nobody says.
 pub(super) const STANDARD_DATA: &str = "data";
@@ -38,20 +38,22 @@ const RUNS_WELL_AFTER: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Args)]
 pub struct UpArgs {
-    /// A cluster file, instead of the standard cluster on this machine. Of its processes those are started whose
-    /// addresses belong to this machine.
+    /// Use this cluster file instead of the default local cluster. Starts the processes whose addresses
+    /// belong to this machine.
     #[arg(long, value_name = "FILE", conflicts_with = "base_port")]
     config: Option<PathBuf>,
-    /// Shifts all ports of the standard cluster. At 7000: customer nodes 7101.., product nodes 7201.., financial service
-    /// 8000, seller frontends 8101.., buyer frontends 8201... [default: 7000]
+    /// Base port of the default cluster. At 7000: customer nodes 7101.., product nodes 7201.., financial
+    /// service 8000, seller frontends 8101.., buyer frontends 8201... [default: 7000]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=HIGHEST_BASE.into()))]
     base_port: Option<u16>,
-    /// Where everything is kept: the databases, the logs, the cluster file in use. The same directory again: the cluster
-    /// goes on where it stopped, as it was if neither --config nor --base-port is given. [default: data, or what the cluster file says]
+    /// Directory for the databases, logs and active cluster file. Reusing a directory resumes its cluster,
+    /// with the same configuration unless --config or --base-port is given. [default: data, or the cluster
+    /// file's setting]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// How long everything may take to get ready, as in `90s`. Then, and as soon as the others have ended, a majority of each database and
-    /// one process of each other kind will do [default: 30s, and 10m for a majority]
+    /// Time limit for all processes to become ready, like `90s`. After it, or once the rest have exited, a
+    /// majority of each database and one process of each other kind is enough [default: 30s, and 10m for a
+    /// majority]
     #[arg(long, value_name = "TIME", value_parser = time)]
     ready_within: Option<Duration>,
     /// Print one line of JSON when ready, instead of text.
@@ -80,7 +82,7 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
         };
         was_ready = true;
         look_after(&cluster);
-        announce(&cluster, started.elapsed(), args.json).await?;
+        announce(&cluster, &missing, started.elapsed(), args.json).await?;
         missing.iter().for_each(|why| out::note(&why.to_string()));
         stop.cancelled().await;
         anyhow::Ok(())
@@ -140,11 +142,16 @@ struct Started {
     pid: u32,
 }
 
-async fn announce(cluster: &Cluster, took: Duration, json: bool) -> anyhow::Result<()> {
+async fn announce(
+    cluster: &Cluster,
+    missing: &[ClusterError],
+    took: Duration,
+    json: bool,
+) -> anyhow::Result<()> {
     let status = cluster.status(Checksums::Skip).await;
     let Endpoints { buyer, seller, customer_db, product_db, financial } = cluster.endpoints();
     if json {
-        let started = |process: &crate::ProcessStatus| {
+        let started = |process: &ProcessStatus| {
             Some(Started { name: process.name.clone(), role: process.role.to_string(), pid: process.pid? })
         };
         let processes = status.processes.iter().filter_map(started).collect();
@@ -152,18 +159,7 @@ async fn announce(cluster: &Cluster, took: Duration, json: bool) -> anyhow::Resu
         out::line(&serde_json::to_string(&ready)?);
         return Ok(());
     }
-    let here = || status.processes.iter().filter(|process| process.condition != Condition::Elsewhere);
-    let late: Vec<&str> =
-        here().filter(|process| !process.ready).map(|process| process.name.as_str()).collect();
-    let ready = match late.as_slice() {
-        [] => format!("{} processes are ready", here().count()),
-        late => format!(
-            "{} of {} processes are ready, without {}",
-            here().count() - late.len(),
-            here().count(),
-            late.join(", ")
-        ),
-    };
+    let ready = readiness(&status.processes, missing);
     out::line(&format!("{ready}, after {:.1} s.\n", took.as_secs_f64()));
     for (what, at) in [
         ("buyers", buyer.join(" ")),
@@ -188,17 +184,50 @@ async fn announce(cluster: &Cluster, took: Duration, json: bool) -> anyhow::Resu
     if (&cluster.file().buyer, &cluster.file().seller) != (&usual.buyer, &usual.seller) {
         let (buyer, seller) = (buyer.join(","), seller.join(","));
         out::line(&format!(
-            "\nThe clients look for the standard cluster. For this one:\n  export AGORA_BUYER_SERVERS={buyer}\n  export AGORA_SELLER_SERVERS={seller}"
+            "\nThe clients use the default ports. To use this cluster:\n  export \
+             AGORA_BUYER_SERVERS={buyer}\n  export AGORA_SELLER_SERVERS={seller}"
         ));
     }
     let data = &cluster.file().data;
     let is_usual = std::path::absolute(STANDARD_DATA).is_ok_and(|usual| *data == usual);
     let of_this = if is_usual { String::new() } else { format!(" --data {}", data.display()) };
     out::line(&format!(
-        "\nCtrl-C stops everything. From another terminal: `cluster status{of_this}`, and kill, pause, resume, restart,\n\
-         replace-node, add-node, remove-node in the same way."
+        "\nCtrl-C stops everything. From another terminal, run `agora status{of_this}`, or likewise \
+         kill, pause,\nresume, restart, replace-node, add-node or remove-node."
     ));
     Ok(())
+}
+
+/// Says how many local processes are ready, given the failures of the startup wait.
+///
+/// A running process that passed the wait counts as ready whatever a later probe says: a healthy node is briefly
+/// not ready during an epoch change, as when the last member joins.
+fn readiness(processes: &[ProcessStatus], missing: &[ClusterError]) -> String {
+    let is_late = |process: &&ProcessStatus| {
+        !process.ready && (!process.up || missing.iter().any(|failure| concerns(failure, &process.name)))
+    };
+    let here = || processes.iter().filter(|process| process.condition != Condition::Elsewhere);
+    let late: Vec<&str> = here().filter(is_late).map(|process| process.name.as_str()).collect();
+    match late.as_slice() {
+        [] => format!("{} processes are ready", here().count()),
+        late => format!(
+            "{} of {} processes are ready, without {}",
+            here().count() - late.len(),
+            here().count(),
+            late.join(", ")
+        ),
+    }
+}
+
+/// Whether a startup failure is about this process.
+fn concerns(failure: &ClusterError, process: &str) -> bool {
+    match failure {
+        ClusterError::DiedAtStart { name, .. } => name == process,
+        ClusterError::NotReady { missing, .. } => {
+            missing.iter().any(|line| line.starts_with(&format!("{process}: ")))
+        }
+        _ => false,
+    }
 }
 
 /// Looks after each process for as long as it belongs to the cluster.
@@ -231,12 +260,12 @@ async fn keep_up(cluster: Cluster, name: String, mut life: watch::Receiver<Life>
     let (mut pauses, mut started) = (growing.build(), Instant::now());
     while life.changed().await.is_ok() {
         let Life::Down { how, wanted: Wanted::No } = life.borrow_and_update().clone() else { continue };
-        let ended = format!("{name} ended by itself ({how}); its log is {}", log.display());
+        let ended = format!("{name} exited unexpectedly ({how}); its log is {}", log.display());
         if !how.is_failure() {
             out::note(&ended);
             continue;
         }
-        out::note(&format!("{ended}; it is started again"));
+        out::note(&format!("{ended}; restarting it"));
         if started.elapsed() >= RUNS_WELL_AFTER {
             pauses = growing.build();
         }
@@ -282,6 +311,23 @@ mod tests {
         let last = standard(9000, PathBuf::from("/elsewhere")).unwrap();
         std::fs::write(directory.path().join("cluster.toml"), last.to_toml().unwrap()).unwrap();
         assert_eq!((base(&[]), base(&["--base-port", "8000"])), (9000, 8000));
+    }
+
+    #[test]
+    fn a_node_that_passed_the_startup_wait_counts_as_ready_while_it_runs() {
+        let mut nodes = [("customer-1", true), ("customer-2", false)].map(|(name, ready)| {
+            let mut node =
+                ProcessStatus::new(name, agora_process::Role::Customer, ([127, 0, 0, 1], 7101).into());
+            node.set_condition(Condition::Up);
+            node.ready = ready;
+            node
+        });
+        assert_eq!(readiness(&nodes, &[]), "2 processes are ready");
+        let partial = "1 of 2 processes are ready, without customer-2";
+        let missing = vec!["customer-2: not listening yet".to_owned()];
+        assert_eq!(readiness(&nodes, &[ClusterError::NotReady { waited: READY_WITHIN, missing }]), partial);
+        nodes[1].set_condition(Condition::Dead);
+        assert_eq!(readiness(&nodes, &[]), partial);
     }
 
     #[test]

@@ -162,7 +162,9 @@ impl Cluster {
                     .err()
                     .map(|why| format!("it is stopped, but {why}"))
             }
-            None => Some("it is not on this machine: if it still runs, stop it where it does".to_owned()),
+            None => Some(
+                "it is not on this machine: if it is still running, stop it on its own machine".to_owned(),
+            ),
         };
         self.exclude(&name);
         Ok(Removed { name, left_to_do })
@@ -189,11 +191,11 @@ impl Cluster {
         let name = &process.spec.name;
         let _nobody_starts_it = self.inner.setting_aside.lock().await;
         if let Err(error) = process.end(GRACE).await {
-            tracing::error!(%error, "could not stop it");
+            tracing::error!(%error, "could not stop the node");
         }
         self.exclude(name);
         if !keeps_its_data && let Err(error) = set_aside(&self.file().data_of(name), "not-added") {
-            tracing::error!(%error, "could not set its data aside");
+            tracing::error!(%error, "could not set the node's data aside");
         }
     }
 
@@ -258,7 +260,7 @@ impl Cluster {
         within: Duration,
     ) -> Result<(), ClusterError> {
         let until = Instant::now() + within;
-        let mut last = "none of its nodes runs".to_owned();
+        let mut last = "none of its nodes is running".to_owned();
         loop {
             for node in self.processes() {
                 let runs = matches!(node.life(), Life::Up { .. }) || node.spec.place == Place::Elsewhere;

@@ -62,18 +62,18 @@ pub enum Moved {
 impl fmt::Display for Moved {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Moved::Here { name, address } => write!(f, "{name}: moved to {address}, and taken in"),
+            Moved::Here { name, address } => write!(f, "{name}: moved to {address} and rejoined"),
             Moved::ToBeStarted { name, address, file } => {
                 let file = file.display();
                 write!(
                     f,
-                    "{name}: does not run here any more, and is entered at {address} in {file}. Take this file to its machine, \
-                     and run there: `cluster up --config cluster.toml --data DIRECTORY`. Nothing else needs a restart; `status` tells when its \
-                     group has taken it in"
+                    "{name}: stopped here and assigned to {address} in {file}. Copy this file to that \
+                     machine and run `agora up --config cluster.toml --data DIRECTORY` there. Nothing \
+                     else needs a restart; `agora status` shows when the node has rejoined"
                 )
             }
             Moved::Anew { old, new, address, left_to_do } => {
-                write!(f, "{new}: added at {address}, and votes, in the place of {old}, which was removed")?;
+                write!(f, "{new}: added as a voter at {address}, replacing {old}, which was removed")?;
                 left_to_do.iter().try_for_each(|left| write!(f, "; {left}"))
             }
         }

@@ -45,7 +45,7 @@ impl Cluster {
         });
         match life {
             Life::Down { how, wanted } if moved_to.is_none() => {
-                status.not_ready_because = Some(format!("ended: {how}"));
+                status.not_ready_because = Some(format!("exited: {how}"));
                 status.died = (wanted == Wanted::No).then(|| how.to_string());
             }
             Life::Paused { .. } => status.not_ready_because = Some("paused".into()),

@@ -43,6 +43,6 @@ impl Cluster {
 
 async fn end(process: &Process, grace: Duration) {
     if let Err(error) = process.end(grace).await {
-        tracing::error!(%error, process = process.spec.name, "could not stop it");
+        tracing::error!(%error, process = process.spec.name, "could not stop the process");
     }
 }

@@ -17,7 +17,8 @@ const RESPONSE_BYTES_MAX: u64 = 4 << 20;
 pub enum ControlError {
     /// There is no launcher on that data directory.
     #[error(
-        "no cluster runs on the data directory {0}; start one with `cluster up`, or name another directory with --data"
+        "no cluster runs on the data directory {0}; start one with `agora up`, or name another directory \
+         with --data"
     )]
     NotRunning(PathBuf),
     /// The conversation broke off.
@@ -38,7 +39,7 @@ pub enum ControlError {
 pub async fn stop(data: &Path) -> Result<String, ControlError> {
     let lock = File::open(lock_path(data));
     let Response::Done(name) = call(data, &Request::Stop).await? else {
-        return Err(ControlError::Broken(io::Error::other("it answers something else")));
+        return Err(ControlError::Broken(io::Error::other("unexpected response")));
     };
     let lock = lock.map_err(ControlError::Broken)?;
     let released = tokio::task::spawn_blocking(move || lock.lock());

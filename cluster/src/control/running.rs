@@ -103,7 +103,7 @@ impl RunningCluster {
             let ended = late.iter().any(|process| process.condition == Condition::Dead);
             if ended || Instant::now() >= deadline {
                 let told = late.iter().map(|process| {
-                    let why = process.not_ready_because.as_deref().unwrap_or("it does not say why");
+                    let why = process.not_ready_because.as_deref().unwrap_or("no reason given");
                     format!("{}: {why}", process.name)
                 });
                 let told = told.collect::<Vec<_>>().join("; ");
@@ -122,6 +122,6 @@ impl RunningCluster {
 async fn ask(data: &Path, checksums: Checksums) -> Result<ClusterStatus, ControlError> {
     match call(data, &Request::status(checksums)).await? {
         Response::Status(status) => Ok(status),
-        other => Err(ControlError::Refused(format!("the launcher answers something else: {other:?}"))),
+        other => Err(ControlError::Refused(format!("unexpected response from the launcher: {other:?}"))),
     }
 }

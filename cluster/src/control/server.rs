@@ -71,7 +71,7 @@ pub fn serve(cluster: Cluster, stop: CancellationToken) -> Result<Server, Cluste
             let (cluster, stop) = (cluster.clone(), stop.clone());
             tokio::spawn(async move {
                 if let Err(error) = answer(stream, &cluster, &stop).await {
-                    tracing::debug!(%error, "a caller at the control socket went away");
+                    tracing::debug!(%error, "control socket client disconnected");
                 }
                 drop(place);
             });
@@ -92,7 +92,7 @@ async fn answer(stream: UnixStream, cluster: &Cluster, stop: &CancellationToken)
             Response::Error(_) if stop.is_cancelled() => (Response::Stopping, false),
             response => (response, false),
         },
-        Err(error) => (Response::Error(format!("this is no request: {error}")), false),
+        Err(error) => (Response::Error(format!("invalid request: {error}")), false),
     };
     let mut line = serde_json::to_vec(&response).map_err(io::Error::other)?;
     line.push(b'\n');
@@ -163,9 +163,8 @@ fn why_never_ready(name: &str, status: &ClusterStatus) -> Option<String> {
     let (all, running) = (group().count(), group().filter(runs).count());
     let enough = all / 2 + 1;
     let is_node = matches!(role, Role::Customer | Role::Product);
-    (is_node && running < enough).then(|| {
-        format!("{running} of the {all} nodes of its database run, and they serve as soon as {enough} do")
-    })
+    (is_node && running < enough)
+        .then(|| format!("{running} of its database's {all} nodes are running; a quorum needs {enough}"))
 }
 
 #[cfg(test)]
@@ -191,7 +190,7 @@ mod tests {
             ],
         };
         let why = why_never_ready("product-1", &status(Condition::Dead)).unwrap();
-        assert!(why.starts_with("1 of the 3") && why.ends_with("as soon as 2 do"), "{why}");
+        assert!(why.starts_with("1 of its database's 3") && why.ends_with("a quorum needs 2"), "{why}");
         for condition in [Condition::Up, Condition::Elsewhere] {
             assert_eq!(why_never_ready("product-1", &status(condition)), None);
         }

@@ -170,6 +170,6 @@ pub(crate) fn refused<T>(result: Result<T, Error>, code: &str) -> anyhow::Result
     match result {
         Err(error) if error.code() == Some(code) => Ok(()),
         Err(error) => Err(error.into()),
-        Ok(_) => bail!("it was done, but should have been refused with {code}"),
+        Ok(_) => bail!("it succeeded, but should have been refused with {code}"),
     }
 }

@@ -29,7 +29,7 @@ pub(crate) async fn check(
     books: &Books,
     cast: &Cast,
 ) -> anyhow::Result<()> {
-    tell.chapter("Every promise, checked");
+    tell.chapter("Checking the guarantees");
     tell.step_with(
         "the stock of every item is what was listed minus what was sold",
         stock(books, cast),
@@ -52,7 +52,7 @@ pub(crate) async fn check(
     .await?;
     tell.step("sellers' ratings and units sold add up", ratings(books, cast)).await?;
     for role in [Role::Customer, Role::Product] {
-        let what = format!("all replicas of the {role} database hold the same");
+        let what = format!("all replicas of the {role} database agree");
         tell.step_with(what, replicas(cluster, role), |checksum| format!("checksum {checksum}")).await?;
     }
     Ok(())
@@ -86,7 +86,7 @@ async fn history(books: &Books, cast: &Cast) -> anyhow::Result<usize> {
         ensure!(same.len() == 1, "purchase {} is recorded {} times", purchase.purchase_id, same.len());
         ensure!(
             same.iter().all(|other| other.total == purchase.total),
-            "purchase {} has another total",
+            "purchase {} has the wrong total",
             purchase.purchase_id
         );
     }
@@ -129,9 +129,7 @@ async fn totals(cluster: &Cluster, books: &Books) -> anyhow::Result<Totals> {
     let database = Database::<Product>::connect(nodes, Options::default()).patient();
     let question = Query { body: Some(query::Body::GetTotals(GetTotals {})) };
     let answer = database.query(&question, std::time::Instant::now() + QUERY_WITHIN).await?;
-    let Some(response::Body::Totals(totals)) = answer.body else {
-        bail!("it answers something else: {answer:?}")
-    };
+    let Some(response::Body::Totals(totals)) = answer.body else { bail!("unexpected response: {answer:?}") };
     let sum = totals.units_on_sale + totals.units_reserved + totals.units_sold;
     ensure!(totals.units_listed == sum, "the books do not balance: {totals:?}");
     ensure!(totals.units_reserved == 0, "{} units are still reserved", totals.units_reserved);
@@ -161,7 +159,7 @@ async fn replicas(cluster: &Cluster, role: Role) -> anyhow::Result<String> {
             Verdict::Differ { detail } => bail!("they differ: {detail}"),
             late if Instant::now() >= deadline => {
                 return Err(anyhow::anyhow!("{late:?}"))
-                    .context("they did not all come to the same position in time");
+                    .context("they did not reach the same log position in time");
             }
             _ => tokio::time::sleep(ASK_EVERY).await,
         }

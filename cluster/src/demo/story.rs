@@ -162,14 +162,13 @@ impl<'a> Story<'a> {
             ada.client.logout().await?;
             let after_logout = ada.client.clone();
             after_logout.set_token(token);
-            refused(after_logout.cart().await, "invalid_session")
-                .context("the old token after the logout")?;
+            refused(after_logout.cart().await, "invalid_session").context("the old token after logout")?;
             ada.login().await?;
-            ensure!(ada.client.cart().await?.lines == before, "the new session has another cart");
+            ensure!(ada.client.cart().await?.lines == before, "the new session has a different cart");
             Ok(())
         };
         self.tell
-            .step("Ada saves the cart, logs out (the token is dead), logs in: the cart is back", keeping)
+            .step("Ada saves the cart, logs out (the token is revoked), logs in: the cart is back", keeping)
             .await
     }
 
@@ -240,7 +239,7 @@ impl<'a> Story<'a> {
     }
 
     pub async fn lose_the_customer_sequencer(&mut self) -> anyhow::Result<()> {
-        self.tell.chapter("The customer node whose turn it is to order writes is killed while Cleo shops");
+        self.tell.chapter("The sequencer of the customer database is killed while Cleo shops");
         let cleo = self.cast.cleo.clone();
         self.fill(&cleo, self.wares.tea, 2).await?;
         self.kill("customer-sequencer").await?;
@@ -262,7 +261,10 @@ impl<'a> Story<'a> {
                 (Ok(_), Ok(_)) => bail!("both got it: it was sold twice"),
                 (Err(bob), Err(cleo)) => bail!("nobody got it: Bob: {bob}; Cleo: {cleo}"),
             };
-            ensure!(loser.code() == Some("insufficient_stock"), "the other one failed otherwise: {loser}");
+            ensure!(
+                loser.code() == Some("insufficient_stock"),
+                "the other purchase failed with an unexpected error: {loser}"
+            );
             Ok((winner, bought))
         };
         let what = "both pay at the same time, and one gets it";
@@ -294,7 +296,7 @@ impl<'a> Story<'a> {
     }
 
     pub async fn bring_everyone_back(&mut self) -> anyhow::Result<()> {
-        self.tell.chapter("The killed processes come back, from their disks");
+        self.tell.chapter("The killed processes restart and recover from disk");
         for name in std::mem::take(&mut self.killed) {
             let back = async {
                 self.cluster.restart(&name).await?;
@@ -321,7 +323,7 @@ impl<'a> Story<'a> {
             self.cluster.wait_ready_of(&names, BACK_WITHIN).await?;
             Ok(())
         };
-        self.tell.step("they are back from their disks, and ready", back).await?;
+        self.tell.step("they have recovered from disk and are ready", back).await?;
         let ada = self.cast.ada.clone();
         if let Some(bought) = &self.adas {
             let again = bought_again(&ada, bought);

@@ -182,6 +182,7 @@ pub fn replace(args: &[&str], data: &Path) -> String {
         let output = cluster(&[&["replace-node"][..], args].concat(), data);
         let (is_done, why) = (output.status.success(), text(&output.stderr));
         assert!(is_done || why.contains("can't be replaced now"), "{args:?}: {why}");
+        assert!(!why.contains("tcp connect error"), "{args:?}: {why}");
         told = text(&output.stdout);
         is_done
     });
@@ -204,7 +205,7 @@ pub fn remove(name: &str, data: &Path) -> String {
 
 /// Waits until so many replicas of a database are found to hold the same. Those that are late to answer are not compared.
 pub fn all_hold_the_same(database: &str, count: usize, data: &Path) {
-    let wanted = format!("{database} replicas: all {count} hold the same");
+    let wanted = format!("{database} replicas: all {count} agree");
     until(&wanted, || {
         let output = cluster(&["status", "--verify"], data);
         let told = text(&output.stdout);

@@ -11,7 +11,7 @@ use crate::readings::Readings;
 
 pub(super) fn check(history: &[Event], readings: &Readings) -> Check {
     let mut check =
-        Check::new("books", "units listed are on sale, reserved or sold; what was charged was bought");
+        Check::new("books", "listed units are on sale, reserved or sold; charges match purchases");
     units(&mut check, history, readings);
     money(&mut check, history, readings);
     check
@@ -127,7 +127,7 @@ fn money(check: &mut Check, history: &[Event], readings: &Readings) {
     let charged = ledger.approved.cents.checked_sub(ledger.voided.cents);
     let amounts = || {
         format!(
-            "{} cents were approved and {} of them voided, but buyers have bought for {bought}",
+            "{} cents were approved and {} of them voided, but purchases total {bought}",
             ledger.approved.cents, ledger.voided.cents
         )
     };

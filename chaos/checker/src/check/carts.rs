@@ -210,7 +210,7 @@ fn text(lines: &Lines) -> String {
 pub(super) fn check(history: &[Event]) -> Check {
     let mut check = Check::new(
         "carts",
-        "carts are linearizable: they hold what was put into them, once; a login finds the saved cart",
+        "carts are linearizable: each update applies once; a login restores the saved cart",
     );
     let mut parts: Parts<String, Op> = Parts::new();
     for (index, event) in history.iter().enumerate().filter(|(_, event)| event.key.starts_with("cart:")) {
@@ -233,7 +233,9 @@ pub(super) fn check(history: &[Event]) -> Check {
         forget(operations);
     }
     check.note = (skipped > 0).then(|| {
-        format!("{skipped} operations came after a purchase of unknown outcome and content, and were not looked at")
+        format!(
+            "{skipped} operations followed a purchase of unknown outcome and content, and were not checked"
+        )
     });
     check_parts(&mut check, &Carts, history, &parts);
     check
@@ -336,7 +338,7 @@ mod tests {
         assert_eq!(
             wrong,
             [
-                "cart:1: no order of these calls explains the answers; before, it was (session 1: nothing, saw version 0; \
+                "cart:1: these calls are not linearizable; the previous state was (session 1: nothing, saw version 0; \
               saved: nothing at version 0)"
             ]
         );

@@ -20,10 +20,8 @@ struct Standing<'a> {
 }
 
 pub(super) fn check(history: &[Event], readings: &Readings) -> Check {
-    let mut check = Check::new(
-        "feedback",
-        "the last vote of each buyer counts, once; sellers have sold what was bought of them",
-    );
+    let mut check =
+        Check::new("feedback", "each buyer's last vote counts once; sellers' units sold match purchases");
     let votes = votes(history);
     for (seller, reading) in &readings.sellers {
         for item in &reading.items {
@@ -37,7 +35,7 @@ pub(super) fn check(history: &[Event], readings: &Readings) -> Check {
             let so = up.holds(item.thumbs_up) && down.holds(item.thumbs_down);
             let what = || {
                 format!(
-                    "{} has +{} -{}, but +{up} -{down} are due",
+                    "{} has +{} -{}, expected +{up} -{down}",
                     item.item_id, item.thumbs_up, item.thumbs_down
                 )
             };

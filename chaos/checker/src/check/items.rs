@@ -99,7 +99,7 @@ fn accounts<'a>(check: &mut Check, history: &'a [Event]) -> Accounts<'a> {
                 account.events.push(event);
                 let same = account.name == offer.name && account.seller == event.client;
                 let new_for_old = known && !registered.merged;
-                let what = || format!("the new item \"{}\" got the id {id} of another one", offer.name);
+                let what = || format!("the new item \"{}\" reused the id {id}", offer.name);
                 check.require(same && !new_for_old, what, account.events.iter().copied());
             }
             (Action::AddItem(offer), _) => {
@@ -139,7 +139,7 @@ fn unexpected(check: &mut Check, accounts: &Accounts<'_>, seller: u32, item: &It
     });
     check.require(
         explained,
-        || format!("{} \"{}\" is there, but nobody has put it on sale", item.item_id, item.name),
+        || format!("{} \"{}\" exists, but was never put on sale", item.item_id, item.name),
         same_name_or_in_doubt(accounts, seller, &item.name),
     );
 }
@@ -166,7 +166,11 @@ fn compare(
         let what = || format!("{id} \"{}\" was put on sale, and is gone", account.name);
         return check.require(account.removed != Removed::No, what, evidence());
     };
-    check.require(account.removed != Removed::Yes, || format!("{id} was removed, and is there"), evidence());
+    check.require(
+        account.removed != Removed::Yes,
+        || format!("{id} was removed, but still exists"),
+        evidence(),
+    );
     check.require(item.name == account.name, || format!("{id} is called \"{}\" now", item.name), evidence());
     let last = last_prices(account);
     let price = || {
@@ -179,7 +183,7 @@ fn compare(
     for (quantity, _) in accounts.in_doubt.get(&(account.seller, account.name)).into_iter().flatten() {
         units.perhaps(*quantity);
     }
-    let quantity = || format!("{id} has {} units on sale, but {units} are due ({sold} sold)", item.quantity);
+    let quantity = || format!("{id} has {} units on sale, expected {units} ({sold} sold)", item.quantity);
     check.require(units.holds(item.quantity), quantity, evidence());
 }
 
@@ -258,7 +262,7 @@ mod tests {
     fn units_added_twice_or_lost_are_found() {
         assert_eq!(
             found(|_, items| items[0].quantity += 5),
-            ["1-1 has 17 units on sale, but 12 are due (3 sold)"]
+            ["1-1 has 17 units on sale, expected 12 (3 sold)"]
         );
         assert_eq!(found(|_, items| items[0].quantity -= 5).len(), 1);
     }
@@ -271,7 +275,7 @@ mod tests {
     #[test]
     fn an_item_from_nowhere_is_found_unless_its_registration_is_in_doubt() {
         let wrong = found(|_, items| items.push(seen(item(3), "cup", 50, 4)));
-        assert_eq!(wrong, ["1-3 \"cup\" is there, but nobody has put it on sale"]);
+        assert_eq!(wrong, ["1-3 \"cup\" exists, but was never put on sale"]);
         let explained = found(|history, items| {
             history.add_item(0, item(3), "cup", 50, 4).info();
             items.push(seen(item(3), "cup", 50, 4));

@@ -99,8 +99,8 @@ impl Check {
     pub fn result(&self) -> String {
         let found = self.violations.len() as u64 + self.more;
         match (self.broken(), self.undecided.len()) {
-            (true, _) => format!("BROKEN, {found} times"),
-            (false, 0) if self.examined == 0 => "nothing to look at".to_owned(),
+            (true, _) => format!("VIOLATED {found} times"),
+            (false, 0) if self.examined == 0 => "nothing to check".to_owned(),
             (false, 0) => "held".to_owned(),
             (false, undecided) => format!("UNDECIDED about {undecided}"),
         }

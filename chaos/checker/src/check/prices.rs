@@ -59,8 +59,7 @@ impl Model for Price {
 }
 
 pub(super) fn check(history: &[Event]) -> Check {
-    let mut check =
-        Check::new("prices", "prices are linearizable: whoever reads one sees the last that was set");
+    let mut check = Check::new("prices", "prices are linearizable: every read returns the latest price");
     let registered = registered(history);
     let mut parts: Parts<ItemId, Op> = Parts::new();
     for (index, event) in history.iter().enumerate() {
@@ -141,7 +140,7 @@ mod tests {
             h.set_price(0, item(1), 200).ok();
             h.get_item(1, item(1), 100).ok();
         });
-        assert_eq!(wrong, ["1-1: no order of these calls explains the answers; before, it was 2.00"]);
+        assert_eq!(wrong, ["1-1: these calls are not linearizable; the previous state was 2.00"]);
     }
 
     #[test]

@@ -118,7 +118,7 @@ fn consistent(
     let sum: u64 = purchase.lines.iter().map(|line| line.price.0 * u64::from(line.quantity)).sum();
     check.require(
         sum == purchase.total.0,
-        || format!("purchase {id} cost {}, but its lines {}", purchase.total, Cents(sum)),
+        || format!("purchase {id} cost {}, but its lines total {}", purchase.total, Cents(sum)),
         calls.iter().copied(),
     );
     for line in &purchase.lines {
@@ -145,7 +145,7 @@ fn acknowledged(check: &mut Check, buyer: &str, events: &[&Event], recorded: &[P
                     Some(there) => {
                         check.require(
                             same(there, purchase),
-                            || format!("purchase {id} of {buyer} is not what it was"),
+                            || format!("purchase {id} of {buyer} has changed"),
                             [*event],
                         );
                     }
@@ -158,7 +158,7 @@ fn acknowledged(check: &mut Check, buyer: &str, events: &[&Event], recorded: &[P
                 }
                 check.require(
                     bought_the_cart(cart, purchase),
-                    || format!("purchase {id} of {buyer} is not what was in the cart"),
+                    || format!("purchase {id} of {buyer} does not match the cart"),
                     [*event],
                 );
             }
@@ -274,7 +274,7 @@ mod tests {
     #[test]
     fn a_purchase_that_changed_later_is_found() {
         let wrong = found(|_, purchases| purchases[0] = purchase("p1", &[(item(1), 200, 1)]));
-        assert_eq!(wrong, ["purchase p1 of buyer is not what it was"]);
+        assert_eq!(wrong, ["purchase p1 of buyer has changed"]);
     }
 
     #[test]
@@ -320,7 +320,7 @@ mod tests {
             history.buy(1, &[(item(1), 4)], &bought).ok();
             purchases.push(bought);
         });
-        assert_eq!(wrong, ["purchase p2 of buyer is not what was in the cart"]);
+        assert_eq!(wrong, ["purchase p2 of buyer does not match the cart"]);
     }
 
     #[test]

@@ -53,7 +53,7 @@ pub(super) fn check_parts_with<'a, K: Ord + Display, M: Model>(
                 let (words, others) = last.map(|last| more(key, last)).unwrap_or_default();
                 let before = evidence.before.join(" or ");
                 let what = format!(
-                    "{key}: no order of these calls explains the answers; before, it was {before}{words}"
+                    "{key}: these calls are not linearizable; the previous state was {before}{words}"
                 );
                 let events = evidence.operations.iter().filter_map(|index| history.get(*index));
                 check.violate_at(what, events.chain(others), last);

@@ -4,20 +4,20 @@ use super::Check;
 use crate::readings::{Readings, ReplicaState};
 
 pub(super) fn check(readings: &Readings) -> Check {
-    let mut check = Check::new("replicas", "all replicas of a database hold the same");
+    let mut check = Check::new("replicas", "all replicas of a database agree");
     for reading in &readings.replicas {
         let (database, nodes) = (&reading.database, reading.nodes);
         match &reading.state {
             ReplicaState::Equal { told, applied } => {
                 let what =
-                    || format!("only {told} of {nodes} {database} nodes told their checksum at {applied}");
+                    || format!("only {told} of {nodes} {database} nodes reported a checksum at {applied}");
                 check.require(*told == nodes, what, []);
             }
             ReplicaState::Differ { detail } => {
                 check.require(false, || format!("{database} nodes differ: {detail}"), [])
             }
             ReplicaState::Restless { detail } => {
-                let what = || format!("the {database} nodes did not come to rest at one position: {detail}");
+                let what = || format!("the {database} nodes did not converge on one position: {detail}");
                 check.require(false, what, []);
             }
         }

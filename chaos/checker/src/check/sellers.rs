@@ -11,7 +11,7 @@ use crate::history::{Action, Answer, Event, LISTED_MAX};
 pub(super) fn check(history: &[Event]) -> Check {
     let mut check = Check::new(
         "sellers",
-        "a seller's list has every item that was put on sale and not removed; units sold never become fewer",
+        "a seller's list has every item that was put on sale and not removed; units sold never decrease",
     );
     lists(&mut check, history);
     ratings(&mut check, history);

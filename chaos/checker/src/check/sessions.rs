@@ -91,7 +91,7 @@ impl Model for Session {
 pub(super) fn check(history: &[Event]) -> Check {
     let mut check = Check::new(
         "sessions",
-        "who has an account can log in; a session serves until it is ended, or was idle for five minutes; then no more",
+        "every account can log in; a session is valid only until logout or five idle minutes",
     );
     // Clients log in with the right password, and only after they were told that they have the account.
     for event in history.iter().filter(|event| is_unknown_at_login(event)) {
@@ -112,7 +112,8 @@ pub(super) fn check(history: &[Event]) -> Check {
     }
     let Idle { served, ended } = idle;
     check.note = Some(format!(
-        "after more than 4:45 without use sessions were served {served} times; after more than 5:30 they had ended {ended} times"
+        "idle sessions were accepted {served} times after more than 4:45, and had expired {ended} times \
+         after more than 5:30"
     ));
     // What is there from the beginning may take long to set up, and no session is idle meanwhile.
     let begun =
@@ -120,7 +121,7 @@ pub(super) fn check(history: &[Event]) -> Check {
     let ended_at = history.iter().filter_map(|event| event.end_ns).max().unwrap_or(0);
     if ended_at.saturating_sub(begun) >= LONG_RUN_NS && (served == 0 || ended == 0) {
         check.undecided.push(
-            "when idle sessions end: none was seen to serve just before, or none to have ended just after"
+            "session expiry: no session was seen valid just before the timeout, or none expired just after it"
                 .into(),
         );
     }
@@ -182,7 +183,7 @@ fn operations(
             }
             Some(Op::Served) if last.event.is_some() && idle_at_least > IDLE_NS + LATE_NS => {
                 let seconds = idle_at_least / 1_000_000_000;
-                let what = format!("session {session} was idle for {seconds} s, and then was served");
+                let what = format!("session {session} was accepted after being idle for {seconds} s");
                 check.violate(what, last.event.into_iter().chain([*event]));
                 break;
             }
@@ -246,7 +247,7 @@ mod tests {
     #[test]
     fn a_session_that_is_refused_early_is_found() {
         let wrong = found(|h| h.get_item(1, item(1), 100).fail_with("invalid_session"));
-        assert_eq!(wrong, ["session 1: no order of these calls explains the answers; before, it was open"]);
+        assert_eq!(wrong, ["session 1: these calls are not linearizable; the previous state was open"]);
         let early = |after: u64| {
             found(|h| {
                 h.get_item(1, item(1), 100).during(0, 1).ok();
@@ -306,7 +307,7 @@ mod tests {
         let found = check(&h.events());
         assert!(found.held());
         let note = found.note.unwrap();
-        assert!(note.contains("served 1 times") && note.contains("ended 1 times"), "{note}");
+        assert!(note.contains("accepted 1 times") && note.contains("expired 1 times"), "{note}");
     }
 
     #[test]

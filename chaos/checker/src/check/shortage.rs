@@ -47,7 +47,7 @@ pub(super) fn check(check: &mut Check, history: &[Event], taken: &Taken, added: 
         };
         check.require(
             !is_wrong,
-            || "a buyer was told of too few units where there was plenty".into(),
+            || "a buyer was refused for insufficient stock although there was enough".into(),
             [event],
         );
     }

@@ -82,7 +82,7 @@ impl Model for Units {
 pub(super) fn check(history: &[Event]) -> Check {
     let mut check = Check::new(
         "units",
-        "units on sale are linearizable: no change is lost, none takes effect twice, all see the last",
+        "units on sale are linearizable: each update applies once, and reads see the latest",
     );
     let (registered, by_name, added) = (registered(history), by_name(history), Added::of(history));
     let taken = Taken::of(history, &added);
@@ -204,7 +204,7 @@ mod tests {
             });
             assert_eq!(
                 wrong,
-                ["1-1: no order of these calls explains the answers; before, it was 15 units listed"]
+                ["1-1: these calls are not linearizable; the previous state was 15 units listed"]
             );
         }
     }
@@ -250,7 +250,7 @@ mod tests {
         assert_eq!(
             seen_after(End::Ok, 8),
             [
-                "1-1: no order of these calls explains the answers; before, it was 15 units listed; by the last of them 2 were bought, \
+                "1-1: these calls are not linearizable; the previous state was 15 units listed; by the last of them 2 were bought, \
              and perhaps 0 more"
             ]
         );

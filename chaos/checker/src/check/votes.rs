@@ -67,7 +67,7 @@ impl Model for Votes {
 
 pub(super) fn check(history: &[Event]) -> Check {
     let mut check =
-        Check::new("votes", "thumbs are linearizable: all see the last vote of each buyer, counted once");
+        Check::new("votes", "votes are linearizable: reads see each buyer's last vote, counted once");
     let mut parts: Parts<ItemId, Op> = Parts::new();
     for (index, event) in history.iter().enumerate().filter(|(_, event)| event.is_possible()) {
         if let Action::GiveFeedback(vote) = event.action {

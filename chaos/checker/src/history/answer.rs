@@ -150,7 +150,7 @@ fn from_items<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<Ite
     let lines = BTreeMap::<String, u32>::deserialize(deserializer)?;
     let line = |(item, quantity): (String, u32)| Some((item.parse().ok()?, quantity));
     let lines: Option<_> = lines.into_iter().map(line).collect();
-    lines.ok_or_else(|| serde::de::Error::custom("an item id in a cart is none"))
+    lines.ok_or_else(|| serde::de::Error::custom("invalid item id in a cart"))
 }
 
 fn by_item<S: serde::Serializer>(lines: &BTreeMap<ItemId, u32>, serializer: S) -> Result<S::Ok, S::Error> {

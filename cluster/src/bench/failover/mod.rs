@@ -34,10 +34,10 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// For so long all is well before the next one dies.
 const CALM: Duration = Duration::from_millis(300);
 
-/// Whose members die.
+/// The group whose nodes are killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Group {
-    /// The customer node whose turn the next slot is.
+    /// The customer sequencer (the owner of the next slot).
     Customer,
     /// The leader of the product group.
     Product,
@@ -84,7 +84,7 @@ pub(crate) async fn run(
     let site = Site::start_changed(shutdown, |options| options.file.keep_only(group.role())).await?;
     let mut report = Report::new(group, clients);
     let measured = async {
-        let cluster = site.cluster().context("the cluster is not this program's own")?;
+        let cluster = site.cluster().context("this benchmark must start its own cluster")?;
         let ways = Ways { connections: clients, only_node: None };
         let clients =
             load::prepare(&site, (group.target(), Op::Write), clients, Wares::default(), &ways).await?;
@@ -110,12 +110,12 @@ async fn kill(cluster: &Cluster, group: Group, writers: &mut Writers) -> anyhow:
     let struck = cluster.strike(&victim).await?;
     writers.go_on();
     let successes = tokio::time::timeout(PATIENCE, writers.successes_since(struck)).await;
-    let successes = successes.with_context(|| format!("no write succeeds after the death of {victim}"))?;
+    let successes = successes.with_context(|| format!("no write succeeded after {victim} was killed"))?;
     let after = |index: usize| successes.get(index).map_or(PATIENCE, |(_, answered)| *answered - struck);
     let (next, all) = (after(0), after(successes.len().saturating_sub(1)));
     cluster.restart(&victim).await?;
     let back = tokio::time::timeout(PATIENCE, until_in(cluster, group, &victim)).await;
-    back.with_context(|| format!("{victim} was not taken in again"))??;
+    back.with_context(|| format!("{victim} did not rejoin"))??;
     let taken_in = struck.elapsed();
     tokio::time::sleep(CALM).await;
     Ok(Kill { victim, next, all, taken_in })

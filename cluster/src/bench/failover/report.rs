@@ -52,8 +52,8 @@ impl Report {
         let (next, all) = (self.summary(|kill| kill.next), self.summary(|kill| kill.all));
         let taken_in = self.summary(|kill| kill.taken_in);
         format!(
-            "{}, {} kills, {} clients: next success after {} in the median, {} at worst; every client's next after {} and {}; \
-             taken in again after {} and {}",
+            "{}, {} kills, {} clients (median / max): next success after {} / {}; all clients after {} / \
+             {}; rejoined after {} / {}",
             self.group.as_str(),
             self.kills.len(),
             self.clients,
@@ -72,7 +72,7 @@ impl std::fmt::Display for Kill {
         let Kill { victim, next, all, taken_in } = self;
         write!(
             f,
-            "{victim:<12} next success after {:>9}   every client's after {:>9}   taken in again after {:>9}",
+            "{victim:<12} next success after {:>9}   all clients after {:>9}   rejoined after {:>9}",
             ms(*next),
             ms(*all),
             ms(*taken_in)
@@ -133,6 +133,6 @@ mod tests {
         let told = ["median_us", "worst_us", "all_median_us", "all_worst_us"]
             .map(|name| json[name].as_u64().unwrap());
         assert_eq!(told, [30_000, 90_000, 35_000, 95_000]);
-        assert!(report.text().contains("30.0 ms in the median, 90.0 ms at worst"));
+        assert!(report.text().contains("30.0 ms / 90.0 ms"));
     }
 }

@@ -153,6 +153,6 @@ fn is_cart(response: Response) -> Result<(), Miss> {
     match response.body {
         Some(response::Body::Cart(_)) => Ok(()),
         Some(response::Body::Refusal(refusal)) => Err(Miss::new(refusal.code().as_str_name())),
-        _ => Err(Miss::new("another answer than asked for")),
+        _ => Err(Miss::new("unexpected response")),
     }
 }

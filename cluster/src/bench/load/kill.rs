@@ -28,9 +28,10 @@ impl FromStr for Kill {
     fn from_str(text: &str) -> Result<Self, String> {
         let (who, at) = text.split_once('@').ok_or("must be WHO@TIME, as in leader@5s")?;
         if who.is_empty() {
-            return Err("must name who is killed, as in leader@5s".into());
+            return Err("must name the process to kill, as in leader@5s".into());
         }
-        let at = humantime::parse_duration(at).map_err(|error| format!("{at:?} is no time: {error}"))?;
+        let at =
+            humantime::parse_duration(at).map_err(|error| format!("{at:?} is not a duration: {error}"))?;
         Ok(Kill { who: who.to_owned(), at })
     }
 }

@@ -51,7 +51,7 @@ impl Market {
         });
         let items: Vec<_> = registered.buffer_unordered(LISTED_AT_A_TIME).try_collect().await?;
         if items.is_empty() {
-            bail!("a market has at least one item");
+            bail!("at least one item is required");
         }
         Ok(Market { seller_id, items: items.into() })
     }

@@ -28,21 +28,22 @@ pub(crate) use runner::{Outcome, Pace, Successes, Timing, run};
 
 use crate::bench::site::Site;
 
-/// What is called.
+/// The service under load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Target {
-    /// The customer database: its nodes, without a frontend between.
+    /// The customer database nodes, bypassing the frontends.
     Customer,
-    /// The product database: its nodes, without a frontend between.
+    /// The product database nodes, bypassing the frontends.
     Product,
     /// The frontends, over REST.
     Rest,
 }
 
-/// Which calls are made.
+/// The workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Op {
-    /// Changes: a cart's (customer, rest) or a price's (product); each durable at a majority before it is answered.
+    /// Cart updates (customer, rest) or price updates (product), each durable on a majority before it is
+    /// acknowledged.
     Write,
     /// Linearizable reads: of a cart (customer), of an item (product, rest).
     Read,
@@ -50,11 +51,11 @@ pub(crate) enum Op {
     Mixed,
     /// Searches by keyword (product, rest).
     Search,
-    /// What people do who look around: searches, items, sellers' ratings, the cart (rest).
+    /// Browsing: search, and read items, seller ratings and the cart (rest).
     Browse,
-    /// What people do who buy: put a unit into the cart, look at it, pay (rest).
+    /// Buying: add a unit to the cart, read the cart, pay (rest).
     Checkout,
-    /// What sellers do: put items on sale, change prices, look at what they have (rest; product, without the looking).
+    /// Selling: list items, change prices, read own items (rest; product, without the reads).
     Listing,
 }
 
@@ -139,7 +140,7 @@ pub(crate) enum Next {
 
 impl Next {
     fn not_offered(self) -> Miss {
-        Miss::new(format!("{self:?} is no call of this target"))
+        Miss::new(format!("this target does not support {self:?}"))
     }
 }
 

@@ -120,11 +120,11 @@ impl ProductClient {
                 let query = Query { body: Some(query::Body::Search(search)) };
                 match self.database.query_as(&query, Instant::now() + DEADLINE).await? {
                     Found { page: Some(page), .. } if page.items < least => {
-                        Err(Miss::new("too little was found"))
+                        Err(Miss::new("too few search results"))
                     }
                     Found { page: Some(page), .. } if page.items <= PAGE as usize => Ok(()),
                     Found { refusal: Some(refusal), .. } => Err(Miss::new(refusal.code().as_str_name())),
-                    Found { .. } => Err(Miss::new("another answer than asked for")),
+                    Found { .. } => Err(Miss::new("unexpected response")),
                 }
             }
             Next::List | Next::Own => {
@@ -181,6 +181,6 @@ fn check(response: Response, expected: impl Fn(&response::Body) -> bool) -> Resu
     match response.body {
         Some(response::Body::Refusal(refusal)) => Err(Miss::new(refusal.code().as_str_name())),
         Some(body) if expected(&body) => Ok(()),
-        _ => Err(Miss::new("another answer than asked for")),
+        _ => Err(Miss::new("unexpected response")),
     }
 }

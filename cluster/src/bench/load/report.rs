@@ -58,8 +58,10 @@ impl Conditions {
             name.as_ref().map(|name| format!("{before}{name}{after}")).unwrap_or_default()
         };
         let items = self.items.map(|items| format!(" of {items} items")).unwrap_or_default();
-        let beside =
-            self.writes_beside.map(|writes| format!(" beside {writes} writes/s")).unwrap_or_default();
+        let beside = self
+            .writes_beside
+            .map(|writes| format!(" with {writes} background writes/s"))
+            .unwrap_or_default();
         items
             + &beside
             + &told(" at ", &self.node, "")
@@ -196,7 +198,7 @@ impl Report {
         if let Some(Killed { name, at_s, recovered_us, slowest_us }) = &self.killed {
             let recovered = recovered_us.map_or("nothing succeeded after that".into(), |us| {
                 format!(
-                    "the next success of a call made after that came {} later; the slowest call then took {}",
+                    "the first new call succeeded {} later; the slowest call took {}",
                     ms(us),
                     ms(*slowest_us)
                 )
@@ -214,10 +216,7 @@ impl Report {
             text.push_str(&table(&self.resources).to_string());
         }
         if let Some(bytes) = self.disk_bytes_per_op {
-            text.push_str(&format!(
-                "\nThe machine's disks wrote {} for each call.",
-                out::bytes(bytes as u64)
-            ));
+            text.push_str(&format!("\nDisk writes per call, whole machine: {}.", out::bytes(bytes as u64)));
         }
         text
     }
@@ -226,7 +225,7 @@ impl Report {
 /// What each operation costs.
 fn table(resources: &[Use]) -> comfy_table::Table {
     let mut table = out::table();
-    table.set_header(["", "processes", "µs of CPU / op", "of it the busiest", "memory", "fsyncs / op"]);
+    table.set_header(["", "processes", "µs of CPU / op", "busiest process", "memory", "fsyncs / op"]);
     for used in resources {
         table.add_row([
             used.part.clone(),
@@ -258,7 +257,7 @@ mod tests {
         assert_eq!(Conditions { items: Some(7), ..Conditions::default() }.text(), " of 7 items");
         assert_eq!(
             Conditions { writes_beside: Some(9), ..Conditions::default() }.text(),
-            " beside 9 writes/s"
+            " with 9 background writes/s"
         );
     }
 
@@ -310,7 +309,7 @@ mod tests {
         );
         assert!(text.contains("customer nodes") && text.contains("90.0"), "{text}");
         assert!(text.contains("errors 3   steal 12 %"), "{text}");
-        assert!(text.contains("wrote 2.0 KiB"), "{text}");
+        assert!(text.contains("whole machine: 2.0 KiB"), "{text}");
         let json = serde_json::to_value(&report).unwrap();
         for (field, value) in [
             ("target", serde_json::json!("customer")),

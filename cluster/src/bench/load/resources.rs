@@ -149,9 +149,7 @@ pub(crate) async fn come_to_rest(site: &Site, within: Duration) -> anyhow::Resul
         }
         before = after;
     }
-    eprintln!(
-        "warning: the other cluster is still at work after {within:?}, and takes from the time of this run"
-    );
+    eprintln!("warning: the other cluster is still busy after {within:?} and competes with this run for CPU");
     Ok(())
 }
 

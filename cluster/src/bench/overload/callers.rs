@@ -87,7 +87,7 @@ impl Callers {
         let shares: Vec<_> = self.each.iter().enumerate().map(spawn).collect();
         let mut done = Vec::with_capacity(shares.len());
         for share in shares {
-            done.push(share.await.context("a caller failed")?);
+            done.push(share.await.context("a client failed")?);
         }
         Ok(done)
     }

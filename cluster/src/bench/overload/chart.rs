@@ -16,9 +16,9 @@ const REFUSED: RGBColor = COLOURS[6];
 pub(super) fn chart(curve: &Curve) -> anyhow::Result<Chart> {
     Ok(Chart {
         name: "overload".into(),
-        title: format!("Calls done by calls asked for: {}", curve.op),
-        caption: "Multiples of the capacity, and calls a second. The red line is what is promised to be done at three times \
-                  the capacity and beyond.",
+        title: format!("Goodput by offered load: {}", curve.op),
+        caption: "Offered load in multiples of capacity, goodput in calls/s. The red line is the goodput target \
+            at three times capacity and above.",
         svg: picture(420, |area| draw(curve, area))?,
     })
 }
@@ -28,7 +28,7 @@ fn draw(curve: &Curve, area: &Area) -> anyhow::Result<()> {
     let (done, refused) = (most(|step| step.goodput_per_s), most(|step| step.refused_per_s));
     let end = curve.steps.iter().map(|at| at.multiple).fold(PROMISED_AT, f64::max) * 1.05;
     let highest = done.max(refused) * 1.1;
-    let names = [("asked for", ASKED), ("done within 1 s", DONE), ("told to come back", REFUSED)];
+    let names = [("offered", ASKED), ("goodput (within 1 s)", DONE), ("refused", REFUSED)];
     let mut names: Vec<_> = names.map(|(name, colour)| (name.to_owned(), colour)).into();
     names.push((format!("{:.0} % of the peak", PROMISED_SHARE * 100.0), ALARM));
     let mut chart = ChartBuilder::on(&below_legend(area, &names)?)
@@ -72,7 +72,7 @@ mod tests {
         let steps = [(0.5, 50.0), (1.0, 100.0), (3.0, 90.0)];
         let chart = chart(&curve(&steps)).unwrap();
         assert!(chart.svg.starts_with("<svg") && chart.svg.trim_end().ends_with("</svg>"));
-        for name in ["asked for", "done within 1 s", "told to come back", "80 % of the peak"] {
+        for name in ["offered", "goodput (within 1 s)", "refused", "80 % of the peak"] {
             assert!(chart.svg.contains(name), "{name}");
         }
         assert_eq!(chart.svg.matches("<circle").count(), 2 * steps.len());

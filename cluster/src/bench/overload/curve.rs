@@ -118,23 +118,24 @@ impl fmt::Display for Told {
             let p99 = ms(p99_us);
             write!(
                 f,
-                "{verdict}: at {multiple} × the capacity 99 % of the refusals are told within {p99:.1} ms; promised are {promise} ms"
+                "{verdict}: at {multiple} × capacity, p99 refusal latency is {p99:.1} ms; the target is \
+                 {promise} ms"
             )
         };
         match *self {
-            Told::Kept { multiple, p99_us } => told("kept", multiple, p99_us),
-            Told::NotKept { multiple, p99_us } => told("not kept", multiple, p99_us),
+            Told::Kept { multiple, p99_us } => told("met", multiple, p99_us),
+            Told::NotKept { multiple, p99_us } => told("not met", multiple, p99_us),
             Told::Untold { multiple, untold_share } => write!(
                 f,
-                "not kept: at {multiple} × the capacity {:.1} % of the calls that are not done in time are late or fail, \
-                 instead of being refused; promised is {} % at most",
+                "not met: at {multiple} × capacity, {:.1} % of the excess calls are late or fail instead \
+                 of being refused; the target is at most {} %",
                 untold_share * 100.0,
                 UNTOLD_SHARE_MAX * 100.0
             ),
             Told::NotJudged => write!(
                 f,
-                "not judged: refusals are promised within {promise} ms at {PROMISED_AT} × the capacity; no load was so high, or \
-                 the callers were later than that themselves"
+                "not evaluated: the refusal latency target is {promise} ms at {PROMISED_AT} × capacity; \
+                 no load was that high, or the load generator lagged by more than the target"
             ),
         }
     }
@@ -167,21 +168,21 @@ impl fmt::Display for Verdict {
                 let share = percent(share_of_peak);
                 write!(
                     f,
-                    "kept: at {multiple} × the capacity {share} of the peak is done; promised are {promise}"
+                    "met: at {multiple} × capacity, goodput is {share} of peak; the target is {promise}"
                 )
             }
             Verdict::NotKept { multiple, share_of_peak } => {
                 let share = percent(share_of_peak);
                 write!(
                     f,
-                    "not kept: at {multiple} × the capacity {share} of the peak is done; promised are {promise}"
+                    "not met: at {multiple} × capacity, goodput is {share} of peak; the target is {promise}"
                 )
             }
             Verdict::NotJudged => {
                 write!(
                     f,
-                    "not judged: {promise} of the peak are promised at {PROMISED_AT} × the capacity; no load was so high, or none \
-                     from 1 × to {PROMISED_AT} × showed the peak"
+                    "not evaluated: the goodput target is {promise} of peak at {PROMISED_AT} × capacity; \
+                     no load was that high, or none from 1 × to {PROMISED_AT} × established the peak"
                 )
             }
         }
@@ -191,18 +192,18 @@ impl fmt::Display for Verdict {
 const HEADER: [&str; 14] = [
     "load",
     "calls/s",
-    "done/s",
+    "goodput/s",
     "of peak",
     "p50",
     "p99",
     "refused/s",
-    "told p50",
-    "told p99",
+    "refusal p50",
+    "refusal p99",
     "late",
     "failed",
-    "behind p50",
-    "behind p99",
-    "callers",
+    "lag p50",
+    "lag p99",
+    "client CPU",
 ];
 
 impl AtMultiple {
@@ -253,9 +254,9 @@ impl Curve {
 
     fn notes(&self) -> String {
         format!(
-            "{} at the buyer frontends, {} s at each rate; capacity {:.0} /s. {} Done: within 1 s of when the call was due. \
-             Callers: what they took of all processors; behind: how late they sent what was due, and so noticed what was \
-             told.",
+            "{} at the buyer frontends, {} s at each rate; capacity {:.0} /s. {} Goodput: calls \
+             completed within 1 s of their scheduled time. Client CPU: the load generator's share of all \
+             CPUs. Lag: its delay in sending calls, and so in reading responses.",
             self.op, self.seconds, self.capacity_per_s, self.cores
         )
     }
@@ -273,9 +274,9 @@ impl Curve {
     fn markdown(&self, title: &str, caption: &str) -> String {
         let About { date, machine, version, command } = &self.about;
         let mut text = format!(
-            "# What is still done when too much is asked for\n\n{date} · {machine} · version {version}\n\n```\n{command}\n```\n\n\
-             {} Refusals are 429 and 503; how soon they are told counts from when their calls were sent. Nobody repeats a \
-             call.\n\n- **{}**\n- **{}**\n\n",
+            "# Goodput under overload\n\n{date} · {machine} · version \
+             {version}\n\n```\n{command}\n```\n\n{} Refusals are 429 and 503; their latency is measured \
+             from the send time. Calls are not retried.\n\n- **{}**\n- **{}**\n\n",
             self.notes(),
             self.verdict,
             self.told
@@ -293,7 +294,7 @@ impl Curve {
     /// It can't be written, or drawn.
     pub fn write(&self, folder: &Path) -> anyhow::Result<()> {
         std::fs::create_dir_all(folder)
-            .with_context(|| format!("can't make the folder {}", folder.display()))?;
+            .with_context(|| format!("can't create the directory {}", folder.display()))?;
         let chart = chart(self).context("can't draw the chart")?;
         let file = |ending: &str, text: &str| {
             let path = folder.join(&chart.name).with_extension(ending);
@@ -344,7 +345,7 @@ pub(super) mod tests {
         assert_eq!(verdict(&[(1.0, 100.0), (3.0, 290.0)]), Verdict::NotJudged, "that was not too much");
         assert_eq!(verdict(&[(3.0, 0.0)]), Verdict::NotKept { multiple: 3.0, share_of_peak: 0.0 });
         assert_eq!(verdict(&[(0.5, 50.0), (3.0, 50.0)]), Verdict::NotJudged, "nobody saw the peak");
-        assert!(not_kept.to_string().starts_with("not kept: at 5 × the capacity 79.9 % of the peak"));
+        assert!(not_kept.to_string().starts_with("not met: at 5 × capacity, goodput is 79.9 % of peak"));
     }
 
     #[test]
@@ -360,9 +361,7 @@ pub(super) mod tests {
         assert_eq!(told(10_001, 10_000), Told::NotKept { multiple: 5.0, p99_us: 10_001 });
         assert_eq!(told(10_001, 10_001), Told::NotJudged);
         assert_eq!(curve(&[(2.0, 10.0)]).told, Told::NotJudged);
-        assert!(
-            told(25_250, 0).to_string().starts_with("not kept: at 5 × the capacity 99 % of the refusals")
-        );
+        assert!(told(25_250, 0).to_string().starts_with("not met: at 5 × capacity, p99 refusal latency"));
     }
 
     #[test]
@@ -379,7 +378,10 @@ pub(super) mod tests {
         assert_eq!(told(0.011, 210.0).1, Some(false));
         let (all, is_kept) = told(1.0, 0.0);
         assert_eq!((all, is_kept), (Told::Untold { multiple: 3.0, untold_share: 1.0 }, Some(false)));
-        assert!(all.to_string().starts_with("not kept: at 3 × the capacity 100.0 % of the calls"), "{all}");
+        assert!(
+            all.to_string().starts_with("not met: at 3 × capacity, 100.0 % of the excess calls"),
+            "{all}"
+        );
         let json = serde_json::json!({"verdict": "not_kept", "multiple": 3.0, "untold_share": 1.0});
         assert_eq!(serde_json::to_value(all).unwrap(), json);
     }
@@ -413,9 +415,15 @@ pub(super) mod tests {
     #[test]
     fn programs_and_people_are_told_the_verdict() {
         let mut curve = curve(&[(1.0, 100.0), (3.0, 90.0)]);
-        assert!(curve.text().contains("share this machine's processors"), "{}", curve.text());
+        assert!(curve.text().contains("share this machine's CPUs"), "{}", curve.text());
         curve.cores = Placed::Apart { cluster: 2, callers: 1 };
-        assert!(curve.text().contains("the cluster has 2, and the callers the other 1"), "{}", curve.text());
+        assert!(
+            curve
+                .text()
+                .contains("pinned to 2 of this machine's CPUs, and the load generator to the other 1"),
+            "{}",
+            curve.text()
+        );
         let told = serde_json::to_value(&curve).unwrap();
         let verdict = serde_json::json!({"verdict": "kept", "multiple": 3.0, "share_of_peak": 0.9});
         assert_eq!(told["verdict"], verdict);
@@ -424,11 +432,11 @@ pub(super) mod tests {
         assert_eq!(told["told"], verdict);
         let text = curve.text();
         let last: Vec<_> = text.lines().rev().take(2).collect();
-        assert!(last[1].starts_with("kept: ") && last[1].ends_with("promised are 80.0 %"), "{text}");
-        assert!(last[0].starts_with("kept: ") && last[0].ends_with("promised are 10 ms"), "{text}");
+        assert!(last[1].starts_with("met: ") && last[1].ends_with("the target is 80.0 %"), "{text}");
+        assert!(last[0].starts_with("met: ") && last[0].ends_with("the target is 10 ms"), "{text}");
         let markdown = curve.markdown("Title", "Caption.");
-        assert!(markdown.contains("**kept: at 3 × the capacity 90.0 % of the peak"), "{markdown}");
-        assert!(markdown.contains("**kept: at 3 × the capacity 99 % of the refusals are told within 1.0 ms"));
+        assert!(markdown.contains("**met: at 3 × capacity, goodput is 90.0 % of peak"), "{markdown}");
+        assert!(markdown.contains("**met: at 3 × capacity, p99 refusal latency is 1.0 ms"));
         assert!(markdown.contains("| 3 × | 300 | 90 | 90 % |"), "{markdown}");
         assert!(markdown.contains("![Title](overload.svg)"), "{markdown}");
     }

@@ -67,10 +67,10 @@ impl fmt::Display for Placed {
         match self {
             Placed::Apart { cluster, callers } => write!(
                 f,
-                "Of this machine's processors the cluster has {cluster}, and the callers the other {callers}, as if they were on \
-                 other machines."
+                "The cluster is pinned to {cluster} of this machine's CPUs, and the load generator to \
+                 the other {callers}."
             ),
-            Placed::Shared => write!(f, "Callers and cluster share this machine's processors."),
+            Placed::Shared => write!(f, "The load generator and the cluster share this machine's CPUs."),
         }
     }
 }

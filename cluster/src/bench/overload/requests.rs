@@ -23,10 +23,10 @@ impl Requests {
     /// # Errors
     /// Nobody is logged in, or one call of this kind depends on the answer to another.
     pub fn new(clients: &[RestClient], op: Op) -> anyhow::Result<Self> {
-        ensure!(op.stands_alone(), "{} has calls that wait for others", op.as_str());
+        ensure!(op.stands_alone(), "{} has calls that depend on earlier calls", op.as_str());
         let session = |client: &RestClient| Some((client.token()?, client.item()));
         let sessions: Option<Vec<_>> = clients.iter().map(session).collect();
-        let sessions = sessions.filter(|sessions| !sessions.is_empty()).context("nobody is logged in")?;
+        let sessions = sessions.filter(|sessions| !sessions.is_empty()).context("no client is logged in")?;
         Ok(Requests { sessions, op, run: Uuid::new_v4(), count: AtomicU64::new(0) })
     }
 

@@ -43,7 +43,7 @@ impl Connection {
                 return Ok(answer.status);
             }
             if self.read.len() > ANSWER_BYTES_MAX {
-                bail!("an answer without end");
+                bail!("response too long");
             }
             if self.stream.read_buf(&mut self.read).await? == 0 {
                 bail!("the connection was closed");
@@ -64,15 +64,15 @@ impl Answer {
     /// None: the head has not arrived yet.
     fn read(bytes: &[u8]) -> anyhow::Result<Option<Self>> {
         let Some(end) = bytes.windows(4).position(|window| window == b"\r\n\r\n") else { return Ok(None) };
-        let head = std::str::from_utf8(&bytes[..end]).context("the answer's head is no text")?;
+        let head = std::str::from_utf8(&bytes[..end]).context("the response header is not text")?;
         let mut lines = head.split("\r\n");
         let status = lines.next().and_then(|line| line.strip_prefix("HTTP/1.1 ")?.get(..3)?.parse().ok());
-        let status = status.context("this is no HTTP")?;
+        let status = status.context("not an HTTP response")?;
         let length = lines.find_map(|line| {
             let (name, value) = line.split_once(':')?;
             name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse::<usize>())
         });
-        let length = length.transpose().context("the length is no number")?.unwrap_or(0);
+        let length = length.transpose().context("invalid Content-Length")?.unwrap_or(0);
         Ok(Some(Answer { status, bytes: end + 4 + length }))
     }
 }

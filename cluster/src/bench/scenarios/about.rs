@@ -37,9 +37,9 @@ impl About {
         let now = now.replace_nanosecond(0).unwrap_or(now);
         About {
             date: now.format(&Rfc3339).unwrap_or_default(),
-            machine: format!("{} logical processors ({cpu}), {gib:.0} GiB, {os}", system.cpus().len()),
+            machine: format!("{} logical CPUs ({cpu}), {gib:.0} GiB, {os}", system.cpus().len()),
             version: version(),
-            command: std::env::args().skip(1).fold("cluster".to_owned(), |line, word| line + " " + &word),
+            command: std::env::args().skip(1).fold("agora".to_owned(), |line, word| line + " " + &word),
         }
     }
 }

@@ -143,7 +143,7 @@ impl Buyer {
             }
             sellers => {
                 // The scripts of buyers hold nothing but what buyers do.
-                return Err(Error::Configuration(format!("{} is no call of buyers", sellers.name())));
+                return Err(Error::Configuration(format!("{} is not a buyer call", sellers.name())));
             }
         }
         Ok(())

@@ -22,21 +22,21 @@ pub(crate) fn charts(report: &Report) -> anyhow::Result<Vec<Chart>> {
         let (clients, who) = (view.clients, view.crowd());
         charts.push(Chart {
             name: format!("response-times-{clients}"),
-            title: format!("Response time of each function, {who}"),
-            caption: "A dot is the mean, the line from it ends at the 99th percentile. Logarithmic.",
+            title: format!("Latency by function, {who}"),
+            caption: "Dots are means; lines end at p99. Logarithmic scale.",
             svg: picture(100 + 34 * view.functions().len() as u32, |area| view.response_times(area))?,
         });
         charts.push(Chart {
             name: format!("around-the-failure-{clients}"),
             title: format!("Throughput around the failure, {who}"),
-            caption: "Calls answered in a second, mean of the runs, in steps of 25 ms. 0 is the middle, when \
-                      processes die, if any do; red is the longest time without an answer that began in the next second, in any run.",
+            caption: "Calls/s in 25 ms buckets, averaged over the runs. 0 is the midpoint, when any kills happen. \
+                Red marks the longest gap between responses that began in the next second, in any run.",
             svg: picture(150 * view.scenarios().len().div_ceil(2) as u32 + 30, |area| view.around_failure(area))?,
         });
         charts.push(Chart {
             name: format!("distribution-{clients}"),
-            title: format!("Distribution of response times, {who}"),
-            caption: "Which share of all calls was answered within which time, but for account creation and login.",
+            title: format!("Latency distribution, {who}"),
+            caption: "Cumulative share of calls by latency, excluding account creation and login.",
             svg: picture(380, |area| view.distribution(area))?,
         });
     }
@@ -44,7 +44,7 @@ pub(crate) fn charts(report: &Report) -> anyhow::Result<Vec<Chart>> {
         charts.push(Chart {
             name: "scaling".into(),
             title: "Throughput by number of clients".into(),
-            caption: "So many sellers, and as many buyers, each with one call under way at a time.",
+            caption: "N sellers and N buyers, each with one call in flight.",
             svg: picture(380, |area| scaling(&views, area))?,
         });
     }

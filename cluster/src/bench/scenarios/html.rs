@@ -47,11 +47,11 @@ pub(crate) fn page(report: &Report, charts: &[Chart]) -> String {
             head {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
-                title { "What failures cost: " (about.date) }
+                title { "Performance under failures: " (about.date) }
                 style { (PreEscaped(STYLE)) }
             }
             body {
-                h1 { "What failures cost the clients of the marketplace" }
+                h1 { "Performance under failures" }
                 p.about { (about.date) " · " (about.machine) " · version " (about.version) }
                 pre { (about.command) }
                 (first_table(report))
@@ -102,7 +102,7 @@ fn table(view: View) -> PreEscaped<String> {
             table {
                 thead {
                     tr {
-                        th { "mean " small { "(× that without a failure) · p50 · p99, in ms" } }
+                        th { "mean " small { "(× the no-failure mean) · p50 · p99, in ms" } }
                         @for scenario in &present { th scope="col" { (scenario) } }
                     }
                 }

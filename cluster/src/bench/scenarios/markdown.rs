@@ -10,7 +10,7 @@ use crate::bench::draw::Chart;
 
 /// The whole report. Its charts are files beside it.
 pub(crate) fn markdown(report: &Report, charts: &[Chart]) -> String {
-    let mut text = String::from("# What failures cost the clients of the marketplace\n\n");
+    let mut text = String::from("# Performance under failures\n\n");
     let about = &report.about;
     text += &format!(
         "{} · {} · version {}\n\n```\n{}\n```\n\n",
@@ -43,39 +43,42 @@ pub(crate) fn markdown(report: &Report, charts: &[Chart]) -> String {
     text
 }
 
-pub(super) const WITHOUT_HASHING: &str = "calls/s but for account creation and login";
+pub(super) const WITHOUT_HASHING: &str = "calls/s excluding account creation and login";
 
 /// How to read the figures.
 pub(super) const NOTES: [(&str, &str); 6] = [
     (
         "A run",
-        "has a fresh cluster of nineteen processes on this machine, on which the clients run as well. Processes die in its middle; \
-         messages are lost all the time. The customer node that dies is the one whose turn it was a moment before: turns go round \
-         with each write.",
+        "uses a fresh 19-process cluster on the same machine as the clients. Processes are killed at its \
+         midpoint; message loss lasts throughout. The customer node killed is the most recent sequencer, \
+         a role that rotates with each write.",
     ),
     (
         "A client",
-        "has one call under way at a time, creates one account, logs in and out a few times, and does the rest in a mix of all \
-         functions. To create an account hashes a password; a login shows the ticket that this gave, as the client library does, and \
-         hashes none.",
+        "has one call in flight. It creates one account, logs in and out a few times, and otherwise runs \
+         a mix of all functions. Account creation hashes a password. Login skips the hash by presenting \
+         a ticket, as the client library does.",
     ),
     (
-        "A time",
-        "is that of a call as a client sees it, with all its repetitions at other frontends, over all runs. Of fewer than a hundred \
-         calls, the 99th percentile is the slowest.",
+        "Latency",
+        "is measured at the client over all runs, including retries at other frontends. With fewer than \
+         100 calls, p99 is the maximum.",
     ),
     (
         "Throughput",
-        "counts all calls, or leaves out account creation and login, though the time that they take is part of the run all the same.",
+        "is given with and without account creation and login. Their time counts toward the run's \
+         duration in both.",
     ),
     (
         "At the failure",
-        "is within a second after it, or after the middle if nothing dies. A gap is a time in which no client at all got an answer; \
-         what holds up only some shows in the slowest call, which leaves out account creation and login.",
+        "means within one second after it, or after the midpoint if nothing is killed. A gap is an \
+         interval in which no client got a response. A stall of only some clients shows in the slowest \
+         call, which excludes account creation and login.",
     ),
     (
         "The longest gap",
-        "is that from the failure until half of the clients are done, whatever its cause: the machine may stand still, too.",
+        "is measured from the failure until half of the clients finish, whatever its cause, including \
+         machine stalls.",
     ),
 ];
 
@@ -102,7 +105,7 @@ fn times(view: View) -> String {
     let counted = |((name, cells), function)| (format!("{name} ({})", view.calls(function)), cells);
     table(
         view,
-        "mean / p50 / p99 in ms (of so many calls)",
+        "mean / p50 / p99 in ms (number of calls)",
         rows.into_iter().zip(view.functions()).map(counted),
     )
 }
@@ -118,7 +121,7 @@ fn slowdowns(view: View) -> String {
     if rows.is_empty() {
         return String::new();
     }
-    String::from("\n") + &table(view, "mean, relative to that without a failure", rows)
+    String::from("\n") + &table(view, "mean, relative to the no-failure run", rows)
 }
 
 fn by_function(view: View, cell: impl Fn(Scenario, Function) -> String) -> Vec<(String, Vec<String>)> {
@@ -155,7 +158,7 @@ mod tests {
         let charts = super::super::charts(&report).unwrap();
         let text = markdown(&report, &charts);
         assert!(
-            text.contains("| mean / p50 / p99 in ms (of so many calls) | 4: product leader dies |"),
+            text.contains("| mean / p50 / p99 in ms (number of calls) | 4: product leader dies |"),
             "{text}"
         );
         assert!(text.contains("| `search_items` (2) | 2.00 / 2.00 / 2.00 |"), "{text}");
@@ -168,11 +171,11 @@ mod tests {
     #[test]
     fn means_stand_beside_those_without_a_failure_if_there_are_any() {
         let mut report = report();
-        assert!(!markdown(&report, &[]).contains("without a failure |"));
+        assert!(!markdown(&report, &[]).contains("no-failure run |"));
         report.add(run(Scenario::NoFailure));
         let text = markdown(&report, &[]);
-        assert!(text.contains("| mean, relative to that without a failure | 1: no failure | 4: "), "{text}");
+        assert!(text.contains("| mean, relative to the no-failure run | 1: no failure | 4: "), "{text}");
         assert!(text.contains("| `search_items` |  | 1.00 |"), "{text}");
-        assert!(text.contains("| calls/s but for account creation and login | 2 | 2 |"), "{text}");
+        assert!(text.contains("| calls/s excluding account creation and login | 2 | 2 |"), "{text}");
     }
 }

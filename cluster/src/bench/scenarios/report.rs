@@ -225,7 +225,7 @@ impl Report {
         Some(if self.shows(incomplete) {
             "No run is complete: they were interrupted, or processes died only after the last call."
         } else {
-            "Runs that were interrupted, or in which processes died only after the last call, are left out."
+            "Runs that were interrupted, or in which processes died only after the last call, are excluded."
         })
     }
 
@@ -238,13 +238,10 @@ impl Report {
         let discarded = match shown().map(|run| run.discarded).sum::<u32>() {
             0 if most == 0.0 => return None,
             0 => String::new(),
-            tries => format!(
-                " Tries with more than --steal-max, none of which had an error, were discarded: {tries}."
-            ),
+            tries => format!(" Error-free attempts above --steal-max that were discarded: {tries}."),
         };
         Some(format!(
-            "The machine's host gave {mean:.1} % of the processors' time to others (steal time) in the mean of the runs, and \
-             {most:.1} % in the worst.{discarded}"
+            "CPU steal time was {mean:.1} % on average, and {most:.1} % in the worst run.{discarded}"
         ))
     }
 

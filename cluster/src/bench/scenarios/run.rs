@@ -109,7 +109,7 @@ pub(crate) async fn run(
     let site = site.await?;
     let ran = match site.cluster() {
         Some(cluster) => on(cluster, setting, counter, &shutdown.stop).await,
-        None => Err(anyhow::anyhow!("the run has no cluster of its own")),
+        None => Err(anyhow::anyhow!("this benchmark must start its own cluster")),
     };
     site.stop().await;
     ran
@@ -136,7 +136,7 @@ async fn on(
     }
     let middle = async {
         counter.half_done.notified().await;
-        strike(setting.scenario, cluster).await.context("the scenario's failure could not be made").map(Some)
+        strike(setting.scenario, cluster).await.context("can't inject the scenario's failure").map(Some)
     };
     let everyone = async {
         let stay = tasks.len() / 2;
@@ -179,7 +179,7 @@ async fn clients(
     setting: Setting,
 ) -> anyhow::Result<Vec<(Client, Vec<Function>, StdRng)>> {
     let endpoints = cluster.endpoints();
-    let shop = Shop::open(endpoints.seller.clone()).await.context("the shop can't be opened")?;
+    let shop = Shop::open(endpoints.seller.clone()).await.context("can't list the initial items")?;
     let mut clients = Vec::with_capacity(2 * setting.clients);
     for index in 0..setting.clients {
         let seller = Seller::new(endpoints.seller.clone(), index)?;

@@ -73,7 +73,7 @@ impl Seller {
             Function::AllItemsBySeller => drop(client.items(&Page::default()).await?),
             buyers => {
                 // The scripts of sellers hold nothing but what sellers do.
-                return Err(Error::Configuration(format!("{} is no call of sellers", buyers.name())));
+                return Err(Error::Configuration(format!("{} is not a seller call", buyers.name())));
             }
         }
         Ok(())

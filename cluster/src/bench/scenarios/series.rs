@@ -48,13 +48,13 @@ impl Terms {
         let (now, then) = (&self.about, &kept.about);
         ensure!(
             self.program == kept.program,
-            "they are of another build (version {}) than this one (version {})",
+            "they are from a different build (version {}; this is version {})",
             then.version,
             now.version
         );
         ensure!(
             now.machine == then.machine,
-            "they were made on another machine ({}) than this one ({})",
+            "they are from a different machine ({}; this is {})",
             then.machine,
             now.machine
         );
@@ -103,7 +103,10 @@ impl Series {
             same = same.and_then(|()| terms.same_means(&kept));
         }
         same.with_context(|| {
-            format!("can't go on with the runs in {}; without --resume they are put aside", path.display())
+            format!(
+                "can't resume the runs in {}; omit --resume to archive them and start over",
+                path.display()
+            )
         })?;
         Ok(Some(series))
     }
@@ -151,7 +154,7 @@ fn read(file: File) -> anyhow::Result<Option<(Terms, File, Report)>> {
         if !line.ends_with('\n') {
             break;
         }
-        let is_no = |what: &str| format!("line {number} is no {what} of this version");
+        let is_no = |what: &str| format!("line {number} is not a valid {what} for this version");
         match &mut kept {
             Some((_, report)) => report.add(serde_json::from_str(&line).with_context(|| is_no("run"))?),
             None => {
@@ -218,7 +221,7 @@ mod tests {
         assert!(Series::resume(folder.path(), &terms(), &[]).unwrap().is_none(), "nothing was begun");
         std::fs::write(&path, whole + "{}\n").unwrap();
         let error = format!("{:#}", Series::resume(folder.path(), &terms(), &[]).unwrap_err());
-        assert!(error.contains("line 3 is no run"), "{error}");
+        assert!(error.contains("line 3 is not a valid run"), "{error}");
     }
 
     #[test]
@@ -230,12 +233,12 @@ mod tests {
         let missing = Setting { run: 2, ..WANTED };
         assert_eq!(refused(terms(), missing), None);
         let calls = refused(Terms { calls: 60, ..terms() }, WANTED).unwrap();
-        assert!(calls.contains("--calls 2, not 60") && calls.contains("without --resume"), "{calls}");
+        assert!(calls.contains("--calls 2, not 60") && calls.contains("omit --resume"), "{calls}");
         assert!(refused(Terms { seed: 7, ..terms() }, WANTED).unwrap().contains("--seed 1, not 7"));
         let other_build = Terms { program: "b".into(), ..terms() };
-        assert!(refused(other_build.clone(), missing).unwrap().contains("another build"));
+        assert!(refused(other_build.clone(), missing).unwrap().contains("different build"));
         assert_eq!(refused(other_build, WANTED), None, "there is nothing to run");
         let about = About { machine: "another".into(), ..About::default() };
-        assert!(refused(Terms { about, ..terms() }, missing).unwrap().contains("another machine"));
+        assert!(refused(Terms { about, ..terms() }, missing).unwrap().contains("different machine"));
     }
 }

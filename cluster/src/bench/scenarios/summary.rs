@@ -8,8 +8,8 @@ use super::report::Report;
 use super::view::{View, WAITS};
 
 /// What its columns are.
-pub(super) const CAPTION: &str = "Calls a second of so many sellers + buyers together, the mean of the runs. Times are those of \
-the worst run, with any number of clients.";
+pub(super) const CAPTION: &str =
+    "Mean throughput by number of sellers + buyers. Times are from the worst run at any client count.";
 
 /// The names of the columns, and the rows. Each row begins with its scenario.
 pub(super) fn summary(report: &Report) -> (Vec<String>, Vec<Vec<String>>) {

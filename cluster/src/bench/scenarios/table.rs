@@ -41,7 +41,7 @@ fn add_sums(table: &mut Table, view: View, scenarios: &[Scenario]) {
         table.add_row(std::iter::once(name.to_owned()).chain(cells));
     };
     row("calls/s", &|scenario| view.mean(scenario, |run| run.throughput));
-    row("… but for account\n  creation and login", &|scenario| {
+    row("… excluding account\n  creation and login", &|scenario| {
         view.mean(scenario, RunReport::throughput_without_hashing)
     });
     for (name, wait) in WAITS {
@@ -90,6 +90,6 @@ mod tests {
         assert!(text.contains("search_items") && text.contains("No run is complete: "), "{text}");
         report = super::super::report::tests::report();
         report.add(incomplete());
-        assert!(tables(&report).ends_with("are left out."));
+        assert!(tables(&report).ends_with("are excluded."));
     }
 }

@@ -20,7 +20,8 @@ const EARLIER: &str = "earlier";
 
 /// Writes all of it into a folder, which is made if it isn't there. What took hours comes first.
 pub(super) fn write(report: &Report, folder: &Path) -> anyhow::Result<()> {
-    std::fs::create_dir_all(folder).with_context(|| format!("can't make the folder {}", folder.display()))?;
+    std::fs::create_dir_all(folder)
+        .with_context(|| format!("can't create the directory {}", folder.display()))?;
     let file = |name: &str, text: &str| {
         let path = folder.join(name);
         std::fs::write(&path, text).with_context(|| format!("can't write {}", path.display()))
@@ -37,17 +38,17 @@ pub(super) fn write(report: &Report, folder: &Path) -> anyhow::Result<()> {
 /// Keeps all others who would write a report into this folder out of it, until the file is closed. Makes the folder if it isn't there.
 pub(crate) fn hold(folder: &Path) -> anyhow::Result<File> {
     let opened = std::fs::create_dir_all(folder).and_then(|()| File::open(folder));
-    let file = opened.with_context(|| format!("can't make the folder {}", folder.display()))?;
+    let file = opened.with_context(|| format!("can't create the directory {}", folder.display()))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => {
             bail!(
-                "another benchmark writes its report into {}: name another folder with --report",
+                "another benchmark is writing its report to {}: choose another directory with --report",
                 folder.display()
             )
         }
         Err(TryLockError::Error(error)) => {
-            Err(error).with_context(|| format!("can't lock the folder {}", folder.display()))
+            Err(error).with_context(|| format!("can't lock the directory {}", folder.display()))
         }
     }
 }
@@ -56,7 +57,7 @@ pub(crate) fn hold(folder: &Path) -> anyhow::Result<File> {
 pub(crate) fn put_aside(folder: &Path) -> anyhow::Result<Option<PathBuf>> {
     let Ok(entries) = std::fs::read_dir(folder) else { return Ok(None) };
     let names = entries.map(|entry| Ok(entry?.file_name())).collect::<std::io::Result<Vec<_>>>();
-    let mut names = names.with_context(|| format!("can't read the folder {}", folder.display()))?;
+    let mut names = names.with_context(|| format!("can't read the directory {}", folder.display()))?;
     names.retain(|name| name.to_str().is_some_and(is_part));
     if names.is_empty() {
         return Ok(None);

@@ -96,7 +96,7 @@ pub(crate) async fn run(
             outcome = soak(plan, &site, cluster, &mut told) => outcome,
             () = shutdown.stop.cancelled() => Err(anyhow::anyhow!("interrupted")),
         },
-        None => Err(anyhow::anyhow!("the cluster is not this program's own")),
+        None => Err(anyhow::anyhow!("this benchmark must start its own cluster")),
     };
     site.stop().await;
     outcome
@@ -110,7 +110,7 @@ async fn soak(
 ) -> anyhow::Result<Report> {
     let customers: Vec<&str> = site.file.customer.iter().map(|node| node.name.as_str()).collect();
     let Some(down) = customers.iter().position(|name| *name == plan.down) else {
-        bail!("no customer node is called \"{}\"; there are {}", plan.down, customers.join(", "));
+        bail!("unknown customer node \"{}\"; expected one of {}", plan.down, customers.join(", "));
     };
     let ways = Ways { connections: CONNECTIONS, only_node: None };
     let clients =
@@ -212,13 +212,13 @@ async fn compared(cluster: &Cluster) -> Result<usize, String> {
             verify::Verdict::Agree { nodes, silent, .. } if silent.is_empty() => return Ok(nodes),
             verify::Verdict::Differ { detail } => return Err(format!("replicas differ: {detail}")),
             verify::Verdict::Agree { nodes, silent, .. } if Instant::now() >= until => {
-                return Err(format!("{nodes} do, and {} do not answer", silent.join(", ")));
+                return Err(format!("{nodes} agree, and {} do not answer", silent.join(", ")));
             }
             verify::Verdict::Alone { silent } if Instant::now() >= until => {
                 return Err(format!("{} do not answer", silent.join(", ")));
             }
             verify::Verdict::Moving | verify::Verdict::Silent if Instant::now() >= until => {
-                return Err(format!("within {COMPARE:?} they did not come to the same slot"));
+                return Err(format!("they did not reach the same slot within {COMPARE:?}"));
             }
             _ => tokio::time::sleep(LOOK_EVERY).await,
         }

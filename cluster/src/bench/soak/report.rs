@@ -62,10 +62,9 @@ impl Report {
     /// For people.
     pub fn text(&self) -> String {
         format!(
-            "{} writes with {} clients, {} /s, {} errors, longest gap {:.0} ms; at most {} of memory and {} of disk a node, {} slots of log\n\
-             {:.0} bytes of memory and {:.0} of disk more for each write in the second half of the time\n\
-             {} was brought up to date {}\n\
-             {}",
+            "{} writes with {} clients, {} /s, {} errors, longest gap {:.0} ms; at most {} of memory and \
+             {} of disk per node, {} slots of log\n{:.0} bytes of memory and {:.0} of disk added per \
+             write in the second half of the run\n{} caught up {}\n{}",
             self.writes,
             self.clients,
             self.ops_per_s,
@@ -77,7 +76,7 @@ impl Report {
             self.memory_bytes_per_write,
             self.disk_bytes_per_write,
             self.down,
-            if self.took_state { "by a whole state" } else { "from the logs of the others" },
+            if self.took_state { "from a snapshot" } else { "from its peers' logs" },
             self.verdict.text(),
         )
     }

@@ -67,7 +67,7 @@ impl Verdict {
     /// For people.
     pub fn text(&self) -> String {
         let line = |promise: &Promise| {
-            let mark = if promise.kept { "kept" } else { "not kept" };
+            let mark = if promise.kept { "met" } else { "not met" };
             format!("{mark}: {}: {}", promise.promise, promise.found)
         };
         self.promises.iter().map(line).collect::<Vec<_>>().join("\n")
@@ -78,13 +78,13 @@ fn came_back(plan: &Plan, found: &Found) -> Promise {
     let seconds = |time: Duration| format!("{:.1} s", time.as_secs_f64());
     Promise {
         promise: format!(
-            "while load goes on, {} is up to date, takes turns and answers calls within {}",
+            "under load, {} catches up, rejoins the roster and serves calls within {}",
             plan.down,
             seconds(plan.back_within)
         ),
         found: match found.back_after {
             Some(after) => format!("after {}", seconds(after)),
-            None => "not in that time".into(),
+            None => "timed out".into(),
         },
         kept: found.back_after.is_some_and(|after| after <= plan.back_within),
     }
@@ -95,7 +95,7 @@ fn equal(found: &Found) -> Promise {
         Ok(count) => (format!("{count} of {} do", found.nodes), *count == found.nodes),
         Err(why) => (why.clone(), false),
     };
-    Promise { promise: "in the end all replicas hold the same".into(), found: told, kept }
+    Promise { promise: "all replicas agree at the end".into(), found: told, kept }
 }
 
 fn answered(found: &Found, errors: &BTreeMap<String, u64>) -> Promise {
@@ -105,9 +105,9 @@ fn answered(found: &Found, errors: &BTreeMap<String, u64>) -> Promise {
     let is_full = writes >= WRITES_MAX / 10 * 8 && errors.contains_key(Code::RateLimited.as_str_name());
     let told = match (errors.is_empty(), is_full) {
         (true, _) => "all were".into(),
-        (false, false) => format!("these were not: {kinds}"),
+        (false, false) => format!("failed calls: {kinds}"),
         (false, true) => format!(
-            "these were not: {kinds}; the answers of a day take all of the {} that they may: see --rate",
+            "failed calls: {kinds}; the deduplication table reached its limit of {}: see --rate",
             out::bytes(ANSWERS_BYTES_MAX)
         ),
     };
@@ -130,18 +130,19 @@ fn is_bounded(
     let (most, allowed) = worst.map_or((0, anyway), |worst| (worst.most(of), allowed(worst)));
     Promise {
         promise: format!(
-            "a node takes at most {} of {what}, and what it remembers of each write: {} bytes, of no more than {WRITES_MAX} writes",
+            "a node uses at most {} of {what}, plus {} bytes of deduplication table per write for up to \
+             {WRITES_MAX} writes",
             out::bytes(anyway),
             of_answers(1),
         ),
-        found: format!("{} where {} are allowed", out::bytes(most), out::bytes(allowed)),
+        found: format!("{} (limit {})", out::bytes(most), out::bytes(allowed)),
         kept: most <= allowed,
     }
 }
 
 fn alive(found: &Found) -> Promise {
     Promise {
-        promise: "no node ends by itself".into(),
+        promise: "no node exits unexpectedly".into(),
         found: if found.died.is_empty() { "none did".into() } else { found.died.join(", ") },
         kept: found.died.is_empty(),
     }
@@ -173,9 +174,9 @@ fn log_is_cut(plan: &Plan, samples: &[Sample]) -> Promise {
     }
     Promise {
         promise: format!(
-            "a log has at most {keep} slots, and those of the last {LOG_CUT_WITHIN_S:.0} s before it was looked at"
+            "a log retains at most {keep} slots, plus those of the last {LOG_CUT_WITHIN_S:.0} s"
         ),
-        found: format!("{} where {} are allowed", worst.0, worst.1),
+        found: format!("{} (limit {})", worst.0, worst.1),
         kept: worst.0 <= worst.1,
     }
 }
@@ -238,7 +239,7 @@ mod tests {
         let broken = verdict.promises.iter().enumerate().filter(|(_, promise)| !promise.kept);
         let broken: Vec<usize> = broken.map(|(place, _)| place).collect();
         assert_eq!(verdict.kept, broken.is_empty());
-        assert_eq!(verdict.text().matches("not kept: ").count(), broken.len(), "{}", verdict.text());
+        assert_eq!(verdict.text().matches("not met: ").count(), broken.len(), "{}", verdict.text());
         broken
     }
 
@@ -313,9 +314,9 @@ mod tests {
             Verdict::of(&plan(), found, &errors).promises[2].clone()
         };
         let refused = Code::RateLimited.as_str_name();
-        assert!(told(&full, refused).found.contains("the answers of a day take all of the 2.5 GiB"));
+        assert!(told(&full, refused).found.contains("the deduplication table reached its limit of 2.5 GiB"));
         assert!(!told(&full, refused).kept);
-        assert_eq!(told(&found(0), refused).found, format!("these were not: 7 {refused}"));
-        assert_eq!(told(&full, "unavailable").found, "these were not: 7 unavailable");
+        assert_eq!(told(&found(0), refused).found, format!("failed calls: 7 {refused}"));
+        assert_eq!(told(&full, "unavailable").found, "failed calls: 7 unavailable");
     }
 }

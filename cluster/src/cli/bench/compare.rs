@@ -15,15 +15,15 @@ pub(super) const CONFIDENCE: f64 = 0.95;
 
 #[derive(Debug, Args)]
 pub struct CompareArgs {
-    /// The JSON of `bench scenarios` or of `bench load`.
+    /// The baseline: JSON output of `agora bench scenarios` or `agora bench load`.
     first: PathBuf,
-    /// Another one; ratios are this one's figures by the first one's. With `--against` both commands make two whose runs are
-    /// interleaved.
+    /// The result to compare; ratios are this one divided by the baseline. Both commands produce an
+    /// interleaved pair with `--against`.
     second: PathBuf,
-    /// How sure the intervals are to be.
+    /// Confidence level of the intervals.
     #[arg(long, value_name = "SHARE", default_value_t = CONFIDENCE, value_parser = confidence)]
     confidence: f64,
-    /// Also write the comparison as JSON into this file (- for standard output).
+    /// Also write the comparison as JSON to this file (- for standard output).
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
 }
@@ -31,7 +31,7 @@ pub struct CompareArgs {
 fn confidence(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(share) if share > 0.0 && share < 1.0 => Ok(share),
-        _ => Err("a share between 0 and 1, like 0.95".into()),
+        _ => Err("expected a fraction between 0 and 1, like 0.95".into()),
     }
 }
 
@@ -51,20 +51,20 @@ pub fn run(args: CompareArgs) -> anyhow::Result<ExitCode> {
 
 fn read(path: &Path) -> anyhow::Result<Figures> {
     let text = std::fs::read_to_string(path).with_context(|| format!("can't read {}", path.display()))?;
-    serde_json::from_str(&text)
-        .and_then(Figures::read)
-        .with_context(|| format!("{} is no JSON of `bench scenarios` or of `bench load`", path.display()))
+    serde_json::from_str(&text).and_then(Figures::read).with_context(|| {
+        format!("{} is not JSON output of `agora bench scenarios` or `agora bench load`", path.display())
+    })
 }
 
 /// What the ratios don't tell.
 pub(super) fn cautions(first: &Figures, second: &Figures) -> String {
     let mut text = String::new();
     if first.twin.is_none() || first.twin != second.twin {
-        text += "\nThe runs did not take turns: what differs may be the machine's. See --against.";
+        text += "\nThe runs were not interleaved, so differences may be machine noise. See --against.";
     }
     let errors = [first.errors, second.errors];
     if errors != [0, 0] {
-        text += &format!("\nCalls that failed, which are in no ratio: {} and {}.", errors[0], errors[1]);
+        text += &format!("\nFailed calls, excluded from the ratios: {} and {}.", errors[0], errors[1]);
     }
     text
 }
@@ -94,7 +94,8 @@ pub(super) fn table(rows: &[Comparison], confidence: f64) -> String {
     let judged = count(|verdict| verdict != Verdict::TooFewRuns);
     let by_chance = judged as f64 * (1.0 - confidence);
     format!(
-        "{table}\nRatios of times: below 1 is faster. Of calls/s: above 1 is faster. Of {judged} rows {differ} differ; some {by_chance:.0} would by chance alone."
+        "{table}\nLatency ratios below 1 and throughput ratios above 1 are faster. Of {judged} rows \
+         {differ} differ; about {by_chance:.0} would by chance alone."
     )
 }
 

@@ -10,16 +10,16 @@ use crate::cli::{interrupted, listen};
 
 #[derive(Debug, Args)]
 pub struct FailoverArgs {
-    /// Whose members die: the customer node whose turn it is, or the product group's leader.
+    /// The group to test: kills the customer sequencer or the product leader.
     #[arg(long)]
     target: Group,
-    /// How many die, one after the other.
+    /// Number of successive kills.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     kills: u32,
-    /// Clients that write all the time.
+    /// Number of clients writing continuously.
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=256))]
     clients: u32,
-    /// Also write the result as JSON into this file (- for standard output).
+    /// Also write the result as JSON to this file (- for standard output).
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
 }

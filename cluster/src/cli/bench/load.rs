@@ -33,80 +33,78 @@ const SLOW_MS_MAX: u64 = 25;
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("other").multiple(true).conflicts_with_all(["data", "config"])))]
 pub struct LoadArgs {
-    /// What is called.
+    /// The service under load.
     #[arg(long)]
     target: Target,
-    /// Which calls are made.
+    /// The workload.
     #[arg(long, default_value = "write")]
     op: Op,
-    /// Clients at a time: each waits for its answer before it makes its next call.
+    /// Concurrent clients, each with one call in flight.
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     clients: u32,
-    /// Bytes of the name of each item that the clients put on sale: with `--op listing`, and with `--target product` before the
-    /// measurement, if `--items` does not. A name is the largest value that there is; it has 32 characters at most [default: 32]
+    /// Size in bytes of the item names that clients list: for `--op listing`, and for the setup of `--target
+    /// product` without `--items`. The name is the largest stored value, at most 32 characters [default: 32]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=Wares::NAME_BYTES_MAX as i64))]
     value_bytes: Option<u32>,
-    /// Before the measurement so many items are put on sale, and all clients choose from them (product) [default: a few for each
-    /// client].
+    /// Preload this many items, shared by all clients (product) [default: a few per client].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=5_000_000), conflicts_with = "down")]
     items: Option<u32>,
-    /// Kill a process so long after the measurement has begun, as in `leader@5s` or `buyer-2@1500ms`; the leader is the
-    /// product leader, or the customer node whose turn it is. On a cluster of its own, or with --data.
+    /// Kill a process this long into the measurement, as in `leader@5s` or `buyer-2@1500ms`; `leader` is the
+    /// product leader or the customer sequencer. Needs a temporary cluster or --data.
     #[arg(long, value_name = "WHO@TIME", conflicts_with = "config")]
     kill: Option<Kill>,
-    /// So many calls a second, whether or not earlier ones are answered; response times count from when a call was due
-    /// [default: each client makes its next call when the last one was answered]
+    /// Open-loop rate in calls per second; latency is measured from each call's scheduled time [default:
+    /// closed loop]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: Option<u32>,
-    /// Beside the calls that are measured, other clients make so many writes a second. Of those only errors count, and what they
-    /// cost.
+    /// Background writes per second from extra clients. Only their errors and resource use are counted.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     writes_beside: Option<u32>,
-    /// Measure so often, one after the other on the same cluster, and tell the medians.
+    /// Repeat the measurement this many times on the same cluster and report medians.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=100), conflicts_with = "kill")]
     runs: u16,
-    /// How many seconds are measured.
+    /// Measurement time in seconds.
     #[arg(long, value_name = "S", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
-    /// How many seconds of calls before that do not count.
+    /// Warm-up time in seconds.
     #[arg(long, value_name = "S", default_value_t = 2, value_parser = clap::value_parser!(u64).range(0..=3_600))]
     warmup: u64,
     /// Connections to each database node, which the clients share.
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=256))]
     connections: u32,
-    /// Only this database node is called, like `customer-2`; `each`: one after the other, on the same cluster [default: they
-    /// are called in turn, and the leader for product writes]
+    /// Call only this database node, like `customer-2`; `each` measures every node in turn on the same
+    /// cluster [default: round-robin, and the leader for product writes]
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
-    /// This node is dead all the time; on a cluster of --data it stays so.
+    /// Kill this node before the run; with --data it stays down afterwards.
     #[arg(long, value_name = "NAME", conflicts_with = "config")]
     down: Option<String>,
-    /// The messages of this customer node to the others come late, by up to 25 ms each. On a cluster of its own.
+    /// Delay this customer node's messages to its peers by up to 25 ms each. Temporary cluster only.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["data", "config"])]
     slow: Option<String>,
-    /// In what the product nodes keep their logs. On a cluster of its own.
+    /// Log store of the product nodes. Temporary cluster only.
     #[arg(long, value_name = "STORE", default_value = "files", conflicts_with_all = ["data", "config"])]
     log: LogStore,
-    /// Measure the cluster that runs on this data directory [default: one of its own, on free ports]
+    /// Measure the cluster running on this data directory [default: a temporary cluster on free ports]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Measure the running cluster of this cluster file.
     #[arg(long, value_name = "FILE", conflicts_with = "data")]
     config: Option<PathBuf>,
-    /// Also write the result as JSON into this file (- for standard output); of several runs or nodes, a list.
+    /// Also write the result as JSON to this file (- for standard output); a list for several runs or nodes.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Measure a second cluster, of the `cluster` program of another build, each run as soon as its twin has come to rest, and tell this build's figures
-    /// by that one's. It takes several --runs for a verdict.
+    /// Compare with another build's `agora` or `cluster` program, in interleaved runs on a second cluster.
+    /// Ratios are this build divided by that one. A verdict needs several --runs.
     #[arg(long, value_name = "PROGRAM", group = "other")]
     against: Option<PathBuf>,
-    /// Measure a second cluster in the same way, which has so many items instead of --items.
+    /// Compare with a second cluster that uses this value for --items.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=5_000_000), group = "other", requires = "items")]
     against_items: Option<u32>,
-    /// Measure a second cluster in the same way, which has this instead of --log.
+    /// Compare with a second cluster that uses this value for --log.
     #[arg(long, value_name = "STORE", group = "other")]
     against_log: Option<LogStore>,
-    /// Write that one's result as JSON into this file, for `bench compare`.
+    /// Write the second cluster's result as JSON to this file, for `agora bench compare`.
     #[arg(long, value_name = "FILE", requires = "other")]
     against_json: Option<PathBuf>,
 }
@@ -140,7 +138,7 @@ pub async fn load(args: LoadArgs) -> anyhow::Result<ExitCode> {
         bail!("--kill comes after the measurement, which takes {} s: see --seconds", args.seconds);
     }
     if args.kill.is_some() && args.node.as_deref() == Some(EACH_NODE) {
-        bail!("--kill is for one measurement: name the node that is called");
+        bail!("--kill needs a single measurement: name one node with --node");
     }
     if args.against_json.as_ref().is_some_and(|file| file.as_os_str() == super::STANDARD_OUTPUT) {
         bail!("--against-json takes a file: standard output is for this build's result");
@@ -175,7 +173,7 @@ pub async fn load(args: LoadArgs) -> anyhow::Result<ExitCode> {
     match builds.iter().flatten().filter(|report| report.ops == 0).count() {
         0 => Ok(ExitCode::SUCCESS),
         runs => bail!(
-            "no call has succeeded in {runs} of the runs: their times of 0 mean nothing, and are in no ratio"
+            "no call succeeded in {runs} of the runs; their latencies show as 0 and are excluded from the ratios"
         ),
     }
 }
@@ -311,7 +309,7 @@ async fn fill(args: &LoadArgs, site: &Site, items: u32, stop: &CancellationToken
         bar.0.set_style(style);
     }
     tokio::select! {
-        filled = Market::fill(&site.file, items as usize, &ways, || bar.0.inc(1)) => filled.context("the market can't be filled"),
+        filled = Market::fill(&site.file, items as usize, &ways, || bar.0.inc(1)) => filled.context("can't preload the items"),
         () = stop.cancelled() => bail!("interrupted"),
     }
 }
@@ -357,7 +355,7 @@ async fn measure(
     progress.abort();
     let (mut outcome, (before, killed)) = (outcome?, watched?);
     let writes_beside = writes.transpose()?.map(|writes| {
-        let errors = writes.errors.iter().map(|(why, count)| (format!("a write beside: {why}"), *count));
+        let errors = writes.errors.iter().map(|(why, count)| (format!("background write: {why}"), *count));
         outcome.errors.extend(errors);
         outcome.per_second(written).round() as u64
     });
@@ -419,7 +417,7 @@ fn nodes(args: &LoadArgs, file: &ClusterFile) -> anyhow::Result<Vec<Option<(usiz
     let nodes = match args.target {
         Target::Customer => &file.customer,
         Target::Product => &file.product,
-        Target::Rest => bail!("--node is for database nodes; the frontends are called in turn"),
+        Target::Rest => bail!("--node is for database nodes; the frontends are called round-robin"),
     };
     let is_up = |node: &Endpoint| Some(&node.name) != args.down.as_ref();
     if name == EACH_NODE {
@@ -436,7 +434,7 @@ fn nodes(args: &LoadArgs, file: &ClusterFile) -> anyhow::Result<Vec<Option<(usiz
 fn position(name: &str, nodes: &[Endpoint]) -> anyhow::Result<usize> {
     nodes.iter().position(|node| node.name == name).with_context(|| {
         let known: Vec<_> = nodes.iter().map(|node| node.name.as_str()).collect();
-        format!("no node is called \"{name}\"; there are {}", known.join(", "))
+        format!("unknown node \"{name}\"; expected one of {}", known.join(", "))
     })
 }
 

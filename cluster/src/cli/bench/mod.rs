@@ -18,20 +18,19 @@ use crate::cli::out;
 
 #[derive(Debug, Subcommand)]
 pub enum BenchCommand {
-    /// Calls of one kind, as many as will go or at a fixed rate: throughput, response times, longest gap.
+    /// Measure throughput, latency and longest gap for one workload, at saturation or at a fixed rate.
     Load(Box<load::LoadArgs>),
-    /// Calls at fixed rates below and above the capacity: what is still done, and how soon the rest is told to come back.
+    /// Measure goodput and refusal latency at fixed rates below and above capacity.
     Overload(overload::OverloadArgs),
-    /// Every call of sellers and buyers, timed, while processes die or messages are lost; a report with charts. Fails when a
-    /// client saw an error.
+    /// Measure the latency of every API call under crashes and message loss, and write a report with charts.
+    /// Fails if a client sees an error.
     Scenarios(scenarios::ScenariosArgs),
-    /// Two results of `scenarios` or of `load` side by side: ratios, how sure they are, and a verdict for each.
+    /// Compare two results of `scenarios` or `load`: ratios, confidence intervals and verdicts.
     Compare(compare::CompareArgs),
-    /// How long nothing succeeds when the member that matters dies: kill -9 of the customer node whose turn it is, or of the
-    /// product leader.
+    /// Measure failover time after kill -9 of the customer sequencer or the product leader.
     Failover(failover::FailoverArgs),
-    /// Full load on the customer database while one of its nodes is down: memory and disk over time, and how it catches up. Fails
-    /// when they are not bounded, when it does not, or when replicas differ.
+    /// Load the customer database with one node down, tracking memory, disk and catch-up. Fails if usage is
+    /// unbounded, the node does not catch up, or replicas differ.
     Soak(soak::SoakArgs),
 }
 
@@ -48,7 +47,7 @@ pub async fn bench(command: BenchCommand) -> anyhow::Result<ExitCode> {
 
 /// The program of `--against`, by its whole path: a bare name would be looked for elsewhere when it is run.
 fn program(path: &Path) -> anyhow::Result<PathBuf> {
-    anyhow::ensure!(path.is_file(), "{} is no program", path.display());
+    anyhow::ensure!(path.is_file(), "{} is not a program", path.display());
     Ok(std::path::absolute(path)?)
 }
 

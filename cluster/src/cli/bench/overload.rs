@@ -24,29 +24,29 @@ const SESSIONS: usize = 64;
 
 #[derive(Debug, Args)]
 pub struct OverloadArgs {
-    /// Which calls are made, at the buyer frontends.
+    /// The workload sent to the buyer frontends.
     #[arg(long, default_value = "mixed", value_parser = op_that_stands_alone())]
     op: Op,
-    /// How many seconds are measured at each rate, in three parts.
+    /// Measurement time per rate in seconds, split into three rounds.
     #[arg(long, value_name = "S", default_value_t = 6, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     seconds: u64,
     /// The rates, as multiples of the capacity.
     #[arg(long, value_name = "X", value_delimiter = ',', default_values_t = [0.5, 0.8, 1.0, 1.5, 2.0, 3.0], value_parser = multiple)]
     multiples: Vec<f64>,
-    /// The capacity in calls a second [default: measured first, with clients that wait for their answers]
+    /// Capacity in calls per second [default: measured first, in a closed loop]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     capacity: Option<u32>,
-    /// Measure the cluster that runs on this data directory [default: one of its own, on free ports]
+    /// Measure the cluster running on this data directory [default: a temporary cluster on free ports]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Let the callers run on the processors of the cluster, too [default: each has half of them, if there are two at least; with
-    /// --data they are shared]
+    /// Let the load generator share the cluster's CPUs [default: half each, given at least two; shared with
+    /// --data]
     #[arg(long)]
     shared_cores: bool,
-    /// The folder into which a report is written: Markdown, a chart, JSON [default: none]
+    /// Directory for the report: Markdown, a chart, JSON [default: none]
     #[arg(long, value_name = "DIR")]
     report: Option<PathBuf>,
-    /// Also write the result as JSON into this file (- for standard output).
+    /// Also write the result as JSON to this file (- for standard output).
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
 }
@@ -117,7 +117,7 @@ async fn measure(
         None => capacity(&callers, &requests, length, stop).await?,
     };
     if capacity_per_s < 1.0 {
-        bail!("not a single call was done while the capacity was measured");
+        bail!("no call succeeded while measuring capacity");
     }
     let mut tallies = Vec::with_capacity(args.multiples.len());
     for _ in &args.multiples {
@@ -127,7 +127,9 @@ async fn measure(
         for (multiple, tally) in args.multiples.iter().zip(&mut tallies) {
             let part = step(&callers, &requests, multiple * capacity_per_s, length / ROUNDS, stop).await?;
             let done = part.step().goodput_per_s;
-            out::note(&format!("{round}/{ROUNDS}: {multiple} × {capacity_per_s:.0} /s: {done:.0} /s done"));
+            out::note(&format!(
+                "{round}/{ROUNDS}: {multiple} × {capacity_per_s:.0} /s: {done:.0} /s goodput"
+            ));
             tally.take_in(&part);
         }
     }

@@ -12,29 +12,29 @@ use crate::cli::{interrupted, listen, time};
 
 #[derive(Debug, Args)]
 pub struct SoakArgs {
-    /// The customer node that is down; afterwards it is started again, and has to catch up while load goes on.
+    /// The customer node to take down. It is later restarted and must catch up under load.
     #[arg(long, value_name = "NAME", default_value = "customer-3")]
     down: String,
-    /// For how long it is down.
+    /// How long the node stays down.
     #[arg(long, value_name = "TIME", value_parser = time, default_value = "10m")]
     time: Duration,
-    /// Clients that write as fast as they are answered.
+    /// Number of closed-loop writers.
     #[arg(long, value_name = "N", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     clients: u32,
-    /// No more writes a second than these [default: what fits into the answers that databases remember for a day, which
-    /// bounds only runs of ten minutes and more]
+    /// Maximum writes per second [default: what fits in the deduplication table, which only limits runs of
+    /// ten minutes or more]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: Option<u32>,
-    /// How often memory and disk are looked at.
+    /// Sampling interval for memory and disk use.
     #[arg(long, value_name = "TIME", value_parser = time, default_value = "10s")]
     every: Duration,
-    /// Within this time after its start it has to be up to date, take turns and answer calls.
+    /// Time limit for the restarted node to catch up, rejoin the roster and serve calls.
     #[arg(long, value_name = "TIME", value_parser = time, default_value = "5m")]
     back_within: Duration,
-    /// Slots of log that nodes keep for the one that is down [default: as any cluster]
+    /// Log slots retained for the node that is down [default: the cluster default]
     #[arg(long, value_name = "SLOTS", value_parser = clap::value_parser!(u64).range(1..))]
     keep_log: Option<u64>,
-    /// Also write the result as JSON into this file (- for standard output).
+    /// Also write the result as JSON to this file (- for standard output).
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
 }

@@ -22,43 +22,43 @@ const QUICK_CALLS: u32 = 300;
 
 #[derive(Debug, Args)]
 pub struct ScenariosArgs {
-    /// A short form, of less than two minutes: scenarios 1 to 4, 1 and 10 clients, 300 calls each, one run.
+    /// A short run of under two minutes: scenarios 1 to 4, 1 and 10 clients, 300 calls each, one run.
     #[arg(long)]
     quick: bool,
-    /// 1: no failure. 2: a frontend of each kind dies. 3: a product node that does not lead dies. 4: the product leader
-    /// dies. 5: a customer node dies at its turn. 6: two nodes of each database die, leaders among them. 7: messages between
-    /// customer nodes are lost, 1 % and 5 %. [default: all; --quick: 1 2 3 4]
+    /// 1: no failure. 2: a frontend of each kind dies. 3: a product follower dies. 4: the product leader
+    /// dies. 5: the customer sequencer dies. 6: two nodes of each database die, including the leaders. 7:
+    /// messages between customer nodes are lost, 1 % and 5 %. [default: all; --quick: 1 2 3 4]
     #[arg(long, value_name = "NUMBER", num_args = 1.., value_parser = clap::value_parser!(u8).range(1..=7))]
     scenarios: Vec<u8>,
-    /// So many sellers, and as many buyers, at a time [default: 1 10 100]
+    /// Number of concurrent sellers, and of buyers [default: 1 10 100]
     #[arg(long, value_name = "N", num_args = 1.., value_parser = clap::value_parser!(u32).range(1..=1_000))]
     clients: Vec<u32>,
-    /// Runs of each scenario with each number of clients, each on a fresh cluster [default: 10; --quick: 1]
+    /// Runs per scenario and client count, each on a fresh cluster [default: 10; --quick: 1]
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     runs: Option<u32>,
-    /// Calls of each client in each run [default: 1000; --quick: 300]
+    /// Calls per client per run [default: 1000; --quick: 300]
     #[arg(long, value_name = "C", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     calls: Option<u32>,
-    /// What the clients' choices are drawn from.
+    /// Random seed for the workload.
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
-    /// The folder into which the report is written: Markdown, HTML, charts, JSON. One that is there is moved into its subfolder
+    /// Directory for the report: Markdown, HTML, charts, JSON. An existing report moves to the subdirectory
     /// `earlier`.
     #[arg(long, value_name = "DIR", default_value = "report")]
     report: PathBuf,
-    /// Go on with the runs that the report's folder holds, and make only those that are missing: after an interruption, or for
-    /// more scenarios, clients or runs. With none missing the report is written again.
+    /// Keep the runs in the report directory and run only the missing ones: after an interruption, or to add
+    /// scenarios, clients or runs. If none is missing, regenerates the report.
     #[arg(long)]
     resume: bool,
-    /// Make a run again, up to ten times, if the host of this virtual machine gave more than so much of the processors' time to
-    /// others meanwhile (steal time). A run with errors always counts, and the report says how many were discarded.
+    /// Retry a run, up to ten times, if CPU steal time exceeds this. A run with errors always counts, and the
+    /// report says how many were discarded.
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(0..=100))]
     steal_max: Option<u8>,
-    /// Also write the results as JSON into this file (- for standard output).
+    /// Also write the results as JSON to this file (- for standard output).
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Run everything a second time with the `cluster` program of another build, each run right after its twin, and write
-    /// that one's report into the folder's subfolder `against`; `bench compare` tells the differences.
+    /// Interleave each run with one of another build's `agora` or `cluster` program, and write that build's
+    /// report to the subdirectory `against`, for `agora bench compare`.
     #[arg(long, value_name = "PROGRAM")]
     against: Option<PathBuf>,
 }
@@ -108,17 +108,13 @@ impl ScenariosArgs {
         let kept = if self.resume { Series::resume(folder, &terms, settings)? } else { None };
         let series = match kept {
             Some(series) => {
-                out::note(&format!(
-                    "runs that are in {} already: {}",
-                    folder.display(),
-                    series.report.runs.len()
-                ));
+                out::note(&format!("runs already in {}: {}", folder.display(), series.report.runs.len()));
                 series
             }
             None => {
                 if let Some(place) = put_aside(folder)? {
                     out::note(&format!(
-                        "the report that was in {} is in {}",
+                        "moved the previous report from {} to {}",
                         folder.display(),
                         place.display()
                     ));
@@ -144,7 +140,7 @@ pub async fn scenarios(mut args: ScenariosArgs) -> anyhow::Result<ExitCode> {
     drop(sitting);
     let is_interrupted = shutdown.stop.is_cancelled();
     if is_interrupted {
-        out::note("interrupted; everything is stopped again; --resume goes on");
+        out::note("interrupted; all processes stopped; continue with --resume");
     }
     // The runs are safe; what fails now fails after they were told.
     let written = builds.iter().try_for_each(|build| build.series.write_report());

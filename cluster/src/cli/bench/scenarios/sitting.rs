@@ -100,10 +100,10 @@ impl<'a> Sitting<'a> {
                     }
                     Err(_) if is_stopped => {}
                     Err(error) => {
-                        self.line(&format!("{}: left out: {error:#}", name(setting)));
+                        self.line(&format!("{}: skipped: {error:#}", name(setting)));
                         (lost, in_a_row) = (lost + 1, in_a_row + 1);
                         if in_a_row == LOST_IN_A_ROW_MAX {
-                            return Err(error.context(format!("{in_a_row} runs in a row could not be made")));
+                            return Err(error.context(format!("{in_a_row} runs in a row failed")));
                         }
                     }
                 }
@@ -112,10 +112,7 @@ impl<'a> Sitting<'a> {
                 }
             }
         }
-        ensure!(
-            lost == 0,
-            "{lost} of the runs could not be made; the same command with --resume tries them again"
-        );
+        ensure!(lost == 0, "{lost} of the runs failed; retry them with the same command and --resume");
         Ok(())
     }
 
@@ -129,7 +126,7 @@ impl<'a> Sitting<'a> {
                 run.report.discarded = discarded;
                 return Ok(run);
             }
-            self.line(&format!("{}: once more: too much steal time", name(setting)));
+            self.line(&format!("{}: retrying: too much steal time", name(setting)));
             self.bar.set_position(before);
             discarded += 1;
         }
@@ -139,7 +136,7 @@ impl<'a> Sitting<'a> {
     async fn try_twice(&self, setting: &Setting, program: Option<&Path>) -> anyhow::Result<Run> {
         match self.measure(setting, program).await {
             Err(error) if !self.shutdown.stop.is_cancelled() => {
-                self.line(&format!("{}: once more: {error:#}", name(setting)));
+                self.line(&format!("{}: retrying: {error:#}", name(setting)));
                 self.measure(setting, program).await
             }
             ran => ran,
