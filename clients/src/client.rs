@@ -133,8 +133,9 @@ impl<R: Role> Client<R> {
             self.change(request.meant_as(Purpose::Login)).await?;
         self.keep_ticket(username, ticket);
         // Frontends of both kinds open sessions; one of the other kind would be of no use here.
-        let user_id = R::id(buyer_id, seller_id)
-            .ok_or_else(|| Error::BadAnswer(format!("{} is no frontend for {}", self.server(), R::PEOPLE)))?;
+        let user_id = R::id(buyer_id, seller_id).ok_or_else(|| {
+            Error::BadAnswer(format!("{} is not a frontend for {}", self.server(), R::PEOPLE))
+        })?;
         self.set_token(Some(token.clone()));
         Ok(Session { token, user_id, idle_timeout_s })
     }

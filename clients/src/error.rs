@@ -29,7 +29,7 @@ pub enum Error {
     #[error("it is not known whether this was done: {0}")]
     OutcomeUnknown(Failure),
     /// An answer came, but it is none that this client understands.
-    #[error("the server's answer makes no sense: {0}")]
+    #[error("invalid response from the server: {0}")]
     BadAnswer(String),
     /// The client was set up wrongly: no server, or one that is no URL.
     #[error("{0}")]

@@ -13,6 +13,8 @@ use tokio::process::{Child, Command};
 
 const CART: &str = r#"{"lines":[{"item_id":"3-17","name":"Lamp","price":"19.99","quantity":2,"available":5}],
     "total":"39.98","saved_version":4}"#;
+const UNSAVED_CART: &str = r#"{"lines":[{"item_id":"3-17","name":"Lamp","price":"19.99","quantity":2,"available":5}],
+    "total":"39.98","saved_version":0}"#;
 const LOGIN: &str = r#"{"token":"t-9","buyer_id":7,"idle_timeout_s":300}"#;
 /// For calls that must fail, but not before their first answer, though the machine may stand still for seconds.
 const TIMEOUT_S: &str = "4";
@@ -93,7 +95,9 @@ async fn done_is_0_refused_is_1_usage_is_2_unavailable_is_3() {
     let refuses = Server::playing([Step::problem(404, "item_not_found", "there is no item 3-99")]).await;
     let output = home.run("buyer", &refuses.url(), &["item", "3-99"]).await;
     assert_eq!(code(&output), 1);
-    assert!(stderr(&output).contains("there is no item 3-99") && stderr(&output).contains("buyer search"));
+    assert!(
+        stderr(&output).contains("there is no item 3-99") && stderr(&output).contains("agora buyer search")
+    );
 
     for wrong in [
         &["item"][..],
@@ -173,7 +177,7 @@ async fn a_refusal_that_says_nothing_of_an_attempt_without_an_answer_leaves_its_
     let said = stderr(&output);
     assert_eq!(code(&output), 3, "{said}");
     assert!(
-        said.contains("buyer login USERNAME") && said.contains(&format!("--idempotency-key {key}")),
+        said.contains("agora buyer login USERNAME") && said.contains(&format!("--idempotency-key {key}")),
         "{said}"
     );
 
@@ -197,7 +201,7 @@ async fn the_session_is_kept_in_a_file_that_only_its_owner_can_read() {
     assert!(server.seen().iter().all(|seen| seen.authorization.as_deref() == Some("Bearer t-9")));
     assert!(!home.session("buyer").exists());
     let output = home.run("buyer", &server.url(), &["whoami"]).await;
-    assert!(code(&output) == 1 && stderr(&output).contains("buyer login USERNAME"));
+    assert!(code(&output) == 1 && stderr(&output).contains("agora buyer login USERNAME"));
 }
 
 #[tokio::test]
@@ -207,7 +211,7 @@ async fn who_is_not_logged_in_is_told_so_in_the_same_way_by_every_command() {
     let server = Server::playing([Step::problem(401, "missing_token", detail)]).await;
     for command in ["cart", "clear", "logout", "whoami", "purchases"] {
         let output = home.run("buyer", &server.url(), &[command]).await;
-        let said = "error: nobody is logged in here\n  Log in first: buyer login USERNAME\n";
+        let said = "error: not logged in\n  Log in first: agora buyer login USERNAME\n";
         assert_eq!((code(&output), stderr(&output).as_str()), (1, said), "{command}");
         let output = home.run("buyer", &server.url(), &[command, "--json"]).await;
         let error: Value = serde_json::from_str(&stderr(&output)).unwrap();
@@ -450,6 +454,23 @@ async fn the_shell_takes_the_same_commands_and_goes_on_after_a_refusal() {
     assert_eq!(server.seen().len(), 3, "nothing is done after `exit`");
     let history = home.session("buyer").with_file_name("buyer-history");
     assert!(!history.exists(), "what a program wrote is nobody's history");
+}
+
+#[tokio::test]
+async fn add_mentions_no_saved_cart_if_there_is_none() {
+    let server = Server::playing([Step::ok(UNSAVED_CART)]).await;
+    let output = Home::logged_in().await.run("buyer", &server.url(), &["add", "3-17", "2"]).await;
+    assert!(stdout(&output).ends_with("Total 39.98.\n"), "{output:?}");
+}
+
+#[tokio::test]
+async fn the_shell_accepts_a_pasted_program_name() {
+    let home = Home::logged_in().await;
+    for (line, expected) in [("agora buyer cart\n", 0), ("buyer cart\n", 0), ("agora seller cart\n", 2)] {
+        let server = Server::playing([Step::ok(CART)]).await;
+        let output = home.run_with_input("buyer", &server.url(), &["shell"], line).await;
+        assert_eq!(code(&output), expected, "{line}{output:?}");
+    }
 }
 
 #[tokio::test]

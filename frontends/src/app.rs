@@ -187,7 +187,7 @@ impl Context {
             let ours = if self.role == Role::Buyer { "buyer" } else { "seller" };
             return Err(Problem::new(
                 Code::WrongRole,
-                format!("this frontend serves {ours}s, and the session is none of a {ours}"),
+                format!("this frontend serves {ours}s, and the session does not belong to a {ours}"),
             ));
         }
         if session.touch_due {

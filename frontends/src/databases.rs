@@ -28,7 +28,7 @@ impl From<Failure> for Problem {
             Failure::Refused(refusal) => refusal.into(),
             Failure::Call(error) => error.into(),
             Failure::Unexpected(expected) => {
-                tracing::error!(expected, "a database answered with something else");
+                tracing::error!(expected, "unexpected response from a database");
                 Problem::internal()
             }
         }

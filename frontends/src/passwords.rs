@@ -192,7 +192,7 @@ impl Passwords {
         T: Send + 'static,
         F: FnOnce() -> Result<T, HashError> + Send + 'static,
     {
-        let full = || Problem::unavailable("too many are logging in just now; nothing happened");
+        let full = || Problem::unavailable("too many logins in flight; nothing happened");
         let admitted = self.admitted.take(address).ok_or_else(full)?;
         let permits = async {
             let turn = self.turns_of(address).acquire_owned().await?;
@@ -212,7 +212,7 @@ impl Passwords {
                 Err(Problem::internal())
             }
             Err(error) => {
-                tracing::error!(%error, "hashing a password broke off");
+                tracing::error!(%error, "the password hashing task failed");
                 Err(Problem::internal())
             }
         }

@@ -183,7 +183,7 @@ fn read_reply<const N: usize>(
     names: &[&str; N],
 ) -> Result<[String; N], PaymentError> {
     if !reply.is(soap::FINANCIAL_NAMESPACE, name) {
-        return Err(PaymentError::Unknown(format!("a reply that is no {name}")));
+        return Err(PaymentError::Unknown(format!("a reply that is not {name}")));
     }
     let mut parameters =
         soap::read_parameters(reply, names).map_err(|fault| PaymentError::Unknown(fault.text))?;
@@ -194,7 +194,7 @@ fn boolean(text: &str) -> Result<bool, PaymentError> {
     match text {
         "true" | "1" => Ok(true),
         "false" | "0" => Ok(false),
-        _ => Err(PaymentError::Unknown("a truth value that is none".into())),
+        _ => Err(PaymentError::Unknown("an invalid boolean".into())),
     }
 }
 

@@ -92,7 +92,7 @@ impl Problem {
 
     /// `rate_limited`: this caller asks too often; nothing happened.
     pub fn rate_limited(wait: Duration) -> Self {
-        let detail = "these are too many requests of one client; nothing happened";
+        let detail = "too many requests from this client; nothing happened";
         Problem { retry_after: Some(wait), ..Problem::new(Code::RateLimited, detail) }
     }
 
@@ -111,7 +111,7 @@ impl Problem {
 
     /// Something is there, but not for this method.
     pub fn method_not_allowed() -> Self {
-        let detail = "this path does not have this method; the Allow header names those that it has";
+        let detail = "method not allowed for this path; see the Allow header";
         Problem::of_http(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", detail)
     }
 
@@ -127,7 +127,7 @@ impl Problem {
         Problem::of_http(
             status,
             "headers_too_large",
-            "the path, the query or the headers are too long, or the headers too many",
+            "the path, the query or the headers are too long, or there are too many headers",
         )
     }
 
@@ -145,7 +145,7 @@ impl Problem {
 
     /// A defect of this program. The cause goes to the log and not to the caller.
     pub fn internal() -> Self {
-        let detail = "the frontend has a defect; its log tells more, under this answer's X-Request-Id";
+        let detail = "internal error; search the frontend's log for this response's X-Request-Id";
         Problem::of_http(StatusCode::INTERNAL_SERVER_ERROR, "internal_error", detail)
     }
 
@@ -241,7 +241,7 @@ impl From<CallError> for Problem {
             }
             CallError::Overloaded { retry_after } => Problem {
                 retry_after: Some(retry_after),
-                ..Problem::unavailable("the databases have too much under way; nothing happened")
+                ..Problem::unavailable("the databases are overloaded; nothing happened")
             },
             CallError::Unavailable(detail) => {
                 tracing::warn!(detail, "a database is unavailable");

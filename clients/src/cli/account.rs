@@ -52,7 +52,7 @@ pub(super) async fn run<P: Program>(
         AccountCall::Create(account) => {
             let id = client.create_account(&account).await?;
             let human = format!(
-                "Created {role} {} with id {id}. Now log in: {role} login {}",
+                "Created {role} {} with id {id}. Now log in: agora {role} login {}",
                 account.username, account.username
             );
             Shown::new(human, &json!({ format!("{role}_id"): id }))
@@ -62,8 +62,7 @@ pub(super) async fn run<P: Program>(
             let servers = client.servers().map(str::to_owned).collect();
             let remembered = Remembered { username, user_id: session.user_id, token: session.token, servers };
             file.save(&remembered)?;
-            let cart =
-                if role == "buyer" { " The cart is the one that `buyer save` saved last." } else { "" };
+            let cart = if role == "buyer" { " The session starts with your saved cart, if any." } else { "" };
             let human =
                 format!("Logged in as {} ({role} {}).{cart}", remembered.username, remembered.user_id);
             let id = format!("{role}_id");

@@ -34,18 +34,18 @@ pub(super) struct Line<C: Subcommand> {
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = FOR_ALL)]
 pub(super) struct Common {
-    /// Frontends, as in 127.0.0.1:8201, with commas between them or each by itself; calls move on when one fails
+    /// Frontends, as in 127.0.0.1:8201, comma-separated or repeated; calls fail over between them
     #[arg(long = "server", value_name = "URL", value_delimiter = ',', global = true)]
     servers: Vec<String>,
     #[command(flatten)]
     pub per_call: PerCall,
-    /// Where the session is remembered
+    /// Where the session is stored
     #[arg(long, value_name = "FILE", global = true)]
     pub session_file: Option<PathBuf>,
-    /// How long a call may take, with all its repeats
+    /// Deadline for a call, including retries
     #[arg(long, value_name = "SECONDS", default_value_t = 30, global = true, value_parser = clap::value_parser!(u64).range(1..=3600))]
     timeout: u64,
-    /// Show on standard error what is tried where
+    /// Log each attempt to standard error
     #[arg(long, short, global = true)]
     pub verbose: bool,
 }
@@ -102,7 +102,7 @@ pub(super) enum Top<C: Subcommand> {
     Call(C),
     /// An interactive shell: all commands, with history and completion
     ///
-    /// Without a terminal it reads commands from standard input, one a line, carries out all of them, and ends with the exit
+    /// Without a terminal it reads commands from standard input, one per line, runs all of them, and returns the exit
     /// code of the first that failed.
     Shell,
 }
@@ -113,7 +113,7 @@ pub(super) enum InShell<C: Subcommand> {
     Account(Account),
     #[command(flatten)]
     Call(C),
-    /// Leave the shell (Ctrl-D does too); the session goes on
+    /// Leave the shell (Ctrl-D does too); the session stays open
     #[command(visible_alias = "quit")]
     Exit,
 }
@@ -128,7 +128,7 @@ pub(super) enum Account {
         /// The name that others see [default: the username]
         #[arg(long, value_name = "NAME")]
         display_name: Option<String>,
-        /// The password [default: asked for]
+        /// The password [default: prompt]
         #[arg(long, env = "AGORA_PASSWORD", hide_env_values = true)]
         password: Option<String>,
     },
@@ -136,7 +136,7 @@ pub(super) enum Account {
     Login {
         /// As given when the account was created
         username: String,
-        /// The password [default: asked for]
+        /// The password [default: prompt]
         #[arg(long, env = "AGORA_PASSWORD", hide_env_values = true)]
         password: Option<String>,
     },
@@ -146,6 +146,6 @@ pub(super) enum Account {
         #[arg(long)]
         everywhere: bool,
     },
-    /// Show whose session is remembered here; it may have ended meanwhile
+    /// Show the user of the stored session, which may have expired
     Whoami,
 }

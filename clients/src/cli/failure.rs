@@ -30,10 +30,10 @@ pub(super) enum CliError {
     #[error("{0}")]
     Local(String),
     /// The marketplace wants to know who calls, or the command itself does.
-    #[error("nobody is logged in here")]
+    #[error("not logged in")]
     NotLoggedIn,
     /// Standard output takes no more, as on a full disk.
-    #[error("this was done, but the answer can't be written: {0}")]
+    #[error("the call succeeded, but its output can't be written: {0}")]
     NotWritten(std::io::Error),
     #[error("interrupted")]
     Interrupted { key: Option<String> },

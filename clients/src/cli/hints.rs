@@ -15,11 +15,11 @@ pub(super) fn hint(error: &CliError, texts: &Texts) -> Option<String> {
             let hints = [refusal(code, field.as_deref(), name), first_attempt];
             hints.into_iter().flatten().reduce(|first, second| format!("{first}\n  {second}"))
         }
-        CliError::Call(Error::Unavailable(failure)) if failure.code.is_some() => Some(
-            "Nothing was done. Try again in a while; `cluster status` tells what is out of order.".to_owned(),
-        ),
+        CliError::Call(Error::Unavailable(failure)) if failure.code.is_some() => {
+            Some("Nothing was done. Try again later; `agora status` shows what is down.".to_owned())
+        }
         CliError::Call(Error::Unavailable(_)) => Some(format!(
-            "Nothing was done. Is the cluster up (`cluster up`)? Name its {name} frontends with --server or {}.",
+            "Nothing was done. Is the cluster up (`agora up`)? Name its {name} frontends with --server or {}.",
             texts.servers_variable
         )),
         CliError::Call(Error::OutcomeUnknown(_)) | CliError::Interrupted { key: Some(_) } => {
@@ -37,7 +37,7 @@ pub(super) fn hint(error: &CliError, texts: &Texts) -> Option<String> {
 
 fn make_sure(key: &str) -> String {
     format!(
-        "It may or may not have been done. The same command with --idempotency-key {key} makes sure of it, once."
+        "It may or may not have been done. Repeat the command with --idempotency-key {key} to apply it exactly once."
     )
 }
 
@@ -54,40 +54,40 @@ fn as_typed(field: &str) -> String {
 
 fn refusal(code: &str, field: Option<&str>, name: &str) -> Option<String> {
     let text = match code {
-        "missing_token" => format!("Log in first: {name} login USERNAME"),
+        "missing_token" => format!("Log in first: agora {name} login USERNAME"),
         "invalid_session" => format!(
-            "The session has ended (it does after five minutes without a call), or belongs to other servers. \
-             Log in again: {name} login USERNAME"
+            "The session has ended (sessions expire after five idle minutes), or belongs to another \
+             cluster. Log in again: agora {name} login USERNAME"
         ),
-        "bad_credentials" => format!("Check the username and the password. No account yet? {name} create-account USERNAME"),
+        "bad_credentials" => format!("Check the username and the password. No account yet? agora {name} create-account USERNAME"),
         "username_taken" => "Choose another username.".to_owned(),
         "not_found" | "method_not_allowed" => format!(
             "The server has no such call. Is it one of the marketplace's {name} frontends, and of this version? See --server."
         ),
         "item_not_found" => match name {
-            "buyer" => "Look for what is on sale: buyer search".to_owned(),
-            _ => "See what you have on sale: seller items".to_owned(),
+            "buyer" => "See what is on sale: agora buyer search".to_owned(),
+            _ => "See what you have on sale: agora seller items".to_owned(),
         },
-        "not_in_cart" => "See what is in the cart: buyer cart".to_owned(),
-        "cart_empty" => "Put something into it first: buyer add ITEM_ID".to_owned(),
-        "insufficient_stock" if name == "buyer" => "See how many units are on sale: buyer item ITEM_ID".to_owned(),
-        "insufficient_stock" => "See how many units are on sale: seller items".to_owned(),
+        "not_in_cart" => "See what is in the cart: agora buyer cart".to_owned(),
+        "cart_empty" => "Add an item first: agora buyer add ITEM_ID".to_owned(),
+        "insufficient_stock" if name == "buyer" => "See how many units are on sale: agora buyer item ITEM_ID".to_owned(),
+        "insufficient_stock" => "See how many units are on sale: agora seller items".to_owned(),
         "saved_cart_conflict" => {
-            "Another session saved its cart, or bought it. `buyer cart` shows the version that is saved now; `buyer save --expected-version N` \
-             replaces it."
+            "Another session saved its cart, or bought it. `agora buyer cart` shows the current saved \
+             version; `agora buyer save --expected-version N` replaces it."
                 .to_owned()
         }
-        "purchase_conflict" => "Another purchase of this session is under way. See what came of it: buyer purchases".to_owned(),
-        "purchase_failed" => "Nothing was bought, and the cart is as it was. Try again in a while, without --idempotency-key.".to_owned(),
-        "price_changed" => "The cart is as it was. See what it costs now, and buy again: buyer cart".to_owned(),
-        "payment_declined" => "Nothing was bought, and the cart is as it was. Try another card, or again.".to_owned(),
+        "purchase_conflict" => "Another purchase of this session is in flight. Check its outcome: agora buyer purchases".to_owned(),
+        "purchase_failed" => "Nothing was bought, and the cart is unchanged. Try again later, without --idempotency-key.".to_owned(),
+        "price_changed" => "The cart is unchanged. Check the new total, then buy again: agora buyer cart".to_owned(),
+        "payment_declined" => "Nothing was bought, and the cart is unchanged. Try again, or use another card.".to_owned(),
         "wrong_role" => format!(
-            "Is the server one of the marketplace's {name} frontends? See --server. If it is, log in as a {name}: {name} login USERNAME"
+            "Is the server one of the marketplace's {name} frontends? See --server. If it is, log in as a {name}: agora {name} login USERNAME"
         ),
-        "idempotency_key_reused" => "This key belongs to a call with other details: for a purchase, maybe another name or number on the card. Repeat that one \
-             exactly to learn what came of it; for a new call leave --idempotency-key out."
+        "idempotency_key_reused" => "This key was used with different parameters (for a purchase, maybe another name or number on the \
+         card). Repeat that call exactly to get its outcome; for a new call, omit --idempotency-key."
                 .to_owned(),
-        "invalid_field" => format!("Mend {} and try again.", as_typed(field?)),
+        "invalid_field" => format!("Fix {} and try again.", as_typed(field?)),
         _ => return None,
     };
     Some(text)

@@ -10,13 +10,13 @@ const PAGE_OF_ALL: u32 = 100;
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct Paging {
-    /// Most entries to show (1 to 100)
+    /// Page size (1 to 100)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100))]
     limit: Option<u32>,
-    /// Where the last page said that the next one begins
+    /// The cursor printed with the previous page
     #[arg(long, value_name = "CURSOR")]
     cursor: Option<String>,
-    /// All pages, not only one
+    /// Fetch all pages
     #[arg(long)]
     all: bool,
 }
@@ -43,5 +43,5 @@ impl Paging {
 
 /// The line beneath a page that is not the last.
 pub(super) fn more(next: Option<&str>) -> String {
-    next.map(|cursor| format!("\nThere is more: --cursor {cursor}, or --all")).unwrap_or_default()
+    next.map(|cursor| format!("\nMore results: --cursor {cursor}, or --all")).unwrap_or_default()
 }

@@ -29,7 +29,7 @@ pub(super) fn new_secret(given: Option<String>, prompt: &str) -> Result<String, 
     if ask(&format!("{prompt} again"))? == first {
         Ok(first)
     } else {
-        Err(CliError::Local("the two are not the same. Try again.".into()))
+        Err(CliError::Local("the two entries do not match. Try again.".into()))
     }
 }
 
@@ -57,9 +57,9 @@ fn next_line(prompt: &str) -> Result<String, CliError> {
     let mut line = String::new();
     let read = std::io::stdin().lock().read_line(&mut line);
     match read {
-        Ok(0) | Err(_) => {
-            Err(CliError::Local(format!("{prompt} is missing: there is no terminal to ask at. See --help.")))
-        }
+        Ok(0) | Err(_) => Err(CliError::Local(format!(
+            "{prompt} is missing, and there is no terminal to prompt on. See --help."
+        ))),
         Ok(_) => Ok(line.trim_end_matches(['\r', '\n']).to_owned()),
     }
 }
@@ -69,7 +69,7 @@ fn ask(prompt: &str) -> Result<String, CliError> {
     let term = std::env::var("TERM").unwrap_or_default();
     if matches!(term.as_str(), "" | "dumb" | "cons25" | "emacs") {
         return Err(CliError::Local(format!(
-            "this terminal would show what is typed. Give {prompt} as an option; see --help."
+            "this terminal can't hide input. Give {prompt} as an option; see --help."
         )));
     }
     let config = at_terminal().color_mode(ColorMode::Forced).build();
@@ -85,7 +85,7 @@ fn answered(line: rustyline::Result<String>) -> Result<String, CliError> {
     let line = line.map(|line| line.trim_end_matches(['\r', '\n']).to_owned());
     line.map_err(|error| match error {
         ReadlineError::Interrupted | ReadlineError::Eof => CliError::Interrupted { key: None },
-        error => CliError::Local(format!("can't ask at this terminal: {error}")),
+        error => CliError::Local(format!("can't prompt on this terminal: {error}")),
     })
 }
 

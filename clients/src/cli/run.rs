@@ -85,7 +85,7 @@ impl<P: Program> Desk<P> {
         let file = SessionFile::open(common.session_file.clone(), &P::TEXTS)?;
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime =
-            runtime.map_err(|error| CliError::Local(format!("this machine gives us no threads: {error}")))?;
+            runtime.map_err(|error| CliError::Local(format!("can't start the async runtime: {error}")))?;
         let last_frontend = LastFrontend::beside(&file, &P::TEXTS);
         if let Some(url) = last_frontend.url() {
             client.begin_at(&url);
@@ -213,7 +213,7 @@ impl<P: Program> Desk<P> {
 async fn tell_that_it_takes_long() -> Infallible {
     tokio::time::sleep(TAKES_LONG).await;
     if std::io::stderr().is_terminal() {
-        note("no answer yet: trying on until --timeout (--verbose tells what happens)");
+        note("no answer yet: retrying until --timeout (--verbose shows each attempt)");
     }
     std::future::pending().await
 }

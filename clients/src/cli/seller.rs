@@ -13,14 +13,14 @@ use crate::{Cents, ItemId, Seller, SellerClient};
 
 #[derive(Subcommand)]
 pub(super) enum SellerCommand {
-    /// Put an item on sale; one that equals another of yours is added to it
+    /// Put an item on sale; if you already sell an identical item, the units are added to it
     ///
-    /// Two items are equal when their names, categories, keywords (whatever their case and order), conditions and prices are.
+    /// Two items are identical when their names, categories, keywords (whatever their case and order), conditions and prices match.
     #[command(visible_alias = "register")]
     Sell(SellArguments),
-    /// Show your items, those without units too
+    /// Show your items, including sold-out ones
     Items(Paging),
-    /// Change what a unit costs
+    /// Change the unit price
     Price {
         /// The item's id, as in 3-17
         item_id: ItemId,
@@ -49,18 +49,18 @@ pub(super) enum SellerCommand {
 
 #[derive(Args)]
 pub(super) struct SellArguments {
-    /// What it is called (at most 32 characters)
+    /// The item's name (at most 32 characters)
     name: String,
     /// Any number from 0
     #[arg(long, short, value_name = "N")]
     category: u32,
-    /// What it is found by: at most five, of at most eight characters each; may be given several times
+    /// Search keywords: at most five, of at most eight characters each; may be given several times
     #[arg(long = "keyword", short, value_name = "WORD")]
     keywords: Vec<String>,
     /// New or used
     #[arg(long, default_value = "new")]
     condition: Condition,
-    /// What a unit costs, in dollars, as in 12.34
+    /// The unit price, in dollars, as in 12.34
     #[arg(long, short, value_name = "DOLLARS")]
     price: Cents,
     /// How many units
@@ -70,7 +70,7 @@ pub(super) struct SellArguments {
 
 fn delta(text: &str) -> Result<i64, String> {
     match text.parse() {
-        Ok(0) => Err("no units are no change".into()),
+        Ok(0) => Err("the change must not be 0".into()),
         Ok(delta) => Ok(delta),
         Err(_) => Err("a whole number like 5, +5 or -5 is needed".into()),
     }
@@ -80,10 +80,15 @@ impl Program for Seller {
     type Command = SellerCommand;
     const TEXTS: Texts = Texts {
         name: "seller",
-        about: "Put items on sale at the marketplace and look after them",
-        examples: "Examples:\n  seller create-account bert --display-name \"Bert's Lamps\"\n  seller login bert\n  \
-                   seller sell \"Desk lamp\" --category 3 --keyword lamp --keyword desk --price 19.99 --quantity 10\n  \
-                   seller price 3-17 17.50\n  seller units 3-17 -2\n  seller items --all --json\n  seller shell",
+        about: "Put items on sale at the marketplace and manage them",
+        examples: "Examples:\n  \
+                   agora seller create-account bert --display-name \"Bert's Lamps\"\n  \
+                   agora seller login bert\n  \
+                   agora seller sell \"Desk lamp\" --category 3 --keyword lamp --keyword desk --price 19.99 --quantity 10\n  \
+                   agora seller price 3-17 17.50\n  \
+                   agora seller units 3-17 -2\n  \
+                   agora seller items --all --json\n  \
+                   agora seller shell",
         servers_variable: "AGORA_SELLER_SERVERS",
         session_variable: "AGORA_SELLER_SESSION",
         first_port: 8101,
@@ -118,7 +123,7 @@ async fn sell(client: &SellerClient, item: SellArguments) -> Result<Shown, CliEr
     let SellArguments { name, category, keywords, condition, price, quantity } = item;
     let item = NewItem { name, category, keywords, condition, price, quantity };
     let registered = client.register_item(&item).await?;
-    let what = if registered.merged { "Added to your equal item" } else { "On sale as" };
+    let what = if registered.merged { "Added to your identical item" } else { "On sale as" };
     Shown::new(
         format!("{what} {}. Units on sale now: {}.", registered.item_id, registered.quantity),
         &registered,

@@ -13,7 +13,7 @@ pub(super) fn look_up(servers: &[String]) -> Result<(), CliError> {
         let (Some(host), Some(port)) = (url.host_str(), url.port_or_known_default()) else { continue };
         match (host.trim_matches(['[', ']']), port).to_socket_addrs() {
             Ok(_) => return Ok(()),
-            Err(error) => unknown.push(format!("\"{server}\" is no server that can be found: {error}")),
+            Err(error) => unknown.push(format!("can't resolve server \"{server}\": {error}")),
         }
     }
     Err(CliError::Local(unknown.join("; ")))

@@ -75,13 +75,13 @@ impl SessionFile {
         if mode & 0o077 != 0 {
             let path = self.path.display();
             return Err(CliError::Local(format!(
-                "others can read the session file {path}. Take that from them (chmod 600 {path}), or remove it and log in again."
+                "other users can read the session file {path}. Restrict it (chmod 600 {path}), or remove it and log in again."
             )));
         }
         let remembered = serde_json::from_str(&text);
         remembered.map(Some).map_err(|_| {
             CliError::Local(format!(
-                "{} is no session file. Remove it and log in again.",
+                "{} is not a session file. Remove it and log in again.",
                 self.path.display()
             ))
         })
@@ -145,7 +145,7 @@ fn state_directory(texts: &Texts) -> Result<PathBuf, CliError> {
     state.map(|state| state.join("agora")).ok_or_else(|| {
         let variable = texts.session_variable;
         CliError::Local(format!(
-            "there is no HOME to keep the session in. Name a file with --session-file or {variable}."
+            "HOME is not set, so the session can't be stored. Name a file with --session-file or {variable}."
         ))
     })
 }

@@ -169,8 +169,9 @@ fn parse<P: Program>(line: &str, command: &clap::Command, json: bool) -> Result<
         return Err(error.exit_code());
     };
     // Help and hints name commands as they are typed outside.
-    if words.first().is_some_and(|word| word == P::TEXTS.name) {
-        words.remove(0);
+    let role_at = usize::from(words.first().is_some_and(|word| word == "agora"));
+    if words.get(role_at).is_some_and(|word| word == P::TEXTS.name) {
+        words.drain(..=role_at);
     }
     let matches = command.clone().try_get_matches_from(&words);
     let parsed = matches.and_then(|matches| Line::from_arg_matches(&matches));

@@ -52,14 +52,15 @@ pub(crate) fn headers(request: &Request, token: Option<&str>) -> Result<HeaderMa
     let mut headers = HeaderMap::new();
     if let Some(token) = token {
         let value = HeaderValue::from_str(&format!("Bearer {token}"));
-        let mut value = value.map_err(|_| Error::Configuration("the session token is none".into()))?;
+        let mut value = value.map_err(|_| Error::Configuration("the session token is malformed".into()))?;
         value.set_sensitive(true);
         headers.insert(AUTHORIZATION, value);
     }
     if let Some(key) = &request.key {
         let value = HeaderValue::from_bytes(key.as_bytes());
-        let value =
-            value.map_err(|_| Error::Configuration("an idempotency key has no control characters".into()))?;
+        let value = value.map_err(|_| {
+            Error::Configuration("an idempotency key must not contain control characters".into())
+        })?;
         headers.insert(IDEMPOTENCY_KEY, value);
     }
     if request.body.is_some() {
@@ -147,7 +148,7 @@ fn judge(frontend: &str, status: u16, body: Vec<u8>, retry_after: Option<Duratio
 fn unreachable(frontend: &str, error: &reqwest::Error) -> Failed {
     let effect = if error.is_connect() { Effect::None } else { Effect::Perhaps };
     let why = match error {
-        error if error.is_connect() && error.is_timeout() => "does not let us connect in time".into(),
+        error if error.is_connect() && error.is_timeout() => "does not accept the connection in time".into(),
         error if error.is_timeout() => "does not answer in time".into(),
         error => format!("can't be reached: {}", innermost(error)),
     };

@@ -40,7 +40,7 @@ impl Transport {
             .tcp_nodelay(true)
             .user_agent(concat!("agora-clients/", env!("CARGO_PKG_VERSION")))
             .build()
-            .map_err(|error| Error::Configuration(format!("no HTTP client can be made: {error}")))?;
+            .map_err(|error| Error::Configuration(format!("can't create an HTTP client: {error}")))?;
         Ok(Self::over(http, frontends, Arc::new(options)))
     }
 
@@ -158,7 +158,7 @@ impl<'a> Run<'a> {
             stumbles: 0,
             moves: false,
             not_before: None,
-            reason: "there was no time to try".into(),
+            reason: "the deadline passed before the first attempt".into(),
             refusal: None,
         }
     }

@@ -118,7 +118,7 @@ impl Frontends {
 fn base_url(server: &str) -> Result<String, Error> {
     let wrong = |why: &str| {
         Error::Configuration(format!(
-            "\"{server}\" is no server address: {why} (right: http://127.0.0.1:8201)"
+            "\"{server}\" is not a server address: {why} (example: http://127.0.0.1:8201)"
         ))
     };
     let has_port =
@@ -129,7 +129,7 @@ fn base_url(server: &str) -> Result<String, Error> {
     let text = if server.contains("://") { server.to_owned() } else { format!("http://{server}") };
     let url = reqwest::Url::parse(&text).map_err(|error| wrong(&error.to_string()))?;
     if url.scheme() != "http" {
-        return Err(wrong("only http is spoken"));
+        return Err(wrong("only http is supported"));
     }
     if url.host_str().is_none_or(str::is_empty) || url.query().is_some() || url.fragment().is_some() {
         return Err(wrong("it must be a host and a port"));

@@ -54,7 +54,7 @@ impl Request {
     pub fn json(mut self, body: &impl serde::Serialize) -> Result<Self, Error> {
         let bytes = serde_json::to_vec(body);
         self.body =
-            Some(bytes.map_err(|error| Error::Configuration(format!("this can't be sent: {error}")))?);
+            Some(bytes.map_err(|error| Error::Configuration(format!("can't encode the request: {error}")))?);
         Ok(self)
     }
 }

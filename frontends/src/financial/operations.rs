@@ -55,7 +55,7 @@ impl Operation {
                 let mut parameters = read_parameters(element, &["transaction_id"])?;
                 Ok(Operation::Void { transaction_id: transaction_id(&mut parameters)? })
             }
-            _ => Err(Fault::client("there is no such operation: there are AuthorizePayment and VoidPayment")),
+            _ => Err(Fault::client("there is no such operation: use AuthorizePayment or VoidPayment")),
         }
     }
 }

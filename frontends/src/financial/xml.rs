@@ -79,7 +79,7 @@ pub(crate) fn parse(document: &[u8]) -> Result<Element, XmlError> {
                 None => {}
                 Some(Ok(name))
                     if name.eq_ignore_ascii_case(b"utf-8") || name.eq_ignore_ascii_case(b"us-ascii") => {}
-                Some(_) => return refuse("the only encoding taken is UTF-8"),
+                Some(_) => return refuse("the only supported encoding is UTF-8"),
             },
             Event::DocType(_) => return refuse("a document type is not allowed in SOAP"),
             Event::PI(_) => return refuse("processing instructions are not allowed in SOAP"),
@@ -99,7 +99,7 @@ fn resolve(reference: &BytesRef<'_>) -> Result<String, XmlError> {
     let name = reference.decode().map_err(|error| XmlError(error.to_string()))?;
     match resolve_xml_entity(&name) {
         Some(text) => Ok(text.to_owned()),
-        None => refuse("an entity that XML does not define itself"),
+        None => refuse("an entity that is not predefined in XML"),
     }
 }
 
@@ -131,7 +131,7 @@ impl Tree {
         };
         let name = String::from_utf8_lossy(start.local_name().as_ref()).into_owned();
         if name.is_empty() || name.contains(['<', '&', '"', '\'', '=']) {
-            return refuse("an element with a name that is none");
+            return refuse("an invalid element name");
         }
         let attributes = attributes(start)?;
         self.open.push(Element { namespace, name, attributes, ..Element::default() });
@@ -139,7 +139,7 @@ impl Tree {
     }
 
     fn close(&mut self) -> Result<(), XmlError> {
-        let Some(element) = self.open.pop() else { return refuse("an end without a start") };
+        let Some(element) = self.open.pop() else { return refuse("an end tag without a start tag") };
         match self.open.last_mut() {
             Some(parent) => parent.children.push(element),
             None => self.root = Some(element),
@@ -178,7 +178,7 @@ fn attributes(start: &BytesStart<'_>) -> Result<Vec<(String, String)>, XmlError>
         if attribute.key.as_namespace_binding().is_some_and(|binding| binding != PrefixDeclaration::Default)
             && attribute.value.is_empty()
         {
-            return refuse("a namespace prefix that stands for nothing");
+            return refuse("a namespace prefix bound to an empty name");
         }
         let value = attribute.unescape_value().map_err(|error| XmlError(error.to_string()))?;
         attributes.push((String::from_utf8_lossy(attribute.key.as_ref()).into_owned(), value.into_owned()));

@@ -77,7 +77,7 @@ impl Finisher {
                     Ok(true) => {}
                     Ok(false) => break,
                     Err(failure) => {
-                        tracing::debug!(?chore, %failure, "can't look for what was left");
+                        tracing::debug!(?chore, %failure, "can't scan for unfinished purchases");
                         break;
                     }
                 }

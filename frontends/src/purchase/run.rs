@@ -93,7 +93,7 @@ async fn forward(context: &Context, order: &Order, steps: &Steps, purchase: &cus
         }
         Authorized::Unclear => {
             let detail =
-                "the financial service gives no decision now; nothing was bought, and nothing stays charged";
+                "the financial service is unavailable; nothing was bought, and nothing stays charged";
             return Way::Back(Refusal::new(Code::Unavailable, detail), Charge::Possible);
         }
     };
@@ -114,12 +114,12 @@ fn price_changed(expected: Cents, total: Cents) -> Refusal {
 }
 
 fn ran_out() -> Refusal {
-    let detail = "the purchase took too long, and its hold on the stock ran out; nothing was bought";
+    let detail = "the purchase took too long, and its stock reservation expired; nothing was bought";
     Refusal::new(Code::Unavailable, detail)
 }
 
 fn out_of_order(failure: &Failure) -> Refusal {
-    tracing::warn!(%failure, "a purchase turns back");
+    tracing::warn!(%failure, "rolling back a purchase");
     let detail = "the product database can't be reached now; nothing was bought, and nothing stays charged";
     Refusal::new(Code::Unavailable, detail)
 }

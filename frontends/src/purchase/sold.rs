@@ -37,7 +37,7 @@ pub async fn round(app: &Arc<App>) -> Result<bool, Failure> {
     let count = over.purchase_ids.len();
     let command = product::command::Body::ForgetSold(ForgetSold { purchase_ids: over.purchase_ids });
     databases.change_product(deadline, None, command).await?;
-    tracing::debug!(count, "sold reservations were forgotten");
+    tracing::debug!(count, "removed sold reservations");
     // Where only some were over, the rest needs time.
     Ok(count == PURCHASES_AT_ONCE as usize)
 }

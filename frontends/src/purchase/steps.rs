@@ -99,7 +99,7 @@ impl Steps {
         let mut tries = Tries::until(deadline);
         let authorized = loop {
             if Instant::now() >= deadline {
-                tracing::warn!(purchase = transaction_id, "it is too late to ask for a payment");
+                tracing::warn!(purchase = transaction_id, "the payment deadline has passed");
                 break Authorized::Unclear;
             }
             match self.app.payments.authorize(&payment).await {
@@ -239,7 +239,7 @@ impl Tries {
             tracing::warn!(%error, "giving up on the financial service");
             return false;
         }
-        tracing::debug!(%error, "asking the financial service again");
+        tracing::debug!(%error, "retrying the call to the financial service");
         tokio::time::sleep(self.pause.mul_f64(rand::random_range(0.5..1.0))).await;
         self.pause = (self.pause * 2).min(PAUSES.1);
         true

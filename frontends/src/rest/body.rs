@@ -105,7 +105,7 @@ async fn collect(body: Body) -> Result<Bytes, Problem> {
     let mut collected = BytesMut::new();
     let mut length = 0;
     while let Some(chunk) = stream.next().await {
-        let chunk = chunk.map_err(|_| Problem::malformed("the body broke off"))?;
+        let chunk = chunk.map_err(|_| Problem::malformed("the body is incomplete"))?;
         length += chunk.len();
         if length <= BODY_BYTES {
             collected.extend_from_slice(&chunk);
@@ -164,7 +164,7 @@ impl Fields {
     /// # Errors
     /// `invalid_field`: missing, no text, too short or too long, or with control characters.
     pub fn text(&mut self, name: &str, chars: std::ops::RangeInclusive<usize>) -> Result<String, Problem> {
-        let Value::String(text) = self.take(name)? else { return Err(self.wrong(name, "must be a text")) };
+        let Value::String(text) = self.take(name)? else { return Err(self.wrong(name, "must be a string")) };
         let count = text.chars().count();
         if !chars.contains(&count) {
             let must = format!("must have {} to {} characters, not {count}", chars.start(), chars.end());
@@ -223,7 +223,7 @@ impl Fields {
     /// # Errors
     /// `invalid_field`: it is there and no such text.
     pub fn optional_amount(&mut self, name: &str) -> Result<Option<Cents>, Problem> {
-        self.optional_text(name, |text| text.parse().ok(), "must be a text like \"12.34\"")
+        self.optional_text(name, |text| text.parse().ok(), "must be a string like \"12.34\"")
     }
 
     /// A text that may be left out, or be null, and what it means.
@@ -261,7 +261,7 @@ impl Fields {
     /// # Errors
     /// `invalid_field`: missing, no such text, nothing, or too much.
     pub fn price(&mut self, name: &str, most: Cents) -> Result<Cents, Problem> {
-        let must = || format!("must be a text like \"12.34\", more than \"0\" and at most \"{most}\"");
+        let must = || format!("must be a string like \"12.34\", more than \"0\" and at most \"{most}\"");
         let value = self.take(name)?;
         let price = value.as_str().and_then(|text| text.parse().ok());
         price.filter(|price| (Cents(1)..=most).contains(price)).ok_or_else(|| self.wrong(name, must()))
@@ -274,7 +274,7 @@ impl Fields {
     pub fn item_id(&mut self, name: &str) -> Result<ItemId, Problem> {
         let value = self.take(name)?;
         let id = value.as_str().and_then(|text| text.parse().ok());
-        id.ok_or_else(|| self.wrong(name, "must be a text like \"3-17\""))
+        id.ok_or_else(|| self.wrong(name, "must be a string like \"3-17\""))
     }
 
     /// A list of texts of so many Unicode characters each, of which something can be seen.
@@ -288,7 +288,7 @@ impl Fields {
         chars: std::ops::RangeInclusive<usize>,
     ) -> Result<Vec<String>, Problem> {
         let must = format!(
-            "must be a list of at most {most} texts of {} to {} characters each, none of them blank",
+            "must be a list of at most {most} strings of {} to {} characters each, none of them blank",
             chars.start(),
             chars.end()
         );

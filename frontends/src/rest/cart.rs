@@ -30,7 +30,7 @@ const NO_LONGER: &str = "(no longer available)";
 pub struct Cart {
     /// In order of item id.
     pub lines: Vec<CartLine>,
-    /// At the prices of now, without what is off sale.
+    /// At current prices, excluding items that are off sale.
     #[schema(example = "24.68")]
     pub total: String,
     /// The version of the saved cart; 0: it was never saved.
@@ -132,10 +132,10 @@ pub async fn add(
 #[utoipa::path(delete, path = "/v1/cart/items/{item_id}", operation_id = "remove_from_cart", tag = "cart",
     security(("session" = [])), params(
     ("item_id" = String, Path, example = "3-17"),
-    ("quantity" = Option<u32>, Query, description = "How many; all, if it is left out", minimum = 1),
+    ("quantity" = Option<u32>, Query, description = "Units to remove; all if omitted", minimum = 1),
 ), responses(
     (status = 200, description = "The cart", body = Cart),
-    (status = 409, description = "`not_in_cart`: so many are not in it", body = ProblemBody),
+    (status = 409, description = "`not_in_cart`: the cart has fewer units than that", body = ProblemBody),
 ))]
 pub async fn remove(
     context: Context,

@@ -36,7 +36,7 @@ pub struct NewItem {
     name: String,
     #[schema(maximum = 2_147_483_647)]
     category: u32,
-    /// What it is found by: at most five, of at most eight characters each. Neither case nor order tells items apart.
+    /// Search keywords: at most five, of at most eight characters each. Neither case nor order tells items apart.
     #[schema(max_items = 5, value_type = Vec<Keyword>)]
     keywords: Vec<String>,
     #[schema(value_type = String, pattern = "^(new|used)$")]
@@ -79,12 +79,12 @@ pub struct UnitsChange {
     delta: i64,
 }
 
-/// Put an item on sale. One that equals an own one in name, category, keywords, condition and price is added to that one;
+/// Put an item on sale. One that equals one of yours in name, category, keywords, condition and price is added to that one;
 /// keywords are equal whatever their case and order.
 #[utoipa::path(post, path = "/v1/items", operation_id = "register_item", tag = "items",
     security(("session" = [])), request_body = NewItem, responses(
     (status = 201, description = "It is on sale", body = ItemUnits),
-    (status = 200, description = "It was added to an equal item", body = ItemUnits),
+    (status = 200, description = "The units were added to an identical item", body = ItemUnits),
 ))]
 pub async fn register(
     context: Context,
@@ -121,11 +121,11 @@ pub async fn register(
     Ok((status, Json(ItemUnits::new(registered.id, registered.quantity))))
 }
 
-/// List the own items, those without units too, in the order of their ids.
+/// List your items, including sold-out ones, in the order of their ids.
 #[utoipa::path(get, path = "/v1/items", operation_id = "list_items", tag = "items", security(("session" = [])), params(
-    ("limit" = Option<u32>, Query, description = "At most so many, 1 to 100", maximum = 100, minimum = 1),
-    ("cursor" = Option<String>, Query, description = "The last page's `next_cursor`"),
-), responses((status = 200, description = "A page of them", body = ItemPage)))]
+    ("limit" = Option<u32>, Query, description = "Page size, 1 to 100", maximum = 100, minimum = 1),
+    ("cursor" = Option<String>, Query, description = "The previous page's `next_cursor`"),
+), responses((status = 200, description = "One page of results", body = ItemPage)))]
 pub async fn list(context: Context, caller: Caller, query: RawQuery) -> Result<Json<ItemPage>, Problem> {
     let mut query = query.read()?;
     let limit = query.limit()?;
@@ -142,12 +142,11 @@ pub async fn list(context: Context, caller: Caller, query: RawQuery) -> Result<J
 
 fn item_of(text: &str) -> Result<ItemId, Problem> {
     let (category, number) = cursor::decode(Listing::OwnItems, b"", text)?;
-    let category =
-        u32::try_from(category).map_err(|_| Problem::field("cursor", "the cursor leads nowhere"))?;
+    let category = u32::try_from(category).map_err(|_| Problem::field("cursor", "invalid cursor"))?;
     Ok(ItemId { category, number })
 }
 
-/// Change the price of an own item.
+/// Change the price of one of your items.
 #[utoipa::path(patch, path = "/v1/items/{item_id}", tag = "items", security(("session" = [])), request_body = NewPrice,
     params(("item_id" = String, Path, example = "3-17")), responses(
     (status = 200, description = "The item with its new price", body = Item),
@@ -178,7 +177,7 @@ pub async fn change_price(
     Ok(Json(expected!(product::Item, changed)?.into()))
 }
 
-/// Add units to an own item, or take some away.
+/// Add units to one of your items, or take some away.
 #[utoipa::path(post, path = "/v1/items/{item_id}/units", tag = "items", security(("session" = [])),
     request_body = UnitsChange, params(("item_id" = String, Path, example = "3-17")), responses(
     (status = 200, description = "Units on sale now", body = ItemUnits),
@@ -208,7 +207,7 @@ pub async fn update_units(
     Ok(Json(ItemUnits::new(updated.id, updated.quantity)))
 }
 
-/// Take an own item off sale.
+/// Take one of your items off sale.
 #[utoipa::path(delete, path = "/v1/items/{item_id}", operation_id = "remove_item", tag = "items", security(("session" = [])),
     params(("item_id" = String, Path, example = "3-17")), responses(
     (status = 204, description = "It is off sale"),

@@ -59,7 +59,8 @@ impl<S: Send + Sync> FromRequestParts<S> for IdempotencyKey {
         let key = read(&parts.headers)?;
         match Purpose::of_key(&key.key) {
             Some(meant) if Some(meant) != purpose(parts) => {
-                let detail = format!("a key that begins with {} is for that operation alone", meant.prefix());
+                let detail =
+                    format!("a key that begins with {} is reserved for that operation", meant.prefix());
                 Err(Problem::new(Code::IdempotencyKeyReused, detail))
             }
             _ => Ok(key),

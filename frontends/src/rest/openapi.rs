@@ -53,8 +53,9 @@ fn add_idempotency_key(operation: &mut Operation) {
         .parameter_in(ParameterIn::Header)
         .required(Required::False)
         .description(Some(
-            "Any text. Repeats with the same key take effect once. Remembered for 24 hours. One that begins with \
-             `agora.login.`, `agora.logout.` or `agora.feedback.` serves for that operation alone, which is quicker with it.",
+            "Any string. Retries with the same key take effect once. Kept for 24 hours. A key that begins \
+             with `agora.login.`, `agora.logout.` or `agora.feedback.` is valid only for that operation, \
+             and makes it faster.",
         ))
         .schema(Some(text));
     operation.parameters.get_or_insert_default().push(header.build());
@@ -74,7 +75,7 @@ fn add_problems(operation: &mut Operation) {
         }
     }
     let any = ResponseBuilder::new()
-        .description("Why it was not done: see `code`. 429 and 503 say in Retry-After when to come back.")
+        .description("The request failed: see `code`. 429 and 503 carry a Retry-After header.")
         .content("application/problem+json", problem());
     responses.insert("default".into(), any.build().into());
 }

@@ -29,7 +29,7 @@ use crate::rest::token::Token;
 )]
 pub struct Payment {
     card: PaymentCard,
-    /// Buy only if all of it costs this, as the cart's `total` has told it. Left out: whatever it costs.
+    /// Buy only if the cart's `total` is still this amount. If omitted, any total is accepted.
     #[schema(example = "24.68")]
     expected_total: Option<String>,
 }
@@ -145,9 +145,9 @@ fn rfc3339(ms: u64) -> String {
     security(("session" = [])), request_body = Payment,
     responses(
     (status = 201, description = "It is bought, and paid for", body = PurchaseMade),
-    (status = 402, description = "`payment_declined`: nothing was bought, the cart is as it was", body = ProblemBody),
-    (status = 409, description = "`cart_empty`, `insufficient_stock`, `purchase_conflict`, `purchase_failed`; `price_changed`: \
-        it does not cost the `expected_total`, and `detail` tells what it costs", body = ProblemBody),
+    (status = 402, description = "`payment_declined`: nothing was bought, the cart is unchanged", body = ProblemBody),
+    (status = 409, description = "`cart_empty`, `insufficient_stock`, `purchase_conflict`, `purchase_failed`; `price_changed`: the \
+     total differs from `expected_total`, and `detail` gives the current total", body = ProblemBody),
 ))]
 pub async fn make(
     context: Context,
@@ -165,7 +165,7 @@ pub async fn make(
         context.afresh().caller(token, request).await?;
     let context = context.patient();
     let Some(till) = context.tills.take(context.address) else {
-        return Err(Problem::unavailable("too many purchases are under way; nothing happened"));
+        return Err(Problem::unavailable("too many purchases in flight; nothing happened"));
     };
     let order = Order { caller, key, card, expired, expected_total };
     // A task of its own: a client that hangs up must not leave a purchase half done, nor its place before it is done.
@@ -175,18 +175,18 @@ pub async fn make(
         made
     });
     let purchase = purchase.await.map_err(|error| {
-        tracing::error!(%error, "a purchase broke off");
+        tracing::error!(%error, "a purchase task failed");
         Problem::outcome_unknown()
     })?;
     Ok((StatusCode::CREATED, Json(purchase?.into())))
 }
 
-/// List the own purchases, the newest first.
+/// List your purchases, newest first.
 #[utoipa::path(get, path = "/v1/purchases", operation_id = "list_purchases", tag = "purchases",
     security(("session" = [])), params(
-    ("limit" = Option<u32>, Query, description = "At most so many, 1 to 100", maximum = 100, minimum = 1),
-    ("cursor" = Option<String>, Query, description = "The last page's `next_cursor`"),
-), responses((status = 200, description = "A page of them", body = PurchasePage)))]
+    ("limit" = Option<u32>, Query, description = "Page size, 1 to 100", maximum = 100, minimum = 1),
+    ("cursor" = Option<String>, Query, description = "The previous page's `next_cursor`"),
+), responses((status = 200, description = "One page of results", body = PurchasePage)))]
 pub async fn list(context: Context, token: Token, query: RawQuery) -> Result<Json<PurchasePage>, Problem> {
     let page = async {
         let mut query = query.read()?;

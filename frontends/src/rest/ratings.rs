@@ -21,15 +21,15 @@ pub struct Rating {
     seller_id: u64,
     /// What the seller is called.
     display_name: String,
-    /// Standing votes up, over all of the seller's items.
+    /// Current votes up, over all of the seller's items.
     thumbs_up: u64,
-    /// Standing votes down.
+    /// Current votes down.
     thumbs_down: u64,
     /// Units that the seller has sold.
     items_sold: u64,
 }
 
-/// Show the own rating.
+/// Show your own rating.
 #[utoipa::path(get, path = "/v1/rating", operation_id = "get_own_rating", tag = "ratings", security(("session" = [])),
     responses((status = 200, description = "The rating", body = Rating)))]
 pub async fn own(context: Context, caller: Caller, _: NoQuery) -> Result<Json<Rating>, Problem> {

@@ -30,7 +30,7 @@ pub struct SavedCart {
 #[utoipa::path(put, path = "/v1/saved-cart", operation_id = "save_cart", tag = "cart", security(("session" = [])),
     request_body = Option<SavedCartExpected>, responses(
     (status = 200, description = "It is saved", body = SavedCart),
-    (status = 409, description = "`saved_cart_conflict`: look at the cart, and to overwrite what was saved, say its `saved_version`", body = ProblemBody),
+    (status = 409, description = "`saved_cart_conflict`: to overwrite the saved cart, fetch the cart and send its `saved_version`", body = ProblemBody),
 ))]
 pub async fn save(
     context: Context,

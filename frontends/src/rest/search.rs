@@ -18,11 +18,11 @@ use crate::rest::token::Token;
 /// Search for items on sale: those of the category that have any of the keywords, those with the most first, then the newest.
 #[utoipa::path(get, path = "/v1/items", operation_id = "search_items", tag = "search", security(("session" = [])), params(
     ("category" = Option<u32>, Query, description = "Only in this category", maximum = 2_147_483_647),
-    ("keyword" = Option<Vec<Keyword>>, Query, description = "Up to five, of any case; none: every item of the category",
+    ("keyword" = Option<Vec<Keyword>>, Query, description = "Up to five, case-insensitive; if omitted, every item of the category matches",
         max_items = 5),
-    ("limit" = Option<u32>, Query, description = "At most so many, 1 to 100", maximum = 100, minimum = 1),
-    ("cursor" = Option<String>, Query, description = "The last page's `next_cursor`"),
-), responses((status = 200, description = "A page of them", body = ItemPage)))]
+    ("limit" = Option<u32>, Query, description = "Page size, 1 to 100", maximum = 100, minimum = 1),
+    ("cursor" = Option<String>, Query, description = "The previous page's `next_cursor`"),
+), responses((status = 200, description = "One page of results", body = ItemPage)))]
 pub async fn search(context: Context, token: Token, query: RawQuery) -> Result<Json<ItemPage>, Problem> {
     let (_, page) = context.user_and(&token, find(&context, &query)).await?;
     Ok(Json(page))
@@ -65,7 +65,7 @@ fn asked_for(category: Option<u32>, keywords: &[String]) -> Vec<u8> {
 
 fn position(asked_for: &[u8], text: &str) -> Result<SearchCursor, Problem> {
     let (matched, created) = cursor::decode(Listing::Search, asked_for, text)?;
-    let matched = u32::try_from(matched).map_err(|_| Problem::field("cursor", "the cursor leads nowhere"))?;
+    let matched = u32::try_from(matched).map_err(|_| Problem::field("cursor", "invalid cursor"))?;
     Ok(SearchCursor { matched, created })
 }
 

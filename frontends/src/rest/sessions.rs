@@ -160,7 +160,7 @@ pub async fn close_session(
     close(context, token, query.and(arrived(body)?).and(key), false).await
 }
 
-/// Log out everywhere: ends all sessions of this user, as whoever has lost a device or a token wants to.
+/// Log out everywhere: ends all sessions of this user, for example after losing a device or a token.
 #[utoipa::path(delete, path = "/v1/sessions", tag = "sessions", security(("session" = [])), responses(
     (status = 204, description = "This session has ended, and so have all others of this user in this role"),
 ))]

@@ -33,7 +33,7 @@ pub struct Item {
     pub name: String,
     /// The category that it was registered in.
     pub category: u32,
-    /// What it is found by.
+    /// Search keywords.
     pub keywords: Vec<String>,
     /// `new` or `used`.
     #[schema(example = "new")]

@@ -58,7 +58,7 @@ pub struct Door<S> {
 impl<S> Door<S> {
     /// A door of this frontend. Beyond a few requests at a time, others are served on the crowd's runtime.
     pub fn new(app: Arc<App>, inside: S, crowd: Handle) -> Self {
-        let full = Problem::unavailable("this frontend has too much under way; nothing happened");
+        let full = Problem::unavailable("this frontend is overloaded; nothing happened");
         Door {
             app,
             full: Refusal::new(StatusCode::SERVICE_UNAVAILABLE, full),
@@ -160,8 +160,8 @@ where
         Ok(answer) => answer,
         // It ended in the middle of it: with the runtime, or by a defect.
         Err(error) => {
-            tracing::error!(%error, "a request broke off");
-            Ok(unanswered(changes_nothing, "this was cut off"))
+            tracing::error!(%error, "a request task failed");
+            Ok(unanswered(changes_nothing, "the request was interrupted"))
         }
     }
 }
@@ -172,7 +172,7 @@ pub async fn in_time(request: Request, next: Next) -> Response {
     let changes_nothing = request.method().is_safe();
     match tokio::time::timeout_at((at + REQUEST_TIME + GRACE).into(), next.run(request)).await {
         Ok(response) => response,
-        Err(_) => unanswered(changes_nothing, "this took too long"),
+        Err(_) => unanswered(changes_nothing, "the request took too long"),
     }
 }
 

@@ -19,7 +19,7 @@ pub fn instead_of(written: &[u8]) -> Option<Bytes> {
     }
     let problem = match written.get(9..12) {
         Some(b"431") => Problem::headers_too_large(),
-        Some(b"400") => Problem::malformed("this is no HTTP request that can be understood"),
+        Some(b"400") => Problem::malformed("malformed HTTP request"),
         _ => return None,
     };
     Some(problem.on_the_wire())

@@ -28,12 +28,12 @@ pub fn collect() -> anyhow::Result<Arc<PrometheusHandle>> {
         let builder = PrometheusBuilder::new().set_buckets(&BUCKETS).ok()?;
         let handle = Arc::new(builder.install_recorder().ok()?);
         metrics::describe_counter!(REQUESTS, "Requests by method, route and status");
-        metrics::describe_histogram!(SECONDS, metrics::Unit::Seconds, "Time to answer by method and route");
+        metrics::describe_histogram!(SECONDS, metrics::Unit::Seconds, "Request latency by method and route");
         Some(handle)
     };
     let handle = COLLECTED.get_or_init(start).clone();
     let handle =
-        handle.ok_or_else(|| anyhow::anyhow!("something else in this process collects metrics already"))?;
+        handle.ok_or_else(|| anyhow::anyhow!("a metrics recorder is already installed in this process"))?;
     let kept = Arc::downgrade(&handle);
     tokio::spawn(async move {
         while let Some(handle) = kept.upgrade() {

@@ -26,13 +26,13 @@ const PATIENCE: Patience = Patience { idle: Duration::from_secs(120), request: D
 /// How long requests that are under way may take once the frontend is to stop.
 const DRAIN: Duration = Duration::from_secs(4);
 
-/// A frontend of an Agora cluster: serves buyers, or sellers, over REST. It keeps nothing, so there can be any number.
+/// A frontend of an Agora cluster: serves buyers, or sellers, over REST. It is stateless, so any number can run.
 ///
-/// The description of its routes is at /openapi.json; /healthz says whether it works, /readyz whether the databases answer it.
+/// /openapi.json describes the API; /healthz reports liveness, and /readyz whether the databases are reachable.
 #[derive(Debug, Parser)]
 #[command(version)]
 pub struct Arguments {
-    /// Which frontend of the cluster file this is.
+    /// The frontend's name in the cluster file.
     #[arg(long)]
     name: String,
     /// The cluster file.
@@ -80,11 +80,11 @@ async fn serve(
     };
     tokio::select! {
         () = connections.serve(service, &stop) => {}
-        () = drained => tracing::warn!("some requests were still under way"),
+        () = drained => tracing::warn!("stopping with requests still in flight"),
     }
     app.purchases.close();
     if tokio::time::timeout(DRAIN, app.purchases.wait()).await.is_err() {
-        tracing::warn!(left = app.purchases.len(), "some purchases were left for others to finish");
+        tracing::warn!(left = app.purchases.len(), "leaving unfinished purchases to other frontends");
     }
     tracing::info!("stopped");
     Ok(())

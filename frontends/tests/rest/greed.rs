@@ -52,7 +52,7 @@ async fn idle_connections_of_one_client_leave_room_also_where_few_files_may_be_o
     cluster.kill("buyer-1");
     cluster.run_with_open_files("buyer-1", 60, 200);
     cluster.wait_for(&format!("{}/readyz", cluster.buyers[0]));
-    assert!(cluster.logged("buyer-1").contains("fewer connections than wanted"));
+    assert!(cluster.logged("buyer-1").contains("connection limit reduced"));
     let buyer = User::buyer(&cluster).await;
     buyer.api.get("/cart").await.ok(200);
     let _idle: Vec<_> =

@@ -11,7 +11,7 @@ use crate::model::{Cart, SavedCart};
 pub(super) fn show(cart: &Cart) -> Result<Shown, CliError> {
     use Column::{Left, Right};
     if cart.lines.is_empty() {
-        return Shown::new(format!("The cart is empty. {}", version(cart.saved_version)), cart);
+        return Shown::new(format!("The cart is empty.{}", version(cart.saved_version)), cart);
     }
     let columns = [Left("item"), Left("name"), Right("price"), Right("quantity"), Right("on sale")];
     let rows = cart.lines.iter().map(|line| {
@@ -23,7 +23,7 @@ pub(super) fn show(cart: &Cart) -> Result<Shown, CliError> {
             line.available.to_string(),
         ]
     });
-    let human = format!("{}\nTotal {}. {}", table(&columns, rows), cart.total, version(cart.saved_version));
+    let human = format!("{}\nTotal {}.{}", table(&columns, rows), cart.total, version(cart.saved_version));
     Shown::new(human, cart)
 }
 
@@ -44,6 +44,7 @@ pub(super) fn cleared((): ()) -> Result<Shown, CliError> {
     Shown::new("The cart and the saved cart are empty.", &json!({}))
 }
 
+/// A sentence to append about the saved cart, if there is one.
 fn version(saved: u64) -> String {
-    if saved == 0 { "It was never saved.".to_owned() } else { format!("The saved cart has version {saved}.") }
+    if saved == 0 { String::new() } else { format!(" The saved cart has version {saved}.") }
 }

@@ -22,7 +22,7 @@ pub(in crate::cli) enum BuyerCommand {
         /// The item's id, as in 3-17
         item_id: ItemId,
     },
-    /// Show the cart, at the prices and stock of now
+    /// Show the cart, with current prices and stock
     Cart,
     /// Put units of an item into the cart
     Add {
@@ -48,9 +48,9 @@ pub(in crate::cli) enum BuyerCommand {
     },
     /// Empty the cart and the saved cart
     Clear,
-    /// Buy all that is in the cart
+    /// Buy everything in the cart
     Buy(purchases::PaymentArguments),
-    /// Show what was bought, newest first
+    /// List purchases, newest first
     Purchases(super::paging::Paging),
     /// Give an item a thumbs-up or a thumbs-down; it replaces an earlier one
     Feedback {
@@ -71,9 +71,15 @@ impl Program for Buyer {
     const TEXTS: Texts = Texts {
         name: "buyer",
         about: "Search, fill a cart and buy at the marketplace",
-        examples: "Examples:\n  buyer create-account ada --display-name \"Ada Example\"\n  buyer login ada\n  \
-                   buyer search lamp desk --category 3\n  buyer add 3-17 2\n  buyer cart\n  buyer buy --card-name \"Ada Example\" \
-                   --expiry 12/2031\n  buyer purchases --json\n  buyer shell",
+        examples: "Examples:\n  \
+                   agora buyer create-account ada --display-name \"Ada Example\"\n  \
+                   agora buyer login ada\n  \
+                   agora buyer search lamp desk --category 3\n  \
+                   agora buyer add 3-17 2\n  \
+                   agora buyer cart\n  \
+                   agora buyer buy --card-name \"Ada Example\" --expiry 12/2031\n  \
+                   agora buyer purchases --json\n  \
+                   agora buyer shell",
         servers_variable: "AGORA_BUYER_SERVERS",
         session_variable: "AGORA_BUYER_SESSION",
         first_port: 8201,

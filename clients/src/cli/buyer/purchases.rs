@@ -20,19 +20,19 @@ const FOR: &str = "-for-";
 /// shell's history.
 #[derive(Args)]
 pub(in crate::cli) struct PaymentArguments {
-    /// The name on the card [default: asked for]
+    /// The name on the card [default: prompt]
     #[arg(long, value_name = "NAME", env = "AGORA_CARD_NAME", hide_env_values = true)]
     card_name: Option<String>,
-    /// 13 to 19 digits [default: asked for]
+    /// 13 to 19 digits [default: prompt]
     #[arg(long, value_name = "DIGITS", env = "AGORA_CARD_NUMBER", hide_env_values = true)]
     card_number: Option<String>,
-    /// The month in which it expires [default: asked for]
+    /// The expiry month [default: prompt]
     #[arg(long, value_name = "MM/YYYY", env = "AGORA_CARD_EXPIRY", hide_env_values = true)]
     expiry: Option<String>,
-    /// 3 or 4 digits [default: asked for]
+    /// 3 or 4 digits [default: prompt]
     #[arg(long, value_name = "DIGITS", env = "AGORA_CARD_SECURITY_CODE", hide_env_values = true)]
     security_code: Option<String>,
-    /// Buy only if this is what all of it costs [default: the total that is shown before the card is asked for]
+    /// Buy only if the total is this amount [default: the total shown before the card prompt]
     #[arg(long, value_name = "DOLLARS")]
     pub(super) expected_total: Option<Cents>,
 }
@@ -68,7 +68,8 @@ impl PaymentArguments {
     }
 
     pub(super) fn card(self) -> Result<Card, CliError> {
-        let missing = || CliError::Local("the card is not complete; see `buyer buy --help`".into());
+        let missing =
+            || CliError::Local("the card details are incomplete; see `agora buyer buy --help`".into());
         Ok(Card {
             // Nobody sees a blank at an end, and a repeat has to name the same card.
             name: self.card_name.ok_or_else(missing)?.trim().to_owned(),
@@ -94,8 +95,8 @@ pub(super) async fn list(client: &BuyerClient, paging: &Paging) -> Result<Shown,
     };
     let (purchases, next) = paging.fetch(fetch).await?;
     let human = match purchases.is_empty() {
-        true => "Nothing was bought yet.".to_owned(),
-        false => format!("{}\nUnits bought in all: {items_purchased}", history(&purchases)),
+        true => "No purchases yet.".to_owned(),
+        false => format!("{}\nTotal units bought: {items_purchased}", history(&purchases)),
     };
     let json = json!({ "purchases": purchases, "next_cursor": next, "items_purchased": items_purchased });
     Shown::new(human + &more(next.as_deref()), &json)

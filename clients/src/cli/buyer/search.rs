@@ -11,7 +11,7 @@ use crate::model::Search;
 
 #[derive(Args)]
 pub(in crate::cli) struct SearchArguments {
-    /// An item is found if any of these is one of its keywords: at most 5, of at most 8 characters [default: every item of the
+    /// Match items with any of these keywords: at most 5, of at most 8 characters [default: every item of the
     /// category]
     keywords: Vec<String>,
     /// Only in this category
