@@ -21,6 +21,7 @@ mod rest;
 mod server;
 
 pub use financial::financial_main;
+pub use financial::ledger::dump as ledger_dump;
 
 /// A buyer frontend, until it is told to stop.
 pub fn buyer_main(args: Vec<OsString>) -> ExitCode {

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use agora_frontends::financial::{Decisions, serve};
+use agora_frontends::ledger_dump::{self, State};
 use agora_frontends::payment::{Authorization, Card, Payment, PaymentClient, PaymentError, PaymentTimeouts};
 use agora_proto::Cents;
 use reqwest::StatusCode;
@@ -14,6 +15,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+
+use crate::cluster::{Cluster, Shape};
 
 const ALL: Decisions = Decisions { approval_rate: 1.0, seed: 1 };
 const NONE: Decisions = Decisions { approval_rate: 0.0, seed: 1 };
@@ -30,9 +33,10 @@ struct Service {
 
 impl Service {
     async fn start(data: &Path, decisions: Decisions) -> Service {
-        // sled lets go of a ledger that was closed on a thread of its own, a moment later.
-        if let Ok(ledger) = std::fs::File::open(data.join("db")) {
-            ledger.lock().unwrap();
+        // A child that another test forks shares this process's file locks until it execs.
+        for lock in [data, &data.join("ledger/lock")].into_iter().flat_map(std::fs::File::open) {
+            lock.lock().unwrap();
+            lock.unlock().unwrap();
         }
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -272,5 +276,51 @@ async fn a_stock_soap_client_needs_only_the_description() {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/soap/zeep_client.py");
     let output = tokio::process::Command::new(&python).arg(script).arg(service.url()).output().await.unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    service.stop().await;
+}
+
+#[tokio::test]
+async fn a_ledger_corrupted_after_kill_9_is_refused_and_a_snapshot_restores_it() {
+    let cluster = Cluster::start(Shape { frontends: 1, ..Shape::SMALL });
+    let (url, data) =
+        (format!("http://{}", cluster.file.financial.address), cluster.file.data_of("financial"));
+    let client = || PaymentClient::new(url.clone(), PATIENT).unwrap();
+    let kept = authorize(&client(), "kept", 700).await.unwrap();
+    let voided = authorize(&client(), "voided", 50).await.unwrap();
+    client().void("voided").await.unwrap();
+    let body = reqwest::get(format!("{url}/ledger/snapshot")).await.unwrap().bytes().await.unwrap();
+    let entries = ledger_dump::read(&body[..]).map(Result::unwrap);
+    assert_eq!(
+        entries
+            .map(|it| (it.transaction_id, it.amount_cents, it.state, it.authorization_id))
+            .collect::<Vec<_>>(),
+        [
+            ("kept".into(), 700, State::Approved, Some(kept.authorization_id.clone())),
+            ("voided".into(), 50, State::Voided, Some(voided.authorization_id)),
+        ]
+    );
+
+    cluster.kill("financial");
+    let segment = data.join("ledger/log/0000000000000001.log");
+    let mut bytes = std::fs::read(&segment).unwrap();
+    let void = memchr::memmem::rfind(&bytes, b"voided").unwrap();
+    bytes[void] ^= 1;
+    std::fs::write(segment, bytes).unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let stop = CancellationToken::new();
+    stop.cancel();
+    let error = serve(listener, data.clone(), ALL, stop).await.unwrap_err().to_string();
+    assert!(error.contains("corrupt") && error.contains("0000000000000001"), "{error}");
+
+    let mut target = cluster.file.clone();
+    assert!(ledger_dump::restore(&target, &body[..]).is_err(), "it holds data");
+    target.data.push("restored");
+    let error = ledger_dump::restore(&target, &body[..body.len() - 8]).unwrap_err();
+    assert!(error.to_string().contains("truncated") && !target.data_of("financial").exists(), "{error}");
+    ledger_dump::restore(&target, &body[..]).unwrap();
+    let service = Service::start(&target.data_of("financial"), ALL).await;
+    assert_eq!(service.books().await["charged"], serde_json::json!({ "count": 1, "cents": 700 }));
+    assert_eq!(authorize(&service.client(), "kept", 700).await, Ok(kept));
+    assert!(!authorize(&service.client(), "voided", 50).await.unwrap().approved);
     service.stop().await;
 }

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::decision::Decisions;
-use super::ledger::{Decision, Ledger, LedgerError, Totals};
+use super::ledger::{Decision, Ledger, LedgerError, Snapshot, Totals};
 use super::operations::AuthorizePayment;
 
 /// Most jobs that wait; more are turned away at once.
@@ -37,6 +37,7 @@ enum Job {
     Void(String, oneshot::Sender<Result<(), LedgerError>>),
     /// Do what came before, and end.
     Stop,
+    Fail(LedgerError),
 }
 
 /// The thread that keeps the ledger.
@@ -51,7 +52,7 @@ pub(crate) struct Clerk {
 
 /// How things stood at the last fsync.
 struct Durable {
-    totals: Totals,
+    snapshot: Snapshot,
     syncs: u64,
 }
 
@@ -61,7 +62,7 @@ impl Clerk {
     pub(crate) fn start(path: &Path, decisions: Decisions) -> Result<(Clerk, Thread), LedgerError> {
         let ledger = Ledger::open(path, decisions)?;
         let (jobs, waiting) = mpsc::channel(WAITING_MAX);
-        let durable = Arc::new(Mutex::new(Durable { totals: ledger.totals(), syncs: 0 }));
+        let durable = Arc::new(Mutex::new(Durable { snapshot: ledger.snapshot(), syncs: 0 }));
         let clerk = Clerk { jobs, durable: Arc::clone(&durable) };
         let thread =
             std::thread::Builder::new().name("ledger".into()).spawn(move || keep(ledger, waiting, &durable));
@@ -94,7 +95,17 @@ impl Clerk {
 
     /// The books, as of what is durable.
     pub(crate) fn totals(&self) -> Totals {
-        self.durable.lock().totals
+        self.durable.lock().snapshot.totals
+    }
+
+    /// Everything acknowledged so far, and only what is durable. Does not wait for the disk.
+    pub(crate) fn snapshot(&self) -> Snapshot {
+        self.durable.lock().snapshot.clone()
+    }
+
+    /// Stops the service because a reader found the ledger corrupt.
+    pub(crate) async fn fail(&self, error: LedgerError) {
+        drop(self.jobs.send(Job::Fail(error)).await);
     }
 
     /// How often jobs have waited for the disk.
@@ -137,13 +148,13 @@ fn keep(
         let answers = answers?;
         ledger.sync()?;
         syncs += 1;
-        *durable.lock() = Durable { totals: ledger.totals(), syncs };
+        *durable.lock() = Durable { snapshot: ledger.snapshot(), syncs };
         answers.into_iter().for_each(|answer| answer());
         if stop {
             break;
         }
     }
-    Ok(())
+    ledger.close()
 }
 
 /// Does a job, and returns what gives its answer; an error is the disk's.
@@ -161,6 +172,7 @@ fn carry_out(ledger: &mut Ledger, job: Job) -> Result<Answer, LedgerError> {
     match job {
         Job::Authorize(payment, answer) => later(answer, ledger.authorize(&payment)),
         Job::Void(transaction_id, answer) => later(answer, ledger.void(&transaction_id)),
+        Job::Fail(error) => Err(error),
         Job::Stop => Ok(Box::new(|| ())),
     }
 }

@@ -4,9 +4,10 @@
 
 mod clerk;
 mod decision;
-mod ledger;
+pub(crate) mod ledger;
 mod operations;
 mod service;
+mod snapshots;
 pub(crate) mod soap;
 mod wsdl;
 pub(crate) mod xml;

@@ -101,6 +101,12 @@ fn text(name: &str, value: &str, most: usize) -> Result<(), Fault> {
     Ok(())
 }
 
+/// The only part of a card number that may influence stored data. A hash of the whole number can be brute-forced, and
+/// shortening the hash does not help once the card is used twice.
+pub(crate) fn last_four(card_number: &str) -> &[u8] {
+    &card_number.as_bytes()[card_number.len().saturating_sub(4)..]
+}
+
 fn digits(value: &str, least: usize, most: usize) -> bool {
     (least..=most).contains(&value.len()) && value.bytes().all(|byte| byte.is_ascii_digit())
 }

@@ -13,8 +13,9 @@ use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::timeout::TimeoutLayer;
 
 use super::clerk::{Clerk, ClerkError};
-use super::ledger::LedgerError;
+use super::ledger::{LedgerError, TRANSACTIONS_MAX, dump};
 use super::operations::Operation;
+use super::snapshots;
 use super::soap::{self, CONTENT_TYPE, Fault, MESSAGE_BYTES_MAX};
 use super::wsdl::wsdl;
 use crate::crash;
@@ -34,6 +35,7 @@ pub(crate) fn router(clerk: Clerk) -> Router {
         .route("/healthz", get(health))
         .route("/metrics", get(metrics))
         .route("/ledger", get(books))
+        .route(dump::PATH, snapshots::route())
         .fallback(async || (StatusCode::NOT_FOUND, "There is nothing here. SOAP 1.1 envelopes go to /\n"))
         .method_not_allowed_fallback(async || (StatusCode::METHOD_NOT_ALLOWED, HINT))
         .layer(DefaultBodyLimit::max(MESSAGE_BYTES_MAX))
@@ -54,7 +56,13 @@ async fn describe(RawQuery(query): RawQuery, headers: HeaderMap) -> Response {
 
 /// In Prometheus' text format.
 async fn metrics(State(clerk): State<Clerk>) -> String {
-    format!("# TYPE agora_financial_syncs_total counter\nagora_financial_syncs_total {}\n", clerk.syncs())
+    format!(
+        "# TYPE agora_financial_syncs_total counter\nagora_financial_syncs_total {}\n\
+         # TYPE agora_financial_transactions gauge\nagora_financial_transactions {}\n\
+         # TYPE agora_financial_transactions_limit gauge\nagora_financial_transactions_limit {TRANSACTIONS_MAX}\n",
+        clerk.syncs(),
+        clerk.totals().transactions()
+    )
 }
 
 fn is_host(host: &str) -> bool {
