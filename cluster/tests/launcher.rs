@@ -206,7 +206,7 @@ fn nodes_that_have_changed_places_in_the_file_do_not_start_and_say_so() {
     refused(&["up", "--config", write(&file, directory.path()).to_str().unwrap()], &data);
     for node in ["customer-1", "customer-2", "product-1", "product-2"] {
         let log = std::fs::read_to_string(data.join(format!("logs/{node}.log"))).unwrap();
-        assert!(log.contains("nodes must stay in the order"), "{node}: {log}");
+        assert!(log.contains("nodes must stay in their original order"), "{node}: {log}");
     }
     file.customer.swap(0, 1);
     file.product.swap(0, 1);

@@ -552,6 +552,9 @@ mod tests {
         assert!(apart.contains("not the same 1 changes"), "{apart}");
         std::fs::write(data.path().join("cluster.toml"), "cluster =").unwrap();
         let damaged = with_remembered_changes(first).unwrap_err().to_string();
-        assert!(damaged.contains("cluster.toml is not right"), "{damaged}");
+        assert!(
+            damaged.contains("can't parse the cluster file") && damaged.contains("cluster.toml: "),
+            "{damaged}"
+        );
     }
 }
