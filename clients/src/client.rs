@@ -5,10 +5,11 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_proto::Purpose;
+use agora_proto::{Purpose, SessionPool};
 use parking_lot::Mutex;
 use reqwest::Method;
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 
 use crate::error::Error;
 use crate::model::{AccountCreated, Credentials, NewAccount, OpenedSession, Problem, Rating, Session};
@@ -30,6 +31,13 @@ struct Ticket {
     text: String,
 }
 
+/// Lets a command line extend the keys that a client makes, and print the current one when interrupted.
+#[derive(Default)]
+pub(crate) struct KeyWatch {
+    pub suffix: String,
+    pub current: Mutex<Option<String>>,
+}
+
 /// Somebody at the marketplace. Clones share the session.
 #[derive(Clone)]
 pub struct Client<R: Role> {
@@ -37,6 +45,8 @@ pub struct Client<R: Role> {
     token: Arc<Mutex<Option<Arc<str>>>>,
     ticket: Arc<Mutex<Option<Ticket>>>,
     key: Option<String>,
+    sessions: SessionPool,
+    watch: Option<Arc<KeyWatch>>,
     deadline: Option<Duration>,
     role: PhantomData<fn() -> R>,
 }
@@ -60,18 +70,36 @@ impl<R: Role> Client<R> {
     /// Another one, not logged in, who shares connections and what is known of the frontends' health.
     #[must_use]
     pub fn sibling(&self) -> Self {
-        Client { deadline: self.deadline, ..Self::over(self.transport.sibling()) }
+        Client {
+            deadline: self.deadline,
+            sessions: self.sessions.clone(),
+            ..Self::over(self.transport.sibling())
+        }
     }
 
     fn over(transport: Transport) -> Self {
-        let (token, ticket) = Default::default();
-        Client { transport, token, ticket, key: None, deadline: None, role: PhantomData }
+        let (token, ticket, sessions) = Default::default();
+        Client {
+            transport,
+            token,
+            ticket,
+            key: None,
+            sessions,
+            watch: None,
+            deadline: None,
+            role: PhantomData,
+        }
     }
 
     /// The same one, whose next change goes under this idempotency key instead of a fresh one. Make one for each call.
     #[must_use]
     pub fn with_key(&self, key: impl Into<String>) -> Self {
         Client { key: Some(key.into()), ..self.clone() }
+    }
+
+    /// The same one, making its keys from these client sessions.
+    pub(crate) fn with_sessions(&self, sessions: SessionPool, watch: Arc<KeyWatch>) -> Self {
+        Client { sessions, watch: Some(watch), ..self.clone() }
     }
 
     /// The same one, whose calls have this deadline.
@@ -152,7 +180,7 @@ impl<R: Role> Client<R> {
     /// `invalid_session`, or see [`Error`].
     pub async fn logout(&self) -> Result<(), Error> {
         let request = Request::change(Method::DELETE, "/session").meant_as(Purpose::Logout);
-        let answer = self.send(self.keyed(request)).await?;
+        let answer = self.send_keyed(request).await?;
         // A repeat finds the session ended by the attempt whose answer was lost.
         if !(answer.repeated.is_some() && answer.status == 401) {
             accept(answer)?;
@@ -181,7 +209,7 @@ impl<R: Role> Client<R> {
 
     /// A call that changes nothing.
     pub(crate) async fn read<T: DeserializeOwned>(&self, request: Request) -> Result<T, Error> {
-        parse(accept(self.send(request).await?)?)
+        parse(accept(self.send(&request).await?)?)
     }
 
     /// A call that changes something and answers with a body.
@@ -191,19 +219,43 @@ impl<R: Role> Client<R> {
 
     /// The same, for those who look at the status too.
     pub(crate) async fn change_answer(&self, request: Request) -> Result<Answer, Error> {
-        accept(self.send(self.keyed(request)).await?)
+        accept(self.send_keyed(request).await?)
     }
 
-    fn keyed(&self, mut request: Request) -> Request {
-        let fresh = || format!("{}{}", request.purpose.map_or("", Purpose::prefix), uuid::Uuid::new_v4());
-        request.key = Some(self.key.clone().unwrap_or_else(fresh));
-        request
+    async fn send_keyed(&self, mut request: Request) -> Result<Answer, Error> {
+        if self.key.is_some() {
+            return self.send(&Request { key: self.key.clone(), ..request }).await;
+        }
+        let (began, call) = (Instant::now(), self.sessions.begin());
+        self.set_key(&mut request, &call.sequence().new_key());
+        let answer = self.send(&request).await?;
+        // An error that gives the caller the key leaves the call unacknowledged, so that it can be retried.
+        if answer.repeated.is_some() && answer.status >= 300 {
+            return Ok(answer);
+        }
+        if answer.status != 422 || Problem::read(&answer.body).code != "idempotency_key_expired" {
+            call.acknowledge();
+            return Ok(answer);
+        }
+        // This machine's clock is far off, and no attempt was applied. A plain key needs no clock.
+        self.set_key(&mut request, &uuid::Uuid::new_v4().to_string());
+        let left = self.deadline.unwrap_or(self.transport.deadline()).saturating_sub(began.elapsed());
+        Box::pin(self.with_deadline(left).send(&request)).await
     }
 
-    async fn send(&self, request: Request) -> Result<Answer, Error> {
+    fn set_key(&self, request: &mut Request, unique: &str) {
+        let mut key = format!("{}{unique}", request.purpose.map_or("", Purpose::prefix));
+        if let Some(watch) = &self.watch {
+            key.push_str(&watch.suffix);
+            *watch.current.lock() = Some(key.clone());
+        }
+        request.key = Some(key);
+    }
+
+    async fn send(&self, request: &Request) -> Result<Answer, Error> {
         let token = self.token.lock().clone();
         let deadline = self.deadline.unwrap_or(self.transport.deadline());
-        self.transport.call(&request, token.as_deref(), deadline).await
+        self.transport.call(request, token.as_deref(), deadline).await
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::UNIX_EPOCH;
 
 use agora_process::Role;
 use agora_proto::database::StatusReply;
@@ -125,6 +126,18 @@ pub struct ProcessStatus {
     pub syncs: Option<u64>,
     /// The checksum of the node's whole state, if it was asked for.
     pub checksum: Option<String>,
+    /// The cluster version in force at this node.
+    pub cluster_version: Option<u32>,
+    /// The members that keep it below the newest one that this node implements.
+    pub version_held_by: Option<Vec<String>>,
+    /// Memory taken by idempotency keys that callers chose.
+    pub dedup_bytes: Option<u64>,
+    /// The limit of that.
+    pub dedup_budget_bytes: Option<u64>,
+    /// Client sessions on record.
+    pub client_sessions: Option<u64>,
+    /// The node's wall clock minus that of the machine that asked, less the reply's latency.
+    pub clock_skew_ms: Option<i64>,
 }
 
 impl ProcessStatus {
@@ -160,6 +173,12 @@ impl ProcessStatus {
             disk_bytes: None,
             syncs: None,
             checksum: None,
+            cluster_version: None,
+            version_held_by: None,
+            dedup_bytes: None,
+            dedup_budget_bytes: None,
+            client_sessions: None,
+            clock_skew_ms: None,
         }
     }
 
@@ -179,6 +198,15 @@ impl ProcessStatus {
         self.disk_bytes = Some(reply.disk_bytes);
         self.syncs = Some(reply.syncs);
         self.checksum = said(reply.checksum);
+        if let Some(system) = reply.system {
+            let here = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+            self.clock_skew_ms = Some(system.clock_ms.wrapping_sub(here).cast_signed());
+            self.cluster_version = Some(system.cluster_version);
+            self.version_held_by = Some(system.version_held_by);
+            self.dedup_bytes = Some(system.dedup_bytes);
+            self.dedup_budget_bytes = Some(system.dedup_budget_bytes);
+            self.client_sessions = Some(system.client_sessions);
+        }
         match reply.group {
             Some(Group::Raft(raft)) => {
                 self.term = Some(raft.term);

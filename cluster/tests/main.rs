@@ -2,12 +2,16 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may fail")]
 
 mod bench;
+mod clocks;
 mod common;
+mod dedup;
 mod demo;
 mod examples;
 mod launcher;
+mod market;
 mod members;
 mod moving;
 mod signals;
 #[path = "common/tool.rs"]
 mod tool;
+mod upgrade;

@@ -7,7 +7,8 @@ use std::time::Duration;
 use agora_customer::CustomerDb;
 use agora_group::broadcast::{self, Bounds, BroadcastOptions, LinkFaults};
 use agora_group::raft::{self, RaftOptions, Roster};
-use agora_group::{GroupHandle, MachineKind};
+use agora_group::{GroupHandle, MachineKind, Reporter};
+use agora_machine::CLUSTER_VERSION;
 use agora_process::{ClusterFile, Endpoint};
 use agora_product::ProductDb;
 use agora_storage::Directory;
@@ -31,7 +32,12 @@ pub(crate) async fn start(
 ) -> anyhow::Result<(GroupHandle, Running)> {
     let (cluster, calls_max) = (file.cluster.clone(), file.admission.node_calls);
     let members = members(kind, file);
-    match kind {
+    let reporter = Reporter {
+        member: me as u64,
+        max_version: file.log.max_cluster_version.map_or(CLUSTER_VERSION, |max| max.min(CLUSTER_VERSION)),
+        dedup_budget_bytes: u64::from(file.admission.dedup_mebibytes) << 20,
+    };
+    let (group, running) = match kind {
         Kind::Customer => {
             let (faults, bounds, members) = (faults(file), bounds(file), members.into_values().collect());
             let moves = moves(file);
@@ -40,15 +46,17 @@ pub(crate) async fn start(
             let start = move || broadcast::start(MachineKind::of::<CustomerDb>(), options);
             let (group, service, running) = tokio::task::spawn_blocking(start).await??;
             service.add_to(routes);
-            Ok((group, Running::Broadcast(running)))
+            (group, Running::Broadcast(running))
         }
         Kind::Product => {
             let options = RaftOptions { cluster, me, members, directory, calls_max };
             let (group, service, running) = raft::start(MachineKind::of::<ProductDb>(), options).await?;
             routes.add_service(service);
-            Ok((group, Running::Raft(Box::new(running))))
+            (group, Running::Raft(Box::new(running)))
         }
-    }
+    };
+    tokio::spawn(reporter.run(group.clone()));
+    Ok((group, running))
 }
 
 /// The group's members by the cluster file: those of the customer group by their index, those of the product group by their

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agora_process::{ClusterFile, Endpoint};
-use agora_proto::common::{Code, Idempotency, Role};
+use agora_proto::common::{Code, Role};
 use agora_proto::customer::{self, GetSession, TouchSession, command, query, response};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use tokio_util::task::TaskTracker;
 
-use crate::databases::{Databases, Failure, expected};
+use crate::databases::{Databases, Failure, Keyed, expected};
 use crate::passwords::Passwords;
 use crate::payment::{PaymentClient, PaymentTimeouts};
 use crate::problem::Problem;
@@ -278,16 +278,15 @@ impl Context {
     pub async fn act(
         &self,
         caller: &Caller,
-        idempotency: Idempotency,
+        keyed: Keyed,
         body: command::Body,
     ) -> Result<response::Body, Failure> {
         let command = customer::Command {
-            idempotency: Some(idempotency),
             session: caller.token.hash(),
             body: Some(body),
             ..customer::Command::default()
         };
-        let done = self.databases.command_customer(self.deadline, &command).await;
+        let done = self.databases.command_customer(self.deadline, &keyed, command).await;
         if matches!(&done, Err(Failure::Refused(refusal)) if refusal.code() == Code::InvalidSession) {
             self.sessions.forget(&caller.token);
         }

@@ -2,8 +2,9 @@
 
 use std::time::Instant;
 
-use agora_db_client::{CallError, Customer, Database, Product};
+use agora_db_client::{CallError, Customer, Database, Product, Schema};
 use agora_proto::common::{Idempotency, Refusal};
+use agora_proto::system::Header;
 use agora_proto::{customer, product};
 
 use crate::problem::Problem;
@@ -35,6 +36,32 @@ impl From<Failure> for Problem {
     }
 }
 
+/// How a database deduplicates a command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Keyed {
+    /// The hashes of its key and of the request.
+    pub hashes: Idempotency,
+    /// Whose record it is, and the caller's client session if the key names one.
+    pub header: Header,
+    /// Whether the caller has the key, and may retry. If not, a session of this frontend serves.
+    pub is_given: bool,
+}
+
+impl Keyed {
+    async fn execute<S: Schema>(
+        &self,
+        database: &Database<S>,
+        command: &S::Command,
+        deadline: Instant,
+    ) -> Result<S::Response, CallError> {
+        if self.is_given {
+            database.execute_with(command, self.header, deadline).await
+        } else {
+            database.execute_once(command, self.header.owner, deadline).await
+        }
+    }
+}
+
 /// Both databases, for one request: every call ends at its deadline, and at once when a database has too much under way, so
 /// that the caller is told to come back.
 #[derive(Clone)]
@@ -59,11 +86,14 @@ impl Databases {
     pub async fn change_customer(
         &self,
         deadline: Instant,
-        idempotency: Option<Idempotency>,
+        keyed: Option<Keyed>,
         body: customer::command::Body,
     ) -> Result<customer::response::Body, Failure> {
-        let command = customer::Command { idempotency, body: Some(body), ..customer::Command::default() };
-        self.command_customer(deadline, &command).await
+        let command = customer::Command { body: Some(body), ..customer::Command::default() };
+        match keyed {
+            Some(keyed) => self.command_customer(deadline, &keyed, command).await,
+            None => customer_body(self.customer.execute(&command, deadline).await?),
+        }
     }
 
     /// The same by a command that says more than what to change.
@@ -73,9 +103,11 @@ impl Databases {
     pub async fn command_customer(
         &self,
         deadline: Instant,
-        command: &customer::Command,
+        keyed: &Keyed,
+        command: customer::Command,
     ) -> Result<customer::response::Body, Failure> {
-        customer_body(self.customer.execute(command, deadline).await?)
+        let command = customer::Command { idempotency: Some(keyed.hashes.clone()), ..command };
+        customer_body(keyed.execute(&self.customer, &command, deadline).await?)
     }
 
     /// Asks the customer database.
@@ -97,11 +129,15 @@ impl Databases {
     pub async fn change_product(
         &self,
         deadline: Instant,
-        idempotency: Option<Idempotency>,
+        keyed: Option<Keyed>,
         body: product::command::Body,
     ) -> Result<product::response::Body, Failure> {
+        let idempotency = keyed.as_ref().map(|keyed| keyed.hashes.clone());
         let command = product::Command { idempotency, body: Some(body) };
-        product_body(self.product.execute(&command, deadline).await?)
+        product_body(match keyed {
+            Some(keyed) => keyed.execute(&self.product, &command, deadline).await?,
+            None => self.product.execute(&command, deadline).await?,
+        })
     }
 
     /// Asks the product database.

@@ -195,7 +195,9 @@ impl Problem {
 fn status_of(code: Code) -> StatusCode {
     match code {
         Code::MalformedRequest => StatusCode::BAD_REQUEST,
-        Code::InvalidField | Code::IdempotencyKeyReused => StatusCode::UNPROCESSABLE_ENTITY,
+        Code::InvalidField | Code::IdempotencyKeyReused | Code::IdempotencyKeyExpired => {
+            StatusCode::UNPROCESSABLE_ENTITY
+        }
         Code::BadCredentials | Code::MissingToken | Code::InvalidSession => StatusCode::UNAUTHORIZED,
         Code::WrongRole | Code::NotOwner => StatusCode::FORBIDDEN,
         Code::ItemNotFound | Code::SellerNotFound | Code::PurchaseNotFound => StatusCode::NOT_FOUND,

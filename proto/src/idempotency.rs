@@ -2,7 +2,7 @@
 
 use sha2::{Digest, Sha256};
 
-use crate::common::Idempotency;
+use crate::common::{Idempotency, Role};
 
 /// Length of an idempotency key's hash and of a fingerprint, in bytes.
 pub const IDEMPOTENCY_HASH_BYTES: usize = 32;
@@ -15,6 +15,13 @@ pub fn key_hash(parts: &[&[u8]]) -> [u8; IDEMPOTENCY_HASH_BYTES] {
         hash.update(part);
     }
     hash.finalize().into()
+}
+
+impl Role {
+    /// A user as the [owner](crate::system::Header::owner) of deduplication records.
+    pub fn owner(self, user_id: u64) -> u64 {
+        user_id << 2 | self as u64
+    }
 }
 
 impl Idempotency {

@@ -10,7 +10,7 @@ use unicode_normalization::UnicodeNormalization;
 // Other tables would make another state of the same log.
 const _: () = assert!(
     matches!((caseless::UNICODE_VERSION, unicode_normalization::UNICODE_VERSION), ((16, 0, 0), (18, 0, 0))),
-    "another version of Unicode: raise RULES of the product database, and name the version here"
+    "another version of Unicode: keep the old folding for older cluster versions, and name the version here"
 );
 
 /// The form that all keywords have that are the same as this one; copied only if it has to be.

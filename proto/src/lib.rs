@@ -39,6 +39,13 @@ pub mod raft {
     tonic::include_proto!("agora.v1.raft");
 }
 
+/// Client sessions and control entries, which both databases share.
+pub mod system {
+    #![allow(missing_docs, clippy::doc_markdown)]
+    tonic::include_proto!("agora.v1.system");
+}
+
+mod client_session;
 mod code;
 mod codec;
 mod idempotency;
@@ -49,6 +56,7 @@ mod money;
 mod purpose;
 pub mod text;
 
+pub use client_session::{SessionCall, SessionPool};
 pub use idempotency::{IDEMPOTENCY_HASH_BYTES, key_hash};
 pub use item_id::ParseItemIdError;
 pub use money::{Cents, ParseCentsError};

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use agora_checker::history::{Action, Answer, Event, Outcome, Recorder};
 use agora_clients::model::Session;
 use agora_clients::{Error, Failure};
-use agora_proto::Purpose;
+use agora_proto::{Purpose, SessionCall, SessionPool};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio_util::sync::CancellationToken;
@@ -24,6 +24,7 @@ pub(super) struct Driver {
     pub rng: StdRng,
     /// The session that the client's calls belong to.
     pub session: Option<u32>,
+    client_sessions: SessionPool,
     recorder: Arc<Recorder>,
     pause_max: Duration,
     /// Nobody waits for answers any more.
@@ -77,7 +78,15 @@ impl Driver {
     ) -> Self {
         // Each client has a stream of its own, so that one more client changes nobody else's choices.
         let seed = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(u64::from(client));
-        Driver { client, rng: StdRng::seed_from_u64(seed), session: None, recorder, pause_max, give_up }
+        Driver {
+            client,
+            rng: StdRng::seed_from_u64(seed),
+            session: None,
+            client_sessions: SessionPool::default(),
+            recorder,
+            pause_max,
+            give_up,
+        }
     }
 
     /// A number below this one.
@@ -152,7 +161,9 @@ impl Driver {
         call: impl Fn(String) -> F,
     ) -> Repeated<T> {
         let give_up = Instant::now() + PATIENCE;
-        let idempotency_key = fresh_key(action);
+        // Half of the calls run in client sessions, so that both kinds of deduplication meet the faults.
+        let numbered = rand::random_bool(0.5).then(|| self.client_sessions.begin());
+        let idempotency_key = fresh_key(action, numbered.as_ref());
         let (mut unknown, mut attempts) = (false, 0);
         let result = loop {
             attempts += 1;
@@ -175,6 +186,7 @@ impl Driver {
             }
             self.give_up.run_until_cancelled(tokio::time::sleep(PAUSE)).await;
         };
+        numbered.into_iter().for_each(SessionCall::acknowledge);
         Repeated { unknown: unknown && result.is_err(), result }
     }
 
@@ -212,7 +224,7 @@ impl Driver {
 }
 
 /// Where a key can say what it is for, half of them do: frontends go other ways with those.
-fn fresh_key(action: &Action) -> String {
+fn fresh_key(action: &Action, numbered: Option<&SessionCall>) -> String {
     let purpose = match action {
         Action::LoginSeller | Action::LoginBuyer => Some(Purpose::Login),
         Action::LogoutSeller | Action::LogoutBuyer => Some(Purpose::Logout),
@@ -221,7 +233,7 @@ fn fresh_key(action: &Action) -> String {
     };
     let random = uuid::Uuid::new_v4();
     let prefix = purpose.filter(|_| random.as_u128().is_multiple_of(2)).map_or("", Purpose::prefix);
-    format!("{prefix}{random}")
+    format!("{prefix}{}", numbered.map_or(random.to_string(), |call| call.sequence().new_key()))
 }
 
 /// What a call comes to that is under way when nobody waits any more.

@@ -87,6 +87,7 @@ fn refusal(code: &str, field: Option<&str>, name: &str) -> Option<String> {
         "idempotency_key_reused" => "This key was used with different parameters (for a purchase, maybe another name or number on the \
          card). Repeat that call exactly to get its outcome; for a new call, omit --idempotency-key."
                 .to_owned(),
+        "idempotency_key_expired" => "Check whether the first call took effect before you run the command without --idempotency-key.".to_owned(),
         "invalid_field" => format!("Fix {} and try again.", as_typed(field?)),
         _ => return None,
     };

@@ -8,6 +8,7 @@ mod failure;
 mod hints;
 mod items;
 mod key_values;
+mod last_call;
 mod last_frontend;
 mod paging;
 mod password;

@@ -26,11 +26,6 @@ impl Texts {
     }
 }
 
-/// A key that nobody else uses.
-pub(super) fn random_key() -> String {
-    uuid::Uuid::new_v4().to_string()
-}
-
 /// A role that can be played from the command line.
 pub(super) trait Program: Role {
     /// What only this role can do; accounts and sessions are common to both.
@@ -44,9 +39,9 @@ pub(super) trait Program: Role {
     ) -> Result<Option<Shown>, CliError> {
         Ok(None)
     }
-    /// The idempotency key of a new call.
-    fn new_key(_command: &Self::Command) -> String {
-        random_key()
+    /// What the idempotency key of a new call ends with.
+    fn key_suffix(_command: &Self::Command) -> String {
+        String::new()
     }
     /// Has the command ask for what it asked for when it was given this key.
     fn repeat(_command: &mut Self::Command, _key: &str) {}

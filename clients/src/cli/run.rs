@@ -16,13 +16,15 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::account;
 use super::arguments::{Account, Arguments, Common, PerCall, Top, with_negative_numbers};
 use super::failure::{CliError, DONE, INTERRUPTED};
+use super::last_call::LastCall;
 use super::last_frontend::LastFrontend;
-use super::program::{Program, random_key};
+use super::program::Program;
 use super::servers;
 use super::session_file::{Remembered, SessionFile};
 use super::shell;
 use super::shown::note;
 use super::usage;
+use crate::client::KeyWatch;
 use crate::{Client, Error};
 
 /// After so long without an answer a person wonders.
@@ -65,6 +67,16 @@ fn start<P: Program>(arguments: Arguments<P::Command>) -> Result<u8, CliError> {
 pub(super) enum Ask<C> {
     Account(Account),
     Call(C),
+}
+
+/// Where a call's idempotency key comes from.
+enum Key<'a> {
+    Given(&'a str),
+    New { suffix: String },
+}
+
+impl Key<'_> {
+    const NEW: Self = Key::New { suffix: String::new() };
 }
 
 /// Where commands are served: a client, and the session that is remembered.
@@ -118,25 +130,25 @@ impl<P: Program> Desk<P> {
             Ask::Account(account) => {
                 let call = account.asked()?;
                 let changes = call.changes();
-                let key = given.map_or_else(random_key, str::to_owned);
+                let key = given.map_or(Key::NEW, Key::Given);
                 let run = async |client| account::run(&client, call, &self.file).await;
-                (self.call(run, &key, changes), changes)
+                (self.call(run, key, changes), changes)
             }
             Ask::Call(mut command) => {
                 let key = match given {
                     // A repeat is about what was in the cart then.
                     Some(key) => {
                         P::repeat(&mut command, key);
-                        key.to_owned()
+                        Key::Given(key)
                     }
                     None => {
                         self.show_before_asking(&mut command)?;
-                        P::new_key(&command)
+                        Key::New { suffix: P::key_suffix(&command) }
                     }
                 };
                 let command = P::prepare(command)?;
                 let changes = P::changes(&command);
-                (self.call(async |client| P::run(&client, command).await, &key, changes), changes)
+                (self.call(async |client| P::run(&client, command).await, key, changes), changes)
             }
         };
         if matches!(shown, Ok(_) | Err(CliError::Call(Error::Refused { .. }))) {
@@ -172,7 +184,7 @@ impl<P: Program> Desk<P> {
     fn show_before_asking(&self, command: &mut P::Command) -> Result<(), CliError> {
         if std::io::stdin().is_terminal() {
             let first = async |client| P::before_asking(&client, command).await;
-            if let Some(shown) = self.call(first, &random_key(), false)? {
+            if let Some(shown) = self.call(first, Key::NEW, false)? {
                 note(&shown.human);
             }
         }
@@ -182,21 +194,32 @@ impl<P: Program> Desk<P> {
     fn call<T>(
         &self,
         call: impl AsyncFnOnce(Client<P>) -> Result<T, CliError>,
-        key: &str,
+        key: Key<'_>,
         changes: bool,
     ) -> Result<T, CliError> {
         self.client.set_token(self.file.current().map(|session| session.token));
-        let client = self.client.with_key(key);
+        let last_call = LastCall::beside(&self.file, &P::TEXTS);
+        let sessions = changes.then(|| last_call.take()).flatten().unwrap_or_default();
+        let (client, watch) = match key {
+            Key::Given(key) => (
+                self.client.with_key(key),
+                KeyWatch { current: Some(key.to_owned()).into(), ..KeyWatch::default() },
+            ),
+            Key::New { suffix } => (self.client.clone(), KeyWatch { suffix, ..KeyWatch::default() }),
+        };
+        let watch = Arc::new(watch);
+        let client = client.with_sessions(sessions.clone(), Arc::clone(&watch));
         self.calls.store(true, Ordering::SeqCst);
         let outcome = self.runtime.block_on(async {
             tokio::select! {
                 // In this order: nothing is sent before an interrupt is listened for, or it could end us without a word on what was sent.
                 biased;
-                _ = tokio::signal::ctrl_c() => Err(CliError::Interrupted { key: changes.then(|| key.to_owned()) }),
+                _ = tokio::signal::ctrl_c() => Err(CliError::Interrupted { key: watch.current.lock().take().filter(|_| changes) }),
                 outcome = call(client) => outcome,
                 never = tell_that_it_takes_long() => match never {},
             }
         });
+        last_call.save(&sessions);
         // An interrupted call is still to be told of, and whoever ends this program at an interrupt may hear of
         // this one only now.
         self.calls.store(matches!(outcome, Err(CliError::Interrupted { .. })), Ordering::SeqCst);

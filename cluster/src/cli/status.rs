@@ -61,7 +61,13 @@ pub async fn status(args: StatusArgs) -> anyhow::Result<ExitCode> {
         out::line(&serde_json::to_string(&Told::new(&status, &verdicts))?);
     } else {
         out::line(&table(&status).to_string());
-        groups(&status).iter().for_each(|line| out::line(line));
+        let databases =
+            [Role::Customer, Role::Product].into_iter().filter_map(|role| database(&status, role));
+        groups(&status)
+            .into_iter()
+            .chain(databases)
+            .chain(clock_skew(&status))
+            .for_each(|line| out::line(&line));
     }
     let mut code = ExitCode::SUCCESS;
     for (role, verdict) in verdicts {
@@ -220,6 +226,30 @@ fn groups(status: &ClusterStatus) -> Vec<String> {
         format!("product group: term {}, led by {leader}", node.epoch_or_term())
     });
     customer.into_iter().chain(product).collect()
+}
+
+/// A database's cluster version and the fill of its deduplication table.
+fn database(status: &ClusterStatus, role: Role) -> Option<String> {
+    let node = status.furthest(role)?;
+    let held = node.version_held_by.as_ref().filter(|names| !names.is_empty());
+    Some(format!(
+        "{role} database: version {}{}; idempotency keys {} of {}; client sessions {}",
+        node.cluster_version?,
+        held.map(|names| format!(" (upgrade waits for {})", names.join(", "))).unwrap_or_default(),
+        out::bytes(node.dedup_bytes?),
+        out::bytes(node.dedup_budget_bytes?),
+        node.client_sessions?,
+    ))
+}
+
+/// Names the nodes whose clocks are more than a second from this machine's.
+fn clock_skew(status: &ClusterStatus) -> Option<String> {
+    let skews = || status.processes.iter().filter_map(|node| Some((&node.name, node.clock_skew_ms?)));
+    let largest = skews().map(|(_, skew)| skew.unsigned_abs()).max()?;
+    let wrong = skews().filter(|(_, skew)| skew.unsigned_abs() > 1000);
+    let wrong: Vec<_> = wrong.map(|(name, skew)| format!("{name} {:+.1} s", skew as f64 / 1000.0)).collect();
+    let skew = if wrong.is_empty() { format!("at most {largest} ms") } else { wrong.join(", ") };
+    Some(format!("clock skew against this machine: {skew}"))
 }
 
 fn state(process: &ProcessStatus) -> String {

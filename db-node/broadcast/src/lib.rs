@@ -29,6 +29,7 @@ mod sequenced;
 mod sequencing;
 mod state_hash;
 mod status;
+mod time_base;
 mod turns;
 
 pub use config::{Bounds, Config, NoSuchMember, Timing};
@@ -43,3 +44,4 @@ pub use port::{
 };
 pub use rules::Rule;
 pub use status::{CatchUp, Counters, Means, Outside, Standing, Status};
+pub use time_base::TimeBase;

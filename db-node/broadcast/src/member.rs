@@ -20,6 +20,7 @@ use crate::random::Random;
 use crate::reads::Reads;
 use crate::sequencing::Sequencing;
 use crate::status::Counters;
+use crate::time_base::TimeBase;
 use crate::turns::Turns;
 
 /// One member of the group.
@@ -32,6 +33,7 @@ pub struct Member {
     /// A higher incarnation is on its way to disk.
     pub(crate) is_raising: bool,
     pub(crate) now: Now,
+    pub(crate) time_base: TimeBase,
     pub(crate) out: Vec<Output>,
     pub(crate) counters: Counters,
     /// The epoch that this member prepared last, and why. Only told.
@@ -87,6 +89,7 @@ impl Member {
             incarnation: durable.incarnation,
             is_raising: false,
             now,
+            time_base: TimeBase::default(),
             out: Vec::new(),
             counters: Counters::default(),
             prepared: None,
@@ -111,6 +114,17 @@ impl Member {
             pending,
             config,
         }
+    }
+
+    /// Sets how the following steps turn wall time into the time of a slot.
+    pub fn set_time_base(&mut self, time_base: TimeBase) {
+        self.time_base = time_base;
+    }
+
+    /// Log time at the last step.
+    #[must_use]
+    pub fn log_time_ms(&self) -> u64 {
+        self.time_base.log_time_ms(self.agreed_wall_ms())
     }
 
     /// Takes in what happened; adds what is to be done.

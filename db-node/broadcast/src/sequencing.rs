@@ -257,7 +257,7 @@ impl Member {
         let passed_on: Vec<_> = bodies.iter().filter(|body| self.is_passed_on(body)).cloned().collect();
         let requests = bodies.iter().map(|body| body.id).collect();
         let not_before = if self.config.keeps(Rule::TimeNeverGoesBack) { self.log.tip().time_ms } else { 0 };
-        let time_ms = self.agreed_wall_ms().max(not_before);
+        let time_ms = self.log_time_ms().max(not_before);
         let sequence = Sequence { epoch: self.accepted, slot, requests, time_ms, change };
         let multicast = Arc::new(sequence.clone());
         if self.append(Entry { sequence, bodies }).is_err() {

@@ -18,6 +18,7 @@ impl Hash for Member {
             incarnation,
             is_raising,
             now,
+            time_base,
             out,
             random,
             promised,
@@ -40,6 +41,6 @@ impl Hash for Member {
         } = self;
         (me, disk_id, incarnation, is_raising, now, out, random, promised, accepted, roster).hash(state);
         (log, disk, own, pending, sequencing, turns, acks).hash(state);
-        (gaps, holds, reads, peers, change, founding, heartbeat_due).hash(state);
+        (gaps, holds, reads, peers, change, founding, heartbeat_due, time_base).hash(state);
     }
 }

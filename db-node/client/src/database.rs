@@ -7,9 +7,12 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use agora_proto::SessionPool;
+use agora_proto::common::Code;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{StatusReply, StatusRequest, call};
 use agora_proto::limits::COMMAND_BYTES;
+use agora_proto::system::Header;
 use bytes::Bytes;
 use prost::Message;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
@@ -80,6 +83,7 @@ impl<S: Schema> Database<S> {
             leader: Arc::new(Leader::unknown()),
             turn: AtomicUsize::new(rand::random_range(0..1024 * IN_A_ROW)),
             came_up: Arc::new(Notify::new()),
+            sessions: SessionPool::default(),
             started: OnceLock::new(),
         };
         Database { group: Arc::new(group), on_overload: OnOverload::Tell, schema: PhantomData }
@@ -107,8 +111,45 @@ impl<S: Schema> Database<S> {
         command: &S::Command,
         deadline: std::time::Instant,
     ) -> Result<S::Response, CallError> {
+        self.execute_with(command, Header::default(), deadline).await
+    }
+
+    /// Executes a command whose idempotency key nobody will use again. It runs in one of this client's
+    /// sessions, so the database frees its record with a later call instead of keeping it for a day.
+    ///
+    /// # Errors
+    /// Those of [`Database::execute`], but an unknown outcome must not be retried.
+    pub async fn execute_once(
+        &self,
+        command: &S::Command,
+        owner: u64,
+        deadline: std::time::Instant,
+    ) -> Result<S::Response, CallError> {
+        let call = self.group.sessions.begin();
+        let response =
+            self.execute_with(command, Header { owner, sequence: Some(call.sequence()) }, deadline).await;
+        call.acknowledge();
+        let response = response?;
+        if S::refusal(&response).is_some_and(|refusal| refusal.code() == Code::IdempotencyKeyExpired) {
+            // This machine's clock is far off, and no attempt was applied. A plain key needs no clock.
+            return Box::pin(self.execute_with(command, Header { owner, sequence: None }, deadline)).await;
+        }
+        Ok(response)
+    }
+
+    /// [`Database::execute`] on behalf of an owner, and perhaps in that owner's client session.
+    ///
+    /// # Errors
+    /// Those of [`Database::execute`].
+    pub async fn execute_with(
+        &self,
+        command: &S::Command,
+        header: Header,
+        deadline: std::time::Instant,
+    ) -> Result<S::Response, CallError> {
+        let body = [command.encode_to_vec(), header.encode_to_vec()].concat();
         let mut attempts = Attempts::new(Kind::Command, self.on_overload, deadline.into());
-        let response = self.group.call(command.encode_to_vec().into(), &mut attempts).await?;
+        let response = self.group.call(body.into(), &mut attempts).await?;
         S::Response::decode(response)
             .map_err(|error| CallError::OutcomeUnknown(format!("the node's response can't be read: {error}")))
     }
@@ -167,6 +208,7 @@ struct Group {
     /// Counts calls, so that nodes share them when there are many.
     turn: AtomicUsize,
     came_up: Arc<Notify>,
+    sessions: SessionPool,
     /// Ends the background tasks when the last clone is gone; set with the first call.
     started: OnceLock<DropGuard>,
 }

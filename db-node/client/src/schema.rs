@@ -34,8 +34,9 @@ pub trait Schema: Send + Sync + 'static {
 /// where the first try found none, or the session ended for which that was done.
 pub(crate) fn is_remembered<S: Schema>(response: &Bytes) -> bool {
     let Ok(response) = S::Response::decode(response.clone()) else { return false };
-    S::refusal(&response)
-        .is_none_or(|refusal| !matches!(refusal.code(), Code::RateLimited | Code::InvalidSession))
+    S::refusal(&response).is_none_or(|refusal| {
+        !matches!(refusal.code(), Code::RateLimited | Code::InvalidSession | Code::IdempotencyKeyExpired)
+    })
 }
 
 /// The customer database: accounts, sessions, carts, purchases.

@@ -55,13 +55,16 @@ impl Accounts {
         self.rows.contains_key(&user)
     }
 
-    /// Accounts are never removed, so that the last id is also the count.
-    fn next_id(&self, role: Role) -> u64 {
+    fn last_id(&self, role: Role) -> u64 {
         let all = UserKey { role, id: 0 }..=UserKey { role, id: u64::MAX };
-        self.rows.range(all).next_back().map_or(1, |(last, _)| last.id.saturating_add(1))
+        self.rows.range(all).next_back().map_or(0, |(last, _)| last.id)
     }
 
-    fn create(&mut self, role: Role, row: AccountRow) -> Result<u64, Refusal> {
+    pub(crate) fn highest_id(&self) -> u64 {
+        self.last_id(Role::Buyer).max(self.last_id(Role::Seller))
+    }
+
+    fn create(&mut self, role: Role, row: AccountRow, id_floor: u64) -> Result<u64, Refusal> {
         if self.usernames(role).contains_key(row.username.as_str()) {
             return Err(Refusal::new(
                 Code::UsernameTaken,
@@ -71,7 +74,7 @@ impl Accounts {
         if self.rows.len() >= ACCOUNTS_MAX {
             return Err(Refusal::new(Code::RateLimited, "no more accounts can be created"));
         }
-        let id = self.next_id(role);
+        let id = self.last_id(role).max(id_floor).saturating_add(1);
         self.usernames_mut(role).insert(row.username.as_str().into(), id);
         self.rows.insert(UserKey { role, id }, row);
         Ok(id)
@@ -128,7 +131,7 @@ impl CustomerDb {
             password_hash: command.password_hash,
             items_purchased: 0,
         };
-        let user_id = self.accounts.create(role, row)?;
+        let user_id = self.accounts.create(role, row, self.system.cluster().id_floor)?;
         Ok(Body::AccountCreated(AccountCreated { user_id }))
     }
 

@@ -46,6 +46,9 @@ pub(crate) fn respond(outcome: Result<Body, Refusal>) -> Bytes {
 impl CustomerDb {
     pub(crate) fn apply_command(&mut self, now: Timestamp, command: &[u8]) -> Bytes {
         let now = self.clock.advance(now);
+        if self.system.apply(now, command, || self.accounts.highest_id()) {
+            return respond(Ok(Body::Done(Done {})));
+        }
         let Parsed { session, once, change } = match parse(command) {
             Ok(parsed) => parsed,
             Err(Malformed(why)) => return respond(Err(Refusal::new(Code::MalformedRequest, why))),
@@ -54,7 +57,7 @@ impl CustomerDb {
             return respond(Err(ended));
         }
         match once {
-            Some(once) => self.execute_once(now, &once, change),
+            Some(once) => self.execute_once(now, &once, self.header(command, &change), change),
             None => respond(self.execute(now, change)),
         }
     }

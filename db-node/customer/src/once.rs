@@ -8,17 +8,19 @@
 //! from doing anything twice. One that was aborted stays so, and is dropped some time later: of it the answer is kept, in
 //! which `void_owed` may be out of date.
 
-use agora_machine::{Remembered, Timestamp};
-use agora_proto::common::{Code, Idempotency, Refusal};
+use agora_machine::{Call, Lookup, System, Timestamp};
+use agora_proto::common::{Code, Idempotency, Refusal, Role};
 use agora_proto::customer::command::Body as Change;
 use agora_proto::customer::response::Body;
 use agora_proto::customer::{Done, PurchaseState};
 use agora_proto::limits::ANSWER_KEPT;
+use agora_proto::system::Header;
 use bytes::Bytes;
 
 use crate::commands::respond;
 use crate::limits::{DROPPED_PER_ADDED, ms};
 use crate::state::CustomerDb;
+use crate::validate;
 
 /// What is remembered of a purchase that was begun. No answer is empty.
 const BEGUN: &[u8] = &[];
@@ -30,6 +32,10 @@ struct Key {
 }
 
 impl Key {
+    fn call(&self, header: Header) -> Call {
+        Call { key: self.key, fingerprint: self.fingerprint, header }
+    }
+
     fn new(idempotency: &Idempotency) -> Result<Self, Refusal> {
         let hash = |field: &'static str, bytes: &Bytes| {
             <[u8; 32]>::try_from(&bytes[..]).map_err(|_| Refusal::field(field, "must have 32 bytes"))
@@ -54,16 +60,25 @@ impl Once {
 }
 
 impl CustomerDb {
-    pub(crate) fn execute_once(&mut self, now: Timestamp, once: &Once, change: Change) -> Bytes {
+    pub(crate) fn execute_once(
+        &mut self,
+        now: Timestamp,
+        once: &Once,
+        header: Header,
+        change: Change,
+    ) -> Bytes {
         self.answers.forget_older(now, ms(ANSWER_KEPT), DROPPED_PER_ADDED);
-        match self.recall(&once.own) {
-            Remembered::Answered(answer) if answer == BEGUN => respond(self.execute(now, change)),
-            Remembered::Answered(answer) => answer,
-            Remembered::Reused => reused(),
-            Remembered::Full => no_room(),
-            Remembered::New if self.answers.is_nearly_full() && !may_take_the_last_room(&change) => no_room(),
-            Remembered::New if once.claim.as_ref().is_some_and(|claim| self.is_reused(claim)) => reused(),
-            Remembered::New => {
+        let (own, claim) = (once.own.call(header), once.claim.as_ref().map(|claim| claim.call(header)));
+        match self.look_up(now, &own) {
+            Lookup::Answered(answer) if answer == BEGUN => respond(self.execute(now, change)),
+            Lookup::Answered(answer) => answer,
+            Lookup::Reused => reused(),
+            Lookup::Expired => respond(Err(System::expired())),
+            Lookup::Full if self.system.has_client_sessions() => respond(Err(System::over_budget())),
+            Lookup::Full => no_room(),
+            Lookup::New if self.is_down_to_reserve() && !may_take_the_last_room(&change) => no_room(),
+            Lookup::New if claim.is_some_and(|claim| self.look_up(now, &claim) == Lookup::Reused) => reused(),
+            Lookup::New => {
                 let outcome = self.execute(now, change);
                 let is_answer = outcome.as_ref().map_or_else(is_answer, |_| true);
                 let may_change =
@@ -71,26 +86,49 @@ impl CustomerDb {
                 let response = respond(outcome);
                 if is_answer {
                     let kept = if may_change { BEGUN } else { &response };
-                    self.answers.remember(now, once.own.key, once.own.fingerprint, kept);
-                    once.claim.iter().for_each(|claim| self.claim(now, claim));
+                    self.system.record(&mut self.answers, now, &own, kept);
+                    claim.iter().for_each(|claim| self.claim(now, claim));
                 }
                 response
             }
         }
     }
 
-    fn recall(&mut self, key: &Key) -> Remembered {
-        self.answers.recall(&key.key, &key.fingerprint)
+    /// Logins, logouts and purchases have a share of their own: who has used up the other can still buy.
+    pub(crate) fn header(&self, command: &[u8], change: &Change) -> Header {
+        let header = System::header(command, || self.user_of(change).unwrap_or(0));
+        if may_take_the_last_room(change) { Header { owner: !header.owner, ..header } } else { header }
     }
 
-    fn is_reused(&mut self, key: &Key) -> bool {
-        matches!(self.recall(key), Remembered::Reused)
+    fn user_of(&self, change: &Change) -> Option<u64> {
+        let token = match change {
+            Change::OpenSession(command) => return Some(command.role().owner(command.user_id)),
+            Change::CloseSession(command) => &command.token_hash,
+            Change::TouchSession(command) => &command.token_hash,
+            Change::AddToCart(command) => &command.token_hash,
+            Change::RemoveFromCart(command) => &command.token_hash,
+            Change::SaveCart(command) => &command.token_hash,
+            Change::ClearCart(command) => &command.token_hash,
+            Change::BeginPurchase(command) => &command.token_hash,
+            _ => return None,
+        };
+        let user = self.sessions.rows.get(&validate::token_hash(token).ok()?)?.user;
+        Some(Role::from(user.role).owner(user.id))
+    }
+
+    fn look_up(&mut self, now: Timestamp, call: &Call) -> Lookup {
+        self.system.look_up(&mut self.answers, now, call)
+    }
+
+    /// Cluster version 2 has no shares, and reserves the last tenth of the table instead.
+    fn is_down_to_reserve(&self) -> bool {
+        !self.system.has_client_sessions() && self.answers.is_nearly_full()
     }
 
     /// Remembers the key as [`Change::ClaimKey`] would, if there is room.
-    fn claim(&mut self, now: Timestamp, key: &Key) {
-        if matches!(self.recall(key), Remembered::New) && !self.answers.is_nearly_full() {
-            self.answers.remember(now, key.key, key.fingerprint, &respond(Ok(Body::Done(Done {}))));
+    fn claim(&mut self, now: Timestamp, call: &Call) {
+        if self.look_up(now, call) == Lookup::New && !self.is_down_to_reserve() {
+            self.system.record(&mut self.answers, now, call, &respond(Ok(Body::Done(Done {}))));
         }
     }
 }

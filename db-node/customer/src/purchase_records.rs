@@ -129,6 +129,8 @@ fn bought_to_wire(line: &BoughtLine) -> PurchaseLine {
 #[derive(Clone, Debug)]
 pub(crate) struct Purchases {
     pub(crate) rows: Table<PurchaseKey, PurchaseRow>,
+    /// The dates of those whose date is not their log time, since clocks had been stepped.
+    pub(crate) dates: Table<PurchaseKey, u64>,
     /// The completed ones: buyer and number.
     history: OrdMap<(u64, u64), PurchaseKey>,
     /// Those under way, by session.
@@ -140,9 +142,10 @@ pub(crate) struct Purchases {
 }
 
 impl Purchases {
-    pub(crate) fn new(id: TableId, unfinished: TableId) -> Self {
+    pub(crate) fn new(id: TableId, unfinished: TableId, dates: TableId) -> Self {
         Purchases {
             rows: Table::new(id),
+            dates: Table::new(dates),
             history: OrdMap::new(),
             started: OrdSet::new(),
             fleeting: OrdSet::new(),
@@ -195,7 +198,21 @@ impl Purchases {
     pub(crate) fn told(&self, id: PurchaseKey) -> Option<Purchase> {
         let row = self.rows.get(&id)?;
         let void_owed = row.aborted_ms().is_some() && self.unfinished.contains(id);
-        Some(Purchase { void_owed, ..row.to_wire(id) })
+        let purchase = row.to_wire(id);
+        Some(Purchase {
+            void_owed,
+            at_ms: self.dates.get(&id).copied().unwrap_or(purchase.at_ms),
+            ..purchase
+        })
+    }
+
+    /// Dates a purchase that is begun or completed now.
+    pub(crate) fn set_date(&mut self, id: PurchaseKey, now: Timestamp, date_ms: u64) {
+        if date_ms == now.0 {
+            self.dates.remove(&id);
+        } else {
+            self.dates.insert(id, date_ms);
+        }
     }
 
     /// Enters a row in the indexes; what another purchase had of its place in the history is returned.
@@ -230,7 +247,7 @@ impl Purchases {
         let newest_first = self.history.range((buyer_id, 0)..(buyer_id, number)).rev();
         newest_first.filter_map(|((_, number), id)| {
             let row = self.rows.get(id)?;
-            Some((*number, row, row.to_wire(*id)))
+            Some((*number, row, self.told(*id)?))
         })
     }
 
@@ -255,6 +272,7 @@ impl Purchases {
         let over: Vec<_> = over.take(most).map(|(_, id)| *id).collect();
         for id in &over {
             self.remove(*id);
+            self.dates.remove(id);
         }
         over.len()
     }

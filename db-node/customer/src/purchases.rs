@@ -52,6 +52,7 @@ impl CustomerDb {
         }
         let outcome = Outcome::Started { lines };
         self.purchases.begin(id, PurchaseRow { buyer_id, token, begun_ms: now.0, outcome }, now);
+        self.purchases.set_date(id, now, self.system.date_ms(now));
         self.sessions.used(&token, now);
         self.purchase(id)
     }
@@ -96,6 +97,7 @@ impl CustomerDb {
             authorization_id: command.authorization_id,
         };
         self.purchases.end(id, PurchaseRow { outcome, ..row.clone() });
+        self.purchases.set_date(id, now, self.system.date_ms(now));
         self.accounts.add_items_purchased(buyer_id, frozen.iter().map(|line| u64::from(line.quantity)).sum());
         let session =
             self.sessions.rows.get(&token).filter(|session| session.user == UserKey::buyer(buyer_id));

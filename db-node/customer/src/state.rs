@@ -2,7 +2,7 @@
 
 use agora_machine::{
     ANSWERS_BYTES_MAX, Answers, AnswersLoader, Changes, CorruptRecord, Malformed, Record, StateMachine,
-    TableId, Timestamp,
+    Summary, System, TableId, Timestamp,
 };
 use bytes::Bytes;
 
@@ -22,6 +22,7 @@ const ACTIVE_CARTS: TableId = TableId(5);
 const SAVED_CARTS: TableId = TableId(6);
 const PURCHASES: TableId = TableId(7);
 const UNFINISHED: TableId = TableId(8);
+const PURCHASE_DATES: TableId = TableId(9);
 
 /// The customer database.
 #[derive(Clone, Debug)]
@@ -32,6 +33,7 @@ pub struct CustomerDb {
     pub(crate) sessions: Sessions,
     pub(crate) carts: Carts,
     pub(crate) purchases: Purchases,
+    pub(crate) system: System,
 }
 
 impl Default for CustomerDb {
@@ -48,7 +50,8 @@ impl CustomerDb {
             accounts: Accounts::new(ACCOUNTS),
             sessions: Sessions::new(SESSIONS),
             carts: Carts::new(ACTIVE_CARTS, SAVED_CARTS),
-            purchases: Purchases::new(PURCHASES, UNFINISHED),
+            purchases: Purchases::new(PURCHASES, UNFINISHED, PURCHASE_DATES),
+            system: System::default(),
         }
     }
 
@@ -62,6 +65,8 @@ impl CustomerDb {
             SAVED_CARTS => self.carts.load_saved(record),
             PURCHASES => self.purchases.load(record),
             UNFINISHED => self.purchases.unfinished.load(record),
+            PURCHASE_DATES => self.purchases.dates.load(record),
+            table if System::owns(table) => self.system.load(record),
             TableId(other) => {
                 Err(record.corrupt(format!("there is no table {other} in the customer database")))
             }
@@ -95,7 +100,12 @@ impl CustomerDb {
 }
 
 impl StateMachine for CustomerDb {
-    const RULES: u32 = 2;
+    const RULES: u32 = 3;
+    const REPLAYS_FROM: u32 = 2;
+
+    fn system(&self) -> Option<Summary> {
+        Some(self.system.summary(&self.answers))
+    }
 
     fn check(command: &[u8]) -> Result<(), Malformed> {
         commands::parse(command).map(drop)
@@ -123,6 +133,8 @@ impl StateMachine for CustomerDb {
         self.carts.saved.take_changes(&mut changes);
         self.purchases.rows.take_changes(&mut changes);
         self.purchases.unfinished.rows.take_changes(&mut changes);
+        self.purchases.dates.take_changes(&mut changes);
+        self.system.take_changes(&mut changes);
         changes
     }
 
@@ -136,7 +148,9 @@ impl StateMachine for CustomerDb {
                 .chain(self.sessions.rows.records())
                 .chain(carts)
                 .chain(self.purchases.rows.records())
-                .chain(self.purchases.unfinished.rows.records()),
+                .chain(self.purchases.unfinished.rows.records())
+                .chain(self.purchases.dates.records())
+                .chain(self.system.records()),
         )
     }
 
@@ -149,6 +163,7 @@ impl StateMachine for CustomerDb {
         state.answers = answers.finish()?;
         state.accounts.index()?;
         state.sessions.index();
+        state.system.index();
         state.purchases.index()?;
         state.check()?;
         Ok(state)

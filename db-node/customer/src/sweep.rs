@@ -19,6 +19,7 @@ impl CustomerDb {
         left = left.saturating_sub(self.end_expired_sessions(now, left));
         left = left.saturating_sub(self.answers.forget_older(now, ms(ANSWER_KEPT), left));
         self.purchases.forget(now, left);
+        self.system.sweep(now, SWEEP_MAX);
         Body::Done(Done {})
     }
 
@@ -29,7 +30,8 @@ impl CustomerDb {
         let now = self.clock.now().max(local_now);
         let over = self.sessions.any_expired(now)
             || self.answers.any_older(now, ms(ANSWER_KEPT))
-            || self.purchases.any_over(now);
+            || self.purchases.any_over(now)
+            || self.system.any_expired(now);
         let lag_ms = now.0.saturating_sub(self.clock.now().0);
         let must_move_on = !self.purchases.unfinished.rows.is_empty() && lag_ms >= ms(TIME_LAG_PROPOSED);
         (over || must_move_on).then(|| {

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use agora_machine::Malformed;
+use agora_machine::{Malformed, Summary};
 use bytes::Bytes;
 use tokio::sync::{Mutex, Semaphore, mpsc, oneshot, watch};
 
+use crate::log_clock::LogClock;
+use crate::machine::FrozenState;
 use crate::runtime;
 
 /// Checksums that may be asked for at a time. They are computed one after the other: each walks the whole state, on a
@@ -186,6 +188,8 @@ pub struct RaftMember {
     pub votes: bool,
 }
 
+type TakeSnapshot = Arc<dyn Fn() -> (u64, Arc<dyn FrozenState>) + Send + Sync>;
+
 /// A group, as its service sees it. Cheap to clone.
 #[derive(Clone)]
 pub struct GroupHandle {
@@ -198,6 +202,8 @@ pub struct GroupHandle {
     checksum_places: Arc<Semaphore>,
     /// Held while one is computed.
     checksum_turn: Arc<Mutex<()>>,
+    clock: LogClock,
+    snapshot: Option<TakeSnapshot>,
 }
 
 impl GroupHandle {
@@ -211,7 +217,47 @@ impl GroupHandle {
         checksum: Arc<dyn Fn(u64) -> (u64, u32) + Send + Sync>,
     ) -> Self {
         let (checksum_places, checksum_turn) = (Arc::new(Semaphore::new(CHECKSUMS)), Arc::default());
-        GroupHandle { check, commands, queries, status, checksum, checksum_places, checksum_turn }
+        GroupHandle {
+            check,
+            commands,
+            queries,
+            status,
+            checksum,
+            checksum_places,
+            checksum_turn,
+            clock: LogClock::default(),
+            snapshot: None,
+        }
+    }
+
+    pub(crate) fn with_state(self, clock: LogClock, snapshot: TakeSnapshot) -> Self {
+        GroupHandle { clock, snapshot: Some(snapshot), ..self }
+    }
+
+    pub(crate) fn clock(&self) -> LogClock {
+        self.clock.clone()
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.commands.is_closed()
+    }
+
+    /// The system tables as this node has applied them, if the state machine has any.
+    pub fn system(&self) -> Option<Summary> {
+        self.clock.system()
+    }
+
+    /// The last applied position and the state at it, in constant time. Blocks while a batch is applied.
+    /// `None` for a handle made by [`GroupHandle::new`].
+    pub fn snapshot(&self) -> Option<(u64, Arc<dyn FrozenState>)> {
+        self.snapshot.as_ref().map(|take| take())
+    }
+
+    /// Replicates a control entry, which `check` refuses from clients.
+    pub(crate) fn execute_unchecked(&self, command: Bytes) -> Answer {
+        let (answer, answered) = oneshot::channel();
+        let taken = self.commands.try_send(Command { command, answer }).map_err(refused);
+        Answer::of(taken, answered, Failure::OutcomeUnknown)
     }
 
     /// Replicates a command from now on. The answer is the state machine's response, once the command is durable at a majority and

@@ -8,11 +8,13 @@ mod background;
 pub mod broadcast;
 mod compactor;
 mod handle;
+mod log_clock;
 mod machine;
 mod place;
 pub mod raft;
 mod recovery;
 mod replica;
+mod reporter;
 mod room;
 mod rules;
 mod runtime;
@@ -24,8 +26,10 @@ mod state_disk;
 pub use handle::{
     Answer, Command, Failure, GroupHandle, GroupStatus, MovedMember, Protocol, Query, RaftMember,
 };
-pub use machine::MachineKind;
+pub use machine::{FrozenState, MachineKind};
 pub use place::AnotherPlace;
 pub use recovery::RecoveryError;
 pub use replica::{Replica, ReplicaError};
+pub use reporter::Reporter;
 pub use rules::Unapplied;
+pub use runtime::wall_clock_ms;

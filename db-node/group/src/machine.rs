@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use agora_machine::{Changes, CorruptRecord, Malformed, Record, StateMachine, Timestamp};
+use agora_machine::{Changes, CorruptRecord, Malformed, Record, StateMachine, Summary, Timestamp};
 use bytes::Bytes;
+
+use crate::rules::Rules;
 
 /// Makes a state machine of its records.
 type Load = fn(&mut dyn Iterator<Item = Record>) -> Result<Box<dyn AnyMachine>, CorruptRecord>;
@@ -11,7 +13,7 @@ type Load = fn(&mut dyn Iterator<Item = Record>) -> Result<Box<dyn AnyMachine>, 
 /// A kind of state machine: what has to be known of it before there is one.
 #[derive(Clone, Copy, Debug)]
 pub struct MachineKind {
-    pub(crate) rules: u32,
+    pub(crate) rules: Rules,
     pub(crate) check: fn(&[u8]) -> Result<(), Malformed>,
     pub(crate) load: Load,
 }
@@ -20,7 +22,11 @@ impl MachineKind {
     /// This kind.
     #[must_use]
     pub fn of<M: StateMachine>() -> MachineKind {
-        MachineKind { rules: M::RULES, check: M::check, load: |records| Ok(Box::new(M::load(records)?)) }
+        MachineKind {
+            rules: Rules { own: M::RULES, replays_from: M::REPLAYS_FROM },
+            check: M::check,
+            load: |records| Ok(Box::new(M::load(records)?)),
+        }
     }
 }
 
@@ -31,6 +37,7 @@ pub(crate) trait AnyMachine: Send + Sync {
     fn query_all(&self, local_now: Timestamp, queries: &[&[u8]]) -> Vec<Result<Bytes, Malformed>>;
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes>;
     fn take_changes(&mut self) -> Changes;
+    fn system(&self) -> Option<Summary>;
     /// The state as it is, in constant time.
     fn frozen(&self) -> Arc<dyn FrozenState>;
 }
@@ -51,6 +58,10 @@ impl<M: StateMachine> AnyMachine for M {
     fn take_changes(&mut self) -> Changes {
         StateMachine::take_changes(self)
     }
+    fn system(&self) -> Option<Summary> {
+        StateMachine::system(self)
+    }
+
     fn frozen(&self) -> Arc<dyn FrozenState> {
         Arc::new(self.clone())
     }

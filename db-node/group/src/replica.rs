@@ -17,7 +17,8 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::compactor::Compactor;
-use crate::handle::{Failure, Query};
+use crate::handle::{Failure, GroupHandle, Query};
+use crate::log_clock::LogClock;
 use crate::machine::{AnyMachine, FrozenState, MachineKind};
 use crate::state_disk::StateDisk;
 
@@ -78,6 +79,7 @@ struct Core {
     /// Held while changes are on their way from memory to the store, so that they arrive in order.
     store: Mutex<Store>,
     awaited: Mutex<Option<Awaited>>,
+    clock: LogClock,
 }
 
 /// Somebody waits for the state as it will be at an index.
@@ -193,12 +195,15 @@ impl Replica {
     pub(crate) fn over(kind: MachineKind, store: Arc<dyn StateDisk>) -> Result<Self, ReplicaError> {
         let machine = load(kind, &*store)?;
         let position = store.position();
+        let clock = LogClock::default();
+        clock.observe(machine.system());
         let state = State::new(machine, position);
         let core = Arc::new(Core {
             kind,
             state: RwLock::new(state),
             store: Mutex::new(Store { store: Arc::clone(&store), failed: None }),
             awaited: Mutex::default(),
+            clock,
         });
         let saver = Arc::new(Saver::spawn(Arc::clone(&core)));
         let in_memory = Arc::clone(&core);
@@ -209,6 +214,20 @@ impl Replica {
     /// What kind of state machine it replicates.
     pub(crate) fn kind(&self) -> MachineKind {
         self.core.kind
+    }
+
+    pub(crate) fn clock(&self) -> &LogClock {
+        &self.core.clock
+    }
+
+    /// Gives a handle access to this replica.
+    pub(crate) fn attach(&self, handle: GroupHandle, index_of: IndexOf) -> GroupHandle {
+        let replica = self.clone();
+        let snapshot = move || {
+            let (position, state) = replica.snapshot();
+            (index_of(position.as_deref()), state)
+        };
+        handle.with_state(self.clock().clone(), Arc::new(snapshot))
     }
 
     /// The position of the last applied batch, or of the installed state.
@@ -229,6 +248,7 @@ impl Replica {
         state.torn = true;
         let responses = state.machine.apply_all(batch);
         state.torn = false;
+        self.core.clock.observe(state.machine.system());
         state.position = Some(position);
         state.unsaved = true;
         state.unsaved_commands += batch.len();
@@ -417,6 +437,7 @@ impl Core {
     /// Puts the state that the store has now in the place of the one in memory.
     fn replace(&self, store: &mut Store, machine: Box<dyn AnyMachine>, position: Vec<u8>) {
         store.failed = None;
+        self.clock.observe(machine.system());
         // Freed when others may read again: it may be large.
         let _old = std::mem::replace(&mut *self.state.write(), State::new(machine, Some(position)));
     }

@@ -1,8 +1,7 @@
-//! By which rules a node applies commands: [`StateMachine::RULES`](agora_machine::StateMachine::RULES).
+//! The limits of compatibility between builds, by [`RULES`](agora_machine::StateMachine::RULES).
 //!
-//! Of the same log, nodes whose rules differ would make different states. So they do not let each other in; and who starts with other
-//! rules than before must have applied all that is in its log, and drops that: whoever lacks it gets the state, and nobody applies it
-//! by the new rules.
+//! Within them the replicated cluster version decides how an entry is applied. Nodes with different `RULES`
+//! refuse each other. A log that this build cannot replay must be fully applied, and is then purged.
 
 use agora_storage::Log;
 
@@ -24,14 +23,22 @@ pub struct Unapplied {
     pub directory: String,
 }
 
+/// A state machine's `RULES` and `REPLAYS_FROM`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Rules {
+    pub(crate) own: u32,
+    pub(crate) replays_from: u32,
+}
+
 /// What a log is to keep.
-pub(crate) fn kept(rules: u32) -> (&'static str, Option<Vec<u8>>) {
-    (KEPT_AS, Some(rules.to_be_bytes().into()))
+pub(crate) fn kept(rules: Rules) -> (&'static str, Option<Vec<u8>>) {
+    (KEPT_AS, Some(rules.own.to_be_bytes().into()))
 }
 
 /// Whether entries of the log may have been applied by other rules.
-pub(crate) fn differ(rules: u32, log: &Log) -> bool {
-    log.meta(KEPT_AS).unwrap_or(FIRST.to_be_bytes().into()) != rules.to_be_bytes()
+pub(crate) fn differ(rules: Rules, log: &Log) -> bool {
+    let kept = log.meta(KEPT_AS).unwrap_or(FIRST.to_be_bytes().into());
+    (rules.replays_from..=rules.own).all(|replayed| kept != replayed.to_be_bytes())
 }
 
 /// What a caller is told that follows other rules than this node.

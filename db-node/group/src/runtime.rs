@@ -94,3 +94,8 @@ pub(crate) fn system_clock_ms() -> u64 {
         u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
     }
 }
+
+/// This node's wall clock, in ms since the Unix epoch.
+pub fn wall_clock_ms() -> u64 {
+    agora_sabotage::clock_ms(system_clock_ms())
+}

@@ -14,6 +14,7 @@ mod hash_parts;
 mod prefetch;
 mod record;
 mod state_machine;
+mod system;
 mod table;
 
 pub use answers::{ANSWER_OVERHEAD_BYTES, ANSWERS_BYTES_MAX, Answers, AnswersLoader, Remembered};
@@ -24,4 +25,8 @@ pub use hash_parts::{HashParts, Partitioned};
 pub use prefetch::prefetch;
 pub use record::{CorruptRecord, Record, TableId, decode, encode};
 pub use state_machine::{Malformed, StateMachine, Timestamp};
+pub use system::{
+    CLUSTER_VERSION, Call, ClusterState, FIRST_CLUSTER_VERSION, Lookup, MemberReport, Summary, System,
+    raise_id_floor, report_command,
+};
 pub use table::Table;

@@ -4,8 +4,9 @@ use bytes::Bytes;
 
 use crate::changes::Changes;
 use crate::record::{CorruptRecord, Record};
+use crate::system::Summary;
 
-/// Replicated time: milliseconds since the Unix epoch, as agreed in the log. It never goes back.
+/// Log time in milliseconds. It starts as Unix time, follows elapsed time, and never goes back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timestamp(pub u64);
 
@@ -17,9 +18,22 @@ pub struct Malformed(pub String);
 /// A deterministic state machine: equal commands in equal order at equal times make equal states and equal responses on
 /// every node. `Clone` is cheap (the tables share structure): it is how a consistent snapshot is taken.
 pub trait StateMachine: Clone + Default + Send + Sync + 'static {
-    /// By which rules commands are applied. Every change by which the same log could make another state or another response raises
-    /// it: nodes that follow different rules have nothing to do with each other.
+    /// Nodes that differ in this refuse each other, so raising it takes a full stop. A change in how commands
+    /// are applied raises [`CLUSTER_VERSION`](crate::CLUSTER_VERSION) instead, which allows a rolling upgrade.
     const RULES: u32;
+
+    /// The lowest `RULES` whose logs this machine replays exactly as their writers would have.
+    const REPLAYS_FROM: u32 = Self::RULES;
+
+    /// The machine's system tables, if it has any.
+    fn system(&self) -> Option<Summary> {
+        None
+    }
+
+    /// The time of the last applied command, as far as the system tables record it.
+    fn log_time(&self) -> Timestamp {
+        self.system().map(|system| system.time).unwrap_or_default()
+    }
 
     /// Whether these bytes are a command, before they enter the log.
     ///

@@ -145,6 +145,14 @@ pub struct Admission {
     pub node_call_bytes: usize,
     /// Passwords being hashed at a time in a frontend.
     pub password_hashes: usize,
+    /// Memory of each database for idempotency keys that callers chose. The median of its nodes' values counts.
+    #[serde(skip_serializing_if = "is_default_dedup_budget")]
+    pub dedup_mebibytes: u32,
+}
+
+/// The default is not written, so that builds without the setting can read the file.
+fn is_default_dedup_budget(mebibytes: &u32) -> bool {
+    *mebibytes == Admission::default().dedup_mebibytes
 }
 
 impl Default for Admission {
@@ -156,6 +164,7 @@ impl Default for Admission {
             node_calls: 20_000,
             node_call_bytes: 64 << 20,
             password_hashes: 2,
+            dedup_mebibytes: 2560,
         }
     }
 }
@@ -164,7 +173,7 @@ impl Admission {
     /// Checks that something is let in at all.
     fn validate(&self) -> Result<(), String> {
         let bounds = [self.frontend_requests, self.node_calls, self.password_hashes];
-        if bounds.contains(&0) || self.client_requests_per_s == 0 {
+        if bounds.contains(&0) || self.client_requests_per_s == 0 || self.dedup_mebibytes == 0 {
             return Err("each limit under [admission] must be at least 1".into());
         }
         if bounds.iter().any(|bound| *bound > COUNT_MAX) {
@@ -195,6 +204,9 @@ pub struct Log {
     /// Nodes of one group may differ in this, and it may change from one start to the next.
     #[serde(skip_serializing_if = "LogStore::is_default")]
     pub product: LogStore,
+    /// Keeps the cluster version from rising above this, so that an upgrade can still be rolled back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_cluster_version: Option<u32>,
 }
 
 /// In what a product node keeps its log.
@@ -217,7 +229,12 @@ impl LogStore {
 
 impl Default for Log {
     fn default() -> Self {
-        Log { keep_slots: 100_000, keep_mebibytes: 64, product: LogStore::default() }
+        Log {
+            keep_slots: 100_000,
+            keep_mebibytes: 64,
+            product: LogStore::default(),
+            max_cluster_version: None,
+        }
     }
 }
 

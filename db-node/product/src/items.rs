@@ -34,7 +34,7 @@ impl ProductDb {
         if last_number.is_none() && self.categories.len() >= CATEGORIES_MAX {
             return Err(validate::full("categories"));
         }
-        let number = last_number.unwrap_or(0) + 1;
+        let number = last_number.unwrap_or(0).max(self.system.cluster().id_floor) + 1;
         let key = ItemKey { category: wanted.category, number };
         self.categories.insert(wanted.category, number);
         let mut created = 0;

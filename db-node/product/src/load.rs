@@ -5,7 +5,7 @@
 
 use std::iter::from_fn;
 
-use agora_machine::{ANSWERS_BYTES_MAX, AnswersLoader, CorruptRecord, Record};
+use agora_machine::{ANSWERS_BYTES_MAX, AnswersLoader, CorruptRecord, Record, System};
 
 use crate::by_seller::BySeller;
 use crate::same::SameItems;
@@ -26,9 +26,11 @@ pub fn load(records: impl Iterator<Item = Record>) -> Result<ProductDb, CorruptR
         match record.table()? {
             table::ANSWERS => answers.load(&record)?,
             table::AMENDMENTS => db.items.load_amendment(&record)?,
+            table if System::owns(table) => db.system.load(&record)?,
             _ => return Err(record.corrupt("neither an answer nor an amendment, which come last")),
         }
     }
+    db.system.index();
     db.derive(answers)?;
     Ok(db)
 }

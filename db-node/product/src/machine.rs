@@ -1,6 +1,8 @@
 //! The state machine: bytes in, bytes out, and each command of a client takes effect once.
 
-use agora_machine::{Changes, CorruptRecord, Malformed, Record, Remembered, StateMachine, Timestamp};
+use agora_machine::{
+    Call, Changes, CorruptRecord, Lookup, Malformed, Record, StateMachine, Summary, System, Timestamp,
+};
 use agora_proto::common::{Code, Refusal};
 use agora_proto::product::response::Body;
 use agora_proto::product::{Done, Response, query};
@@ -17,15 +19,19 @@ use crate::{listing, validate};
 const PREFETCHED: usize = 64;
 
 impl StateMachine for ProductDb {
-    // By the first ones, keywords were the same if they were in lower case.
-    const RULES: u32 = 2;
+    const RULES: u32 = 3;
+    const REPLAYS_FROM: u32 = 2;
+
+    fn system(&self) -> Option<Summary> {
+        Some(self.system.summary(&self.answers))
+    }
 
     fn check(command: &[u8]) -> Result<(), Malformed> {
         request::command(command).map(|_| ())
     }
 
     fn apply(&mut self, now: Timestamp, command: &[u8]) -> Bytes {
-        self.answer(now, request::command(command))
+        self.answer(now, command, request::command(command))
     }
 
     fn apply_all(&mut self, commands: &[(Timestamp, Bytes)]) -> Vec<Bytes> {
@@ -34,8 +40,9 @@ impl StateMachine for ProductDb {
             let decoded: Vec<_> =
                 commands.iter().map(|(_, command)| request::command(command.clone())).collect();
             self.prefetch(&decoded);
-            responses
-                .extend(commands.iter().zip(decoded).map(|((now, _), command)| self.answer(*now, command)));
+            responses.extend(
+                commands.iter().zip(decoded).map(|((now, bytes), command)| self.answer(*now, bytes, command)),
+            );
         }
         responses
     }
@@ -103,9 +110,16 @@ impl ProductDb {
         self.items.prefetch_for_changes(items.into_iter());
     }
 
-    fn answer(&mut self, now: Timestamp, command: Decoded) -> Bytes {
+    fn answer(&mut self, now: Timestamp, bytes: &[u8], command: Decoded) -> Bytes {
+        let highest_number = || self.categories.iter().map(|(_, last)| *last).max().unwrap_or(0);
+        if self.system.apply(now, bytes, highest_number) {
+            return encode(Body::Done(Done {}));
+        }
         match command {
-            Ok((Some(identity), request)) => self.once(now, &identity, &request),
+            Ok((Some(Identity { key, fingerprint }), request)) => {
+                let header = System::header(bytes, || request.owner());
+                self.once(now, &Call { key, fingerprint, header }, &request)
+            }
             Ok((None, request)) => self.execute(now, &request).unwrap_or_else(refused),
             Err(Malformed(why)) => refused(Refusal::new(Code::MalformedRequest, why)),
         }
@@ -114,20 +128,22 @@ impl ProductDb {
     /// Executes a command that is new, and answers one that is not as it was answered first. Refusals are remembered too,
     /// so that a repetition can't succeed behind the back of a client that was told no; but not that something was full,
     /// because the client is told to try again.
-    fn once(&mut self, now: Timestamp, identity: &Identity, request: &Request) -> Bytes {
-        match self.answers.recall(&identity.key, &identity.fingerprint) {
-            Remembered::Answered(response) => response,
-            Remembered::Reused => {
+    fn once(&mut self, now: Timestamp, call: &Call, request: &Request) -> Bytes {
+        match self.system.look_up(&mut self.answers, now, call) {
+            Lookup::Answered(response) => response,
+            Lookup::Reused => {
                 let detail = "the idempotency key was used for another request";
                 refused(Refusal::new(Code::IdempotencyKeyReused, detail))
             }
-            Remembered::Full => refused(validate::full("answers")),
-            Remembered::New => {
+            Lookup::Expired => refused(System::expired()),
+            Lookup::Full if self.system.has_client_sessions() => refused(System::over_budget()),
+            Lookup::Full => refused(validate::full("answers")),
+            Lookup::New => {
                 let answer = self.execute(now, request);
                 let full = answer.as_ref().is_err_and(|refusal| refusal.code() == Code::RateLimited);
                 let response = answer.unwrap_or_else(refused);
                 if !full {
-                    self.answers.remember(now, identity.key, identity.fingerprint, &response);
+                    self.system.record(&mut self.answers, now, call, &response);
                     self.answers.forget_older(now, ANSWER_KEPT_MS, FORGET_ALONG);
                 }
                 response

@@ -2,7 +2,7 @@
 //! on what fields contain are the machine's, not checked here.
 
 use agora_machine::Malformed;
-use agora_proto::common::{Idempotency, ItemId};
+use agora_proto::common::{Idempotency, ItemId, Role};
 use agora_proto::limits::COMMAND_BYTES;
 use agora_proto::product::{
     ChangePrice, Command, GiveFeedback, Query, RegisterItem, ReserveLine, UpdateUnits, command, query,
@@ -86,6 +86,18 @@ fn request(body: command::Body) -> Result<Request, Malformed> {
 }
 
 impl Request {
+    /// The user whose share of the deduplication budget it counts against; 0 if it names none.
+    pub fn owner(&self) -> u64 {
+        match self {
+            Request::Register(RegisterItem { seller_id: seller, .. })
+            | Request::ChangePrice { seller, .. }
+            | Request::UpdateUnits { seller, .. }
+            | Request::Remove { seller, .. } => Role::Seller.owner(*seller),
+            Request::Feedback { buyer, .. } | Request::Reserve { buyer, .. } => Role::Buyer.owner(*buyer),
+            _ => 0,
+        }
+    }
+
     /// The item that it changes, if it names just one.
     pub fn item(&self) -> Option<ItemKey> {
         match self {

@@ -3,7 +3,9 @@
 use std::iter::{from_fn, once};
 use std::sync::Arc;
 
-use agora_machine::{ANSWERS_BYTES_MAX, Answers, Changes, CorruptRecord, DenseTable, Record, Table, TableId};
+use agora_machine::{
+    ANSWERS_BYTES_MAX, Answers, Changes, CorruptRecord, DenseTable, Record, System, Table, TableId,
+};
 use imbl::OrdSet;
 
 use crate::by_seller::BySeller;
@@ -36,6 +38,7 @@ pub mod table {
 #[derive(Clone, Debug)]
 pub struct ProductDb {
     pub(crate) answers: Answers,
+    pub(crate) system: System,
     /// One row.
     pub(crate) books: Table<(), Books>,
     /// The last number given in each category.
@@ -72,6 +75,7 @@ impl ProductDb {
     pub fn with_answers_bytes_max(max: u64) -> Self {
         ProductDb {
             answers: Answers::new(table::ANSWERS, max),
+            system: System::default(),
             books: Table::new(table::BOOKS),
             categories: Table::new(table::CATEGORIES),
             items: DenseTable::new(table::ITEMS, table::AMENDMENTS),
@@ -121,6 +125,7 @@ impl ProductDb {
         self.votes.take_changes(&mut changes);
         self.reservations.take_changes(&mut changes);
         self.answers.take_changes(&mut changes);
+        self.system.take_changes(&mut changes);
         changes
     }
 
@@ -128,7 +133,7 @@ impl ProductDb {
     pub(crate) fn all_records(&self) -> impl Iterator<Item = Record> + '_ {
         let items = self.books.records().chain(self.categories.records()).chain(self.items.records());
         let all_else = items.chain(self.sellers.records()).chain(self.votes.records());
-        all_else.chain(self.reservations.records()).chain(self.answers.records())
+        all_else.chain(self.reservations.records()).chain(self.answers.records()).chain(self.system.records())
     }
 
     /// Takes records in, none of which is an answer or an amendment.

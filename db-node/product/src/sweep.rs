@@ -20,12 +20,16 @@ impl ProductDb {
         self.sweep_reservations(now, SWEEP_MOST);
         self.sweep_removed(SWEEP_MOST);
         self.answers.forget_older(now, ANSWER_KEPT_MS, SWEEP_MOST);
+        self.system.sweep(now, SWEEP_MOST);
     }
 
     /// A sweep, if one would find something to do at this time.
     pub(crate) fn sweep_if_due(&self, now: Timestamp) -> Option<Bytes> {
         let reservation_due = self.due.get_min().is_some_and(|(due_ms, _)| *due_ms <= now.0);
-        let due = reservation_due || !self.removed.is_empty() || self.answers.any_older(now, ANSWER_KEPT_MS);
+        let due = reservation_due
+            || !self.removed.is_empty()
+            || self.answers.any_older(now, ANSWER_KEPT_MS)
+            || self.system.any_expired(now);
         let sweep = Command { idempotency: None, body: Some(command::Body::Sweep(Sweep {})) };
         due.then(|| sweep.encode_to_vec().into())
     }

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use agora_group::{Failure, GroupStatus, Protocol};
+use agora_machine::{CLUSTER_VERSION, Summary};
 use agora_proto::database::{
-    BroadcastStatus, MovedMember, RaftMember, RaftStatus, StatusReply, StatusRequest, status_reply,
+    BroadcastStatus, MovedMember, RaftMember, RaftStatus, StatusReply, StatusRequest, SystemStatus,
+    status_reply,
 };
 use tonic::Status;
 
@@ -15,7 +17,8 @@ pub(super) async fn status(shared: &Shared, request: StatusRequest) -> Result<St
     let disk = Arc::clone(&shared.options.disk);
     let disk = tokio::task::spawn_blocking(move || disk());
     let disk = disk.await.map_err(|_| Status::unavailable("this node is stopping"))?;
-    let mut reply = describe(&shared.group.status(), &shared.options.members);
+    let (status, file) = (shared.group.status(), &shared.options.members);
+    let mut reply = describe(&status, file);
     reply.node.clone_from(&shared.options.node);
     reply.database = shared.options.database.into();
     (reply.disk_bytes, reply.syncs) = (disk.bytes, disk.syncs);
@@ -29,7 +32,23 @@ pub(super) async fn status(shared: &Shared, request: StatusRequest) -> Result<St
         reply.applied = applied;
         reply.checksum = format!("{checksum:08x}");
     }
+    reply.system = shared.group.system().map(|system| describe_system(&system, &known_names(&status, file)));
     Ok(reply)
+}
+
+fn describe_system(system: &Summary, names: &BTreeMap<usize, String>) -> SystemStatus {
+    let cluster = &system.cluster;
+    let behind = cluster.members.iter().filter(|(_, report)| {
+        cluster.version.max(report.map_or(0, |report| report.max_version)) < CLUSTER_VERSION
+    });
+    SystemStatus {
+        cluster_version: cluster.version,
+        version_held_by: behind.filter_map(|(member, _)| names.get(&(*member as usize)).cloned()).collect(),
+        dedup_bytes: system.dedup_bytes,
+        dedup_budget_bytes: cluster.dedup_budget_bytes,
+        client_sessions: system.client_sessions,
+        clock_ms: agora_group::wall_clock_ms(),
+    }
 }
 
 /// Who was added since this node has read its cluster file is called as the group says.

@@ -72,8 +72,8 @@ pub(crate) enum Phase {
 
 const NAME: &str = "identity";
 const NEW_NAME: &str = "identity.new";
-/// The one that is written. It differs from 9 only by a product state's amendments, which versions of that time take for damage.
-pub(crate) const FORMAT: u32 = 10;
+/// The one that is written. It adds the system tables to 10, which builds of that format take for corruption.
+pub(crate) const FORMAT: u32 = 11;
 /// The first one in which the segments of a log tell of their margins.
 pub(crate) const FORMAT_WITH_MARGINS: u32 = 8;
 /// The first one that can be read. This file did not name a generation then, because there was one only.

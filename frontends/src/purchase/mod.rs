@@ -21,7 +21,7 @@
 //!
 //! What it costs is certain once the stock is reserved. If that is not what the buyer expects, no payment is asked for.
 //!
-//! An id that has bought something has done so for good, however old the key is by now: see the README.
+//! An id that has bought something has done so for good, however old the key is by now: see `docs/guarantees.md`.
 
 pub mod finish;
 mod run;

@@ -90,7 +90,7 @@ async fn create(
     key: &IdempotencyKey,
     account: NewAccount,
 ) -> Result<(u64, Ticket), Problem> {
-    let scope = Scope::new_accounts(context.role);
+    let scope = Scope::new_accounts(context.role, context.address);
     // The same for a repeat, so that its hash is the same too, and the repeat is known for one.
     let salt = key.derive(&scope, format!("salt:{}", account.username).as_bytes());
     let (password_hash, ticket) = context.passwords.hash(context.address, account.password, salt).await?;

@@ -3,14 +3,14 @@
 //! A user's keys are at home in the database that executes most of what the user asks for: a buyer's in the customer database,
 //! a seller's in the product database. A request that is executed elsewhere claims its key at home, and so do logins, logouts and the
 //! creation of accounts, which are remembered apart from what a user does. A key that [says what it is for](agora_proto::Purpose)
-//! needs no claim.
+//! needs no claim, nor does that of a client session.
 
 use agora_db_client::CallError;
-use agora_proto::common::{ClaimKey, Code, Idempotency, Role};
+use agora_proto::common::{ClaimKey, Code, Role};
 use agora_proto::{customer, product};
 
 use crate::app::{Caller, Context};
-use crate::databases::Failure;
+use crate::databases::{Failure, Keyed};
 use crate::problem::Problem;
 use crate::rest::key::{IdempotencyKey, Scope};
 
@@ -19,12 +19,7 @@ impl Context {
     ///
     /// # Errors
     /// `invalid_session`, `idempotency_key_reused`, or the database at home can't take it now; nothing happened.
-    pub async fn claim(
-        &self,
-        key: &IdempotencyKey,
-        caller: &Caller,
-        request: &Idempotency,
-    ) -> Result<(), Problem> {
+    pub async fn claim(&self, key: &IdempotencyKey, caller: &Caller, request: &Keyed) -> Result<(), Problem> {
         let Some(claim) = self.at_home(key, caller.user.id, request) else {
             return self.user(&caller.token).await.map(drop);
         };
@@ -47,8 +42,8 @@ impl Context {
         &self,
         key: &IdempotencyKey,
         user: u64,
-        request: &Idempotency,
-    ) -> Result<Option<Idempotency>, Problem> {
+        request: &Keyed,
+    ) -> Result<Option<Keyed>, Problem> {
         if self.role == Role::Buyer {
             return Ok(self.at_home(key, user, request));
         }
@@ -63,7 +58,7 @@ impl Context {
         &self,
         key: &IdempotencyKey,
         user: u64,
-        request: &Idempotency,
+        request: &Keyed,
     ) -> Result<(), Problem> {
         let Some(claim) = self.at_home(key, user, request) else { return Ok(()) };
         let deadline = self.hurried().deadline;
@@ -83,8 +78,9 @@ impl Context {
     }
 
     /// What the user's key is known by at home, if it needs a claim there.
-    fn at_home(&self, key: &IdempotencyKey, user: u64, request: &Idempotency) -> Option<Idempotency> {
-        let Idempotency { key: at_home, .. } = key.idempotency(&Scope::user(self.role, user), &[]);
-        key.may_serve_others().then(|| Idempotency { key: at_home, fingerprint: request.fingerprint.clone() })
+    fn at_home(&self, key: &IdempotencyKey, user: u64, request: &Keyed) -> Option<Keyed> {
+        let mut claim = key.idempotency(&Scope::user(self.role, user), &[]);
+        claim.hashes.fingerprint = request.hashes.fingerprint.clone();
+        key.may_serve_others().then_some(claim)
     }
 }

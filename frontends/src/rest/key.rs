@@ -2,13 +2,16 @@
 
 use agora_proto::common::{Code, Idempotency, Role};
 use agora_proto::limits::IDEMPOTENCY_KEY_CHARS;
+use agora_proto::system::{Header, Sequence};
 use agora_proto::{Purpose, key_hash};
 use axum::extract::{FromRequestParts, MatchedPath};
 use axum::http::{HeaderMap, request::Parts};
 use uuid::Uuid;
 
+use crate::databases::Keyed;
 use crate::problem::Problem;
 use crate::rest::token::Token;
+use crate::server::rates::Client;
 
 /// The header's name, as problems name it.
 pub const HEADER: &str = "Idempotency-Key";
@@ -22,33 +25,37 @@ pub struct IdempotencyKey {
 
 /// Within whom keys are told apart: two users may well use the same one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Scope(String);
+pub struct Scope {
+    name: String,
+    /// Whose share of the deduplication budget they take. 0: the database finds the user.
+    owner: u64,
+}
 
 impl Scope {
     /// A user's own keys.
     pub fn user(role: Role, id: u64) -> Self {
-        Scope(format!("{}:{id}", role.as_str_name()))
+        Scope { name: format!("{}:{id}", role.as_str_name()), owner: role.owner(id) }
     }
 
     /// The keys for new accounts: whose an account will be nobody knows yet, so all who create one share them.
-    pub fn new_accounts(role: Role) -> Self {
-        Scope(format!("new accounts:{}", role.as_str_name()))
+    pub fn new_accounts(role: Role, address: Client) -> Self {
+        Scope { name: format!("new accounts:{}", role.as_str_name()), owner: address.owner() }
     }
 
     /// What a user's logins are remembered by.
     pub fn logins(role: Role, user_id: u64) -> Self {
-        Scope(format!("logins:{}:{user_id}", role.as_str_name()))
+        Scope { name: format!("logins:{}:{user_id}", role.as_str_name()), owner: role.owner(user_id) }
     }
 
     /// A numbered part of this scope, for keys that nobody gave.
     pub fn within(&self, part: &str, number: u64) -> Self {
-        Scope(format!("{}:{part}:{number}", self.0))
+        Scope { name: format!("{}:{part}:{number}", self.name), owner: self.owner }
     }
 
     /// The keys of a session, which outlive it: its end can be repeated.
     pub fn session(token: &Token) -> Self {
         let digits: String = token.hash().iter().map(|byte| format!("{byte:02x}")).collect();
-        Scope(format!("session:{digits}"))
+        Scope { name: format!("session:{digits}"), owner: 0 }
     }
 }
 
@@ -109,18 +116,22 @@ impl IdempotencyKey {
 
     /// Whether a request of another operation may come with it, too.
     pub fn may_serve_others(&self) -> bool {
-        self.given && Purpose::of_key(&self.key).is_none()
+        self.given && Purpose::of_key(&self.key).is_none() && Sequence::of_key(&self.key).is_none()
     }
 
     /// What the databases remember the command by. `request` is the operation and what the caller asked for: only what
     /// the caller itself gave, because a repeat through another frontend computes everything else anew.
-    pub fn idempotency(&self, scope: &Scope, request: &[&[u8]]) -> Idempotency {
-        Idempotency::new(&scope.0, &self.key, request)
+    pub fn idempotency(&self, scope: &Scope, request: &[&[u8]]) -> Keyed {
+        Keyed {
+            hashes: Idempotency::new(&scope.name, &self.key, request),
+            header: Header { owner: scope.owner, sequence: Sequence::of_key(&self.key) },
+            is_given: self.given,
+        }
     }
 
     /// Bytes that are the same for every repeat, and tell nothing of the key.
     pub fn derive(&self, scope: &Scope, purpose: &[u8]) -> [u8; 16] {
-        let digest = key_hash(&[purpose, scope.0.as_bytes(), &self.key]);
+        let digest = key_hash(&[purpose, scope.name.as_bytes(), &self.key]);
         let mut bytes = [0; 16];
         bytes.copy_from_slice(&digest[..16]);
         bytes
@@ -164,10 +175,10 @@ mod tests {
         let key = of(b"k").unwrap();
         let (buyer, seller) = (Scope::user(Role::Buyer, 1), Scope::user(Role::Seller, 1));
         assert_eq!(key.idempotency(&buyer, &[b"a"]), key.idempotency(&buyer, &[b"a"]));
-        assert_ne!(key.idempotency(&buyer, &[b"a"]).key, key.idempotency(&seller, &[b"a"]).key);
+        assert_ne!(key.idempotency(&buyer, &[b"a"]).hashes.key, key.idempotency(&seller, &[b"a"]).hashes.key);
         assert_ne!(
-            key.idempotency(&buyer, &[b"a"]).fingerprint,
-            key.idempotency(&buyer, &[b"b"]).fingerprint
+            key.idempotency(&buyer, &[b"a"]).hashes.fingerprint,
+            key.idempotency(&buyer, &[b"b"]).hashes.fingerprint
         );
         assert_eq!(key.derive(&buyer, b"purchase"), key.derive(&buyer, b"purchase"));
         assert_ne!(key.derive(&buyer, b"purchase"), key.derive(&seller, b"purchase"));

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use agora_proto::common::{Code, Idempotency, Role};
+use agora_proto::common::{Code, Role};
 use agora_proto::customer::{
     CloseSession, Command, Credentials, GetCredentials, OpenSession, SessionOpened, command, query, response,
 };
@@ -13,7 +13,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::app::Context;
-use crate::databases::{Failure, expected};
+use crate::databases::{Failure, Keyed, expected};
 use crate::passwords::{Password, Proven, Ticket};
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::{Fields, NoFields, arrived};
@@ -215,10 +215,10 @@ async fn close(
 
 async fn change_session(
     context: &Context,
-    idempotency: Idempotency,
-    claim: Option<Idempotency>,
+    keyed: Keyed,
+    claim: Option<Keyed>,
     body: command::Body,
 ) -> Result<response::Body, Failure> {
-    let command = Command { idempotency: Some(idempotency), claim, body: Some(body), ..Command::default() };
-    context.databases.command_customer(context.deadline, &command).await
+    let command = Command { claim: claim.map(|claim| claim.hashes), body: Some(body), ..Command::default() };
+    context.databases.command_customer(context.deadline, &keyed, command).await
 }

@@ -41,6 +41,11 @@ impl Client {
         Client::of(("unknown sessions", self))
     }
 
+    /// As the owner of an anonymous call's deduplication record.
+    pub fn owner(self) -> u64 {
+        self.0
+    }
+
     /// All those for whom there is no room.
     const CROWD: Client = Client(0);
 }

@@ -8,7 +8,7 @@ use clap::Subcommand;
 
 use super::failure::CliError;
 use super::items;
-use super::program::{Program, Texts, random_key};
+use super::program::{Program, Texts};
 use super::shown::Shown;
 use crate::model::Vote;
 use crate::{Buyer, BuyerClient, ItemId};
@@ -99,8 +99,8 @@ impl Program for Buyer {
         }
     }
 
-    fn new_key(command: &BuyerCommand) -> String {
-        if let BuyerCommand::Buy(payment) = command { payment.new_key() } else { random_key() }
+    fn key_suffix(command: &BuyerCommand) -> String {
+        if let BuyerCommand::Buy(payment) = command { payment.key_suffix() } else { String::new() }
     }
 
     fn repeat(command: &mut BuyerCommand, key: &str) {

@@ -1,5 +1,6 @@
 //! Paying, what was bought, and what the buyer thinks of it.
 
+use agora_proto::system::Sequence;
 use clap::Args;
 use serde_json::json;
 
@@ -7,7 +8,6 @@ use crate::cli::failure::CliError;
 use crate::cli::items::thumbs;
 use crate::cli::paging::{Paging, more};
 use crate::cli::password::{ask_line, secret};
-use crate::cli::program::random_key;
 use crate::cli::shown::Shown;
 use crate::cli::table::{Column, table};
 use crate::model::{Card, Feedback, Purchase, PurchaseLine};
@@ -54,16 +54,15 @@ impl PaymentArguments {
     }
 
     /// Whoever repeats a purchase is shown no cart, and has to expect the same total all the same: so the key tells it.
-    pub(super) fn new_key(&self) -> String {
-        match self.expected_total {
-            Some(total) => format!("{}{FOR}{total}", random_key()),
-            None => random_key(),
-        }
+    pub(super) fn key_suffix(&self) -> String {
+        self.expected_total.map(|total| format!("{FOR}{total}")).unwrap_or_default()
     }
 
     /// Expects the total that this key tells, if it is one of ours.
     pub(super) fn repeat(&mut self, key: &str) {
-        let told = key.split_once(FOR).filter(|(random, _)| uuid::Uuid::try_parse(random).is_ok());
+        let is_ours =
+            |key: &str| Sequence::of_key(key.as_bytes()).is_some() || uuid::Uuid::try_parse(key).is_ok();
+        let told = key.split_once(FOR).filter(|(unique, _)| is_ours(unique));
         self.expected_total = self.expected_total.or_else(|| told?.1.parse().ok());
     }
 

@@ -146,7 +146,7 @@ async fn execute(
     let key = Uuid::new_v4();
     let idempotency = Idempotency::new("load", key.as_bytes(), &[key.as_bytes()]);
     let command = Command { idempotency: Some(idempotency), body: Some(body), ..Command::default() };
-    database.execute(&command, Instant::now() + DEADLINE).await
+    database.execute_once(&command, 0, Instant::now() + DEADLINE).await
 }
 
 fn is_cart(response: Response) -> Result<(), Miss> {

@@ -94,7 +94,7 @@ async fn list(database: &Database<Product>, seller_id: u64) -> anyhow::Result<It
         }
     };
     let command = keyed(command::Body::RegisterItem(item));
-    match database.execute(&command, Instant::now() + DEADLINE).await?.body {
+    match database.execute_once(&command, 0, Instant::now() + DEADLINE).await?.body {
         Some(response::Body::ItemRegistered(item)) if item.id.is_some() => Ok(item.id.unwrap_or_default()),
         other => bail!("no item was registered: {other:?}"),
     }

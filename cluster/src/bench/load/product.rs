@@ -154,7 +154,7 @@ impl ProductClient {
     }
 
     async fn execute(&self, body: command::Body) -> Result<Response, CallError> {
-        self.database.execute(&keyed(body), Instant::now() + DEADLINE).await
+        self.database.execute_once(&keyed(body), 0, Instant::now() + DEADLINE).await
     }
 
     async fn query(&self, body: query::Body) -> Result<Response, CallError> {

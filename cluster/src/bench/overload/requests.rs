@@ -1,11 +1,8 @@
 //! The calls of buyers, as bytes that only have to be sent.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-
 use agora_clients::ItemId;
 use anyhow::{Context, ensure};
 use rand::Rng;
-use uuid::Uuid;
 
 use crate::bench::load::{Next, Op, RestClient};
 
@@ -14,9 +11,6 @@ use crate::bench::load::{Next, Op, RestClient};
 pub(crate) struct Requests {
     sessions: Vec<(String, ItemId)>,
     op: Op,
-    /// Keys must not come twice.
-    run: Uuid,
-    count: AtomicU64,
 }
 
 impl Requests {
@@ -27,12 +21,11 @@ impl Requests {
         let session = |client: &RestClient| Some((client.token()?, client.item()));
         let sessions: Option<Vec<_>> = clients.iter().map(session).collect();
         let sessions = sessions.filter(|sessions| !sessions.is_empty()).context("no client is logged in")?;
-        Ok(Requests { sessions, op, run: Uuid::new_v4(), count: AtomicU64::new(0) })
+        Ok(Requests { sessions, op })
     }
 
     /// One more.
     pub fn next(&self) -> Vec<u8> {
-        let count = self.count.fetch_add(1, Ordering::Relaxed);
         let (token, item) = &self.sessions[rand::rng().random_range(0..self.sessions.len())];
         let head = format!("Host: agora\r\nAuthorization: Bearer {token}\r\n");
         match self.op.next() {
@@ -42,9 +35,8 @@ impl Requests {
             Next::Write | Next::Cart | Next::Rating | Next::Checkout | Next::List | Next::Own => {
                 let body = format!("{{\"item_id\":\"{item}\",\"quantity\":1}}");
                 format!(
-                    "POST /v1/cart/items HTTP/1.1\r\n{head}Idempotency-Key: {}-{count}\r\nContent-Type: application/json\r\n\
+                    "POST /v1/cart/items HTTP/1.1\r\n{head}Content-Type: application/json\r\n\
                      Content-Length: {}\r\n\r\n{body}",
-                    self.run,
                     body.len(),
                 )
             }

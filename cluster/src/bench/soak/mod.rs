@@ -68,18 +68,6 @@ const COMPARE: Duration = Duration::from_secs(120);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 const CONNECTIONS: usize = 4;
 
-/// To catch up takes no longer than this, on any machine on which it is worth while to measure.
-const CATCH_UP: Duration = Duration::from_secs(60);
-const RATE_MAX: u64 = 1_000_000;
-
-/// So many writes a second, for so long and until the node is back, are remembered without a new one being refused: the last tenth
-/// of the room is not for them.
-pub(crate) fn rate_that_fits(time: Duration) -> u32 {
-    let writes = verdict::WRITES_MAX / 20 * 17;
-    let rate = writes / (time + CATCH_UP + AFTERWARDS).as_secs();
-    u32::try_from(rate.clamp(1, RATE_MAX)).unwrap_or(u32::MAX)
-}
-
 /// Runs it. `told` hears of each sample as it is taken.
 pub(crate) async fn run(
     plan: &Plan,

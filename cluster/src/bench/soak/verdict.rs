@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use agora_machine::{ANSWER_OVERHEAD_BYTES, ANSWERS_BYTES_MAX};
-use agora_proto::common::Code;
 use serde::Serialize;
 
 use super::sample::Usage;
@@ -16,27 +14,8 @@ const LOG_CUT_WITHIN_S: f64 = 5.0;
 /// What a node takes without data, and by how much files grow at a time.
 const DISK_BYTES_ANYWAY: u64 = 64 << 20;
 const MEMORY_BYTES_ANYWAY: u64 = 256 << 20;
-/// What is answered to a cart's change is remembered for a day, and nothing else stays of it.
-const ANSWER_BYTES: u64 = ANSWER_OVERHEAD_BYTES + 24;
-/// So many writes can be remembered.
-pub(super) const WRITES_MAX: u64 = ANSWERS_BYTES_MAX / ANSWER_BYTES;
 /// While a node takes the state of another one, that keeps all log since then, up to so much.
 const HELD_LOG_BYTES: u64 = 1 << 30;
-
-/// What the answers to so many writes take in memory: an index grows by doubling, and so may what is around it.
-const fn memory_of_answers(writes: u64) -> u64 {
-    answers_bytes(writes) * 3 / 2
-}
-
-/// And on disk: while a state is written anew, there may be two and a half of it.
-const fn disk_of_answers(writes: u64) -> u64 {
-    answers_bytes(writes) * 5 / 2
-}
-
-const fn answers_bytes(writes: u64) -> u64 {
-    let writes = if writes < WRITES_MAX { writes } else { WRITES_MAX };
-    writes * ANSWER_BYTES
-}
 
 /// Whether all was kept.
 #[derive(Clone, Debug, Serialize)]
@@ -55,12 +34,12 @@ pub(crate) struct Promise {
 
 impl Verdict {
     pub fn of(plan: &Plan, found: &Found, errors: &BTreeMap<String, u64>) -> Self {
-        let mut promises = vec![came_back(plan, found), equal(found), answered(found, errors), alive(found)];
+        let mut promises = vec![came_back(plan, found), equal(found), answered(errors), alive(found)];
         promises.push(log_is_cut(plan, &found.samples));
         let log_bytes = 2 * plan.keep_log_bytes;
         let (disk, memory) = (DISK_BYTES_ANYWAY + log_bytes, MEMORY_BYTES_ANYWAY + log_bytes);
-        promises.push(is_bounded(found, "disk", |node| node.disk_bytes, (disk, disk_of_answers)));
-        promises.push(is_bounded(found, "memory", |node| node.memory_bytes, (memory, memory_of_answers)));
+        promises.push(is_bounded(found, "disk", |node| node.disk_bytes, disk));
+        promises.push(is_bounded(found, "memory", |node| node.memory_bytes, memory));
         Verdict { kept: promises.iter().all(|promise| promise.kept), promises }
     }
 
@@ -98,42 +77,25 @@ fn equal(found: &Found) -> Promise {
     Promise { promise: "all replicas agree at the end".into(), found: told, kept }
 }
 
-fn answered(found: &Found, errors: &BTreeMap<String, u64>) -> Promise {
+fn answered(errors: &BTreeMap<String, u64>) -> Promise {
     let kinds = errors.iter().map(|(why, count)| format!("{count} {why}")).collect::<Vec<_>>().join(", ");
-    let writes = found.samples.last().map_or(0, |sample| sample.writes);
-    // What is counted here can't be more than roughly what the databases count.
-    let is_full = writes >= WRITES_MAX / 10 * 8 && errors.contains_key(Code::RateLimited.as_str_name());
-    let told = match (errors.is_empty(), is_full) {
-        (true, _) => "all were".into(),
-        (false, false) => format!("failed calls: {kinds}"),
-        (false, true) => format!(
-            "failed calls: {kinds}; the deduplication table reached its limit of {}: see --rate",
-            out::bytes(ANSWERS_BYTES_MAX)
-        ),
-    };
+    let told = if errors.is_empty() { "all were".into() } else { format!("failed calls: {kinds}") };
     Promise { promise: "all calls are answered".into(), found: told, kept: errors.is_empty() }
 }
 
-/// A node takes no more than this, what the answers to all writes take, and what is kept for a node that takes the state.
-fn is_bounded(
-    found: &Found,
-    what: &str,
-    of: fn(&Usage) -> Option<u64>,
-    (anyway, of_answers): (u64, fn(u64) -> u64),
-) -> Promise {
+/// A node takes no more than this, and what is kept for a node that takes the state.
+fn is_bounded(found: &Found, what: &str, of: fn(&Usage) -> Option<u64>, anyway: u64) -> Promise {
     let allowed = |sample: &Sample| {
         let is_held = found.took_state && sample.phase != Phase::Down;
-        anyway + of_answers(sample.writes) + if is_held { HELD_LOG_BYTES } else { 0 }
+        anyway + if is_held { HELD_LOG_BYTES } else { 0 }
     };
     let beyond = |sample: &Sample| i128::from(sample.most(of)) - i128::from(allowed(sample));
     let worst = found.samples.iter().max_by_key(|sample| beyond(sample));
     let (most, allowed) = worst.map_or((0, anyway), |worst| (worst.most(of), allowed(worst)));
     Promise {
         promise: format!(
-            "a node uses at most {} of {what}, plus {} bytes of deduplication table per write for up to \
-             {WRITES_MAX} writes",
-            out::bytes(anyway),
-            of_answers(1),
+            "a node uses at most {} of {what}, however many writes it takes",
+            out::bytes(anyway)
         ),
         found: format!("{} (limit {})", out::bytes(most), out::bytes(allowed)),
         kept: most <= allowed,
@@ -267,13 +229,13 @@ mod tests {
     }
 
     #[test]
-    fn disk_and_memory_may_grow_by_what_is_remembered_and_what_is_held_for_who_takes_the_state() {
+    fn disk_and_memory_may_grow_only_by_what_is_held_for_who_takes_the_state() {
         let with = |place: usize, took_state, held, disk, memory| {
             let mut found = Found { took_state, ..found(0) };
-            let (writes, anyway) = (found.samples[place].writes, (2 << 20) + held);
+            let anyway = (2 << 20) + held;
             let node = &mut found.samples[place].nodes[0];
-            node.disk_bytes = Some(DISK_BYTES_ANYWAY + anyway + disk_of_answers(writes) + disk);
-            node.memory_bytes = Some(MEMORY_BYTES_ANYWAY + anyway + memory_of_answers(writes) + memory);
+            node.disk_bytes = Some(DISK_BYTES_ANYWAY + anyway + disk);
+            node.memory_bytes = Some(MEMORY_BYTES_ANYWAY + anyway + memory);
             broken(&found, &[])
         };
         for (place, took_state, held) in
@@ -299,24 +261,8 @@ mod tests {
 
     #[test]
     fn a_leak_is_seen_within_a_minute() {
-        assert_eq!(after_a_minute(50_000, ANSWER_BYTES), NONE);
+        assert_eq!(after_a_minute(50_000, 0), NONE);
         assert_eq!(after_a_minute(50_000, 400), [5, 6]);
-        assert_eq!(after_a_minute(50_000, ANSWER_BYTES + 150), [5, 6], "a small one, too");
-    }
-
-    #[test]
-    fn what_is_remembered_is_bounded_and_at_the_bound_it_is_said() {
-        assert!(answers_bytes(u64::MAX) <= ANSWERS_BYTES_MAX);
-        let mut full = found(0);
-        full.samples[5].writes = WRITES_MAX;
-        let told = |found: &Found, why: &str| {
-            let errors = BTreeMap::from([(why.to_owned(), 7)]);
-            Verdict::of(&plan(), found, &errors).promises[2].clone()
-        };
-        let refused = Code::RateLimited.as_str_name();
-        assert!(told(&full, refused).found.contains("the deduplication table reached its limit of 2.5 GiB"));
-        assert!(!told(&full, refused).kept);
-        assert_eq!(told(&found(0), refused).found, format!("failed calls: 7 {refused}"));
-        assert_eq!(told(&full, "unavailable").found, "failed calls: 7 unavailable");
+        assert_eq!(after_a_minute(50_000, 100), [5, 6], "a small one, too");
     }
 }

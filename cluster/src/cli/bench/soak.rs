@@ -7,7 +7,7 @@ use std::time::Duration;
 use agora_process::Log;
 use clap::Args;
 
-use crate::bench::soak::{Plan, rate_that_fits, run};
+use crate::bench::soak::{Plan, run};
 use crate::cli::{interrupted, listen, time};
 
 #[derive(Debug, Args)]
@@ -21,10 +21,9 @@ pub struct SoakArgs {
     /// Number of closed-loop writers.
     #[arg(long, value_name = "N", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     clients: u32,
-    /// Maximum writes per second [default: what fits in the deduplication table, which only limits runs of
-    /// ten minutes or more]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
-    rate: Option<u32>,
+    /// Maximum writes per second.
+    #[arg(long, default_value_t = 1_000_000, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    rate: u32,
     /// Sampling interval for memory and disk use.
     #[arg(long, value_name = "TIME", value_parser = time, default_value = "10s")]
     every: Duration,
@@ -48,7 +47,7 @@ pub async fn soak(args: SoakArgs) -> anyhow::Result<ExitCode> {
         down: args.down.clone(),
         time: args.time,
         clients: args.clients as usize,
-        rate: args.rate.unwrap_or_else(|| rate_that_fits(args.time)),
+        rate: args.rate,
         every: args.every.max(Duration::from_millis(100)),
         back_within: args.back_within,
         keep_log_slots: args.keep_log.unwrap_or(log.keep_slots),

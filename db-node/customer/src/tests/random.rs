@@ -246,10 +246,9 @@ fn every_answer_is_that_of_the_model() {
     );
 }
 
-/// Whoever changes what a command does or answers raises the number of the rules. Then another hash is right here; and also, with
-/// the old number, when only the commands have become others.
+/// Logs of cluster version 2 must replay unchanged for good. The hash may change only with the generated commands.
 #[test]
-fn rules_that_change_get_another_number() {
+fn cluster_version_2_is_applied_as_it_was_released() {
     let [a, b, c, d, ..] = (0..10).fold([0; 32], |made, seed| key_hash(&[&made, &run(seed).1]));
-    assert_eq!((CustomerDb::RULES, u32::from_be_bytes([a, b, c, d])), (2, 0xdf9f_b964));
+    assert_eq!((CustomerDb::REPLAYS_FROM, u32::from_be_bytes([a, b, c, d])), (2, 0xdf9f_b964));
 }

@@ -1,14 +1,10 @@
 //! The two clocks that the protocol is told of.
 
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 use agora_broadcast::Now;
 
-/// Milliseconds since the Unix epoch, as this machine has it.
-pub(super) fn wall_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    agora_sabotage::clock_ms(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
-}
+use crate::runtime::wall_clock_ms;
 
 /// Tells the time since a start.
 #[derive(Clone, Copy)]
@@ -22,7 +18,7 @@ impl Clock {
     }
 
     pub(super) fn now(self) -> Now {
-        Now { monotonic: self.start.elapsed(), wall_ms: wall_ms() }
+        Now { monotonic: self.start.elapsed(), wall_ms: wall_clock_ms() }
     }
 
     /// The moment that the protocol calls this.

@@ -191,6 +191,9 @@ impl Driver {
     }
 
     fn step(&mut self, input: Input) {
+        if let Some(direct) = &self.outlets.direct {
+            self.member.set_time_base(direct.replica.clock().time_base());
+        }
         self.member.step(self.clock.now(), input, &mut self.outputs);
     }
 
@@ -310,7 +313,7 @@ impl Driver {
 
     fn answer_queries(&mut self, read: ReadId, slot: Slot) -> Result<(), Gone> {
         let queries = self.reads.remove(&read).unwrap_or_default();
-        let now = Timestamp(self.member.agreed_wall_ms());
+        let now = Timestamp(self.member.log_time_ms());
         let job = ReadJob { slot, now, queries };
         let left = match &self.outlets.direct {
             Some(direct) => direct.answer(job).map_err(|Torn| Gone)?,

@@ -9,8 +9,7 @@ use agora_machine::Timestamp;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::clock;
-use crate::{GroupHandle, Replica};
+use crate::{GroupHandle, Replica, wall_clock_ms};
 
 /// How often it is asked whether something is due.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -26,7 +25,8 @@ pub(super) async fn run(replica: Replica, group: GroupHandle, me: usize, stop: C
     while stop.run_until_cancelled(tokio::time::sleep(period)).await.is_some() {
         period = PERIOD;
         let asked = replica.clone();
-        let due = tokio::task::spawn_blocking(move || asked.maintenance(Timestamp(clock::wall_ms())));
+        let now = Timestamp(replica.clock().time_base().log_time_ms(wall_clock_ms()));
+        let due = tokio::task::spawn_blocking(move || asked.maintenance(now));
         let Ok(Some(command)) = due.await else {
             due_since = None;
             continue;

@@ -152,7 +152,7 @@ pub fn start(
     kind: MachineKind,
     options: BroadcastOptions,
 ) -> Result<(GroupHandle, BroadcastPeerService, Running), StartError> {
-    let peers = peers(kind.rules, &options)?;
+    let peers = peers(kind.rules.own, &options)?;
     let (me, members) = (MemberId(number(options.me)?), number(peers.all.len())?);
     let path = options.directory.path().display().to_string();
     let log_failed = |why| StartError::Log { directory: path.clone(), why };
@@ -218,6 +218,7 @@ pub fn start(
     let driver = Driver::new(member, waiting, clock, applied, inputs, outlets);
 
     let group = GroupHandle::new(kind.check, commands_in, queries_in, status_out, checksum(&replica));
+    let group = replica.attach(group, |position| position::slot(position).0);
     let maintenance = maintenance::run(replica, group.clone(), options.me, stop.clone());
     let running = Running::start(driver, maintenance, taker, state_sync, threads, (fatal, alarm), stop);
     Ok((group, service, running))

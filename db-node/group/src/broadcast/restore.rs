@@ -47,7 +47,7 @@ pub enum RestoreError {
 /// these [rules]. `applied`: the last slot that is applied to the state, and its epoch, if any was applied. Blocks.
 pub(super) fn restore(
     log: &Log,
-    rules: u32,
+    rules: rules::Rules,
     disk: DiskId,
     members: u16,
     applied: Option<(Slot, Epoch)>,
@@ -81,7 +81,7 @@ pub(super) fn restore(
         batch.meta.push((BASE, Some(records::base(base))));
         batch.purge_upto = Some(base.slot.0).filter(|upto| *upto > before.0);
         tracing::info!(
-            version = rules,
+            version = rules.own,
             first = base.slot.0 + 1,
             "the state-machine version changed since the last start"
         );
@@ -214,29 +214,33 @@ mod tests {
         log.write(LogBatch { append: entries.map(entry).collect(), ..LogBatch::default() }).unwrap();
     }
 
+    fn only(own: u32) -> rules::Rules {
+        rules::Rules { own, replays_from: own }
+    }
+
     #[test]
     fn a_first_start_finds_nothing_and_each_later_one_is_a_new_incarnation() {
         let root = tempfile::tempdir().unwrap();
         let log = log(&root);
-        let first = restore(&log, 1, DISK, 3, None).unwrap();
+        let first = restore(&log, only(1), DISK, 3, None).unwrap();
         assert_eq!(first, Durable::empty(DISK, Incarnation(1)));
         log.write(founded()).unwrap();
         append(&log, 1..=5);
-        let second = restore(&log, 1, DISK, 3, applied(2)).unwrap();
+        let second = restore(&log, only(1), DISK, 3, applied(2)).unwrap();
         assert_eq!((second.incarnation, second.applied), (Incarnation(2), Slot(2)));
         assert_eq!(second.entries.len(), 5);
-        assert_eq!(restore(&log, 1, DISK, 3, applied(2)).unwrap().incarnation, Incarnation(3));
+        assert_eq!(restore(&log, only(1), DISK, 3, applied(2)).unwrap().incarnation, Incarnation(3));
     }
 
     #[test]
     fn entries_that_were_applied_by_other_rules_go() {
         let root = tempfile::tempdir().unwrap();
         let log = log(&root);
-        restore(&log, 1, DISK, 3, None).unwrap();
+        restore(&log, only(1), DISK, 3, None).unwrap();
         log.write(founded()).unwrap();
         append(&log, 1..=5);
         let slots = |found: &Durable| found.entries.iter().map(|e| e.sequence.slot.0).collect::<Vec<_>>();
-        let same = restore(&log, 1, DISK, 3, applied(3)).unwrap();
+        let same = restore(&log, only(1), DISK, 3, applied(3)).unwrap();
         assert_eq!((same.base.slot, slots(&same)), (Slot(0), vec![1, 2, 3, 4, 5]));
         let other = Some((Slot(3), Epoch { counter: 2, coordinator: MemberId(1) }));
         let unlike = read_all(&log, DISK, Incarnation(1), 3, other).map(|mut found| {
@@ -244,13 +248,13 @@ mod tests {
             found.entries.len()
         });
         assert_eq!(unlike.unwrap(), 5, "the state is not of this log");
-        assert!(matches!(restore(&log, 2, DISK, 3, applied(3)), Err(RestoreError::Unapplied)));
+        assert!(matches!(restore(&log, only(2), DISK, 3, applied(3)), Err(RestoreError::Unapplied)));
         assert_eq!(
-            restore(&log, 1, DISK, 3, applied(3)).unwrap(),
+            restore(&log, only(1), DISK, 3, applied(3)).unwrap(),
             Durable { incarnation: Incarnation(3), ..same }
         );
         for _ in 0..2 {
-            let found = restore(&log, 2, DISK, 3, applied(5)).unwrap();
+            let found = restore(&log, only(2), DISK, 3, applied(5)).unwrap();
             assert_eq!((found.base.slot, found.base.time_ms, slots(&found)), (Slot(5), 5, vec![]));
             assert_eq!(found.base.sequenced, BTreeMap::from([((MemberId(0), Incarnation(1)), 5)]));
         }
@@ -261,10 +265,10 @@ mod tests {
     fn a_log_that_lacks_something_or_makes_no_sense_is_refused() {
         let root = tempfile::tempdir().unwrap();
         let log = log(&root);
-        restore(&log, 1, DISK, 3, None).unwrap();
+        restore(&log, only(1), DISK, 3, None).unwrap();
         log.write(founded()).unwrap();
         assert!(
-            matches!(restore(&log, 1, DISK, 2, None), Err(RestoreError::Broken(_))),
+            matches!(restore(&log, only(1), DISK, 2, None), Err(RestoreError::Broken(_))),
             "a roster of others"
         );
         append(&log, 1..=3);
@@ -277,13 +281,13 @@ mod tests {
         };
         log.write(purge).unwrap();
         assert!(matches!(
-            restore(&log, 1, DISK, 3, applied(1)),
+            restore(&log, only(1), DISK, 3, applied(1)),
             Err(RestoreError::StateBehindLog { applied: 1, base: 2 })
         ));
-        assert_eq!(restore(&log, 1, DISK, 3, applied(2)).unwrap().entries.len(), 1);
+        assert_eq!(restore(&log, only(1), DISK, 3, applied(2)).unwrap().entries.len(), 1);
         log.write(LogBatch { append: vec![(4, vec![1, 2, 3])], ..LogBatch::default() }).unwrap();
-        assert!(matches!(restore(&log, 1, DISK, 3, applied(2)), Err(RestoreError::Record { .. })));
+        assert!(matches!(restore(&log, only(1), DISK, 3, applied(2)), Err(RestoreError::Record { .. })));
         log.write(LogBatch { meta: vec![(ACCEPTED, None)], ..LogBatch::default() }).unwrap();
-        assert!(matches!(restore(&log, 1, DISK, 3, applied(2)), Err(RestoreError::Missing(ACCEPTED))));
+        assert!(matches!(restore(&log, only(1), DISK, 3, applied(2)), Err(RestoreError::Missing(ACCEPTED))));
     }
 }

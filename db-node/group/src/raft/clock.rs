@@ -10,17 +10,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::runtime;
-
 /// How far the own clock may be from the middle: more than messages take, less than anybody would miss.
 const TOLERANCE_MS: u64 = 1000;
 /// A peer that has said nothing for so long has no say.
 const HEARD_WITHIN: Duration = Duration::from_secs(30);
-
-/// The milliseconds since the Unix epoch on this node's clock.
-pub(crate) fn own_ms() -> u64 {
-    agora_sabotage::clock_ms(runtime::system_clock_ms())
-}
 
 /// A peer's clock, as it was when it was heard.
 #[derive(Clone, Copy, Debug)]

@@ -22,7 +22,6 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request as Call, Response, Status, Streaming};
 
 use super::claims;
-use super::clock;
 use super::commands::{BATCH_COMMANDS, DEADLINE};
 use super::complaints::Complaints;
 use super::election::Election;
@@ -181,7 +180,7 @@ impl PeerService {
 }
 
 fn reply(id: u64, body: Reply) -> pb::RaftReply {
-    pb::RaftReply { id, body: Some(body), clock_ms: clock::own_ms() }
+    pb::RaftReply { id, body: Some(body), clock_ms: crate::runtime::wall_clock_ms() }
 }
 
 impl Inner {

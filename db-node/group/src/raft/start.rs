@@ -279,7 +279,7 @@ async fn load(kind: MachineKind, directory: Directory) -> Result<Loaded, StartEr
 }
 
 /// Purges the log of what was applied, if that was by other rules. See [`crate::rules`]. Blocks.
-fn follow_rules(rules: u32, log: &Log, replica: &Replica) -> Result<(), String> {
+fn follow_rules(rules: rules::Rules, log: &Log, replica: &Replica) -> Result<(), String> {
     let mut batch = LogBatch { meta: vec![rules::kept(rules)], ..LogBatch::default() };
     if rules::differ(rules, log) {
         let state = replica.sync().map_err(|error| error.to_string())?;
@@ -292,7 +292,7 @@ fn follow_rules(rules: u32, log: &Log, replica: &Replica) -> Result<(), String> 
         // A new disk has no recorded version, which reads as the first one, but it has applied nothing.
         if applied.is_some() {
             tracing::info!(
-                version = rules,
+                version = rules.own,
                 ?applied,
                 "the state-machine version changed since the last start"
             );
@@ -372,7 +372,7 @@ pub(crate) async fn start_with(
         StateMachineStore::new(replica.clone(), log.clone(), publish_applied).map_err(log_failed)?;
     let me = NodeId::new(seat, disk);
     AnotherPlace::check(&path, machine.seat_of_disk(me), seat)?;
-    let rules = replica.kind().rules;
+    let rules = replica.kind().rules.own;
     let links = Links::new((&cluster, rules), me, machine.group(), dial);
     let config = config(&cluster).validate().map_err(|error| log_failed(error.to_string()))?;
     let own = Arc::new(OnceLock::new());
@@ -390,7 +390,7 @@ pub(crate) async fn start_with(
     let raft = raft.map_err(|error| log_failed(error.to_string()))?;
     // It is set only here.
     let _ = own.set(raft.clone());
-    let (view, follow) = View::new(me, raft.clone(), links.clone());
+    let (view, follow) = View::new(me, raft.clone(), links.clone(), replica.clock().clone());
     let (proposer, propose) = Proposer::new(view.clone());
     let (read_index, confirm) = ReadIndex::new(view.clone(), log.clone(), thrift.clone());
     let election = Election::new(view.clone(), log.clone());
@@ -455,6 +455,7 @@ pub(crate) async fn start_with(
     let sum = move |index| summed.checksum_at(index, applied_index);
     let handle =
         GroupHandle::new(replica.kind().check, command_queue, query_queue, status.clone(), Arc::new(sum));
+    let handle = replica.attach(handle, applied_index);
     let sync = Box::new(move || replica.sync().map(drop));
     let Background { stop, tasks } = background;
     Ok((

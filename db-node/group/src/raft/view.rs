@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::clock;
 use super::link::Links;
 use super::types::{NodeId, Raft, Vote};
+use crate::log_clock::LogClock;
 
 pub(crate) type Metrics = RaftMetrics<NodeId, super::types::Member>;
 /// Who leads whom: the part of the metrics that seldom changes.
@@ -30,6 +31,7 @@ pub(crate) struct View {
     pub(crate) me: NodeId,
     pub(crate) raft: Raft,
     pub(crate) links: Links,
+    clock: LogClock,
     metrics: watch::Receiver<Metrics>,
     leader: watch::Receiver<Leader>,
     heard: Arc<Mutex<Heard>>,
@@ -68,7 +70,12 @@ pub(crate) struct Leader {
 
 impl View {
     /// The view of a node, and the task that keeps it up to date until openraft stops.
-    pub(crate) fn new(me: NodeId, raft: Raft, links: Links) -> (View, impl Future<Output = ()> + use<>) {
+    pub(crate) fn new(
+        me: NodeId,
+        raft: Raft,
+        links: Links,
+        clock: LogClock,
+    ) -> (View, impl Future<Output = ()> + use<>) {
         let metrics = raft.metrics();
         let (publish, leader) = watch::channel(Leader::default());
         let mut standing = raft.server_metrics();
@@ -95,7 +102,7 @@ impl View {
         };
         let heard = Arc::new(Mutex::new(Heard { last: Instant::now(), listening: 0 }));
         let (removed, committed) = Default::default();
-        (View { me, raft, links, metrics, leader, heard, leader_changed, removed, committed }, follow)
+        (View { me, raft, links, clock, metrics, leader, heard, leader_changed, removed, committed }, follow)
     }
 
     pub(crate) fn metrics(&self) -> watch::Ref<'_, Metrics> {
@@ -171,12 +178,14 @@ impl View {
         if heard.listening > 0 { Duration::ZERO } else { heard.last.elapsed() }
     }
 
-    /// The time to propose: this node's clock, unless that is far from what the group's clocks agree on.
+    /// The log time to propose, by this node's clock unless that is far from what the group's clocks agree on.
     pub(crate) fn now_ms(&self) -> u64 {
         let mut voters: Vec<usize> = self.metrics().membership_config.voter_ids().map(NodeId::seat).collect();
         // While a node takes its predecessor's place both are there.
         voters.dedup();
-        clock::agreed_ms(clock::own_ms(), self.links.clocks_ms(&voters), voters.len())
+        let wall_ms =
+            clock::agreed_ms(crate::runtime::wall_clock_ms(), self.links.clocks_ms(&voters), voters.len());
+        self.clock.time_base().log_time_ms(wall_ms)
     }
 
     /// For how long leader and term have been what they are.

@@ -228,6 +228,11 @@ impl Answers {
         self.count
     }
 
+    /// The memory that they count for.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
     /// Whether no more than a tenth of the room is left. Whoever uses the answers may keep that for what matters most.
     pub fn is_nearly_full(&self) -> bool {
         self.bytes >= self.bytes_max / 10 * 9

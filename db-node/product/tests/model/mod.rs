@@ -145,10 +145,9 @@ fn every_answer_is_the_models_and_the_store_holds_the_state() {
     assert!(result.is_ok(), "AGORA_SEED={seed}: {}", result.unwrap_err());
 }
 
-/// Whoever changes what a command does or answers raises the number of the rules. Then another hash is right here; and also, with
-/// the old number, when only the histories have become others.
+/// Logs of cluster version 2 must replay unchanged for good. The hash may change only with the generated commands.
 #[test]
-fn rules_that_change_get_another_number() {
+fn cluster_version_2_is_applied_as_it_was_released() {
     use proptest::strategy::{Strategy, ValueTree};
 
     let mut runner = TestRunner::deterministic();
@@ -162,7 +161,7 @@ fn rules_that_change_get_another_number() {
         });
     }
     let [a, b, c, d, ..] = made;
-    assert_eq!((ProductDb::RULES, u32::from_be_bytes([a, b, c, d])), (2, 0xb689_8353));
+    assert_eq!((ProductDb::REPLAYS_FROM, u32::from_be_bytes([a, b, c, d])), (2, 0xb689_8353));
 }
 
 /// Histories reach what they are for; otherwise the comparison above would be of refusals.

@@ -1,0 +1,114 @@
+//! All clocks are stepped: expiry follows elapsed time, and dates follow the clocks.
+
+use std::time::{Duration, Instant};
+
+use agora_clients::model::Page;
+use agora_clients::{BuyerClient, ItemId, SellerClient};
+use agora_db_client::{Customer, Database, Options, Product, Schema};
+use agora_machine::CLUSTER_VERSION;
+use agora_process::{ClusterFile, Endpoint};
+use agora_proto::common::Role;
+use agora_proto::{customer, product};
+use bytes::Bytes;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use tokio::time::sleep;
+
+use crate::common::{Launcher, PATIENCE, all_hold_the_same, done, small_cluster_of, until, write};
+use crate::market::{card, lamp, now_ms, set_clocks, sign_up, until_version};
+
+const DAY_MS: i64 = 86_400_000;
+
+async fn execute<S: Schema>(nodes: &[Endpoint], command: S::Command) -> S::Response {
+    let nodes = nodes.iter().map(|node| (node.name.clone(), node.address)).collect();
+    let database = Database::<S>::connect(nodes, Options::default());
+    let response = database.execute(&command, Instant::now() + PATIENCE).await.unwrap();
+    assert_eq!(S::refusal(&response), None);
+    response
+}
+
+/// Holds one unit, and returns the log time at which the hold ends.
+async fn reserve(file: &ClusterFile, purchase: u8, item: ItemId) -> u64 {
+    let lines = vec![product::ReserveLine { item: Some(item), quantity: 1 }];
+    let reserve = product::Reserve { purchase_id: vec![purchase; 16].into(), buyer_id: 1, lines };
+    let command =
+        product::Command { idempotency: None, body: Some(product::command::Body::Reserve(reserve)) };
+    match execute::<Product>(&file.product, command).await.body {
+        Some(product::response::Body::Reservation(held)) => held.expires_ms,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Acts as a frontend that dies after it has reserved the stock.
+async fn abandon_purchase(file: &ClusterFile, item: ItemId) -> u64 {
+    use customer::command::Body;
+    use customer::{AddToCart, BeginPurchase, Command, OpenSession};
+    let token = || Bytes::from_static(&[7; 32]);
+    for body in [
+        Body::OpenSession(OpenSession { role: Role::Buyer.into(), user_id: 1, token_hash: token() }),
+        Body::AddToCart(AddToCart { token_hash: token(), item: Some(item), quantity: 1, available: Some(1) }),
+        Body::BeginPurchase(BeginPurchase {
+            token_hash: token(),
+            purchase_id: vec![1; 16].into(),
+            only_go_on: false,
+        }),
+    ] {
+        execute::<Customer>(&file.customer, Command { body: Some(body), ..Command::default() }).await;
+    }
+    reserve(file, 1, item).await
+}
+
+/// Buys a unit, and returns how far its date is ahead of the true time.
+async fn date_error_ms(buyer: &BuyerClient, item: ItemId) -> i64 {
+    buyer.add_to_cart(item, 1).await.unwrap();
+    buyer.purchase(&card()).await.unwrap();
+    let at = buyer.purchases(&Page::default()).await.unwrap().purchases.remove(0).at.unwrap();
+    OffsetDateTime::parse(&at, &Rfc3339).unwrap().unix_timestamp() * 1000 - now_ms()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clock_step_neither_stops_time_nor_hurries_it() {
+    if !agora_sabotage::ARMED {
+        return println!("skipped: setting clocks needs the feature `sabotage`");
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let mut file = small_cluster_of(3, 3, &directory.path().join("data"));
+    file.financial.approval_rate = 1.0;
+    let config = write(&file, directory.path());
+    set_clocks(&file, DAY_MS);
+    let mut launcher = Launcher::up(&config);
+    until_version(&file, CLUSTER_VERSION);
+    let seller: SellerClient = sign_up(&file.seller, "mina").await;
+    let buyer: BuyerClient = sign_up(&file.buyer, "ada").await;
+    let last = seller.register_item(&lamp("Last", 1)).await.unwrap().item_id;
+    let plenty = seller.register_item(&lamp("Plenty", 1000)).await.unwrap().item_id;
+    assert!((date_error_ms(&buyer, plenty).await - DAY_MS).abs() < 15_000);
+    until("status shows the skew", || done(&["status"], &file.data).contains("product-2 +86400.0 s"));
+    launcher.crash();
+
+    set_clocks(&file, 0);
+    let _launcher = Launcher::up(&config);
+    let (began, first_hold_ms) = (Instant::now(), abandon_purchase(&file, last).await);
+    while buyer.item(last).await.unwrap().quantity == 0 {
+        assert!(began.elapsed() < PATIENCE, "the abandoned purchase still holds the last unit");
+        sleep(Duration::from_millis(500)).await;
+    }
+    assert!(began.elapsed() > Duration::from_secs(15), "the purchase's lease was cut short");
+    assert!(date_error_ms(&buyer, plenty).await.abs() < 15_000);
+
+    // The login and the key outlive both steps. After the second, the client's clock is too far ahead for sessions.
+    let units = seller.with_key("once").update_units(last, 1).await.unwrap();
+    for (purchase, ahead_ms) in [(2, 3 * DAY_MS), (3, -3 * DAY_MS)] {
+        set_clocks(&file, ahead_ms);
+        while (date_error_ms(&buyer, plenty).await - ahead_ms).abs() > 15_000 {
+            assert!(began.elapsed() < 2 * PATIENCE, "dates do not follow the clocks");
+            sleep(Duration::from_millis(200)).await;
+        }
+        let elapsed_ms = reserve(&file, purchase, plenty).await - first_hold_ms;
+        assert!(elapsed_ms.abs_diff(began.elapsed().as_millis() as u64) < 10_000, "{elapsed_ms}");
+        assert_eq!(seller.with_key("once").update_units(last, 1).await.unwrap(), units);
+    }
+    let keyless = reqwest::Client::new().delete(format!("http://{}/v1/cart", file.buyer[0].address));
+    assert_eq!(keyless.bearer_auth(buyer.token().unwrap()).send().await.unwrap().status(), 204);
+    all_hold_the_same("customer", 3, &file.data);
+}

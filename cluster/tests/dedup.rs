@@ -1,0 +1,82 @@
+//! Client sessions and the deduplication budget, through real frontends.
+
+use std::time::{Duration, Instant};
+
+use agora_clients::{BuyerClient, Error, SellerClient};
+use agora_db_client::{Database, Options, Product, Schema};
+use agora_machine::CLUSTER_VERSION;
+use agora_proto::common::{Code, Idempotency};
+use agora_proto::product::{Command, RemoveItem, command};
+use agora_proto::system::Sequence;
+use futures::{StreamExt, stream};
+use serde_json::json;
+
+use crate::common::{Launcher, PATIENCE, done, ready, restart, small_cluster, write};
+use crate::market::{card, lamp, sign_up, until_version};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn own_keys_are_freed_and_a_late_duplicate_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut file = small_cluster(&directory.path().join("data"));
+    file.financial.approval_rate = 1.0;
+    let _launcher = Launcher::up(&write(&file, directory.path()));
+    until_version(&file, CLUSTER_VERSION);
+    let seller: SellerClient = sign_up(&file.seller, "mina").await;
+    let buyer: BuyerClient = sign_up(&file.buyer, "ada").await;
+    let item = seller.register_item(&lamp("Lamp", 1)).await.unwrap().item_id;
+    let (http, url) =
+        (reqwest::Client::new(), format!("http://{}/v1/items/{item}/units", file.seller[0].address));
+    for _ in 0..20 {
+        let keyless = http.post(&url).bearer_auth(seller.token().unwrap()).json(&json!({"delta": 1}));
+        assert_eq!(keyless.send().await.unwrap().status(), 200);
+        buyer.add_to_cart(item, 1).await.unwrap();
+        buyer.purchase(&card()).await.unwrap();
+    }
+    for (node, sessions) in [("customer-1", 4), ("product-1", 2)] {
+        let status = ready(node, &file.data);
+        assert_eq!((&status["dedup_bytes"], &status["client_sessions"]), (&json!(0), &json!(sessions)));
+    }
+
+    let call = Sequence::first();
+    let [first, second] = [call, call.following()].map(|call| seller.with_key(call.new_key()));
+    assert_eq!(first.update_units(item, 1).await.unwrap().quantity, 2);
+    restart("product-1", &file.data);
+    assert_eq!(first.update_units(item, 1).await.unwrap().quantity, 2);
+    assert_eq!(second.update_units(item, 1).await.unwrap().quantity, 3);
+    assert_eq!(first.update_units(item, 1).await.unwrap_err().code(), Some("idempotency_key_expired"));
+    assert_eq!(buyer.item(item).await.unwrap().quantity, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_fills_the_table_with_refusals_gets_429_and_nobody_else() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut file = small_cluster(&directory.path().join("data"));
+    file.admission.dedup_mebibytes = 1;
+    let _launcher = Launcher::up(&write(&file, directory.path()));
+    until_version(&file, CLUSTER_VERSION);
+    let heavy: SellerClient = sign_up(&file.seller, "heavy").await;
+    let light: SellerClient = sign_up(&file.seller, "light").await;
+
+    let nodes = vec![(file.product[0].name.clone(), file.product[0].address)];
+    let database = Database::<Product>::connect(nodes, Options::default());
+    let remove_nothing = async |key: u32| {
+        let body = command::Body::RemoveItem(RemoveItem { seller_id: 1, item: "9-9".parse().ok() });
+        let idempotency = Some(Idempotency::new("test", &key.to_be_bytes(), &[]));
+        let response =
+            database.execute(&Command { idempotency, body: Some(body) }, Instant::now() + PATIENCE).await;
+        Product::refusal(&response.unwrap()).unwrap().code()
+    };
+    let codes: Vec<_> = stream::iter(0..12_000).map(&remove_nothing).buffered(256).collect().await;
+    assert_eq!((codes[0], codes[11_999]), (Code::ItemNotFound, Code::RateLimited));
+
+    let refused =
+        heavy.with_deadline(Duration::from_secs(3)).with_key("k").register_item(&lamp("A", 1)).await;
+    assert!(
+        matches!(&refused, Err(Error::Unavailable(why)) if why.code == Some("rate_limited")),
+        "{refused:?}"
+    );
+    light.with_key("k").register_item(&lamp("B", 1)).await.unwrap();
+    heavy.register_item(&lamp("C", 1)).await.unwrap();
+    let status = done(&["status"], &file.data);
+    assert!(status.contains("idempotency keys 768") && status.contains("of 1.0 MiB"), "{status}");
+}

@@ -1,0 +1,30 @@
+//! What deduplication knows of a command, and what it finds.
+
+use agora_proto::system::Header;
+use bytes::Bytes;
+
+/// A command that must take effect once.
+#[derive(Clone, Copy, Debug)]
+pub struct Call {
+    /// The hash of its idempotency key.
+    pub key: [u8; 32],
+    /// The hash of the request.
+    pub fingerprint: [u8; 32],
+    /// Its owner and its client session.
+    pub header: Header,
+}
+
+/// What is known of a [`Call`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Lookup {
+    /// Nothing: apply it and record the response.
+    New,
+    /// It was applied, with this response.
+    Answered(Bytes),
+    /// Its key belongs to another request.
+    Reused,
+    /// There is no room for its owner's record.
+    Full,
+    /// Its record may have been freed, so it must not be applied.
+    Expired,
+}

@@ -1,0 +1,99 @@
+//! Settings that a group derives from its members' reports: cluster version, clock offset, budget.
+
+use std::collections::BTreeMap;
+
+use agora_proto::system::Report;
+use serde::{Deserialize, Serialize};
+
+use crate::ANSWERS_BYTES_MAX;
+
+/// The version in force at the start of every log.
+pub const FIRST_CLUSTER_VERSION: u32 = 2;
+/// The newest version that this build implements. Raise it for any change by which the same log could give
+/// another state or response, and keep the old behavior for entries that precede the raise.
+pub const CLUSTER_VERSION: u32 = CLIENT_SESSIONS;
+/// Adds client sessions and the fair deduplication budget.
+pub(super) const CLIENT_SESSIONS: u32 = 3;
+
+/// The latest report of a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberReport {
+    /// Identifies the report.
+    pub nonce: u64,
+    /// The highest cluster version that the member accepts.
+    pub max_version: u32,
+    /// Its wall clock minus log time.
+    pub clock_offset_ms: i64,
+    /// The budget in its cluster file.
+    pub dedup_budget_bytes: u64,
+}
+
+/// What a group has agreed on about itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterState {
+    /// The version by which the next entry is applied. It never goes back.
+    pub version: u32,
+    /// The date minus log time: the members' median.
+    pub clock_offset_ms: i64,
+    /// Memory for idempotency keys that callers chose: the members' median.
+    pub dedup_budget_bytes: u64,
+    /// New account ids and item numbers exceed this.
+    pub id_floor: u64,
+    /// All voters and learners by member id, with their reports.
+    pub members: BTreeMap<u64, Option<MemberReport>>,
+    /// The log position of that membership.
+    pub members_since: u64,
+}
+
+impl Default for ClusterState {
+    fn default() -> Self {
+        ClusterState {
+            version: FIRST_CLUSTER_VERSION,
+            clock_offset_ms: 0,
+            dedup_budget_bytes: ANSWERS_BYTES_MAX,
+            id_floor: 0,
+            members: BTreeMap::new(),
+            members_since: 0,
+        }
+    }
+}
+
+impl ClusterState {
+    /// The latest report of a member.
+    pub fn report_of(&self, member: u64) -> Option<MemberReport> {
+        self.members.get(&member).copied().flatten()
+    }
+
+    pub(super) fn record(&mut self, report: &Report) {
+        if report.members_since >= self.members_since {
+            self.members = report.members.iter().map(|id| (*id, self.report_of(*id))).collect();
+            self.members_since = report.members_since;
+        }
+        if let Some(latest) = self.members.get_mut(&report.member) {
+            let Report { nonce, max_version, clock_offset_ms, dedup_budget_bytes, .. } = *report;
+            *latest = Some(MemberReport { nonce, max_version, clock_offset_ms, dedup_budget_bytes });
+        }
+        let accepted = self.members.values().map(|report| report.map_or(0, |report| report.max_version));
+        self.version = self.version.max(accepted.min().unwrap_or(0));
+        self.clock_offset_ms = self.median(self.clock_offset_ms, |report| report.clock_offset_ms);
+        self.dedup_budget_bytes = self.median(self.dedup_budget_bytes, |report| report.dedup_budget_bytes);
+    }
+
+    /// Members without a report count for the current value, and so does a tie: only a majority moves it.
+    fn median<T: Copy + Ord>(&self, current: T, of: fn(MemberReport) -> T) -> T {
+        let mut values: Vec<T> = self.members.values().map(|report| report.map_or(current, of)).collect();
+        if values.len().is_multiple_of(2) {
+            values.push(current);
+        }
+        values.sort_unstable();
+        values[values.len() / 2]
+    }
+
+    /// Why this build must not serve this state.
+    pub(super) fn unsupported(&self) -> Option<String> {
+        (self.version > CLUSTER_VERSION).then(|| {
+            let version = self.version;
+            format!("the cluster version is {version}, and this build supports up to {CLUSTER_VERSION}: upgrade it")
+        })
+    }
+}

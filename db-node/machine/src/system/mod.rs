@@ -1,0 +1,261 @@
+//! The system tables that each database keeps beside its own: cluster settings and deduplication.
+//!
+//! They stay empty until the first control entry, so a log without one replays as it always did.
+
+mod call;
+mod cluster;
+mod sessions;
+mod shares;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use agora_proto::common::{Code, Refusal};
+use agora_proto::limits::ANSWER_KEPT;
+use agora_proto::system::{Control, Header, Report, Sequence, control};
+use agora_sabotage::Promise;
+use bytes::Bytes;
+use prost::Message;
+
+pub use call::{Call, Lookup};
+pub use cluster::{CLUSTER_VERSION, ClusterState, FIRST_CLUSTER_VERSION, MemberReport};
+use sessions::Sessions;
+use shares::HourlyUsage;
+
+use crate::{
+    ANSWER_OVERHEAD_BYTES, Answers, Changes, CorruptRecord, Record, Remembered, Table, TableId, Timestamp,
+};
+
+/// Table ids are part of the format on disk. These sort after those of the databases.
+const CLUSTER: TableId = TableId(240);
+const TIME: TableId = TableId(241);
+const SESSIONS: TableId = TableId(242);
+const HORIZON: TableId = TableId(243);
+const USAGE: TableId = TableId(244);
+
+/// Starts a control entry. No protobuf message starts with 0, so `check` refuses it from clients.
+const CONTROL: &[u8] = b"\0control";
+/// More ids than the lost part of a history can have given out.
+const ID_GAP: u64 = 1_000_000_000;
+/// Expired rows dropped with each new record, so that a busy table shrinks without sweeps.
+const EXPIRED_ALONG: usize = 2;
+
+/// The control entry for a member's report.
+pub fn report_command(report: Report) -> Bytes {
+    control_command(control::Body::Report(report))
+}
+
+/// The control entry that starts a new group on older data. Afterwards new account ids and item numbers
+/// exceed `floor`, and the highest so far by a billion. The old members' reports are dropped.
+pub fn raise_id_floor(floor: u64) -> Bytes {
+    control_command(control::Body::IdFloor(floor))
+}
+
+fn control_command(body: control::Body) -> Bytes {
+    [CONTROL, &Control { body: Some(body) }.encode_to_vec()].concat().into()
+}
+
+/// A cheap view of the system tables.
+#[derive(Clone, Debug)]
+pub struct Summary {
+    /// The group's settings.
+    pub cluster: Arc<ClusterState>,
+    /// The time of the last applied command; 0 before the first control entry.
+    pub time: Timestamp,
+    /// Memory taken by keys that callers chose.
+    pub dedup_bytes: u64,
+    /// Client sessions on record.
+    pub client_sessions: u64,
+}
+
+/// The system tables.
+#[derive(Clone, Debug)]
+pub struct System {
+    cluster_row: Table<(), ClusterState>,
+    /// That row, or the default while there is none.
+    cluster: Arc<ClusterState>,
+    time: Table<(), u64>,
+    sessions: Sessions,
+    usage: HourlyUsage,
+}
+
+impl Default for System {
+    fn default() -> Self {
+        System {
+            cluster_row: Table::new(CLUSTER),
+            cluster: Arc::default(),
+            time: Table::new(TIME),
+            sessions: Sessions::new(SESSIONS, HORIZON),
+            usage: HourlyUsage::new(USAGE),
+        }
+    }
+}
+
+impl System {
+    /// Sees every entry first. Returns whether it was a control entry, which is then applied.
+    ///
+    /// # Panics
+    /// The entry raises the cluster version beyond this build's. To go on would fork the state.
+    pub fn apply(&mut self, now: Timestamp, command: &[u8], highest_id: impl FnOnce() -> u64) -> bool {
+        let control = command.strip_prefix(CONTROL).and_then(|bytes| Control::decode(bytes).ok()?.body);
+        if self.time.get(&()).map_or(control.is_some(), |time| *time < now.0) {
+            self.time.insert((), now.0);
+        }
+        let Some(control) = control else { return false };
+        let cluster = Arc::make_mut(&mut self.cluster);
+        match control {
+            control::Body::Report(report) => cluster.record(&report),
+            control::Body::IdFloor(floor) => {
+                cluster.id_floor = floor.max(cluster.id_floor.max(highest_id()).saturating_add(ID_GAP));
+                (cluster.members, cluster.members_since) = Default::default();
+            }
+        }
+        let unsupported = cluster.unsupported();
+        assert!(unsupported.is_none(), "{}", unsupported.unwrap_or_default());
+        self.cluster_row.insert((), cluster.clone());
+        true
+    }
+
+    /// The group's settings.
+    pub fn cluster(&self) -> &ClusterState {
+        &self.cluster
+    }
+
+    /// Whether the version in force has client sessions and the fair budget.
+    pub fn has_client_sessions(&self) -> bool {
+        self.cluster.version >= cluster::CLIENT_SESSIONS
+    }
+
+    /// The date at this log time, in ms since the Unix epoch.
+    pub fn date_ms(&self, now: Timestamp) -> u64 {
+        now.0.saturating_add_signed(self.cluster.clock_offset_ms)
+    }
+
+    /// A command's header. Unless it names an owner, `user` does.
+    pub fn header(command: &[u8], user: impl FnOnce() -> u64) -> Header {
+        let header = Header::decode(command).unwrap_or_default();
+        Header { owner: if header.owner == 0 { user() } else { header.owner }, ..header }
+    }
+
+    fn sequence(&self, call: &Call) -> Option<Sequence> {
+        call.header
+            .sequence
+            .filter(|_| self.has_client_sessions() && !agora_sabotage::breaks(Promise::OnceOnly))
+    }
+
+    /// What is known of a call. `answers` holds the keys that callers chose.
+    pub fn look_up(&self, answers: &mut Answers, now: Timestamp, call: &Call) -> Lookup {
+        // A session's call is there too if it was first applied by version 2.
+        match answers.recall(&call.key, &call.fingerprint) {
+            Remembered::Answered(response) => return Lookup::Answered(response),
+            Remembered::Reused => return Lookup::Reused,
+            Remembered::Full if !self.has_client_sessions() => return Lookup::Full,
+            Remembered::New if !self.has_client_sessions() => return Lookup::New,
+            Remembered::New | Remembered::Full => {}
+        }
+        if let Some(sequence) = self.sequence(call) {
+            return self.sessions.look_up(now, self.date_ms(now) / 1000, call, sequence);
+        }
+        let (used, budget) = (self.dedup_bytes(answers), self.cluster.dedup_budget_bytes);
+        if self.usage.shares.admits(call.header.owner, used, budget) { Lookup::New } else { Lookup::Full }
+    }
+
+    /// Records the response to a call that was new.
+    pub fn record(&mut self, answers: &mut Answers, now: Timestamp, call: &Call, response: &[u8]) {
+        if let Some(sequence) = self.sequence(call) {
+            self.sessions.record(now, call, sequence, response);
+            return self.sessions.expire(now, self.date_ms(now) / 1000, EXPIRED_ALONG);
+        }
+        answers.remember(now, call.key, call.fingerprint, response);
+        if self.has_client_sessions() {
+            let expires_ms = now.0.saturating_add(ANSWER_KEPT.as_millis() as u64);
+            self.usage.charge(call.header.owner, response.len() as u64 + ANSWER_OVERHEAD_BYTES, expires_ms);
+            self.usage.expire(now, EXPIRED_ALONG);
+        }
+    }
+
+    /// The refusal for [`Lookup::Expired`].
+    pub fn expired() -> Refusal {
+        let detail = "this idempotency key was acknowledged or has expired, or the client's clock is wrong; \
+                      this attempt had no effect";
+        Refusal::new(Code::IdempotencyKeyExpired, detail)
+    }
+
+    /// The refusal for [`Lookup::Full`].
+    pub fn over_budget() -> Refusal {
+        let detail =
+            "the deduplication table is nearly full, and this caller has used its share: retry later";
+        Refusal::new(Code::RateLimited, detail)
+    }
+
+    /// Whether [`System::sweep`] would drop anything.
+    pub fn any_expired(&self, now: Timestamp) -> bool {
+        self.sessions.first_expired(now).is_some() || self.usage.first_expired(now).is_some()
+    }
+
+    /// Drops expired rows, at most so many of each table.
+    pub fn sweep(&mut self, now: Timestamp, most: usize) {
+        self.sessions.expire(now, self.date_ms(now) / 1000, most);
+        self.usage.expire(now, most);
+    }
+
+    fn dedup_bytes(&self, answers: &Answers) -> u64 {
+        answers.bytes() + self.usage.bytes()
+    }
+
+    /// For [`StateMachine::system`](crate::StateMachine::system).
+    pub fn summary(&self, answers: &Answers) -> Summary {
+        Summary {
+            cluster: Arc::clone(&self.cluster),
+            time: Timestamp(self.time.get(&()).copied().unwrap_or(0)),
+            dedup_bytes: self.dedup_bytes(answers),
+            client_sessions: self.sessions.rows.len() as u64,
+        }
+    }
+
+    /// Moves what changed since the last call to the end of `changes`.
+    pub fn take_changes(&mut self, changes: &mut Changes) {
+        self.cluster_row.take_changes(changes);
+        self.time.take_changes(changes);
+        self.sessions.rows.take_changes(changes);
+        self.sessions.horizon_s.take_changes(changes);
+        self.usage.rows.take_changes(changes);
+    }
+
+    /// All records in key order.
+    pub fn records(&self) -> impl Iterator<Item = Record> + '_ {
+        let sessions = self.sessions.rows.records().chain(self.sessions.horizon_s.records());
+        self.cluster_row.records().chain(self.time.records()).chain(sessions).chain(self.usage.rows.records())
+    }
+
+    /// Whether a table is one of these.
+    pub fn owns(table: TableId) -> bool {
+        (CLUSTER..=USAGE).contains(&table)
+    }
+
+    /// Loads a record. [`System::index`] must follow the last one.
+    ///
+    /// # Errors
+    /// The record is unreadable, or of a cluster version beyond this build's.
+    pub fn load(&mut self, record: &Record) -> Result<(), CorruptRecord> {
+        match record.table()? {
+            CLUSTER => {
+                self.cluster_row.load(record)?;
+                self.cluster = Arc::new(self.cluster_row.get(&()).cloned().unwrap_or_default());
+                self.cluster.unsupported().map_or(Ok(()), |why| Err(record.corrupt(why)))
+            }
+            TIME => self.time.load(record),
+            SESSIONS => self.sessions.rows.load(record),
+            HORIZON => self.sessions.horizon_s.load(record),
+            USAGE => self.usage.rows.load(record),
+            _ => Err(record.corrupt("not a system table")),
+        }
+    }
+
+    /// Builds the indexes over the loaded records.
+    pub fn index(&mut self) {
+        self.sessions.index();
+        self.usage.index();
+    }
+}

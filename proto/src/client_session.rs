@@ -1,0 +1,141 @@
+//! The client's half of client sessions (Raft dissertation, section 6.3).
+//!
+//! A session numbers its calls and has one in flight, so call n + 1 acknowledges the response to call n.
+//! Over REST a call is an idempotency key: `agora.seq.SESSION.NUMBER.ISSUED.NONCE`, all in hex.
+
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use parking_lot::Mutex;
+
+use crate::Purpose;
+use crate::system::Sequence;
+
+const PREFIX: &str = "agora.seq.";
+/// Idle sessions that a pool keeps. Others are left to their lease.
+const IDLE_MAX: usize = 65_536;
+
+impl Sequence {
+    /// The first call of a new session.
+    pub fn first() -> Self {
+        Sequence { session_high: rand::random(), session_low: rand::random(), number: 1, issued_s: now_s() }
+    }
+
+    /// The call that follows this one, and acknowledges it.
+    #[must_use]
+    pub fn following(self) -> Self {
+        let follow = |number| Sequence { number, issued_s: now_s(), ..self };
+        self.number.checked_add(1).map_or_else(Sequence::first, follow)
+    }
+
+    /// The session's id.
+    pub fn session(self) -> u128 {
+        u128::from(self.session_high) << 64 | u128::from(self.session_low)
+    }
+
+    /// A new idempotency key for this call. The nonce keeps calls apart if a session is ever copied.
+    pub fn new_key(self) -> String {
+        let nonce: u64 = rand::random();
+        format!("{PREFIX}{:032x}.{:x}.{:x}.{nonce:x}", self.session(), self.number, self.issued_s)
+    }
+
+    /// The call that an idempotency key names. `None` for a key that the caller chose.
+    pub fn of_key(key: &[u8]) -> Option<Self> {
+        let purpose = Purpose::of_key(key).map_or("", Purpose::prefix);
+        let key = std::str::from_utf8(key).ok()?.strip_prefix(purpose)?.strip_prefix(PREFIX)?;
+        let mut parts = key.splitn(4, '.');
+        let session = u128::from_str_radix(parts.next().filter(|id| id.len() == 32)?, 16).ok()?;
+        let number = u64::from_str_radix(parts.next()?, 16).ok()?;
+        let issued_s = u64::from_str_radix(parts.next()?, 16).ok()?;
+        let (session_high, session_low) = ((session >> 64) as u64, session as u64);
+        parts.next().map(|_nonce| Sequence { session_high, session_low, number, issued_s })
+    }
+}
+
+fn now_s() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+}
+
+/// As many sessions as a client has concurrent calls. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct SessionPool {
+    idle: Arc<Mutex<Vec<Sequence>>>,
+}
+
+impl SessionPool {
+    /// A pool that continues the session of a call that was acknowledged elsewhere.
+    pub fn resuming(last: Sequence) -> Self {
+        SessionPool { idle: Arc::new(Mutex::new(vec![last])) }
+    }
+
+    /// Removes an idle session, and returns its last call.
+    pub fn take_idle(&self) -> Option<Sequence> {
+        self.idle.lock().pop()
+    }
+
+    /// Starts a call on an idle session, or on a new one.
+    pub fn begin(&self) -> SessionCall {
+        let last = self.take_idle();
+        SessionCall { sequence: last.map_or_else(Sequence::first, Sequence::following), pool: self.clone() }
+    }
+}
+
+/// A call in flight. Dropping it abandons its session, so that the call can be retried until the lease ends.
+#[derive(Debug)]
+pub struct SessionCall {
+    sequence: Sequence,
+    pool: SessionPool,
+}
+
+impl SessionCall {
+    /// Which call it is.
+    pub fn sequence(&self) -> Sequence {
+        self.sequence
+    }
+
+    /// Nobody will retry the call: the session's next one may free its record.
+    pub fn acknowledge(self) {
+        let mut idle = self.pool.idle.lock();
+        if idle.len() < IDLE_MAX {
+            idle.push(self.sequence);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::StdRng;
+    use rand::{Rng, SeedableRng};
+
+    use super::*;
+
+    #[test]
+    fn keys_round_trip_and_truncated_ones_name_no_call() {
+        let mut rng = StdRng::seed_from_u64(1);
+        for _ in 0..2000 {
+            let [session_high, session_low, number, issued_s] =
+                [(); 4].map(|()| rng.random::<u64>() >> rng.random_range(0..64));
+            let call = Sequence { session_high, session_low, number, issued_s };
+            let key = call.new_key();
+            for form in [key.clone(), format!("agora.login.{key}"), format!("{key}-for-24.90")] {
+                assert_eq!(Sequence::of_key(form.as_bytes()), Some(call), "{form}");
+            }
+            let (nonce, mut key) = (key.rfind('.').unwrap(), key.into_bytes());
+            let at = rng.random_range(0..=nonce);
+            assert_eq!(Sequence::of_key(&key[..at]), None);
+            key[at] = rng.random_range(b't'..=255);
+            assert_eq!(Sequence::of_key(&key), None);
+        }
+    }
+
+    #[test]
+    fn only_an_acknowledged_call_gives_its_session_back() {
+        let pool = SessionPool::default();
+        let (answered, unknown) = (pool.begin(), pool.begin());
+        let session = answered.sequence().session();
+        answered.acknowledge();
+        drop(unknown);
+        let (second, fresh) = (pool.begin().sequence(), pool.begin().sequence());
+        assert_eq!((second.session(), second.number, fresh.number), (session, 2, 1));
+    }
+}
