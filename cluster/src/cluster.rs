@@ -32,7 +32,7 @@ use crate::prober::{Checksums, Prober};
 use crate::process::{Life, Place, Process};
 
 pub use members::Removed;
-pub(crate) use members::with_remembered_changes;
+pub(crate) use members::{with_remembered_changes, write_file};
 pub use relocate::Moved;
 pub(crate) use start::lock_path;
 

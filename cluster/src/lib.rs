@@ -7,7 +7,9 @@
 //! The launcher knows neither what the databases hold nor how they agree. What measures and demonstrates speaks to them as any client does.
 
 mod asked;
+pub mod backup;
 mod bench;
+pub mod books;
 mod cli;
 mod cluster;
 mod control;

@@ -8,6 +8,7 @@
 //! - `connections`: what the service listens to, bounded.
 //! - `member`: which group replicates which state machine.
 //! - [`recovery`]: a database founded anew from what one node has.
+//! - [`restore`]: a database bootstrapped from a backup.
 //! - [`service`]: the gRPC face.
 
 mod args;
@@ -15,7 +16,9 @@ mod connections;
 mod member;
 mod node;
 pub mod recovery;
+pub mod restore;
 pub mod service;
+mod working_copy;
 
 use std::ffi::OsString;
 use std::process::ExitCode;

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_process::{ClusterFile, LogStore};
+use agora_proto::{customer, product};
 use agora_storage::{Directory, Identity, Medium, StorageError};
 use anyhow::{Context, anyhow};
+use prost::Message;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::service::{Routes, RoutesBuilder};
@@ -77,10 +79,25 @@ async fn live(
     };
     let service = Service::new(group, options);
     routes.add_service(service.server());
+    routes.add_service(service.admin(file.cluster.clone(), barrier_query(kind).into()));
     tracing::info!(node = name, %address, database = kind.name(), "serving");
     let served = serve(listener, routes, &service, running, stop).await;
     tracing::info!(node = name, "stopped");
     served
+}
+
+/// A constant-time query, to serve as a read barrier.
+fn barrier_query(kind: Kind) -> Vec<u8> {
+    match kind {
+        Kind::Customer => {
+            let body = customer::query::Body::GetUnfinished(customer::GetUnfinished {});
+            customer::Query { body: Some(body) }.encode_to_vec()
+        }
+        Kind::Product => {
+            let body = product::query::Body::GetTotals(product::GetTotals {});
+            product::Query { body: Some(body) }.encode_to_vec()
+        }
+    }
 }
 
 /// Opens the data directory of a node, or creates it.

@@ -38,6 +38,11 @@ pub mod raft {
     #![allow(missing_docs, clippy::doc_markdown)]
     tonic::include_proto!("agora.v1.raft");
 }
+/// What backup, audit and export ask of a database node.
+pub mod admin {
+    #![allow(missing_docs, clippy::doc_markdown)]
+    tonic::include_proto!("agora.v1.admin");
+}
 
 /// Client sessions and control entries, which both databases share.
 pub mod system {

@@ -1,11 +1,16 @@
 //! The command line: what can be asked for, and who does it.
 
+mod audit;
+mod backup;
 mod bench;
 mod demo;
+mod export;
 mod init;
 pub(crate) mod out;
 mod recover;
+mod restore;
 mod serve;
+mod source;
 mod status;
 mod steer;
 mod up;
@@ -81,8 +86,19 @@ enum Command {
     /// Rebuild a database from one node's data after permanently losing the majority.
     ///
     /// Creates new data directories for all nodes and prints the next steps. Writes that had not reached that
-    /// node are lost. Also restores a backup (a copy of a stopped node's directory).
+    /// node are lost. The node's directory is only read, and may be a copy.
     Recover(recover::RecoverArgs),
+    /// Back up the running cluster into one file, while it keeps serving.
+    ///
+    /// The file holds one consistent cut of both databases and the ledger, with everything acknowledged before the backup began, and
+    /// the cluster's configuration.
+    Backup(backup::BackupArgs),
+    /// Create a data directory from a backup; `up --data DIR` then serves it.
+    Restore(restore::RestoreArgs),
+    /// Check stock, purchases, charges and owners across the running cluster's stores; exit 1 on a mismatch.
+    Audit(audit::AuditArgs),
+    /// Write the running cluster's items, accounts, purchases or charges to standard output.
+    Export(export::ExportArgs),
     /// Stop the running cluster and its launcher, and wait for them to exit.
     Stop(DataArgs),
     /// Start a temporary cluster, shop while processes are killed, and check every guarantee.
@@ -269,6 +285,10 @@ async fn execute(command: Command) -> anyhow::Result<ExitCode> {
             steer::steer_and_tell(&data.data, Request::RemoveNode { name }, removed).await
         }
         Command::Recover(args) => recover::recover(args).await,
+        Command::Backup(args) => backup::backup(args).await,
+        Command::Restore(args) => restore::restore(args).await,
+        Command::Audit(args) => audit::audit(args).await,
+        Command::Export(args) => export::export(args).await,
         Command::Stop(data) => {
             let name = control::stop(&data.data).await?;
             out::line(&format!("{name}: stopped"));

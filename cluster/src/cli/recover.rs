@@ -78,7 +78,7 @@ fn places(directory: &Path) -> (PathBuf, PathBuf) {
 }
 
 /// As a shell wants it.
-fn quoted(path: &Path) -> String {
+pub(super) fn quoted(path: &Path) -> String {
     let text = path.display().to_string();
     shlex::try_quote(&text).map_or(text.clone(), Into::into)
 }

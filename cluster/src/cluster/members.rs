@@ -321,7 +321,7 @@ fn check_changeable(role: Role) -> Result<(), ClusterError> {
 }
 
 /// Writes the file so that whoever reads it finds the old one or the new one.
-pub(super) fn write_file(file: &ClusterFile, path: &Path) -> Result<(), ClusterError> {
+pub(crate) fn write_file(file: &ClusterFile, path: &Path) -> Result<(), ClusterError> {
     let text = file.to_toml()?;
     let new = path.with_extension("toml.new");
     let write = || -> std::io::Result<()> {

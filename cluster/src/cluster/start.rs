@@ -60,6 +60,11 @@ impl Cluster {
         file = members::with_remembered_changes(file)?;
         file.validate()?;
         let data = file.data.clone();
+        if data.join(crate::backup::STAGING).exists() {
+            let why =
+                "a restore into it has not finished; if it was killed, empty the directory and restore again";
+            return Err(ClusterError::io("use", &data)(std::io::Error::other(why)));
+        }
         let here = || file.processes().filter(|(_, _, address)| plan::is_local(*address));
         if !data.exists() {
             // Nobody runs on this data, so whoever has the ports is a stranger: leave nothing behind for that.

@@ -22,6 +22,7 @@ mod once;
 mod purchase_records;
 mod purchases;
 mod queries;
+mod scan;
 mod sessions;
 mod state;
 mod sweep;

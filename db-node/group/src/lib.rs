@@ -8,6 +8,7 @@ mod background;
 pub mod broadcast;
 mod compactor;
 mod handle;
+mod id_floor;
 mod log_clock;
 mod machine;
 mod place;
@@ -28,7 +29,7 @@ pub use handle::{
 };
 pub use machine::{FrozenState, MachineKind};
 pub use place::AnotherPlace;
-pub use recovery::RecoveryError;
+pub use recovery::{RecoveryError, Seed};
 pub use replica::{Replica, ReplicaError};
 pub use reporter::Reporter;
 pub use rules::Unapplied;

@@ -1,15 +1,16 @@
-//! What is left of a group that has lost the majority of its members for good: the data of one of them. From these a new group can begin,
-//! whose members all start with that state (`broadcast::recover`, `raft::recover`). Members of the old group are not let in.
+//! Bootstraps a new group whose members all start with one state: that of a surviving member (`recover` in `broadcast` and `raft`), or
+//! that of a backup (`bootstrap`). Members of the old group are rejected, and its ids are not reused.
 //!
-//! What the data that are left say is not changed; to open them tidies up, as any start does. All that is in that member's log counts,
-//! also what is not known to have been committed: nobody was told that it has not happened.
+//! Recovery applies the survivor's whole log, also entries not known to be committed: no client was told that they failed.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
+use agora_machine::{StateMachine, Timestamp};
 use agora_storage::{Directory, StateStore, StorageError};
 
 use crate::broadcast::RestoreError;
-use crate::{MachineKind, Replica, ReplicaError, Unapplied};
+use crate::{FrozenState, MachineKind, Replica, ReplicaError, Unapplied, id_floor};
 
 /// Why no group can begin from these data.
 #[derive(Debug, thiserror::Error)]
@@ -34,8 +35,40 @@ pub enum RecoveryError {
     Log(String),
 }
 
+/// The initial state of a new group, with its id floor raised.
+pub struct Seed {
+    state: Arc<dyn FrozenState>,
+    /// Where log time continues.
+    pub(crate) time: Timestamp,
+    /// The slot or log index that the state stands for. Never 0, or a later member would replay the log onto an empty state.
+    pub(crate) index: u64,
+}
+
+impl Seed {
+    /// From the state in a backup.
+    pub fn new<M: StateMachine>(mut state: M) -> Seed {
+        let time = state.log_time();
+        state.apply(time, &id_floor::command(state.system()));
+        Seed { state: Arc::new(state), time, index: 1 }
+    }
+
+    /// From a replica that has applied all of a survivor's log.
+    pub(crate) fn recovered(replica: Replica, index: u64, time: Timestamp) -> Result<Seed, ReplicaError> {
+        let system = replica.clock().system();
+        let time = system.as_ref().map_or(time, |system| system.time.max(time));
+        replica.apply(&[(time, id_floor::command(system))], replica.position().unwrap_or_default())?;
+        Ok(Seed { state: replica.snapshot().1, time, index: index.max(1) })
+    }
+
+    pub(crate) fn install(&self, directory: &Directory, position: &[u8]) -> Result<(), StorageError> {
+        let mut staged = directory.state().stage()?;
+        self.state.records().try_for_each(|record| staged.put(&record.key, &record.value))?;
+        staged.install(position)
+    }
+}
+
 /// Copies a state with its position.
-pub(crate) fn copy(from: &StateStore, to: &StateStore) -> Result<(), StorageError> {
+fn copy(from: &StateStore, to: &StateStore) -> Result<(), StorageError> {
     let mut staged = to.stage()?;
     for record in from.records() {
         let (key, value) = record?;

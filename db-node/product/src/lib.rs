@@ -27,6 +27,7 @@ mod load;
 mod machine;
 mod request;
 mod same;
+mod scan;
 mod search;
 mod showcase;
 mod shown;

@@ -3,6 +3,8 @@
 //! It bounds what is under way, per stream and per node, and answers at once when a bound is reached. It knows nothing of
 //! the marketplace, nor of how the group replicates.
 
+mod admin;
+mod gate;
 mod pipeline;
 mod replies;
 mod room;
@@ -21,6 +23,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
+pub use admin::HOLD_MAX;
+use gate::Gate;
 use pipeline::Pipeline;
 use room::Room;
 
@@ -67,6 +71,7 @@ struct Shared {
     group: GroupHandle,
     options: ServiceOptions,
     room: Arc<Room>,
+    gate: Gate,
     stream_calls_max: usize,
     stop: CancellationToken,
     streams: TaskTracker,
@@ -77,6 +82,7 @@ impl Service {
     pub fn new(group: GroupHandle, options: ServiceOptions) -> Self {
         let shared = Shared {
             room: Room::new(options.calls_max, options.call_bytes_max),
+            gate: Gate::default(),
             stream_calls_max: options.calls_max.div_ceil(STREAM_SHARE),
             stop: CancellationToken::new(),
             streams: TaskTracker::new(),

@@ -8,10 +8,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use agora_group::{Answer, Failure, GroupHandle};
+use agora_group::{Answer, Failure};
 use agora_proto::database::{Call, Reply, call};
 use agora_proto::limits::COMMAND_BYTES;
 use bytes::Bytes;
+use futures::future::{BoxFuture, Either};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, Stream, StreamExt};
 use tokio_util::sync::WaitForCancellationFutureOwned;
@@ -19,6 +20,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::{Status, Streaming};
 
 use super::Shared;
+use super::gate::Pass;
 use super::replies::reply;
 use super::room::Place;
 
@@ -126,7 +128,9 @@ impl Stream for Pipeline {
 /// A call that the group has been given.
 struct UnderWay {
     id: u64,
-    answer: Answer,
+    /// Right: a command that a hold delays.
+    answer: Either<Answer, BoxFuture<'static, Result<Bytes, Failure>>>,
+    _pass: Option<Pass>,
     _place: Place,
 }
 
@@ -139,10 +143,10 @@ impl Future for UnderWay {
 }
 
 /// Starts a call; or tells why not, when it is malformed or a bound is reached.
-fn take(shared: &Shared, call: Call, free: usize) -> Result<UnderWay, Failure> {
-    let (start, bytes): (fn(&GroupHandle, Bytes) -> Answer, _) = match call.body {
-        Some(call::Body::Command(command)) => (GroupHandle::execute, command),
-        Some(call::Body::Query(query)) => (GroupHandle::query, query),
+fn take(shared: &Arc<Shared>, call: Call, free: usize) -> Result<UnderWay, Failure> {
+    let (is_command, bytes) = match call.body {
+        Some(call::Body::Command(command)) => (true, command),
+        Some(call::Body::Query(query)) => (false, query),
         None => return Err(Failure::Malformed("a call without a command or a query".into())),
     };
     if bytes.len() > COMMAND_BYTES {
@@ -150,5 +154,17 @@ fn take(shared: &Shared, call: Call, free: usize) -> Result<UnderWay, Failure> {
     }
     let place = if free > 0 { shared.room.place(bytes.len()) } else { None };
     let place = place.ok_or(Failure::overloaded())?;
-    Ok(UnderWay { id: call.id, answer: start(&shared.group, bytes), _place: place })
+    let (answer, pass) = if !is_command {
+        (Either::Left(shared.group.query(bytes)), None)
+    } else if let Some(pass) = shared.gate.try_pass() {
+        (Either::Left(shared.group.execute(bytes)), Some(pass))
+    } else {
+        (Either::Right(execute_after_hold(Arc::clone(shared), bytes).boxed()), None)
+    };
+    Ok(UnderWay { id: call.id, answer, _pass: pass, _place: place })
+}
+
+async fn execute_after_hold(shared: Arc<Shared>, command: Bytes) -> Result<Bytes, Failure> {
+    let _pass = shared.gate.pass().await;
+    shared.group.execute(command).await
 }

@@ -64,7 +64,7 @@ pub use agora_broadcast::Bounds;
 pub use faults::LinkFaults;
 pub use peer_service::BroadcastPeerService;
 pub use records::BadRecord;
-pub use recovery::recover;
+pub use recovery::{bootstrap, recover};
 pub use restore::RestoreError;
 pub use running::Running;
 

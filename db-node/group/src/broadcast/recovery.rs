@@ -6,7 +6,7 @@ use agora_storage::{Directory, LogBatch};
 
 use super::log_batch::{ACCEPTED, BASE, INCARNATION, PROMISED};
 use super::{position, records, restore};
-use crate::recovery::{RecoveryError, copied, copy};
+use crate::recovery::{RecoveryError, Seed, copied};
 use crate::{MachineKind, Unapplied, rules};
 
 /// Fills the empty data directories of all members, in their order, with what is left of a group of as many members; tells the slot
@@ -45,16 +45,20 @@ pub fn recover(kind: MachineKind, left: &Directory, members: &[Directory]) -> Re
             replica.apply(&commands, position::of(slot, entry.sequence.epoch))?;
         }
     }
-    slot = slot.max(found.applied);
-    replica.apply(&[], position::of(slot, Epoch::FOUNDING))?;
-    replica.sync()?;
-    drop(replica);
+    let seed = Seed::recovered(replica, slot.max(found.applied).0, Timestamp(time_ms))?;
+    bootstrap(&seed, members)?;
+    Ok(seed.index)
+}
 
+/// Makes the new data directories of all members, in their order, a group that starts with `seed`. Blocks.
+///
+/// # Errors
+/// A disk fails. The directories are of no use then.
+pub fn bootstrap(seed: &Seed, members: &[Directory]) -> Result<(), RecoveryError> {
+    let (slot, time_ms) = (Slot(seed.index), seed.time.0);
     let disks: Vec<DiskId> = members.iter().map(|member| DiskId(member.disk().as_u128())).collect();
     for (me, member) in (0..).map(MemberId).zip(members) {
-        if me != MemberId(0) {
-            copy(&first.state(), &member.state())?;
-        }
+        seed.install(member, &position::of(slot, Epoch::FOUNDING))?;
         let founded = Durable::founded(me, &disks);
         let base = Base { slot, time_ms, ..founded.base };
         let meta = vec![
@@ -63,9 +67,8 @@ pub fn recover(kind: MachineKind, left: &Directory, members: &[Directory]) -> Re
             (ACCEPTED, Some(records::accepted(founded.accepted, &founded.roster))),
             (BASE, Some(records::base(&base))),
         ];
-        let purge_upto = (slot.0 > 0).then_some(slot.0);
-        member.log().write(LogBatch { meta, purge_upto, ..LogBatch::default() })?;
+        member.log().write(LogBatch { meta, purge_upto: Some(slot.0), ..LogBatch::default() })?;
         member.log().sync()?;
     }
-    Ok(slot.0)
+    Ok(())
 }

@@ -75,7 +75,7 @@ pub(crate) use log_progress::LogProgress;
 pub(crate) use log_store::LogStore;
 #[cfg(test)]
 pub(crate) use log_writer::{Change, Gathered};
-pub use recovery::recover;
+pub use recovery::{bootstrap, recover};
 pub use roster::{Roster, SEATS_MAX, VOTERS_MIN};
 pub use seat_change::{Changed, SeatChange};
 pub use seats::Seats;

@@ -2,16 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use agora_machine::Timestamp;
+use agora_proto::raft::AppliedPosition;
 use agora_storage::Directory;
-use openraft::EntryPayload;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
+use openraft::{CommittedLeaderId, EntryPayload};
+use prost::Message;
 use tokio::sync::watch;
 
 use super::log_store::{LogStore, READ_BYTES};
 use super::seats::Seats;
 use super::state_machine::StateMachineStore;
-use super::types::{Member, NodeId, Vote};
-use crate::recovery::{RecoveryError, copied, copy};
+use super::types::{LogId, Member, Membership, NodeId, StoredMembership, Vote};
+use super::{group_name, wire};
+use crate::recovery::{RecoveryError, Seed, copied};
 use crate::{MachineKind, Unapplied, rules};
 
 /// Fills the empty data directories of these members, in the order of their seats, with what is left of a group; tells the log index
@@ -44,28 +48,51 @@ pub async fn recover(
         }
         machine.apply(entries).await.map_err(log_failed)?;
     }
+    drop(machine);
+    let position = AppliedPosition::decode(&*replica.position().ok_or_else(nothing)?).map_err(log_failed)?;
+    let applied = wire::log_id(position.log_id.ok_or_else(nothing)?);
+    let seed = Seed::recovered(replica, applied.index, Timestamp(position.time_ms))?;
+    bootstrap_in_term(applied.leader_id.term, &seed, members, directories).await?;
+    Ok(seed.index)
+}
+
+/// Makes the new data directories of these members, in the order of their ids, a group that starts with `seed`. Blocks.
+///
+/// # Errors
+/// A disk fails. The directories are of no use then.
+pub async fn bootstrap(seed: &Seed, members: &Seats, directories: &[Directory]) -> Result<(), RecoveryError> {
+    bootstrap_in_term(1, seed, members, directories).await
+}
+
+async fn bootstrap_in_term(
+    term: u64,
+    seed: &Seed,
+    members: &Seats,
+    directories: &[Directory],
+) -> Result<(), RecoveryError> {
     let ids = members.keys().zip(directories);
     let ids = ids.map(|(seat, directory)| NodeId::new(*seat, directory.disk().as_u128()));
     let about =
         members.values().map(|(name, address)| Member { name: name.clone(), address: address.to_string() });
     let nodes: BTreeMap<NodeId, Member> = ids.zip(about).collect();
-    let founder = *nodes.keys().next().ok_or_else(nothing)?;
-    let (upto, position) = machine.founding(nodes).ok_or_else(nothing)?;
-    replica.apply(&[], position)?;
-    replica.sync()?;
-    drop((machine, replica));
-
-    for (at, directory) in directories.iter().enumerate() {
-        if at > 0 {
-            copy(&first.state(), &directory.state())?;
-        }
+    let Some(founder) = nodes.keys().next().copied() else { return Ok(()) };
+    let upto = LogId::new(CommittedLeaderId::new(term, founder), seed.index);
+    let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes);
+    let position = AppliedPosition {
+        log_id: Some(wire::log_id_to_pb(upto)),
+        membership: Some(wire::stored_membership_to_pb(&StoredMembership::new(Some(upto), membership))),
+        time_ms: seed.time.0,
+        group: group_name::recovered_by(founder),
+    };
+    for directory in directories {
+        seed.install(directory, &position.encode_to_vec())?;
         let mut log = LogStore::open(directory.log()).map_err(RecoveryError::Log)?;
         // The first term of the new group comes after those of the entries that it begins with.
-        log.save_vote(&Vote::new(upto.leader_id.term, founder)).await.map_err(log_failed)?;
+        log.save_vote(&Vote::new(term, founder)).await.map_err(log_failed)?;
         log.purge(upto).await.map_err(log_failed)?;
         directory.log().sync()?;
     }
-    Ok(upto.index)
+    Ok(())
 }
 
 fn log_failed(error: impl std::fmt::Display) -> RecoveryError {

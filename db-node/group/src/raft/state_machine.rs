@@ -6,7 +6,6 @@
 //! No copy of the state is kept for it: each change would have to copy what it shares with that. Who needs a snapshot gets the state
 //! as it is then.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -22,8 +21,8 @@ use tokio::sync::watch;
 use super::group_name;
 use super::log_store::{LogStore, failed};
 use super::types::{
-    Entry, LogId, Member, Membership, NodeId, Responses, Snapshot, SnapshotData, SnapshotMeta, SnapshotState,
-    StorageError, StoredMembership, TypeConfig,
+    Entry, LogId, NodeId, Responses, Snapshot, SnapshotData, SnapshotMeta, SnapshotState, StorageError,
+    StoredMembership, TypeConfig,
 };
 use super::wire;
 use crate::machine::Nothing;
@@ -141,16 +140,6 @@ impl StateMachineStore {
     /// What the group is called that the state is of, now and later.
     pub(crate) fn group(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.group)
-    }
-
-    /// The position of a group of these members that begins with this state, and the last entry that this includes; none if it is of no
-    /// group yet.
-    pub(crate) fn founding(&self, members: BTreeMap<NodeId, Member>) -> Option<(LogId, Vec<u8>)> {
-        let (applied, group) = (self.progress.applied?, group_name::recovered_by(*members.keys().next()?));
-        let voters: BTreeSet<NodeId> = members.keys().copied().collect();
-        let membership = StoredMembership::new(Some(applied), Membership::new(vec![voters], members));
-        let founding = Progress { applied: Some(applied), membership, time_ms: self.progress.time_ms, group };
-        Some((applied, founding.encode()))
     }
 
     /// The seat in which the group knows the disk of this node, if it does.

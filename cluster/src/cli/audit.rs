@@ -1,0 +1,41 @@
+//! `audit`: checks the books of a running cluster.
+
+use std::process::ExitCode;
+
+use clap::Args;
+
+use crate::books::{Audit, Books};
+use crate::cli::out;
+use crate::cli::source::SourceArgs;
+
+#[derive(Debug, Args)]
+pub struct AuditArgs {
+    /// Print one line of JSON instead of text.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    source: SourceArgs,
+}
+
+pub async fn audit(args: AuditArgs) -> anyhow::Result<ExitCode> {
+    let audit = Books::read(&mut args.source.snapshot().await?)?.audit();
+    if args.json {
+        out::line(&serde_json::to_string(&audit)?);
+    } else {
+        print(&audit);
+    }
+    Ok(if audit.balanced { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn print(audit: &Audit) {
+    let Audit { accounts, items, purchases, in_flight, charges, units_sold, mismatches, .. } = audit;
+    out::line(&format!(
+        "accounts: {accounts}, items: {items}, purchases: {purchases} (and {in_flight} in flight), \
+         charges: {charges}, units sold: {units_sold}"
+    ));
+    mismatches.iter().for_each(|mismatch| out::line(&mismatch.to_string()));
+    match mismatches.len() {
+        0 => out::line("The books balance."),
+        count => out::line(&format!("The books do not balance. Mismatches: {count}.")),
+    }
+}

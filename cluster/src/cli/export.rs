@@ -1,0 +1,31 @@
+//! `export`: writes one table of a running cluster to standard output.
+
+use std::io::{self, BufWriter, ErrorKind};
+use std::process::ExitCode;
+
+use anyhow::Context;
+use clap::Args;
+
+use crate::books::export::{self, Format, Table};
+use crate::cli::source::SourceArgs;
+
+#[derive(Debug, Args)]
+pub struct ExportArgs {
+    /// What to export.
+    table: Table,
+    /// The output format.
+    #[arg(long, default_value = "csv")]
+    format: Format,
+    #[command(flatten)]
+    source: SourceArgs,
+}
+
+pub async fn export(args: ExportArgs) -> anyhow::Result<ExitCode> {
+    let mut archive = args.source.snapshot().await?;
+    match export::export(&mut archive, args.table, args.format, &mut BufWriter::new(io::stdout().lock())) {
+        // The reader has enough, as with `| head`.
+        Err(error) if error.downcast_ref().map(io::Error::kind) == Some(ErrorKind::BrokenPipe) => {}
+        outcome => outcome.context("the export is incomplete")?,
+    }
+    Ok(ExitCode::SUCCESS)
+}

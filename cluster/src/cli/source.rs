@@ -1,0 +1,42 @@
+//! The running cluster that `backup`, `audit` and `export` read from.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use agora_process::ClusterFile;
+use clap::Args;
+
+use crate::backup::{self, Archive};
+use crate::cli::time;
+use crate::cli::up::STANDARD_DATA;
+use crate::cluster::with_remembered_changes;
+
+#[derive(Debug, Args)]
+pub struct SourceArgs {
+    /// The cluster's data directory [default: data, or the one in the cluster file]
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// The cluster file; works from any machine that can reach the cluster [default: the one in the data directory]
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// How long to keep retrying while a store is unavailable. The transfer itself has no time limit.
+    #[arg(long, value_name = "TIME", value_parser = time, default_value = "20s")]
+    pub timeout: Duration,
+}
+
+impl SourceArgs {
+    pub fn cluster_file(&self) -> anyhow::Result<ClusterFile> {
+        let Some(config) = &self.config else {
+            let data = self.data.clone().unwrap_or_else(|| STANDARD_DATA.into());
+            return Ok(ClusterFile::read(&data.join("cluster.toml"))?);
+        };
+        let mut file = ClusterFile::read(config)?;
+        file.data = self.data.clone().unwrap_or(file.data);
+        // The data directory may be on another machine, or belong to another user.
+        Ok(if file.data.join("cluster.toml").exists() { with_remembered_changes(file)? } else { file })
+    }
+
+    pub async fn snapshot(&self) -> anyhow::Result<Archive> {
+        backup::snapshot(&self.cluster_file()?, self.timeout).await
+    }
+}

@@ -1,0 +1,68 @@
+//! Recovery from a node that has missed writes.
+
+use agora_clients::model::Page;
+use agora_clients::{BuyerClient, Cents, SellerClient};
+
+use super::*;
+use crate::common::{all_hold_the_same, cluster, refused, text};
+use crate::market::{card, lamp, sign_up};
+
+/// Crashes the cluster, and restarts it with one database recovered from `survivor`.
+fn recover(mut launcher: Launcher, survivor: &str, data: &Path) -> Launcher {
+    launcher.crash();
+    let (source, into) = (data.join(survivor), data.with_file_name("recovered"));
+    let before = tree(&source);
+    let why = refused(&["recover", survivor, "--into", arg(&source.join("new"))], data);
+    assert!(why.contains("must stay unchanged"), "{why}");
+    done(&["recover", survivor, "--into", arg(&into)], data);
+    assert!(tree(&source) == before, "the source was changed");
+    for name in names(&into) {
+        fs::remove_dir_all(data.join(&name)).unwrap();
+        fs::rename(into.join(&name), data.join(&name)).unwrap();
+    }
+    Launcher::start(&["--data", arg(data)])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_seller_does_not_inherit_the_items_of_a_lost_one() {
+    let root = tempfile::tempdir().unwrap();
+    let file = shop(5, 1, &root.path().join("data"));
+    let launcher = Launcher::up(&write(&file, root.path()));
+    done(&["kill", "customer-5"], &file.data);
+    let lost: SellerClient = sign_up(&file.seller, "lost").await;
+    let item = lost.register_item(&lamp("lamp", 1)).await.unwrap().item_id;
+
+    let _launcher = recover(launcher, "customer-5", &file.data);
+    let new: SellerClient = sign_up(&file.seller, "new").await;
+    assert_eq!(new.items(&Page::default()).await.unwrap().items, []);
+    assert_eq!(new.change_price(item, Cents(1)).await.unwrap_err().code(), Some("not_owner"));
+    let audit = cluster(&["audit"], &file.data);
+    assert_eq!(audit.status.code(), Some(1));
+    assert!(text(&audit.stdout).contains("\nowner: item 1-1: seller 1 has no account\n"), "{audit:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_item_id_is_not_reused_and_the_audit_names_the_lost_sale() {
+    let root = tempfile::tempdir().unwrap();
+    let file = shop(1, 3, &root.path().join("data"));
+    let launcher = Launcher::up(&write(&file, root.path()));
+    all_hold_the_same("product", 3, &file.data);
+    done(&["kill", "product-3"], &file.data);
+    let seller: SellerClient = sign_up(&file.seller, "sam").await;
+    let lost = seller.register_item(&lamp("lost", 5)).await.unwrap().item_id;
+    let buyer: BuyerClient = sign_up(&file.buyer, "ada").await;
+    buyer.add_to_cart(lost, 2).await.unwrap();
+    buyer.purchase(&card()).await.unwrap();
+
+    let _launcher = recover(launcher, "product-3", &file.data);
+    assert!(seller.register_item(&lamp("new", 1)).await.unwrap().item_id > lost);
+    let audit = cluster(&["audit", "--json"], &file.data);
+    assert_eq!(audit.status.code(), Some(1));
+    assert_eq!(
+        serde_json::from_slice::<Value>(&audit.stdout).unwrap()["mismatches"],
+        serde_json::json!([
+            {"kind": "stock", "detail": "seller 1: 2 units bought, 0 taken from stock"},
+            {"kind": "stock", "detail": "in total: 2 units bought, 0 taken from stock"},
+        ])
+    );
+}

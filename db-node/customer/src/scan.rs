@@ -1,0 +1,23 @@
+//! Full scans of a snapshot, for audit and export. They expose no credentials and no sessions.
+
+use agora_proto::common::Role;
+use agora_proto::customer::{Account, GetAccount, Purchase, response::Body};
+
+use crate::state::CustomerDb;
+
+impl CustomerDb {
+    /// All buyers, then all sellers, by id.
+    pub fn scan_accounts(&self) -> impl Iterator<Item = Account> + '_ {
+        self.accounts.rows.iter().filter_map(|(user, _)| {
+            match self.get_account(GetAccount { role: Role::from(user.role).into(), user_id: user.id }) {
+                Ok(Body::Account(account)) => Some(account),
+                _ => None,
+            }
+        })
+    }
+
+    /// All purchases on record, in any state, by id.
+    pub fn scan_purchases(&self) -> impl Iterator<Item = Purchase> + '_ {
+        self.purchases.rows.iter().filter_map(|(id, _)| self.purchases.told(*id))
+    }
+}

@@ -1,0 +1,37 @@
+//! Full scans of a snapshot, for audit and export.
+
+use agora_proto::product as proto;
+
+use crate::state::ProductDb;
+
+impl ProductDb {
+    /// All items that were not removed, by id.
+    pub fn scan_items(&self) -> impl Iterator<Item = proto::Item> + '_ {
+        self.items.iter().filter(|(_, item)| item.is_offered()).map(|(key, item)| proto::Item {
+            id: Some(key.into()),
+            seller_id: item.seller,
+            name: item.name.to_string(),
+            keywords: item.keywords.iter().map(str::to_owned).collect(),
+            condition: proto::Condition::from(item.condition).into(),
+            price_cents: item.price_cents,
+            quantity: item.quantity,
+            thumbs_up: item.thumbs_up,
+            thumbs_down: item.thumbs_down,
+        })
+    }
+
+    /// All reservations on record, in any state, by purchase id.
+    pub fn scan_reservations(&self) -> impl Iterator<Item = proto::Reservation> + '_ {
+        self.reservations.iter().map(|(id, reservation)| reservation.to_proto(*id))
+    }
+
+    /// The id and the units sold of each seller with a sale or a vote.
+    pub fn scan_units_sold(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
+        self.sellers.iter().map(|(seller, rating)| (*seller, rating.items_sold))
+    }
+
+    /// The running totals over all units.
+    pub fn totals(&self) -> proto::Totals {
+        self.books().to_proto()
+    }
+}

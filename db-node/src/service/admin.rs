@@ -1,0 +1,150 @@
+//! The `Admin` service: read barriers, write holds and snapshots, from which a coordinator builds a consistent cut.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use agora_group::FrozenState;
+use agora_process::{Turn, let_others_go_first};
+use agora_proto::admin::admin_server::{Admin, AdminServer};
+use agora_proto::admin::snapshot_part::Part;
+use agora_proto::admin::{BarrierRequest, Drained, HoldRequest, Position, SnapshotPart, Transfer};
+use agora_proto::snapshot::{Record, Records};
+use bytes::Bytes;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::{Service, Shared};
+
+/// The longest hold that a node grants: well below the time for which a frontend waits by default.
+pub const HOLD_MAX: Duration = Duration::from_millis(1600);
+/// Each pinned snapshot retains the rows that are overwritten meanwhile.
+const SNAPSHOTS_MAX: usize = 4;
+/// The coordinator may transfer the other stores first. If it dies, its connection closes much sooner.
+const PINNED_MAX: Duration = Duration::from_secs(3600);
+/// A caller that stops reading for this long loses its snapshot.
+const STALL_MAX: Duration = Duration::from_secs(60);
+const BATCH_BYTES: usize = 128 << 10;
+const BATCHES_QUEUED: usize = 4;
+const REQUEST_BYTES_MAX: usize = 1024;
+
+type Parts = mpsc::Sender<Result<SnapshotPart, Status>>;
+
+pub(crate) struct AdminService {
+    shared: Arc<Shared>,
+    cluster: String,
+    barrier_query: Bytes,
+    snapshots: Arc<Semaphore>,
+}
+
+impl Service {
+    /// The `Admin` service of the same node. `barrier_query` is any cheap query of its state machine.
+    pub(crate) fn admin(&self, cluster: String, barrier_query: Bytes) -> AdminServer<AdminService> {
+        let snapshots = Arc::new(Semaphore::new(SNAPSHOTS_MAX));
+        let service = AdminService { shared: Arc::clone(&self.shared), cluster, barrier_query, snapshots };
+        AdminServer::new(service).max_decoding_message_size(REQUEST_BYTES_MAX)
+    }
+}
+
+impl AdminService {
+    /// A state that includes every command acknowledged before this call.
+    async fn pin(&self) -> Result<(Position, Arc<dyn FrozenState>), Status> {
+        let group = self.shared.group.clone();
+        group.query(self.barrier_query.clone()).await.map_err(|why| Status::unavailable(why.to_string()))?;
+        let pinned = tokio::task::spawn_blocking(move || group.snapshot()).await.ok().flatten();
+        let (applied, state) = pinned.ok_or_else(|| Status::unavailable("this node is stopping"))?;
+        Ok((Position { applied }, state))
+    }
+}
+
+#[tonic::async_trait]
+impl Admin for AdminService {
+    type HoldStream = ReceiverStream<Result<Drained, Status>>;
+    type SnapshotStream = ReceiverStream<Result<SnapshotPart, Status>>;
+
+    async fn barrier(&self, request: Request<BarrierRequest>) -> Result<Response<Position>, Status> {
+        let (expected, cluster, node) = (request.get_ref(), &self.cluster, &self.shared.options.node);
+        if (&expected.cluster, &expected.node) != (cluster, node) {
+            let other = format!("its address is served by {node} of cluster {cluster:?}");
+            return Err(Status::failed_precondition(other));
+        }
+        Ok(Response::new(self.pin().await?.0))
+    }
+
+    async fn hold(&self, request: Request<HoldRequest>) -> Result<Response<Self::HoldStream>, Status> {
+        let duration = Duration::from_millis(request.get_ref().duration_ms.into());
+        if duration.is_zero() || duration > HOLD_MAX {
+            return Err(Status::invalid_argument(format!("a hold lasts 1 to {} ms", HOLD_MAX.as_millis())));
+        }
+        let (caller, stream) = mpsc::channel(1);
+        let gate = self.shared.gate.clone();
+        // In its own task, so that it expires whether or not the caller reads.
+        tokio::spawn(async move {
+            tokio::select! {
+                () = gate.hold(duration, || drop(caller.try_send(Ok(Drained {})))) => {}
+                () = caller.closed() => {}
+            }
+        });
+        Ok(Response::new(stream.into()))
+    }
+
+    async fn snapshot(
+        &self,
+        request: Request<Streaming<Transfer>>,
+    ) -> Result<Response<Self::SnapshotStream>, Status> {
+        let busy =
+            |_| Status::resource_exhausted(format!("{SNAPSHOTS_MAX} snapshots are in progress already"));
+        let permit = Arc::clone(&self.snapshots).try_acquire_owned().map_err(busy)?;
+        let (position, state) = self.pin().await?;
+        let (parts, stream) = mpsc::channel(BATCHES_QUEUED);
+        tokio::spawn(serve(position, state, request.into_inner(), parts, permit));
+        Ok(Response::new(stream.into()))
+    }
+}
+
+/// Sends the position and, on request, the records. `None`: the caller is gone or stalled.
+async fn serve(
+    position: Position,
+    state: Arc<dyn FrozenState>,
+    mut requests: Streaming<Transfer>,
+    parts: Parts,
+    permit: OwnedSemaphorePermit,
+) -> Option<()> {
+    send(&parts, Part::Pinned(position)).await?;
+    timeout(PINNED_MAX, requests.message()).await.ok()?.ok()??;
+    let (batches, mut encoded) = mpsc::channel(1);
+    // A dedicated thread, since a pooled one could not regain its priority.
+    let encoder = std::thread::Builder::new().name("backup".into()).spawn(move || {
+        let _permit = permit;
+        let_others_go_first(Turn::Second);
+        encode(&*state, &batches)
+    });
+    if let Err(error) = encoder {
+        return parts
+            .try_send(Err(Status::resource_exhausted(format!("can't start a thread: {error}"))))
+            .ok();
+    }
+    loop {
+        send(&parts, encoded.recv().await?).await?;
+    }
+}
+
+async fn send(parts: &Parts, part: Part) -> Option<()> {
+    parts.send_timeout(Ok(SnapshotPart { part: Some(part) }), STALL_MAX).await.ok()
+}
+
+fn encode(state: &dyn FrozenState, batches: &mpsc::Sender<Part>) -> Option<()> {
+    let (mut batch, mut bytes, mut count) = (Records::default(), 0, 0);
+    for record in state.records() {
+        count += 1;
+        bytes += record.key.len() + record.value.len();
+        batch.records.push(Record { key: record.key, value: record.value });
+        if bytes >= BATCH_BYTES {
+            batches.blocking_send(Part::Records(std::mem::take(&mut batch))).ok()?;
+            bytes = 0;
+        }
+    }
+    batches.blocking_send(Part::Records(batch)).ok()?;
+    batches.blocking_send(Part::End(count)).ok()
+}
