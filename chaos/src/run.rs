@@ -22,9 +22,11 @@ use crate::report::{Availability, Course, Ending, Program, Report, doubts};
 use crate::say::say;
 use crate::subject::Subject;
 use crate::workload::{Place, Workload};
+use backups::Backups;
 use progress::Progress;
 use stage::{Data, Stage};
 
+mod backups;
 mod progress;
 mod stage;
 
@@ -108,11 +110,14 @@ async fn on_own_in(
 
 /// Checks what was played. It takes a while, and whoever is in a hurry does not wait for it.
 async fn judge(
-    played: Played,
+    mut played: Played,
     arguments: &RunArguments,
     plan: Plan,
     shutdown: &Shutdown,
 ) -> anyhow::Result<Report> {
+    if let Some(backups) = &mut played.backups {
+        backups.verify(arguments.ready_within(), shutdown).await;
+    }
     let arguments = arguments.clone();
     let judging = tokio::task::spawn_blocking(move || played.judge(&arguments, plan));
     let judged = shutdown.hurry.run_until_cancelled(judging).await;
@@ -162,6 +167,7 @@ async fn play_to_the_end(
         Err(error) => return Ok(Played::without_faults(origin, recorder, &error)),
     };
     let people = workload.people();
+    let mut backups = (plan.kind == Kind::Backup).then(Backups::new).transpose()?;
 
     let progress = Progress::start(arguments.length(), Arc::clone(&recorder));
     let timeline = Arc::new(Timeline::new(origin, progress.teller()));
@@ -177,7 +183,12 @@ async fn play_to_the_end(
     }
     let watching = CancellationToken::new();
     let observing = tokio::spawn(observe(cluster.clone(), Arc::clone(&timeline), watching.clone()));
-    let broken = break_it(cluster, &injector, plan, workload, arguments, interrupt, &recorder).await;
+    let backing_up = async {
+        let (backups, file) = (backups.as_mut()?, cluster.file());
+        interrupt.run_until_cancelled(backups.take(&file, arguments.length(), &recorder)).await
+    };
+    let breaking = break_it(cluster, &injector, plan, workload, arguments, interrupt, &recorder);
+    let (broken, _) = tokio::join!(breaking, backing_up);
     watching.cancel();
     // It only looks; if it failed, there is less to look at.
     observing.await.ok();
@@ -189,6 +200,7 @@ async fn play_to_the_end(
         timeline,
         people,
         checks: vec![processes],
+        backups,
         readings: None,
         failure,
         from_ns,
@@ -210,6 +222,7 @@ struct Played {
     people: People,
     /// What was checked meanwhile.
     checks: Vec<Check>,
+    backups: Option<Backups>,
     readings: Option<Readings>,
     /// What chaos itself could not do.
     failure: Option<String>,
@@ -227,6 +240,7 @@ impl Played {
             timeline: Arc::new(Timeline::new(origin, |_| {})),
             people: People::default(),
             checks: Vec::new(),
+            backups: None,
             readings: None,
             failure: Some(format!("{why:#}")),
             from_ns: now_ns,
@@ -278,8 +292,17 @@ impl Played {
 
     /// Checks it against what was promised.
     fn judge(self, arguments: &RunArguments, plan: Plan) -> Report {
-        let Played { recorder, timeline, people, mut checks, readings, mut failure, from_ns, until_ns } =
-            self;
+        let Played {
+            recorder,
+            timeline,
+            people,
+            mut checks,
+            backups,
+            readings,
+            mut failure,
+            from_ns,
+            until_ns,
+        } = self;
         let call_errors = recorder.errors();
         let (history, written) = recorder.finish();
         if let Err(error) = written {
@@ -289,6 +312,7 @@ impl Played {
         if plan.kind == Kind::Frontends && (arguments.cluster.is_none() || failure.is_none()) {
             checks.push(answers(history.len(), &call_errors));
         }
+        checks.extend(backups.map(|backups| backups.check(&history)));
         checks.extend(check_history(&history));
         if let Some(readings) = &readings {
             checks.extend(check_readings(&history, readings, &people));

@@ -35,6 +35,8 @@ pub enum Kind {
     Clocks,
     /// All of the above, plus crashes of the financial service
     Everything,
+    /// Take backups while processes of every kind are killed and paused; audit them all and restore one
+    Backup,
 }
 
 /// Whether customer nodes are killed, too.
@@ -263,6 +265,7 @@ fn choices(kind: Kind, customer: CustomerNodes) -> Vec<(Fault, Target)> {
             [directories, groups, power, disks].concat()
         }
         Kind::Clocks => each(&[ClockAhead, ClockBehind], &NODES),
+        Kind::Backup => each(&[Kill, Pause], &[&NODES[..], &MINORITIES, &FRONTENDS, &[Financial]].concat()),
         Kind::Everything => [
             each(&[Kill, Terminate, Pause, Isolate, Disconnect, Deafen, Mute, Slow], &NODES),
             each(&[Kill, Pause, Isolate, Disconnect], &MINORITIES),

@@ -173,6 +173,14 @@ fn clocks_may_be_wrong() {
 }
 
 #[test]
+fn backups_under_load_and_faults_balance_and_restore() {
+    let report =
+        with_time_enough(8, |seconds| holds_with("backup", seconds, seed(), &["kill", "pause"], &[]));
+    let check = report["checks"].as_array().unwrap().iter().find(|check| check["name"] == "backups").unwrap();
+    assert!(text(&check["note"]).starts_with("restored 1 of "), "{check}");
+}
+
+#[test]
 fn everything_may_happen() {
     let processes = ["kill", "terminate", "pause", "wipe", "kill-all", "kill-everything", "roll"];
     let links = ["isolate", "disconnect", "deafen", "mute", "slow", "cut-link", "cut-one-way", "bad-links"];
