@@ -15,7 +15,7 @@ use crate::common::{Launcher, all_hold_the_same, done, restart, small_cluster_of
 use crate::market::{card, lamp, log_in, now_ms, set_clocks, sign_up, until_version};
 
 /// When the fixtures were written.
-const WRITTEN_MS: i64 = 1_798_531_415_000;
+const WRITTEN_MS: i64 = 1_798_532_277_000;
 
 /// Unpacks what 70edfea left after kill -9 of all processes. For "Applied lamp" and then "Unapplied lamp",
 /// mina listed 10 units and ada bought 1 and 2 and voted, with the name as key. Last, ada saved a cart.
