@@ -10,8 +10,8 @@ use agora_proto::{Cents, key_hash};
 use reqwest::StatusCode;
 use reqwest::header::CONTENT_TYPE;
 
-use crate::financial::soap;
 use crate::financial::xml::Element;
+use crate::financial::{last_four, soap};
 
 /// What is on a payment card. It shows nothing of itself, so that it gets into no log.
 #[derive(Clone, PartialEq, Eq)]
@@ -27,11 +27,19 @@ pub struct Card {
 }
 
 impl Card {
-    /// Tells another card from this one, nearly always, within something that `within` names. It is so short that countless
-    /// cards have the same one, and nothing of the security code is in it: so it may be kept. A card is the same whatever is said of its
-    /// expiry.
+    /// Tells cards apart within the scope `within`. It covers only the holder's name and the last four digits, so it
+    /// may be stored.
     pub fn mark(&self, within: &[u8]) -> [u8; 2] {
-        let [a, b, ..] = key_hash(&[b"card", within, self.name.as_bytes(), self.number.as_bytes()]);
+        self.mark_of(within, last_four(&self.number))
+    }
+
+    /// The mark of release 70edfea. Two of these with guessable scopes reveal the number.
+    pub(crate) fn legacy_mark(&self, within: &[u8]) -> [u8; 2] {
+        self.mark_of(within, self.number.as_bytes())
+    }
+
+    fn mark_of(&self, within: &[u8], digits: &[u8]) -> [u8; 2] {
+        let [a, b, ..] = key_hash(&[b"card", within, self.name.as_bytes(), digits]);
         [a, b]
     }
 }
@@ -238,6 +246,7 @@ mod tests {
     fn a_mark_tells_cards_apart_and_nothing_of_the_security_code() {
         let mark = card().mark(b"k");
         assert_eq!(mark, Card { security_code: "321".into(), ..card() }.mark(b"k"));
+        assert_eq!(mark, Card { number: "4111119876541111".into(), ..card() }.mark(b"k"), "hidden digits");
         assert_ne!(mark, card().mark(b"l"));
         assert_ne!(mark, Card { name: "Bob".into(), ..card() }.mark(b"k"));
         assert_ne!(mark, Card { number: "5500005555555559".into(), ..card() }.mark(b"k"));

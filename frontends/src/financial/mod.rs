@@ -24,6 +24,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 pub use decision::Decisions;
+pub(crate) use operations::last_four;
 
 use clerk::Clerk;
 

@@ -88,11 +88,29 @@ pub async fn make(context: Context, order: Order) -> Result<customer::Purchase, 
 }
 
 async fn begin(context: &Context, order: &Order, number: u8) -> Result<customer::Purchase, Problem> {
+    let key = order.key.bytes();
+    let mut begun = propose(context, order, number, order.card.mark(key)).await;
+    // A retry across the upgrade from 70edfea must get its first answer, or the buyer would pay again with a new key.
+    if matches!(&begun, Err(Failure::Refused(refusal)) if refusal.code() == Code::IdempotencyKeyReused) {
+        begun = propose(context, order, number, order.card.legacy_mark(key)).await;
+    }
+    match (begun, &order.expired) {
+        (Err(Failure::Refused(refusal)), Some(expired)) if refusal.code() == Code::InvalidField => {
+            Err(expired.clone())
+        }
+        (begun, _) => Ok(expected!(customer::Purchase, begun?)?),
+    }
+}
+
+async fn propose(
+    context: &Context,
+    order: &Order,
+    number: u8,
+    mark: [u8; 2],
+) -> Result<customer::response::Body, Failure> {
     let scope = &order.caller.user.scope;
     let id = order.key.derive(scope, &[b"purchase", &[number][..]].concat());
     let id = Builder::from_custom_bytes(id).into_uuid();
-    // Not the card itself: even the hash of a card's number is the number, to whoever tries all numbers.
-    let mark = order.card.mark(order.key.bytes());
     let expected_total = order.expected_total.map(|total| total.0.to_be_bytes());
     let mut request = vec![&b"make purchase"[..], &mark[..]];
     // Only where it is given: a request without it stays the same to those that remember it.
@@ -106,13 +124,7 @@ async fn begin(context: &Context, order: &Order, number: u8) -> Result<customer:
         purchase_id: Bytes::copy_from_slice(id.as_bytes()),
         only_go_on: order.expired.is_some(),
     });
-    let begun = context.act(&order.caller, idempotency, command).await;
-    match (begun, &order.expired) {
-        (Err(Failure::Refused(refusal)), Some(expired)) if refusal.code() == Code::InvalidField => {
-            Err(expired.clone())
-        }
-        (begun, _) => Ok(expected!(customer::Purchase, begun?)?),
-    }
+    context.act(&order.caller, idempotency, command).await
 }
 
 fn may_be_tried_again(aborted: &customer::Purchase) -> bool {

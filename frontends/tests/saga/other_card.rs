@@ -2,10 +2,15 @@
 //! is refused, and changes nothing.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use agora_proto::common::Idempotency;
+use agora_proto::customer::{BeginPurchase, Command, command};
+use agora_proto::key_hash;
 use serde_json::json;
+use sha2::{Digest, Sha256};
 use tokio::task::JoinHandle;
+use uuid::{Builder, Uuid};
 
 use super::books;
 use super::points::{ANY, Held, Points};
@@ -117,4 +122,27 @@ async fn the_same_card_with_another_expiry_goes_on_with_the_purchase() {
         assert_eq!(first.await.unwrap().unwrap().ok(201), made, "{step}");
         wish.balances_with(1).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_purchase_begun_with_the_legacy_card_mark_can_be_retried() {
+    let wish = Wish::new().await;
+    let (key, scope) = (wish.key.as_bytes(), format!("ROLE_BUYER:{}", wish.buyer.id));
+    let mark = key_hash(&[b"card", key, b"Ada Example", b"4111111111111111"]);
+    let id = key_hash(&[b"purchase\0", scope.as_bytes(), key]);
+    let id = Builder::from_custom_bytes(*id.first_chunk().unwrap()).into_uuid();
+    let token = Uuid::parse_str(wish.buyer.api.token.as_ref().unwrap()).unwrap();
+    let begin = Command {
+        idempotency: Some(Idempotency::new(&scope, key, &[b"make purchase", &mark[..2]])),
+        body: Some(command::Body::BeginPurchase(BeginPurchase {
+            token_hash: Sha256::digest(token).to_vec().into(),
+            purchase_id: id.as_bytes().to_vec().into(),
+            only_go_on: false,
+        })),
+        ..Command::default()
+    };
+    wish.cluster.customers().execute(&begin, Instant::now() + Duration::from_secs(60)).await.unwrap();
+    wish.shows_the_other_card().await;
+    assert_eq!(wish.buys().await.ok(201)["purchase_id"], id.to_string());
+    wish.balances_with(1).await;
 }
