@@ -68,6 +68,7 @@ async fn data_of_70edfea_open_whole() {
         let purchases = buyer.purchases(&Page::default()).await.unwrap().purchases;
         assert_eq!(purchases.iter().map(|purchase| purchase.total.0).collect::<Vec<_>>(), [4980, 2490]);
         assert_eq!(buyer.cart().await.unwrap().total, Cents(3 * 2490));
+        done(&["audit"], &file.data);
         all_hold_the_same("customer", 3, &file.data);
         all_hold_the_same("product", 3, &file.data);
     }

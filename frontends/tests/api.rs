@@ -19,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub struct Api {
     http: reqwest::Client,
     base: String,
-    pub token: Option<String>,
+    token: Option<String>,
 }
 
 /// What came back.

@@ -116,6 +116,14 @@ impl CustomerDb {
         Some(Role::from(user.role).owner(user.id))
     }
 
+    pub(crate) fn match_key(&self, key: &Idempotency) -> Result<Body, Refusal> {
+        let Key { key, fingerprint } = Key::new(key)?;
+        let matched = self.answers.matches(&key, &fingerprint).then_some(Body::Done(Done {}));
+        matched.ok_or_else(|| {
+            Refusal::new(Code::IdempotencyKeyReused, "the key is not on record for this request")
+        })
+    }
+
     fn look_up(&mut self, now: Timestamp, call: &Call) -> Lookup {
         self.system.look_up(&mut self.answers, now, call)
     }

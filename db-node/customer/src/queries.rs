@@ -27,6 +27,7 @@ impl CustomerDb {
             Question::GetAccount(query) => self.get_account(query),
             Question::GetUnfinished(_) => Ok(self.get_unfinished()),
             Question::GetOver(query) => self.get_over(&query),
+            Question::MatchKey(key) => self.match_key(&key),
         }))
     }
 }

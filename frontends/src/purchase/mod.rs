@@ -36,7 +36,7 @@ use uuid::{Builder, Uuid};
 
 use crate::app::{Caller, Context};
 use crate::crash;
-use crate::databases::{Failure, expected};
+use crate::databases::{Failure, Keyed, expected};
 use crate::payment::Card;
 use crate::problem::Problem;
 use crate::rest::key::IdempotencyKey;
@@ -88,11 +88,26 @@ pub async fn make(context: Context, order: Order) -> Result<customer::Purchase, 
 }
 
 async fn begin(context: &Context, order: &Order, number: u8) -> Result<customer::Purchase, Problem> {
+    let id = order.key.derive(&order.caller.user.scope, &[b"purchase", &[number][..]].concat());
+    let id = Builder::from_custom_bytes(id).into_uuid();
+    let command = customer::command::Body::BeginPurchase(BeginPurchase {
+        token_hash: order.caller.token.hash(),
+        purchase_id: Bytes::copy_from_slice(id.as_bytes()),
+        only_go_on: order.expired.is_some(),
+    });
     let key = order.key.bytes();
-    let mut begun = propose(context, order, number, order.card.mark(key)).await;
+    let mut begun =
+        context.act(&order.caller, keyed(order, number, order.card.mark(key)), command.clone()).await;
     // A retry across the upgrade from 70edfea must get its first answer, or the buyer would pay again with a new key.
     if matches!(&begun, Err(Failure::Refused(refusal)) if refusal.code() == Code::IdempotencyKeyReused) {
-        begun = propose(context, order, number, order.card.legacy_mark(key)).await;
+        // Asked as a query first, so that no new legacy mark reaches the WAL.
+        let legacy = keyed(order, number, order.card.legacy_mark(key));
+        let question = customer::query::Body::MatchKey(legacy.hashes.clone());
+        match context.databases.ask_customer(context.deadline, question).await {
+            Ok(_) => begun = context.act(&order.caller, legacy, command).await,
+            Err(Failure::Refused(_)) => {}
+            Err(failure) => return Err(failure.into()),
+        }
     }
     match (begun, &order.expired) {
         (Err(Failure::Refused(refusal)), Some(expired)) if refusal.code() == Code::InvalidField => {
@@ -102,29 +117,16 @@ async fn begin(context: &Context, order: &Order, number: u8) -> Result<customer:
     }
 }
 
-async fn propose(
-    context: &Context,
-    order: &Order,
-    number: u8,
-    mark: [u8; 2],
-) -> Result<customer::response::Body, Failure> {
+fn keyed(order: &Order, number: u8, card_mark: [u8; 2]) -> Keyed {
     let scope = &order.caller.user.scope;
-    let id = order.key.derive(scope, &[b"purchase", &[number][..]].concat());
-    let id = Builder::from_custom_bytes(id).into_uuid();
     let expected_total = order.expected_total.map(|total| total.0.to_be_bytes());
-    let mut request = vec![&b"make purchase"[..], &mark[..]];
+    let mut request = vec![&b"make purchase"[..], &card_mark[..]];
     // Only where it is given: a request without it stays the same to those that remember it.
     request.extend(expected_total.iter().map(|total| &total[..]));
-    let idempotency = match number {
+    match number {
         0 => order.key.idempotency(scope, &request),
         _ => order.key.idempotency(&scope.within("try", number.into()), &request),
-    };
-    let command = customer::command::Body::BeginPurchase(BeginPurchase {
-        token_hash: order.caller.token.hash(),
-        purchase_id: Bytes::copy_from_slice(id.as_bytes()),
-        only_go_on: order.expired.is_some(),
-    });
-    context.act(&order.caller, idempotency, command).await
+    }
 }
 
 fn may_be_tried_again(aborted: &customer::Purchase) -> bool {

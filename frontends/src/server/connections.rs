@@ -169,6 +169,11 @@ impl Connection {
             Poll::Pending if self.ends.as_mut().poll(cx).is_ready() => {
                 Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
             }
+            // A long download is not idle.
+            Poll::Ready(Ok(1..)) => {
+                self.ends.as_mut().reset(Instant::now() + self.patience.idle);
+                written
+            }
             written => written,
         }
     }
@@ -257,6 +262,19 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         (Connections::new(listener, most, Patience { idle, request }), address)
+    }
+
+    #[tokio::test]
+    async fn each_write_of_a_long_response_extends_the_idle_timeout() {
+        let (mut connections, address) = listen(5, 60_000 * MS, 60_000 * MS).await;
+        let _client = TcpStream::connect(address).await.unwrap();
+        let (mut connection, _) = connections.accept().await;
+        for _ in 0..2 {
+            let before = connection.ends.deadline();
+            sleep(5 * MS).await;
+            connection.write_all(b"chunk").await.unwrap();
+            assert!(connection.ends.deadline() > before);
+        }
     }
 
     #[tokio::test]

@@ -131,7 +131,7 @@ async fn a_purchase_begun_with_the_legacy_card_mark_can_be_retried() {
     let mark = key_hash(&[b"card", key, b"Ada Example", b"4111111111111111"]);
     let id = key_hash(&[b"purchase\0", scope.as_bytes(), key]);
     let id = Builder::from_custom_bytes(*id.first_chunk().unwrap()).into_uuid();
-    let token = Uuid::parse_str(wish.buyer.api.token.as_ref().unwrap()).unwrap();
+    let token = Uuid::parse_str(wish.buyer.api.token().unwrap()).unwrap();
     let begin = Command {
         idempotency: Some(Idempotency::new(&scope, key, &[b"make purchase", &mark[..2]])),
         body: Some(command::Body::BeginPurchase(BeginPurchase {

@@ -258,6 +258,10 @@ impl Model {
                 check_hash("purchase_id", purchase_id, 16)?;
                 self.told(purchase_id)
             }
+            Question::MatchKey(key) => match self.answers.get(&key.key) {
+                Some(answer) if answer.fingerprint == key.fingerprint => Ok(Body::Done(Done {})),
+                _ => Err((Code::IdempotencyKeyReused, "")),
+            },
             Question::GetUnfinished(_) => {
                 let due = |voids| self.leases(voids).any(|(until, _)| until <= self.now);
                 let purchases = self.leases(false).count() + self.leases(true).count();

@@ -108,6 +108,7 @@ impl Answers {
             return Remembered::New;
         }
         let full = self.bytes >= self.bytes_max;
+        self.build_index();
         match self.find(key) {
             Some(row) if row.is_of(fingerprint) => Remembered::Answered(Bytes::copy_from_slice(row.response)),
             Some(_) => Remembered::Reused,
@@ -122,8 +123,12 @@ impl Answers {
         std::hint::black_box(keys.filter_map(|key| index.find(key, |_| true)).count());
     }
 
-    fn find(&mut self, key: &Hash) -> Option<Row<'_>> {
-        self.build_index();
+    /// Whether this key is remembered for this command. A clone has no index, and finds nothing before its first command.
+    pub fn matches(&self, key: &Hash, fingerprint: &Hash) -> bool {
+        self.find(key).is_some_and(|row| row.is_of(fingerprint))
+    }
+
+    fn find(&self, key: &Hash) -> Option<Row<'_>> {
         let position = self
             .index
             .as_ref()?
