@@ -20,6 +20,7 @@ mod endpoints;
 mod error;
 mod logs;
 mod names;
+pub mod network;
 mod options;
 mod plan;
 mod prober;

@@ -342,3 +342,39 @@ fn at_a_fixed_rate_every_call_that_was_due_counts() {
     let [ops, errors] = ["ops", "errors"].map(|figure| report[figure].as_u64().unwrap());
     assert_eq!(ops + errors, 100, "{report}");
 }
+
+#[test]
+fn with_an_rtt_a_write_takes_a_round_trip_in_both_builds() {
+    let folder = tempfile::tempdir().unwrap();
+    let other = folder.path().join("other.json");
+    let load = ["load", "--target", "product", "--clients", "2", "--rate", "10", "--rtt", "30"];
+    let against = ["--against", PROGRAM, "--against-json", other.to_str().unwrap()];
+    let own = bench(&[&load[..], &["--warmup", "0", "--seconds", "1"], &against].concat());
+    for report in [own, serde_json::from_slice(&std::fs::read(other).unwrap()).unwrap()] {
+        assert!(report["rtt_ms"] == 30.0 && report["p50_us"].as_u64() >= Some(30_000), "{report}");
+    }
+}
+
+#[test]
+fn with_an_rtt_writes_resume_after_the_sequencer_or_the_leader_freezes() {
+    let freeze = ["failover", "--fault", "freeze", "--rtt", "10", "--kills", "2", "--target"];
+    let customer = bench(&[&freeze[..], &["customer"]].concat());
+    let product = bench(&[&freeze[..], &["product", "--against", PROGRAM]].concat());
+    for report in [&customer, &product, &product["against"]] {
+        assert!(report["fault"] == "freeze" && report["rtt_ms"] == 10.0, "{report}");
+        assert_eq!(report["kills"].as_array().unwrap().len(), 2);
+        assert!(report["median_us"].as_u64() >= Some(10_000), "{report}");
+    }
+}
+
+#[test]
+fn with_an_rtt_a_scenario_pays_round_trips_in_both_databases() {
+    let folder = tempfile::tempdir().unwrap();
+    let scenario = ["scenarios", "--scenarios", "1", "--clients", "1", "--runs", "1", "--calls", "40"];
+    let report =
+        bench(&[&scenario[..], &["--rtt", "20", "--report", folder.path().to_str().unwrap()]].concat());
+    assert_eq!(report["about"]["rtt_ms"], 20.0);
+    for function in ["clear_cart", "change_price"] {
+        assert!(report["runs"][0]["functions"][function]["p50_ms"].as_f64() >= Some(20.0), "{report}");
+    }
+}

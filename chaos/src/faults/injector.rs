@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_cluster::network::{Cut, Direction, Flow, Network};
 use agora_cluster::{Checksums, Condition};
 use agora_process::Role;
 use futures::future::join_all;
@@ -14,7 +15,6 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::fault::{Count, Fault, Target};
-use super::network::{Cut, Direction, Flow, Network};
 use super::plan::{Plan, Step};
 use super::timeline::{Happening, Timeline};
 use crate::subject::{Subject, SubjectError};

@@ -2,14 +2,13 @@
 
 mod fault;
 mod injector;
-mod network;
 mod observer;
 mod plan;
 mod timeline;
 
+pub use agora_cluster::network::{Cut, Direction, Flow, Network};
 pub use fault::{Fault, Target};
 pub use injector::{InjectError, Injector, Inspection};
-pub use network::{Cut, Direction, Flow, Network};
 pub use observer::observe;
 pub use plan::{CustomerNodes, Kind, Plan, Reach, Step};
 pub use timeline::{Bar, Entry, Happening, Timeline, bars};

@@ -3,6 +3,7 @@
 //! - `latency`: distributions of response times.
 //! - `steal`: how much of the processors' time the machine's host has given to others.
 //! - `draw`: how charts look.
+//! - `rtt`: emulated distance between database nodes.
 //! - `site`: the cluster that is measured, its own or one that runs already.
 //! - `load`: one kind of call, as many as will go.
 //! - `overload`: more calls than can be done.
@@ -17,6 +18,7 @@ pub(crate) mod failover;
 pub(crate) mod latency;
 pub(crate) mod load;
 pub(crate) mod overload;
+pub(crate) mod rtt;
 pub(crate) mod scenarios;
 pub(crate) mod site;
 pub(crate) mod soak;

@@ -7,9 +7,11 @@ use agora_process::{ClusterFile, Shutdown};
 use anyhow::{Context, bail};
 use tempfile::TempDir;
 
+use crate::bench::rtt::Rtt;
 use crate::cluster::Cluster;
 use crate::control::{Request, Response, call};
 use crate::endpoints::Endpoints;
+use crate::network::Network;
 use crate::options::StartOptions;
 use crate::plan::Ports;
 use crate::prober::Checksums;
@@ -36,6 +38,7 @@ enum Hold {
 struct Own {
     cluster: Cluster,
     directory: TempDir,
+    network: Option<Network>,
 }
 
 impl Site {
@@ -57,6 +60,15 @@ impl Site {
         shutdown: &Shutdown,
         change: impl FnOnce(&mut StartOptions),
     ) -> anyhow::Result<Self> {
+        Self::start_with_rtt(shutdown, Rtt::default(), change).await
+    }
+
+    /// The same with this round-trip time between its database nodes.
+    pub async fn start_with_rtt(
+        shutdown: &Shutdown,
+        rtt: Rtt,
+        change: impl FnOnce(&mut StartOptions),
+    ) -> anyhow::Result<Self> {
         let directory = tempfile::Builder::new().prefix("agora-bench-").tempdir();
         let directory = directory.context("can't create a temporary directory")?;
         let mut options = StartOptions::standard(directory.path(), Ports::Free)?;
@@ -64,10 +76,12 @@ impl Site {
         // No purchase fails of a declined card: how often cards are declined is not what is measured.
         options.file.financial.approval_rate = 1.0;
         change(&mut options);
+        let network = rtt.emulate(&mut options).await.context("can't start the link proxies")?;
         match Cluster::start(options).await {
-            Ok(cluster) => {
-                Ok(Site { file: (*cluster.file()).clone(), hold: Hold::Own(Own { cluster, directory }) })
-            }
+            Ok(cluster) => Ok(Site {
+                file: (*cluster.file()).clone(),
+                hold: Hold::Own(Own { cluster, directory, network }),
+            }),
             Err(error) if shutdown.stop.is_cancelled() => Err(error.into()),
             Err(error) => {
                 let logs = directory.keep().join("logs");
@@ -130,9 +144,9 @@ impl Site {
 
     /// Stops it and clears it away, if it is this program's own.
     pub async fn stop(self) {
-        if let Hold::Own(Own { cluster, directory }) = self.hold {
+        if let Hold::Own(Own { cluster, directory, network }) = self.hold {
             cluster.stop().await;
-            drop(directory);
+            drop((directory, network));
         }
     }
 }

@@ -1,29 +1,32 @@
-//! What the death of the member that matters costs: the time from its kill -9 to the next success.
+//! Failover time: from killing or freezing the sequencer or the leader to the next successful write.
 //!
-//! The member that matters is the customer node whose turn the next slot is, or the leader of the product group. Clients that write
-//! without a pause hold still while it is found out, so that it is its turn still when it dies, and begin again the moment the
-//! signal is sent; only calls that begin after that count. Then it is started again, and is to be taken in again before
-//! the next one dies.
+//! Writers pause while the victim is chosen, so that it still has its role when the signal arrives. Only calls
+//! that begin after the signal count. The victim rejoins before the next fault.
 
+mod fault;
 mod gate;
 mod report;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use agora_process::{Role, Shutdown};
 use anyhow::{Context, bail};
 use clap::ValueEnum;
+use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::load::{self, Client, Next, Op, Wares, Ways};
+use super::rtt::Rtt;
 use super::site::Site;
 use crate::cluster::Cluster;
 use crate::names::Alias;
 use crate::prober::Checksums;
 
+pub(crate) use fault::Fault;
 use gate::Gate;
 pub(crate) use report::{Kill, Report};
 
@@ -73,51 +76,86 @@ impl Group {
 /// What a client's success was: when the call began and when it was answered.
 type Success = (Instant, Instant);
 
-/// Kills so many members, one after the other. Told to stop, it ends early; what there is then, is told.
-pub(crate) async fn run(
-    group: Group,
-    kills: usize,
-    clients: usize,
-    shutdown: &Shutdown,
-    mut told: impl FnMut(&Kill),
-) -> anyhow::Result<Report> {
-    let site = Site::start_changed(shutdown, |options| options.file.keep_only(group.role())).await?;
-    let mut report = Report::new(group, clients);
-    let measured = async {
-        let cluster = site.cluster().context("this benchmark must start its own cluster")?;
-        let ways = Ways { connections: clients, only_node: None };
-        let clients =
-            load::prepare(&site, (group.target(), Op::Write), clients, Wares::default(), &ways).await?;
-        let mut writers = Writers::start(clients);
-        for _ in 0..kills {
-            let kill = kill(cluster, group, &mut writers).await?;
-            told(&kill);
-            report.kills.push(kill);
-        }
-        anyhow::Ok(())
-    };
-    let outcome = tokio::select! {
-        outcome = measured => outcome,
-        () = shutdown.stop.cancelled() => Ok(()),
-    };
-    site.stop().await;
-    outcome.map(|()| report)
+/// What is measured.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Setting {
+    pub group: Group,
+    pub fault: Fault,
+    pub rtt: Rtt,
+    pub clients: usize,
 }
 
-async fn kill(cluster: &Cluster, group: Group, writers: &mut Writers) -> anyhow::Result<Kill> {
-    writers.hold_still().await;
+/// Injects so many faults, alternating with a cluster of the program `against` if there is one.
+pub(crate) async fn run(
+    setting: Setting,
+    faults: usize,
+    against: Option<PathBuf>,
+    shutdown: &Shutdown,
+    progress: impl Fn(&str),
+) -> anyhow::Result<Report> {
+    let mut sites = Vec::new();
+    let measured = async {
+        for program in std::iter::once(None).chain(against.map(Some)) {
+            let site = Site::start_with_rtt(shutdown, setting.rtt, |options| {
+                options.program = program;
+                options.file.keep_only(setting.group.role());
+            });
+            sites.push(site.await?);
+        }
+        let measured = measure(&sites, setting, faults, progress);
+        shutdown.stop.run_until_cancelled(measured).await.context("interrupted")?
+    };
+    let measured = measured.await;
+    join_all(sites.into_iter().map(Site::stop)).await;
+    measured
+}
+
+async fn measure(
+    sites: &[Site],
+    setting: Setting,
+    faults: usize,
+    progress: impl Fn(&str),
+) -> anyhow::Result<Report> {
+    let Setting { group, clients, .. } = setting;
+    let ways = Ways { connections: clients, only_node: None };
+    let mut builds = Vec::new();
+    for site in sites {
+        let cluster = site.cluster().context("this benchmark must start its own cluster")?;
+        let clients =
+            load::prepare(site, (group.target(), Op::Write), clients, Wares::default(), &ways).await?;
+        builds.push((cluster, Writers::start(clients), Report::new(setting)));
+    }
+    for _ in 0..faults {
+        for ((cluster, writers, report), label) in builds.iter_mut().zip(["", "   (the other build)"]) {
+            let kill = fail_over(cluster, setting, writers).await?;
+            progress(&format!("{kill}{label}"));
+            report.kills.push(kill);
+        }
+    }
+    let mut reports = builds.into_iter().map(|(.., report)| report);
+    let mut own = reports.next().context("there is no cluster")?;
+    own.against = reports.next().map(Box::new);
+    Ok(own)
+}
+
+/// One fault. The writers are paused before and after it.
+async fn fail_over(cluster: &Cluster, setting: Setting, writers: &mut Writers) -> anyhow::Result<Kill> {
+    let Setting { group, fault, .. } = setting;
     let victim = cluster.resolve(group.who_matters().as_str()).await?;
-    let struck = cluster.strike(&victim).await?;
+    let struck = fault.inject(cluster, &victim).await?;
     writers.go_on();
     let successes = tokio::time::timeout(PATIENCE, writers.successes_since(struck)).await;
-    let successes = successes.with_context(|| format!("no write succeeded after {victim} was killed"))?;
+    let successes = successes.with_context(|| format!("no write succeeded after {victim} failed"))?;
     let after = |index: usize| successes.get(index).map_or(PATIENCE, |(_, answered)| *answered - struck);
     let (next, all) = (after(0), after(successes.len().saturating_sub(1)));
-    cluster.restart(&victim).await?;
+    fault.heal(cluster, &victim).await?;
     let back = tokio::time::timeout(PATIENCE, until_in(cluster, group, &victim)).await;
     back.with_context(|| format!("{victim} did not rejoin"))??;
     let taken_in = struck.elapsed();
     tokio::time::sleep(CALM).await;
+    writers.hold_still().await;
+    // Until the last commit has reached every node, some name the previous sequencer.
+    tokio::time::sleep(2 * setting.rtt.duration()).await;
     Ok(Kill { victim, next, all, taken_in })
 }
 
@@ -134,7 +172,8 @@ async fn until_in(cluster: &Cluster, group: Group, name: &str) -> anyhow::Result
                 Group::Customer => {
                     node.roster.as_ref().is_some_and(|roster| roster.iter().any(|other| other == name))
                 }
-                Group::Product => node.leader.is_some(),
+                // A resumed leader names itself until it hears of its successor.
+                Group::Product => node.leader.is_some() && node.leader.as_deref() == status.product_leader(),
             };
             node.ready && sees_it
         });

@@ -5,9 +5,9 @@ use std::time::Duration;
 use serde::ser::SerializeStruct;
 use serde::{Serialize, Serializer};
 
-use super::Group;
+use super::Setting;
 
-/// One kill -9.
+/// One kill or freeze.
 #[derive(Clone, Debug)]
 pub(crate) struct Kill {
     pub victim: String,
@@ -22,9 +22,10 @@ pub(crate) struct Kill {
 /// All of them.
 #[derive(Clone, Debug)]
 pub(crate) struct Report {
-    group: Group,
-    clients: usize,
+    setting: Setting,
     pub kills: Vec<Kill>,
+    /// The result of the other build.
+    pub against: Option<Box<Report>>,
 }
 
 /// The one in the middle, and the worst.
@@ -35,8 +36,8 @@ struct Summary {
 }
 
 impl Report {
-    pub fn new(group: Group, clients: usize) -> Self {
-        Report { group, clients, kills: Vec::new() }
+    pub fn new(setting: Setting) -> Self {
+        Report { setting, kills: Vec::new(), against: None }
     }
 
     fn summary(&self, of: impl Fn(&Kill) -> Duration) -> Summary {
@@ -51,18 +52,22 @@ impl Report {
     pub fn text(&self) -> String {
         let (next, all) = (self.summary(|kill| kill.next), self.summary(|kill| kill.all));
         let taken_in = self.summary(|kill| kill.taken_in);
+        let against = self.against.as_ref().map(|other| format!("\nthe other build: {}", other.text()));
         format!(
-            "{}, {} kills, {} clients (median / max): next success after {} / {}; all clients after {} / \
-             {}; rejoined after {} / {}",
-            self.group.as_str(),
+            "{}{}, {} {}, {} clients (median / max): next success after {} / {}; all clients after {} / \
+             {}; rejoined after {} / {}{}",
+            self.setting.group.as_str(),
+            self.setting.rtt.label(),
             self.kills.len(),
-            self.clients,
+            self.setting.fault.plural(),
+            self.setting.clients,
             ms(next.median),
             ms(next.worst),
             ms(all.median),
             ms(all.worst),
             ms(taken_in.median),
             ms(taken_in.worst),
+            against.unwrap_or_default(),
         )
     }
 }
@@ -102,25 +107,38 @@ impl Serialize for Kill {
 impl Serialize for Report {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let (next, all) = (self.summary(|kill| kill.next), self.summary(|kill| kill.all));
-        let mut report = serializer.serialize_struct("Report", 7)?;
-        report.serialize_field("target", self.group.as_str())?;
-        report.serialize_field("clients", &self.clients)?;
+        let mut report = serializer.serialize_struct("Report", 10)?;
+        report.serialize_field("target", self.setting.group.as_str())?;
+        report.serialize_field("clients", &self.setting.clients)?;
+        report.serialize_field("fault", &self.setting.fault)?;
+        if !self.setting.rtt.is_zero() {
+            report.serialize_field("rtt_ms", &self.setting.rtt)?;
+        }
         report.serialize_field("median_us", &us(next.median))?;
         report.serialize_field("worst_us", &us(next.worst))?;
         report.serialize_field("all_median_us", &us(all.median))?;
         report.serialize_field("all_worst_us", &us(all.worst))?;
         report.serialize_field("kills", &self.kills)?;
+        if let Some(against) = &self.against {
+            report.serialize_field("against", against)?;
+        }
         report.end()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::{Fault, Group, Rtt};
     use super::*;
 
     #[test]
     fn the_median_and_the_worst_are_told_whatever_the_order() {
-        let mut report = Report::new(Group::Customer, 2);
+        let mut report = Report::new(Setting {
+            group: Group::Customer,
+            fault: Fault::Kill,
+            rtt: Rtt::default(),
+            clients: 2,
+        });
         for next in [30, 10, 90, 20] {
             let (next, all) = (Duration::from_millis(next), Duration::from_millis(next + 5));
             report.kills.push(Kill { victim: "customer-1".into(), next, all, taken_in: all });

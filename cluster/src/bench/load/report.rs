@@ -8,6 +8,7 @@ use statrs::statistics::{Data, OrderStatistics};
 
 use super::runner::{Outcome, Pace};
 use super::{Killed, Op, Target, Use};
+use crate::bench::rtt::Rtt;
 use crate::bench::steal;
 use crate::cli::out;
 
@@ -50,6 +51,8 @@ pub(crate) struct Conditions {
     /// Its messages came late.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slow: Option<String>,
+    #[serde(skip_serializing_if = "Rtt::is_zero")]
+    pub rtt_ms: Rtt,
 }
 
 impl Conditions {
@@ -68,6 +71,7 @@ impl Conditions {
             + if self.log == Some(LogStore::Sled) { ", log in sled" } else { "" }
             + &told(", ", &self.down, " dead")
             + &told(", ", &self.slow, " slow")
+            + &self.rtt_ms.label()
     }
 }
 

@@ -272,7 +272,7 @@ impl Curve {
     }
 
     fn markdown(&self, title: &str, caption: &str) -> String {
-        let About { date, machine, version, command } = &self.about;
+        let About { date, machine, version, command, .. } = &self.about;
         let mut text = format!(
             "# Goodput under overload\n\n{date} · {machine} · version \
              {version}\n\n```\n{command}\n```\n\n{} Refusals are 429 and 503; their latency is measured \

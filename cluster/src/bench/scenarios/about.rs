@@ -9,6 +9,8 @@ use sysinfo::{CpuRefreshKind, MemoryRefreshKind, RefreshKind, System};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
+use crate::bench::rtt::Rtt;
+
 /// For those who read a report.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct About {
@@ -20,6 +22,8 @@ pub(crate) struct About {
     pub version: String,
     /// The command line that made it.
     pub command: String,
+    #[serde(default, skip_serializing_if = "Rtt::is_zero")]
+    pub rtt_ms: Rtt,
 }
 
 impl About {
@@ -39,6 +43,7 @@ impl About {
             date: now.format(&Rfc3339).unwrap_or_default(),
             machine: format!("{} logical CPUs ({cpu}), {gib:.0} GiB, {os}", system.cpus().len()),
             version: version(),
+            rtt_ms: Rtt::default(),
             command: std::env::args().skip(1).fold("agora".to_owned(), |line, word| line + " " + &word),
         }
     }

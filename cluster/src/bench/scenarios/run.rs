@@ -22,6 +22,7 @@ use super::report::Run;
 use super::script::{BUYER, SELLER, script};
 use super::seller::Seller;
 use super::{Scenario, Setting};
+use crate::bench::rtt::Rtt;
 use crate::bench::site::Site;
 use crate::bench::steal::{self, Ticks};
 use crate::cluster::Cluster;
@@ -99,10 +100,11 @@ impl Client {
 pub(crate) async fn run(
     setting: Setting,
     program: Option<&Path>,
+    rtt: Rtt,
     counter: &Arc<Counter>,
     shutdown: &Shutdown,
 ) -> anyhow::Result<Run> {
-    let site = Site::start_changed(shutdown, |options| {
+    let site = Site::start_with_rtt(shutdown, rtt, |options| {
         options.program = program.map(Path::to_owned);
         setting.scenario.prepare(&mut options.file);
     });

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::about::fingerprint;
 use super::{About, Report, Run, Setting, written};
+use crate::bench::rtt::Rtt;
 
 /// In which the runs are kept.
 pub(super) const FILE: &str = "runs.jsonl";
@@ -28,8 +29,8 @@ pub(crate) struct Terms {
 
 impl Terms {
     /// Those of runs that begin now, with a cluster of this program or of another one.
-    pub fn new(calls: usize, seed: u64, program: Option<&Path>) -> anyhow::Result<Self> {
-        let mut about = About::here();
+    pub fn new(calls: usize, seed: u64, rtt: Rtt, program: Option<&Path>) -> anyhow::Result<Self> {
+        let mut about = About { rtt_ms: rtt, ..About::here() };
         if let Some(program) = program {
             about.version = program.display().to_string();
         }
@@ -40,6 +41,8 @@ impl Terms {
     fn same_runs(&self, kept: &Terms) -> anyhow::Result<()> {
         ensure!(self.calls == kept.calls, "they have --calls {}, not {}", kept.calls, self.calls);
         ensure!(self.seed == kept.seed, "they have --seed {}, not {}", kept.seed, self.seed);
+        let (now, then) = (self.about.rtt_ms, kept.about.rtt_ms);
+        ensure!(now == then, "they have --rtt {then}, not {now}");
         Ok(())
     }
 
@@ -235,6 +238,8 @@ mod tests {
         let calls = refused(Terms { calls: 60, ..terms() }, WANTED).unwrap();
         assert!(calls.contains("--calls 2, not 60") && calls.contains("omit --resume"), "{calls}");
         assert!(refused(Terms { seed: 7, ..terms() }, WANTED).unwrap().contains("--seed 1, not 7"));
+        let about = About { rtt_ms: "10".parse().unwrap(), ..About::default() };
+        assert!(refused(Terms { about, ..terms() }, WANTED).unwrap().contains("--rtt 0, not 10"));
         let other_build = Terms { program: "b".into(), ..terms() };
         assert!(refused(other_build.clone(), missing).unwrap().contains("different build"));
         assert_eq!(refused(other_build, WANTED), None, "there is nothing to run");

@@ -20,6 +20,7 @@ use crate::bench::load::{
     Conditions, Kill, Killed, Market, Measured, Op, Pace, Report, Snapshot, Successes, Target, Timing, Wares,
     Ways, come_to_rest, prepare, run,
 };
+use crate::bench::rtt::Rtt;
 use crate::bench::site::Site;
 use crate::cli::{INTERRUPTED, interrupted, listen};
 
@@ -82,6 +83,9 @@ pub struct LoadArgs {
     /// Delay this customer node's messages to its peers by up to 25 ms each. Temporary cluster only.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["data", "config"])]
     slow: Option<String>,
+    /// Round-trip time to add between database nodes, in milliseconds. Temporary cluster only.
+    #[arg(long, value_name = "MS", default_value_t, conflicts_with_all = ["data", "config"])]
+    rtt: Rtt,
     /// Log store of the product nodes. Temporary cluster only.
     #[arg(long, value_name = "STORE", default_value = "files", conflicts_with_all = ["data", "config"])]
     log: LogStore,
@@ -231,7 +235,7 @@ async fn start(
     log: LogStore,
     shutdown: &Shutdown,
 ) -> anyhow::Result<Site> {
-    let site = Site::start_changed(shutdown, |options| {
+    let site = Site::start_with_rtt(shutdown, args.rtt, |options| {
         options.program = program;
         options.file.log.product = log;
         let Some(slow) = &args.slow else { return };
@@ -375,6 +379,7 @@ async fn measure(
         node,
         down: args.down.clone(),
         slow: args.slow.clone(),
+        rtt_ms: args.rtt,
     };
     Ok(Report::new(Measured {
         target,

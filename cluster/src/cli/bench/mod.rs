@@ -27,7 +27,7 @@ pub enum BenchCommand {
     Scenarios(scenarios::ScenariosArgs),
     /// Compare two results of `scenarios` or `load`: ratios, confidence intervals and verdicts.
     Compare(compare::CompareArgs),
-    /// Measure failover time after kill -9 of the customer sequencer or the product leader.
+    /// Measure failover time after a crash or freeze of the customer sequencer or the product leader.
     Failover(failover::FailoverArgs),
     /// Load the customer database with one node down, tracking memory, disk and catch-up. Fails if usage is
     /// unbounded, the node does not catch up, or replicas differ.

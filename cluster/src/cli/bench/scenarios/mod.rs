@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use clap::Args;
 
 use self::sitting::{OfBuild, Sitting};
+use crate::bench::rtt::Rtt;
 use crate::bench::scenarios::written::{AGAINST, hold, put_aside};
 use crate::bench::scenarios::{Report, Scenario, Series, Setting, Terms, tables};
 use crate::cli::{INTERRUPTED, listen, out};
@@ -39,6 +40,9 @@ pub struct ScenariosArgs {
     /// Calls per client per run [default: 1000; --quick: 300]
     #[arg(long, value_name = "C", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     calls: Option<u32>,
+    /// Round-trip time to add between database nodes, in milliseconds.
+    #[arg(long, value_name = "MS", default_value_t)]
+    rtt: Rtt,
     /// Random seed for the workload.
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
@@ -103,7 +107,7 @@ impl ScenariosArgs {
 
     /// The runs of one build that there are already, or none.
     fn open(&self, folder: &Path, program: Option<&Path>, settings: &[Setting]) -> anyhow::Result<OfBuild> {
-        let terms = Terms::new(self.calls(), self.seed, program)?;
+        let terms = Terms::new(self.calls(), self.seed, self.rtt, program)?;
         let held = hold(folder)?;
         let kept = if self.resume { Series::resume(folder, &terms, settings)? } else { None };
         let series = match kept {
@@ -135,7 +139,7 @@ pub async fn scenarios(mut args: ScenariosArgs) -> anyhow::Result<ExitCode> {
     if let Some(program) = &args.against {
         builds.push(args.open(&args.report.join(AGAINST), Some(program), &settings)?);
     }
-    let sitting = Sitting::new(&settings, &builds, args.steal_max, &shutdown);
+    let sitting = Sitting::new(&settings, &builds, args.steal_max, args.rtt, &shutdown);
     let made = sitting.make(&settings, &mut builds).await;
     drop(sitting);
     let is_interrupted = shutdown.stop.is_cancelled();

@@ -10,6 +10,7 @@ use agora_process::Shutdown;
 use anyhow::ensure;
 use indicatif::{HumanDuration, ProgressBar, ProgressDrawTarget, ProgressStyle};
 
+use crate::bench::rtt::Rtt;
 use crate::bench::scenarios::{Counter, Run, Series, Setting, run};
 use crate::bench::steal;
 use crate::cli::out;
@@ -55,6 +56,7 @@ pub(super) struct Sitting<'a> {
     bar: ProgressBar,
     /// In percent.
     steal_max: Option<u8>,
+    rtt: Rtt,
     shutdown: &'a Shutdown,
 }
 
@@ -63,6 +65,7 @@ impl<'a> Sitting<'a> {
         settings: &[Setting],
         builds: &[OfBuild],
         steal_max: Option<u8>,
+        rtt: Rtt,
         shutdown: &'a Shutdown,
     ) -> Self {
         let calls = settings.iter().map(|setting| calls(setting) * missing(setting, builds) as u64).sum();
@@ -70,7 +73,7 @@ impl<'a> Sitting<'a> {
         if let Ok(style) = ProgressStyle::with_template("{msg}  {wide_bar} {pos}/{len} calls{prefix}") {
             bar.set_style(style);
         }
-        Sitting { bar, steal_max, shutdown }
+        Sitting { bar, steal_max, rtt, shutdown }
     }
 
     /// Makes all runs that are missing, until it is told to stop. One that can't be made does not keep the others from being made; in the
@@ -155,7 +158,7 @@ impl<'a> Sitting<'a> {
         };
         let began = Instant::now();
         let ran = tokio::select! {
-            ran = run(*setting, program, &counter, self.shutdown) => ran,
+            ran = run(*setting, program, self.rtt, &counter, self.shutdown) => ran,
             never = show() => match never {},
         };
         self.bar.set_position(before + if ran.is_ok() { calls(setting) } else { 0 });

@@ -1,4 +1,4 @@
-//! Proxies between the processes of a cluster, on loopback, through which chaos can cut, stall and slow down links.
+//! Loopback proxies between the processes of a cluster, with which chaos and the benchmarks cut and delay links.
 //!
 //! Each process gets a cluster file of its own, in which the others' addresses are those of proxies: one for each pair. What
 //! flows from one process to another flows on the connections that either of them opened, so a link that is cut in one
@@ -7,37 +7,22 @@
 //! Bytes are never lost or reordered within a connection, as TCP never does that either: a cut link holds them back, and they
 //! flow on when it heals, or its connections break. The customer nodes' own link faults do what only messages can suffer.
 
+mod proxy;
+
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
 
 use agora_process::{ClusterFile, Endpoint, Role};
 use parking_lot::Mutex;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::net::TcpListener;
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::{oneshot, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Bytes that are under way in a proxy, at most, for each direction of a connection.
-const CHUNK_BYTES: usize = 16 * 1024;
-const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
-
-/// What becomes of what one process sends to another: later ones are worse.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Flow {
-    /// It arrives.
-    #[default]
-    Open,
-    /// It arrives this much later.
-    Delayed(Duration),
-    /// It does not arrive before the link heals.
-    Stalled,
-    /// Connections break, and new ones are refused.
-    Broken,
-}
+pub use proxy::Flow;
+use proxy::Proxy;
 
 /// In which directions a process is cut off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,33 +74,44 @@ pub struct Network {
     _running: Arc<DropGuard>,
 }
 
-/// One direction of a link, as its proxies see it.
-type Seen = watch::Receiver<Flow>;
-
 impl Network {
     /// Starts the proxies for a cluster. Gives each process's own cluster file, by its name, besides.
     ///
     /// # Errors
     /// There is no port for a proxy.
     pub async fn start(file: &ClusterFile) -> io::Result<(Network, BTreeMap<String, ClusterFile>)> {
-        let stop = CancellationToken::new();
+        Self::for_callers(file, |_| true).await
+    }
+
+    /// The same for the links within each database group only.
+    pub(crate) async fn within_groups(
+        file: &ClusterFile,
+    ) -> io::Result<(Network, BTreeMap<String, ClusterFile>)> {
+        Self::for_callers(file, |role| matches!(role, Role::Customer | Role::Product)).await
+    }
+
+    async fn for_callers(
+        file: &ClusterFile,
+        is_proxied: fn(Role) -> bool,
+    ) -> io::Result<(Network, BTreeMap<String, ClusterFile>)> {
+        let (runtime, running) = own_runtime().await?;
+        let _entered = runtime.enter();
         let mut flows: HashMap<Pair, watch::Sender<Flow>> = HashMap::new();
         let mut seen =
             |from: &str, to: &str| flows.entry((from.to_owned(), to.to_owned())).or_default().subscribe();
         let mut views = BTreeMap::new();
-        for (role, from, _) in file.processes() {
+        for (role, from, _) in file.processes().filter(|(role, ..)| is_proxied(*role)) {
             let mut view = file.clone();
             for (to, address) in callees(&mut view, role, from) {
-                let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+                let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+                listener.set_nonblocking(true)?;
                 let target = std::mem::replace(address, listener.local_addr()?);
                 let proxy = Proxy { target, there: seen(from, &to), back: seen(&to, from) };
-                let stopped = stop.clone();
-                tokio::spawn(async move { stopped.run_until_cancelled(proxy.run(listener)).await });
+                runtime.spawn(proxy.run(TcpListener::from_std(listener)?));
             }
             views.insert(from.to_owned(), view);
         }
-        let (cuts, running) = (Arc::default(), Arc::new(stop.drop_guard()));
-        Ok((Network { flows: Arc::new(flows), cuts, _running: running }, views))
+        Ok((Network { flows: Arc::new(flows), cuts: Arc::default(), _running: Arc::new(running) }, views))
     }
 
     /// Lets this be wrong, besides what already is.
@@ -158,83 +154,29 @@ fn callees<'a>(file: &'a mut ClusterFile, role: Role, me: &str) -> Vec<(String, 
     }
 }
 
-#[derive(Clone)]
-struct Proxy {
-    target: SocketAddr,
-    there: Seen,
-    back: Seen,
-}
-
-impl Proxy {
-    async fn run(self, listener: TcpListener) {
-        loop {
-            let Ok((caller, _)) = listener.accept().await else {
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            };
-            let connection = self.clone();
-            // It ends with either side, or when the link breaks; and with the runtime.
-            tokio::spawn(async move {
-                // Either side will see for itself what has happened.
-                let _ = connection.carry(caller).await;
-            });
+/// A thread for the proxies, so that bytes do not queue behind the tasks of a load generator.
+async fn own_runtime() -> io::Result<(Handle, DropGuard)> {
+    let stop = CancellationToken::new();
+    let running = stop.clone().drop_guard();
+    let (started, handle) = oneshot::channel();
+    let run = move || match Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => {
+            drop(started.send(Ok(runtime.handle().clone())));
+            runtime.block_on(stop.cancelled());
         }
-    }
-
-    async fn carry(mut self, caller: TcpStream) -> io::Result<()> {
-        // A call that does not arrive is not answered, and so is one whose answer does not arrive.
-        passable(&mut self.there).await?;
-        passable(&mut self.back).await?;
-        let callee = TcpStream::connect(self.target).await?;
-        caller.set_nodelay(true)?;
-        callee.set_nodelay(true)?;
-        let ((from_caller, to_caller), (from_callee, to_callee)) = (caller.into_split(), callee.into_split());
-        // A half that is closed may leave the other one open for a while; one that breaks does not.
-        tokio::try_join!(pump(from_caller, to_callee, self.there), pump(from_callee, to_caller, self.back))?;
-        Ok(())
-    }
-}
-
-/// Waits until something can flow.
-async fn passable(flow: &mut Seen) -> io::Result<Duration> {
-    let passable = flow.wait_for(|flow| *flow != Flow::Stalled).await.map_err(io::Error::other)?;
-    match *passable {
-        Flow::Delayed(delay) => Ok(delay),
-        Flow::Broken => Err(io::ErrorKind::ConnectionReset.into()),
-        Flow::Open | Flow::Stalled => Ok(Duration::ZERO),
-    }
-}
-
-async fn broken(mut flow: Seen) -> io::Error {
-    match flow.wait_for(|flow| *flow == Flow::Broken).await {
-        Ok(_) => io::ErrorKind::ConnectionReset.into(),
-        Err(stopped) => io::Error::other(stopped),
-    }
-}
-
-async fn pump(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, flow: Seen) -> io::Result<()> {
-    let breaks = broken(flow.clone());
-    let carry = async {
-        let mut flow = flow;
-        let mut chunk = vec![0; CHUNK_BYTES];
-        loop {
-            let count = from.read(&mut chunk).await?;
-            tokio::time::sleep(passable(&mut flow).await?).await;
-            if count == 0 {
-                return to.shutdown().await;
-            }
-            to.write_all(&chunk[..count]).await?;
-        }
+        Err(error) => drop(started.send(Err(error))),
     };
-    tokio::select! {
-        carried = carry => carried,
-        error = breaks => Err(error),
-    }
+    std::thread::Builder::new().name("link-proxies".into()).spawn(run)?;
+    Ok((handle.await.map_err(io::Error::other)??, running))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use agora_process::standard_cluster;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpStream;
     use tokio::time::timeout;
 
     use super::*;
