@@ -22,8 +22,8 @@ pub struct ClientOptions {
     /// The same for an attempt to purchase: a frontend may take ten seconds for it, because it pays on the way. Whoever waits
     /// less takes a frontend for hung that is well.
     pub purchase_timeout: Duration,
-    /// After so long without an answer, and then as often, a frontend is asked whether it lives. One that does not say so within as long
-    /// again hangs, and the call goes elsewhere.
+    /// After this long without an answer, and then as often, the frontend is probed. If it stays silent for as
+    /// long again plus two round trips, the call is also sent to another one.
     pub check_every: Duration,
     /// How long one attempt waits for its connection.
     pub connect_timeout: Duration,
@@ -49,7 +49,7 @@ impl Default for ClientOptions {
             deadline: Duration::from_secs(30),
             attempt_timeout: Duration::from_secs(5),
             purchase_timeout: Duration::from_secs(11),
-            check_every: Duration::from_secs(1),
+            check_every: Duration::from_millis(200),
             connect_timeout: Duration::from_secs(1),
             start: Start::Random,
             backoff_first: Duration::from_millis(20),

@@ -466,3 +466,55 @@ async fn calls_have_the_shape_of_the_contract() {
         r#"{"name":"Lamp","category":3,"keywords":["desk"],"condition":"new","price":"19.99","quantity":5}"#;
     assert_eq!(seen[1].body, body);
 }
+
+fn probing() -> ClientOptions {
+    ClientOptions { check_every: ClientOptions::default().check_every, ..options() }
+}
+
+/// A frontend that goes silent for so many seconds at its first call.
+async fn pausing(seconds: u64) -> Server {
+    Server::playing([Step::Pause(Duration::from_secs(seconds), Box::new(Step::ok(CART))), Step::ok(CART)])
+        .await
+}
+
+#[tokio::test]
+async fn a_silent_frontend_is_left_early_and_avoided_until_it_answers_a_probe() {
+    let_time_wait_for_us();
+    let (silent, well) = (pausing(4).await, Server::playing([Step::ok(CART)]).await);
+    let (client, started) = (buyer(vec![silent.url(), well.url()], probing()), Instant::now());
+    client.clear_cart().await.unwrap();
+    assert!(started.elapsed() < Duration::from_secs(1), "{:?} of virtual time", started.elapsed());
+    // Each sibling prefers the silent one.
+    while silent.seen().len() == 1 {
+        assert!(started.elapsed() < LONG, "it is never called again");
+        client.sibling().cart().await.unwrap();
+        tokio::time::sleep(10 * TICK).await;
+    }
+    assert!(started.elapsed() >= Duration::from_secs(4));
+    assert_eq!(silent.checks(), 1);
+}
+
+#[tokio::test]
+async fn a_failed_hedge_does_not_fail_a_call_that_the_first_frontend_still_answers() {
+    let_time_wait_for_us();
+    for hedge in [
+        Step::Hang,
+        Step::problem(429, "rate_limited", "slower").retry_after(TOO_LONG_S),
+        Step::problem(401, "invalid_session", "the first attempt ended it"),
+    ] {
+        let (slow, other) = (pausing(1).await, Server::playing([hedge]).await);
+        buyer(vec![slow.url(), other.url()], probing()).clear_cart().await.unwrap();
+        assert_one_call(&attempts(&[&slow, &other]), 2);
+    }
+}
+
+#[tokio::test]
+async fn when_all_frontends_stall_calls_share_a_probe_and_reach_each_only_once() {
+    let_time_wait_for_us();
+    let servers = [pausing(2).await, pausing(2).await];
+    let client = buyer(servers.iter().map(Server::url).collect(), probing());
+    let call = |client: BuyerClient| async move { client.clear_cart().await.unwrap() };
+    (0..20).map(|_| call(client.clone())).collect::<tokio::task::JoinSet<_>>().join_all().await;
+    assert_eq!(servers.each_ref().map(Server::checks), [1, 1]);
+    assert_eq!(servers.each_ref().map(|server| server.seen().len()), [20, 20]);
+}

@@ -91,23 +91,6 @@ pub(crate) async fn attempt(
     }
 }
 
-/// Comes back when a frontend does not even say any more that it lives. Whoever waits for an answer can't tell by that alone whether it
-/// takes long, or will never come since the process stands still or the network has lost it.
-///
-/// Only silence counts: a frontend that ends in good order refuses new connections, and still answers what is under way.
-pub(crate) async fn hung(http: &reqwest::Client, frontend: &str, check_every: Duration) -> Failed {
-    let lives = format!("{frontend}/healthz");
-    loop {
-        tokio::time::sleep(check_every).await;
-        if let Err(error) = http.get(&lives).timeout(check_every).send().await
-            && error.is_timeout()
-        {
-            // Whatever became of the question: the call itself may have arrived.
-            return Failed { effect: Effect::Perhaps, ..unreachable(frontend, &error) };
-        }
-    }
-}
-
 async fn read(frontend: &str, mut response: reqwest::Response) -> Outcome {
     let status = response.status().as_u16();
     let retry_after = retry_after(response.headers());

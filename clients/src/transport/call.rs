@@ -5,12 +5,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use rand::Rng;
-use tokio::time::{Instant, sleep_until};
+use reqwest::header::HeaderMap;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::attempt::{Effect, Failed, Fault, Outcome, attempt, headers, hung};
+use super::attempt::{Effect, Failed, Fault, Outcome, attempt, headers};
 use super::backoff::Backoff;
 use super::budget::Budget;
 use super::frontends::Frontends;
+use super::late::{InFlight, Late, Reply};
 use super::request::{Answer, Pace, Request};
 use crate::error::{Error, Failure};
 use crate::options::{ClientOptions, Start};
@@ -94,34 +96,83 @@ impl Transport {
         deadline: Duration,
     ) -> Result<Answer, Error> {
         let headers = headers(request, token)?;
+        let (mut run, mut late) = (Run::new(self, request, deadline), Late::default());
+        let mut ended = loop {
+            let step = tokio::select! {
+                biased;
+                Some(reply) = late.reply() => break Ok(reply),
+                step = self.step(&mut run, request, &headers) => step,
+            };
+            match step {
+                Ok(Step::Answered(reply)) => break Ok(reply),
+                Ok(Step::Silent(index, attempt)) => late.add(index, attempt),
+                Ok(Step::Failed) => {}
+                Err(error) => break Err(error),
+            }
+        };
+        // A hedge must not fail a call that an earlier attempt still serves.
+        if !ended.as_ref().is_ok_and(|reply| run.key.is_none() || reply.is_conclusive()) {
+            ended = late.reply().await.map_or(ended, Ok);
+        }
+        let Reply { frontend, status, body } = ended?;
+        self.frontends.served(frontend);
+        self.preferred.store(frontend, Ordering::Relaxed);
+        self.budget.succeeded(Instant::now());
+        let repeated = run.key.filter(|_| run.perhaps_done).map(str::to_owned);
+        Ok(Answer { status, body, repeated })
+    }
+
+    /// Makes the next attempt of a call.
+    async fn step<'a>(
+        &'a self,
+        run: &mut Run<'_>,
+        request: &'a Request,
+        headers: &'a HeaderMap,
+    ) -> Result<Step<'a>, Error> {
+        let silent = (0..self.frontends.len()).filter(|index| self.frontends.detector(*index).is_silent());
+        silent.for_each(|index| self.probe(index));
+        let index = run.next_turn().await?;
         let patience = match request.pace {
             Pace::Usual => self.options.attempt_timeout,
             Pace::Purchase => self.options.purchase_timeout,
         };
-        let mut run = Run::new(self, request, deadline);
-        loop {
-            let index = run.next_turn().await?;
-            let left = run.deadline.saturating_duration_since(Instant::now());
-            let timeout = left.min(patience);
-            let frontend = self.frontends.url(index);
-            let answered = attempt(&self.http, frontend, request, &headers, timeout);
-            let outcome = tokio::select! {
-                biased;
-                outcome = answered => outcome,
-                hung = hung(&self.http, frontend, self.options.check_every) => Outcome::Failed(hung),
-            };
-            match outcome {
-                Outcome::Answered { status, body } => {
-                    self.frontends.served(index);
-                    self.preferred.store(index, Ordering::Relaxed);
-                    self.budget.succeeded(Instant::now());
-                    let repeated = run.key.filter(|_| run.perhaps_done).map(str::to_owned);
-                    return Ok(Answer { status, body, repeated });
-                }
-                Outcome::Failed(failed) => run.failed(index, failed)?,
+        let left = run.deadline.saturating_duration_since(Instant::now());
+        let url = self.frontends.url(index);
+        let mut in_flight = Box::pin(attempt(&self.http, url, request, headers, left.min(patience)));
+        tokio::select! {
+            biased;
+            outcome = &mut in_flight => match outcome {
+                Outcome::Answered { status, body } => Ok(Step::Answered(Reply { frontend: index, status, body })),
+                Outcome::Failed(failed) => run.failed(index, failed).map(|()| Step::Failed),
+            },
+            () = self.until_hedge(index) => {
+                let reason = format!("{url} does not answer in time");
+                run.failed(index, Failed { reason, effect: Effect::Perhaps, fault: Fault::Frontend })?;
+                Ok(Step::Silent(index, in_flight))
             }
         }
     }
+
+    /// Waits until this frontend is silent while another one is worth trying.
+    async fn until_hedge(&self, index: usize) {
+        let detector = self.frontends.detector(index);
+        sleep(self.options.check_every).await;
+        while !(detector.is_silent() && self.frontends.any_well(Instant::now())) {
+            self.probe(index);
+            let _ = timeout(self.options.check_every, detector.went_silent()).await;
+        }
+    }
+
+    fn probe(&self, index: usize) {
+        self.frontends.detector(index).probe(&self.http, self.frontends.url(index), &self.options);
+    }
+}
+
+/// How the wait for one attempt ended.
+enum Step<'a> {
+    Answered(Reply),
+    Failed,
+    Silent(usize, InFlight<'a>),
 }
 
 /// The attempts of one call.

@@ -1,6 +1,7 @@
 //! The frontends that a client knows, and what it remembers of their health. Shared by all clients that were made from one
 //! another, so that each learns from the others' failures.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -8,6 +9,7 @@ use rand::Rng;
 use rand::seq::IteratorRandom;
 use tokio::time::Instant;
 
+use super::detector::Detector;
 use crate::error::Error;
 
 /// How long a frontend that failed is left alone: doubles with each failure in a row…
@@ -24,6 +26,7 @@ pub(crate) struct Frontends {
 struct Frontend {
     url: String,
     health: Mutex<Health>,
+    detector: Arc<Detector>,
 }
 
 #[derive(Debug, Default)]
@@ -46,7 +49,7 @@ impl Frontends {
         for server in servers {
             let url = base_url(server)?;
             if members.iter().all(|known| known.url != url) {
-                members.push(Frontend { url, health: Mutex::default() });
+                members.push(Frontend { url, health: Mutex::default(), detector: Arc::default() });
             }
         }
         if members.is_empty() {
@@ -61,6 +64,10 @@ impl Frontends {
 
     pub fn url(&self, index: usize) -> &str {
         &self.members[index % self.members.len()].url
+    }
+
+    pub fn detector(&self, index: usize) -> &Arc<Detector> {
+        &self.members[index].detector
     }
 
     pub fn urls(&self) -> impl Iterator<Item = &str> {
@@ -78,17 +85,24 @@ impl Frontends {
     pub fn choose(&self, preferred: usize, now: Instant, rng: &mut impl Rng) -> Choice {
         let choice = |index| Choice { index, not_before: self.avoided_until(index, now) };
         let preferred = choice(preferred % self.members.len());
-        if preferred.not_before.is_none() {
+        let responds = |choice: &Choice| !self.detector(choice.index).is_silent();
+        let is_well = |choice: &Choice| choice.not_before.is_none() && responds(choice);
+        if is_well(&preferred) {
             return preferred;
         }
-        let all = || (0..self.members.len()).map(choice);
-        let well = all().filter(|choice| choice.not_before.is_none()).choose(rng);
+        // Waiting for a busy frontend beats calling a silent one; waiting for a dead one does not.
+        let is_up =
+            |member: &Frontend| !member.detector.is_silent() && member.health.lock().failures_in_a_row == 0;
+        let any_up = self.members.iter().any(is_up);
+        let all = || (0..self.members.len()).map(choice).filter(|choice| !any_up || responds(choice));
+        let well = all().filter(is_well).choose(rng);
         well.or_else(|| all().min_by_key(|choice| choice.not_before)).unwrap_or(preferred)
     }
 
     /// Whether any frontend may be tried at once.
     pub fn any_well(&self, now: Instant) -> bool {
-        (0..self.members.len()).any(|index| self.avoided_until(index, now).is_none())
+        (0..self.members.len())
+            .any(|index| self.avoided_until(index, now).is_none() && !self.detector(index).is_silent())
     }
 
     fn avoided_until(&self, index: usize, now: Instant) -> Option<Instant> {
@@ -97,6 +111,7 @@ impl Frontends {
 
     pub fn served(&self, index: usize) {
         *self.members[index].health.lock() = Health::default();
+        self.detector(index).heard();
     }
 
     /// It is down, or hangs.
@@ -111,6 +126,7 @@ impl Frontends {
 
     /// It is alive, but asks to be left alone for a while.
     pub fn busy(&self, index: usize, until: Instant) {
+        self.detector(index).heard();
         self.members[index].health.lock().avoid_until = Some(until);
     }
 }

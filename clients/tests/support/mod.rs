@@ -24,6 +24,8 @@ pub enum Step {
     Hang,
     /// From now on answer nothing at all.
     Freeze,
+    /// Answer nothing, not even probes, for this long; then do it.
+    Pause(Duration, Box<Step>),
     /// Begin an answer, and close the connection in the middle of it.
     CloseMidAnswer,
     /// Read it and close the connection without a word.
@@ -80,6 +82,8 @@ struct Played {
     checks: AtomicUsize,
     ends: AtomicBool,
     frozen: AtomicBool,
+    /// Held during a pause.
+    paused: tokio::sync::Mutex<()>,
 }
 
 impl Server {
@@ -93,6 +97,7 @@ impl Server {
             checks: AtomicUsize::new(0),
             ends: AtomicBool::new(false),
             frozen: AtomicBool::new(false),
+            paused: tokio::sync::Mutex::default(),
         });
         let plays = Arc::clone(&played);
         tokio::spawn(async move {
@@ -157,6 +162,7 @@ async fn serve(mut stream: TcpStream, plays: Arc<Played>) {
         }
         if seen.path == "/healthz" {
             plays.checks.fetch_add(1, Ordering::SeqCst);
+            drop(plays.paused.lock().await);
             if stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await.is_err() {
                 return;
             }
@@ -172,6 +178,12 @@ async fn serve(mut stream: TcpStream, plays: Arc<Played>) {
             said.notified().await;
             step = *then;
         }
+        let paused = plays.paused.lock().await;
+        if let Step::Pause(time, then) = step {
+            tokio::time::sleep(time).await;
+            step = *then;
+        }
+        drop(paused);
         match step {
             Step::Answer { status, headers, body } => {
                 let mut text = format!("HTTP/1.1 {status} Scripted\r\nContent-Length: {}\r\n", body.len());
@@ -182,7 +194,7 @@ async fn serve(mut stream: TcpStream, plays: Arc<Played>) {
                     return;
                 }
             }
-            Step::When(..) | Step::Hang => std::future::pending().await,
+            Step::When(..) | Step::Pause(..) | Step::Hang => std::future::pending().await,
             Step::Freeze => {
                 plays.frozen.store(true, Ordering::SeqCst);
                 std::future::pending().await

@@ -2,13 +2,14 @@
 
 use std::borrow::Cow;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::error::CallError;
 use crate::node::Node;
@@ -44,11 +45,27 @@ pub(crate) enum Elsewhere {
 
 /// Attempts that have taken too long. Each of them may be answered yet, and a repeat would get the same answer.
 #[derive(Default)]
-pub(crate) struct Late(Mutex<Vec<Sent>>);
+pub(crate) struct Late {
+    in_flight: Mutex<Vec<Sent>>,
+    /// How many turned out to have had no effect.
+    refused: AtomicUsize,
+}
 
 impl Late {
     pub(crate) fn add(&self, attempt: Sent) {
-        self.0.lock().push(attempt);
+        self.in_flight.lock().push(attempt);
+    }
+
+    /// Gives hedged attempts the rest of their timeout, so that a hedge never fails a call that they would
+    /// have served. Relies on [`Late::response`] being polled first, by the same task.
+    pub(crate) async fn settle(&self, attempts: &mut Attempts) {
+        if let Some(until) = attempts.hedged_until {
+            let drained = std::future::poll_fn(|_| {
+                if self.in_flight.lock().is_empty() { Poll::Ready(()) } else { Poll::Pending }
+            });
+            let _ = timeout_at(until, drained).await;
+        }
+        attempts.in_doubt = attempts.in_doubt.saturating_sub(self.refused.swap(0, Ordering::Relaxed));
     }
 
     /// The first response to one of them that counts; waits for ever if none comes. That one failed says nothing of the call.
@@ -57,12 +74,16 @@ impl Late {
     pub(crate) async fn response(&self, counts: impl Fn(&Bytes) -> bool) -> Bytes {
         std::future::poll_fn(|context| {
             let mut response = Poll::Pending;
-            self.0.lock().retain_mut(|attempt| match Pin::new(attempt).poll(context) {
+            self.in_flight.lock().retain_mut(|attempt| match Pin::new(attempt).poll(context) {
                 Poll::Ready(Ok(answered)) if counts(&answered) => {
                     response = Poll::Ready(answered);
                     false
                 }
-                Poll::Ready(_) => false,
+                Poll::Ready(Err(Failed::Lost | Failed::OutcomeUnknown(_))) => false,
+                Poll::Ready(_) => {
+                    self.refused.fetch_add(1, Ordering::Relaxed);
+                    false
+                }
                 Poll::Pending => true,
             });
             response
@@ -76,8 +97,10 @@ pub(crate) struct Attempts {
     pub(crate) kind: Kind,
     pub(crate) on_overload: OnOverload,
     pub(crate) deadline: Instant,
-    /// Whether an attempt left open whether the call took effect.
-    in_doubt: bool,
+    /// How many attempts left open whether the call took effect.
+    in_doubt: usize,
+    /// When the last attempt that was left early would have timed out.
+    pub(crate) hedged_until: Option<Instant>,
     overloads: u32,
     failures: u32,
     pub(crate) just_failed: Option<usize>,
@@ -95,7 +118,8 @@ impl Attempts {
             kind,
             on_overload,
             deadline,
-            in_doubt: false,
+            in_doubt: 0,
+            hedged_until: None,
             overloads: 0,
             failures: 0,
             just_failed: None,
@@ -144,11 +168,11 @@ impl Attempts {
             Failed::NotSent => format!("{} can't be reached", node.name),
             Failed::Unavailable(why) => format!("{}: {why}", node.name),
             Failed::Lost => {
-                self.in_doubt = true;
+                self.in_doubt += 1;
                 format!("the connection to {} broke", node.name)
             }
             Failed::OutcomeUnknown(why) => {
-                self.in_doubt = true;
+                self.in_doubt += 1;
                 self.silent.push(index);
                 why
             }
@@ -168,7 +192,7 @@ impl Attempts {
 
     /// Whether an attempt may have changed something.
     pub(crate) fn is_in_doubt(&self) -> bool {
-        self.kind == Kind::Command && self.in_doubt
+        self.kind == Kind::Command && self.in_doubt > 0
     }
 
     pub(crate) fn give_up(&self) -> CallError {

@@ -16,10 +16,11 @@ use agora_proto::system::Header;
 use bytes::Bytes;
 use prost::Message;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::attempts::{Attempts, Elsewhere, Kind, Late, OnOverload};
+use crate::detector;
 use crate::error::CallError;
 use crate::keeper;
 use crate::leader::{self, Leader};
@@ -27,7 +28,7 @@ use crate::moved;
 use crate::node::{Health, Node};
 use crate::nodes::Nodes;
 use crate::options::Options;
-use crate::pipeline::{Failed, Outcome};
+use crate::pipeline::{Failed, Outcome, Pipeline};
 use crate::routing::choose;
 use crate::schema::{self, Commands, Schema};
 
@@ -244,14 +245,20 @@ impl Group {
                     node.answered();
                     // A response that is not remembered tells nothing of an earlier attempt, which may have taken effect.
                     if attempts.is_in_doubt() && !(self.is_remembered)(&response) {
-                        return Err(attempts.give_up());
+                        Box::pin(late.settle(attempts)).await;
+                        if attempts.is_in_doubt() {
+                            return Err(attempts.give_up());
+                        }
                     }
                     return Ok(response);
                 }
                 Err(Failed::Malformed(why)) => return Err(CallError::Malformed(why)),
                 Err(Failed::Overloaded(retry_after)) => {
                     let elsewhere = self.elsewhere(index, attempts);
-                    Box::pin(attempts.overloaded(index, retry_after, elsewhere)).await?;
+                    if let Err(error) = Box::pin(attempts.overloaded(index, retry_after, elsewhere)).await {
+                        Box::pin(late.settle(attempts)).await;
+                        return Err(error);
+                    }
                 }
                 Err(failed) => {
                     node.failed(began, Instant::now());
@@ -343,7 +350,7 @@ impl Group {
         node: &Node,
         now: Instant,
         body: Bytes,
-        attempts: &Attempts,
+        attempts: &mut Attempts,
         late: &Late,
     ) -> Outcome {
         let Some(pipeline) = node.pipeline() else { return Err(Failed::NotSent) };
@@ -358,13 +365,39 @@ impl Group {
             Some(_) => attempts.deadline,
             None => attempts.deadline.min(now + patience),
         };
-        let mut sent = pipeline.send(body, until).await?;
-        match timeout_at(until, &mut sent).await {
-            Ok(outcome) => outcome,
-            Err(_) => {
-                late.add(sent);
-                Err(Failed::OutcomeUnknown(format!("{} did not answer in time", node.name)))
+        let mut sent = Arc::clone(&pipeline).send(body, until).await?;
+        // Most calls end here, without touching the detector.
+        let overdue = now + detector::probe_interval(self.options.attempt_timeout);
+        if let Ok(outcome) = timeout_at(until.min(overdue), &mut sent).await {
+            return outcome;
+        }
+        let hedge = tokio::select! {
+            biased;
+            outcome = &mut sent => return outcome,
+            hedge = Box::pin(timeout_at(until, self.until_hedge(&pipeline, &attempts.silent))) => hedge,
+        };
+        if hedge.is_ok() {
+            attempts.hedged_until = Some(until);
+        }
+        late.add(sent);
+        Err(Failed::OutcomeUnknown(format!("{} did not answer in time", node.name)))
+    }
+
+    /// Waits until a stream is silent and another node is worth asking. Once a majority does not respond, none
+    /// is: the group can't serve, and duplicates would only add load.
+    async fn until_hedge(&self, pipeline: &Pipeline, unanswered: &[usize]) {
+        if self.options.only_node.is_some() {
+            return std::future::pending().await;
+        }
+        loop {
+            pipeline.liveness.until_silent().await;
+            let (all, now) = (self.nodes.all(), Instant::now());
+            let members = all.iter().filter(|node| !node.was_let_go()).count();
+            let responsive = all.iter().filter(|node| node.health(now) > Health::Silent).count();
+            if 2 * responsive >= members && unanswered.len() < members / 2 {
+                return;
             }
+            sleep(detector::probe_interval(self.options.attempt_timeout)).await;
         }
     }
 
@@ -387,9 +420,15 @@ impl Group {
         self.started.get_or_init(|| {
             let stop = CancellationToken::new();
             let (came_up, kept_until) = (Arc::clone(&self.came_up), stop.clone());
-            let connect_timeout = self.options.connect_timeout;
+            let Options { connect_timeout, attempt_timeout, .. } = self.options;
             let keep = move |node: Arc<Node>| {
-                tokio::spawn(keeper::keep(node, connect_timeout, Arc::clone(&came_up), kept_until.clone()));
+                tokio::spawn(keeper::keep(
+                    node,
+                    connect_timeout,
+                    attempt_timeout,
+                    Arc::clone(&came_up),
+                    kept_until.clone(),
+                ));
             };
             let all = self.nodes.all();
             let asked = all
@@ -414,13 +453,15 @@ impl Group {
 }
 
 #[cfg(test)]
+mod silence_tests;
+
+#[cfg(test)]
 mod tests {
     use agora_proto::customer;
     use agora_proto::database::{Call, Failure, Reply, failure, reply};
     use tokio::sync::mpsc::Receiver;
 
     use super::*;
-    use crate::pipeline::Pipeline;
     use crate::schema::Customer;
 
     /// What a scripted node does with a call.

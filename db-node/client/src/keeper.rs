@@ -9,9 +9,12 @@ use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{Call, Reply};
 use backon::{BackoffBuilder, ExponentialBuilder};
 use tokio::sync::{Notify, mpsc};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::{Channel, Endpoint};
 
+use crate::detector;
 use crate::node::Node;
 use crate::pipeline::Pipeline;
 
@@ -42,6 +45,7 @@ pub(crate) fn endpoint(node: &Node, connect_timeout: Duration) -> Result<Endpoin
 pub(crate) async fn keep(
     node: Arc<Node>,
     connect_timeout: Duration,
+    attempt_timeout: Duration,
     came_up: Arc<Notify>,
     stop: CancellationToken,
 ) {
@@ -55,7 +59,7 @@ pub(crate) async fn keep(
             for pause in backoff.build() {
                 match tokio::time::timeout(connect_timeout, open(&node, connect_timeout)).await {
                     Ok(Ok(stream)) => {
-                        serve(&node, stream, &came_up).await;
+                        serve(&node, stream, attempt_timeout, &came_up).await;
                         break;
                     }
                     Ok(Err(error)) => tracing::debug!(node = node.name, %error, "can't connect"),
@@ -81,6 +85,8 @@ pub(crate) async fn keep(
 struct Stream {
     pipeline: Arc<Pipeline>,
     replies: tonic::Streaming<Reply>,
+    /// A first estimate, from the handshake.
+    rtt: Duration,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -92,10 +98,13 @@ enum OpenError {
 }
 
 async fn open(node: &Node, connect_timeout: Duration) -> Result<Stream, OpenError> {
+    let began = Instant::now();
     let channel: Channel = endpoint(node, connect_timeout)?.connect().await?;
     let (pipeline, to_write) = Pipeline::new();
     let replies = DatabaseClient::new(channel).pipeline(Together::new(to_write)).await?;
-    Ok(Stream { pipeline: Arc::new(pipeline), replies: replies.into_inner() })
+    // One round trip for TCP and one for the stream.
+    let rtt = began.elapsed() / 2;
+    Ok(Stream { pipeline: Arc::new(pipeline), replies: replies.into_inner(), rtt })
 }
 
 /// Calls on their way to a node. The first one wakes this before the tasks that are about to make more. So it lets them have their turn
@@ -127,11 +136,13 @@ impl tokio_stream::Stream for Together {
     }
 }
 
-async fn serve(node: &Node, stream: Stream, came_up: &Notify) {
-    let Stream { pipeline, mut replies } = stream;
+async fn serve(node: &Node, stream: Stream, attempt_timeout: Duration, came_up: &Notify) {
+    let Stream { pipeline, mut replies, rtt } = stream;
     tracing::debug!(node = node.name, address = %node.address, "connected");
     node.connected(Arc::clone(&pipeline));
     came_up.notify_waiters();
+    let monitor = detector::monitor(Arc::clone(&pipeline), attempt_timeout, rtt);
+    let _monitor = AbortOnDropHandle::new(tokio::spawn(monitor));
     loop {
         match replies.message().await {
             Ok(Some(reply)) => pipeline.complete(reply),

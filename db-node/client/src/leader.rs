@@ -9,10 +9,11 @@ use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::status_reply::Group;
 use agora_proto::database::{RaftStatus, StatusRequest};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
-use crate::node::Node;
+use crate::node::{Health, Node};
 use crate::nodes::Nodes;
 
 /// How often a group that works is asked, and how soon one that does not.
@@ -44,7 +45,7 @@ impl Leader {
         }
     }
 
-    fn learn(&self, index: Option<usize>) {
+    pub(crate) fn learn(&self, index: Option<usize>) {
         self.index.store(index.unwrap_or(NOBODY), Ordering::Relaxed);
     }
 }
@@ -122,10 +123,13 @@ pub(crate) async fn watch(
             let mut pause = ASK_SOON;
             if let Some(&(asked, node)) = present.get(turn % present.len().max(1)) {
                 let told = match node.channel(connect_timeout) {
-                    Ok(channel) => ask(channel).await,
-                    Err(_) => None,
+                    Ok(channel) if !is_silent(node) => ask(channel).await,
+                    _ => None,
                 };
-                if followed.hear(asked, told, &leader, &nodes, &came) {
+                let is_known = followed.hear(asked, told, &leader, &nodes, &came);
+                // A silent leader is about to be replaced.
+                let leads = leader.index().and_then(|index| nodes.get(index));
+                if is_known && !leads.is_some_and(|node| is_silent(&node)) {
                     pause = ASK_AGAIN;
                 }
             }
@@ -139,6 +143,10 @@ pub(crate) async fn watch(
         () = watched => {}
         () = stop.cancelled() => {}
     }
+}
+
+fn is_silent(node: &Node) -> bool {
+    node.health(Instant::now()) == Health::Silent
 }
 
 async fn ask(channel: Channel) -> Option<RaftStatus> {

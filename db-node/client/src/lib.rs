@@ -11,14 +11,17 @@
 //! - `nodes`: all of them, as the group names them.
 //! - `keeper`: the task that keeps a node's stream open.
 //! - `pipeline`: calls under way on one stream, matched by id.
+//! - `detector`, `liveness`: probes that tell a silent node from a slow one, and their verdict.
 //! - `leader`: who leads the group, if it is one with a leader, and who is a member of it.
 //! - `moved`: where nodes have moved to, if it is one without.
 
 mod attempts;
 mod database;
+mod detector;
 mod error;
 mod keeper;
 mod leader;
+mod liveness;
 mod moved;
 mod node;
 mod nodes;

@@ -39,6 +39,8 @@ struct State {
 pub(crate) enum Health {
     /// There is no stream to it.
     Down,
+    /// It is connected, but a probe is overdue.
+    Silent,
     /// It is connected, but failed lately.
     Suspect,
     /// It is connected.
@@ -80,6 +82,7 @@ impl Node {
         let state = self.state.lock();
         match (&state.pipeline, state.passed_over_until) {
             (None, _) => Health::Down,
+            (Some(pipeline), _) if pipeline.liveness.is_silent() => Health::Silent,
             (Some(_), Some(until)) if now < until => Health::Suspect,
             (Some(_), _) => Health::Good,
         }

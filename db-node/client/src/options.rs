@@ -9,6 +9,9 @@ pub struct Options {
     /// Calls under way at a time; beyond it a call fails at once with `Overloaded`, or waits if it is a patient one.
     pub calls_max: usize,
     /// How long one node may take to answer before another one is asked too. Doubles with each further node that leaves the call's fate open.
+    ///
+    /// A silent node is left sooner: it is probed after a twentieth of this, and has a tenth plus two round
+    /// trips to respond.
     pub attempt_timeout: Duration,
     /// How long it may take to open a stream to a node.
     pub connect_timeout: Duration,

@@ -13,6 +13,8 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
+use crate::liveness::Liveness;
+
 /// Calls that wait to be written to the stream. A full queue makes callers wait: that is the connection's own back-pressure.
 const QUEUE: usize = 1024;
 
@@ -38,10 +40,12 @@ pub(crate) type Outcome = Result<Bytes, Failed>;
 pub(crate) struct Pipeline {
     calls: mpsc::Sender<Call>,
     waiting: Mutex<Waiting>,
+    pub(crate) liveness: Liveness,
 }
 
 struct Waiting {
     next_id: u64,
+    replies: u64,
     /// None once the stream is closed.
     by_id: Option<HashMap<u64, oneshot::Sender<Outcome>, FixedState>>,
 }
@@ -50,8 +54,8 @@ impl Pipeline {
     /// A pipeline, and the calls that are to be written to its stream.
     pub(crate) fn new() -> (Self, mpsc::Receiver<Call>) {
         let (calls, to_write) = mpsc::channel(QUEUE);
-        let waiting = Waiting { next_id: 1, by_id: Some(HashMap::default()) };
-        (Pipeline { calls, waiting: Mutex::new(waiting) }, to_write)
+        let waiting = Waiting { next_id: 1, replies: 0, by_id: Some(HashMap::default()) };
+        (Pipeline { calls, waiting: Mutex::new(waiting), liveness: Liveness::default() }, to_write)
     }
 
     /// Hands a call to the stream, if there is room for it by that time. Until this has returned, the call certainly did not happen.
@@ -72,6 +76,21 @@ impl Pipeline {
         Ok(Sent { pipeline: self, id, answered })
     }
 
+    /// Sends a call without a body, which a node rejects at once. Waits for that, or for the stream to close.
+    pub(crate) async fn probe(&self) {
+        let (answer, answered) = oneshot::channel();
+        if let Some(id) = self.register(answer)
+            && self.calls.send(Call { id, body: None }).await.is_ok()
+        {
+            drop(answered.await);
+        }
+    }
+
+    /// How many replies have arrived.
+    pub(crate) fn replies(&self) -> u64 {
+        self.waiting.lock().replies
+    }
+
     fn register(&self, answer: oneshot::Sender<Outcome>) -> Option<u64> {
         let mut waiting = self.waiting.lock();
         let id = waiting.next_id;
@@ -82,7 +101,10 @@ impl Pipeline {
 
     /// Hands a reply to whoever waits for it. Nobody does when the caller gave up.
     pub(crate) fn complete(&self, reply: Reply) {
-        let answer = self.waiting.lock().by_id.as_mut().and_then(|by_id| by_id.remove(&reply.id));
+        let mut waiting = self.waiting.lock();
+        waiting.replies += 1;
+        let answer = waiting.by_id.as_mut().and_then(|by_id| by_id.remove(&reply.id));
+        drop(waiting);
         if let Some(answer) = answer {
             // The caller may give up in this very moment.
             let _ = answer.send(outcome(reply));

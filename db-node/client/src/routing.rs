@@ -5,8 +5,8 @@ use tokio::time::Instant;
 use crate::node::{Health, Node};
 
 /// The best node by health, the `preferred` one among equals, else the next after `turn`. One that has just failed this very
-/// call is asked again only if there is no other, and one that has left it without an answer only after all that have not. None:
-/// not one is connected.
+/// call is asked again only if there is no other, and one that has left it without an answer only after all that have not. A
+/// silent node comes last. None: not one is connected.
 pub(crate) fn choose<'a>(
     nodes: impl ExactSizeIterator<Item = &'a Node> + Clone,
     now: Instant,
@@ -19,7 +19,7 @@ pub(crate) fn choose<'a>(
     let candidates = nodes.enumerate().filter_map(|(index, node)| match node.health(now) {
         Health::Down => None,
         health => Some((
-            (just_failed != Some(index), !silent.contains(&index)),
+            (health != Health::Silent, just_failed != Some(index), !silent.contains(&index)),
             health,
             preferred == Some(index),
             (index + count - turn % count) % count,

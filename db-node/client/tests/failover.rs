@@ -40,6 +40,8 @@ enum Act {
     FailFor(Duration),
     BreakTheStream,
     SaySilent,
+    /// Stops reading the stream, probes included.
+    Freeze,
 }
 
 type Script = Arc<dyn Fn(usize) -> Act + Send + Sync>;
@@ -68,8 +70,14 @@ impl database_server::Database for Node {
             reply::Body::Failure(Failure { kind: kind.into(), detail: "scripted".into(), retry_after_ms })
         };
         tokio::spawn(async move {
-            while let Ok(Some(Call { id, .. })) = calls.message().await {
-                let body = match (node.script)(node.calls.fetch_add(1, Ordering::SeqCst)) {
+            while let Ok(Some(Call { id, body })) = calls.message().await {
+                let act = match body {
+                    Some(_) => (node.script)(node.calls.fetch_add(1, Ordering::SeqCst)),
+                    // A probe.
+                    None => Act::Fail(Kind::Malformed),
+                };
+                let body = match act {
+                    Act::Freeze => std::future::pending().await,
                     Act::Answer => reply::Body::Response(done().into()),
                     Act::Refuse(code) => reply::Body::Response(refusal(code).into()),
                     Act::Fail(kind) => failure(kind, Duration::from_millis(5)),
@@ -466,4 +474,18 @@ async fn a_node_that_moved_is_followed_to_where_the_others_say_it_is() {
         query(&database).await.unwrap();
         assert!(Instant::now() < asked_by, "it is not followed");
     }
+}
+
+#[tokio::test]
+async fn a_frozen_node_is_left_before_the_attempt_times_out() {
+    // Whichever node is called first freezes.
+    let calls = AtomicUsize::new(0);
+    let script: Script =
+        Arc::new(move |_| if calls.fetch_add(1, Ordering::SeqCst) == 0 { Act::Freeze } else { Act::Answer });
+    let group = Group::start(vec![script; 3], "").await;
+    let timeout = PATIENCE / 2;
+    let database: Database<Customer> =
+        group.database(Options { attempt_timeout: timeout, ..Options::default() });
+    database.execute(&customer::Command::default(), Instant::now() + timeout).await.unwrap();
+    assert_eq!(group.calls().iter().sum::<usize>(), 2);
 }

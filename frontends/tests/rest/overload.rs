@@ -38,8 +38,9 @@ impl database_server::Database for FullNode {
         let (replies, outgoing) = mpsc::channel(100);
         let (node, mut calls) = (self.clone(), request.into_inner());
         tokio::spawn(async move {
-            while let Ok(Some(Call { id, .. })) = calls.message().await {
-                node.asked.fetch_add(1, Ordering::SeqCst);
+            while let Ok(Some(Call { id, body })) = calls.message().await {
+                // A call without a body is a probe.
+                node.asked.fetch_add(body.is_some().into(), Ordering::SeqCst);
                 let kind = failure::Kind::Overloaded.into();
                 let failure = Failure { kind, detail: String::new(), retry_after_ms: 5 };
                 let reply = Reply { id, body: Some(reply::Body::Failure(failure)) };

@@ -1,0 +1,52 @@
+//! Attempts left in flight at silent frontends. Their answers still count, so a false suspicion costs a
+//! duplicate request but no error.
+
+use std::pin::Pin;
+use std::task::Poll;
+
+use super::attempt::Outcome;
+use crate::model::Problem;
+
+pub(super) type InFlight<'a> = Pin<Box<dyn Future<Output = Outcome> + Send + 'a>>;
+
+/// A frontend's answer to one attempt.
+pub(super) struct Reply {
+    pub frontend: usize,
+    pub status: u16,
+    pub body: Vec<u8>,
+}
+
+impl Reply {
+    /// False if a concurrent attempt of the same call may have caused it, by ending the session.
+    pub fn is_conclusive(&self) -> bool {
+        self.status != 401 || Problem::read(&self.body).code != "invalid_session"
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Late<'a>(Vec<(usize, InFlight<'a>)>);
+
+impl<'a> Late<'a> {
+    pub fn add(&mut self, frontend: usize, attempt: InFlight<'a>) {
+        // One for each frontend bounds the connections of a call; the oldest is the likeliest to be answered.
+        if self.0.iter().all(|(other, _)| *other != frontend) {
+            self.0.push((frontend, attempt));
+        }
+    }
+
+    /// The first conclusive reply, or None once no attempt is left.
+    pub async fn reply(&mut self) -> Option<Reply> {
+        std::future::poll_fn(|context| {
+            let mut first = None;
+            self.0.retain_mut(|(frontend, attempt)| {
+                let Poll::Ready(outcome) = attempt.as_mut().poll(context) else { return true };
+                if let (Outcome::Answered { status, body }, None) = (outcome, &first) {
+                    first = Some(Reply { frontend: *frontend, status, body }).filter(Reply::is_conclusive);
+                }
+                false
+            });
+            if first.is_some() || self.0.is_empty() { Poll::Ready(first) } else { Poll::Pending }
+        })
+        .await
+    }
+}
