@@ -14,6 +14,7 @@ fn main() -> ExitCode {
     }
     // These three parse for themselves, since each has its own exit codes and error format.
     match std::env::args_os().nth(1).as_deref().and_then(|word| word.to_str()) {
+        Some(_) if std::env::args_os().nth(2).is_some_and(|flag| flag == "--version" || flag == "-V") => {}
         Some("buyer") => return buyer_main(arguments_of("agora buyer")),
         Some("seller") => return seller_main(arguments_of("agora seller")),
         Some("chaos") => return agora_chaos::run_from(arguments_of("agora chaos")),
@@ -34,12 +35,12 @@ fn arguments_of(program: &str) -> impl Iterator<Item = OsString> {
 fn command() -> Command {
     let shell = Arg::new("shell").value_name("SHELL").required(true).value_parser(value_parser!(Shell));
     let completions = Command::new("completions").about("Print a shell completion script").arg(shell);
-    agora_cluster::command().name("agora").version(env!("AGORA_VERSION")).subcommands([
-        buyer_command(),
-        seller_command(),
-        agora_chaos::command(),
-        completions,
-    ])
+    let programs = [buyer_command(), seller_command(), agora_chaos::command()];
+    agora_cluster::command()
+        .name("agora")
+        .version(env!("AGORA_VERSION"))
+        .subcommands(programs.map(|program| program.version(env!("AGORA_VERSION"))))
+        .subcommand(completions)
 }
 
 fn completions(shell: Shell) -> ExitCode {

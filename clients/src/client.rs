@@ -2,7 +2,7 @@
 //! is here; what only one of them can ask for is in `buyer` and `seller`.
 
 use std::marker::PhantomData;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use agora_proto::{Purpose, SessionPool};
@@ -70,15 +70,13 @@ impl<R: Role> Client<R> {
     /// Another one, not logged in, who shares connections and what is known of the frontends' health.
     #[must_use]
     pub fn sibling(&self) -> Self {
-        Client {
-            deadline: self.deadline,
-            sessions: self.sessions.clone(),
-            ..Self::over(self.transport.sibling())
-        }
+        Client { deadline: self.deadline, ..Self::over(self.transport.sibling()) }
     }
 
     fn over(transport: Transport) -> Self {
-        let (token, ticket, sessions) = Default::default();
+        // Shared, so that a program which makes a client for each call leaves no session behind with each.
+        static SESSIONS: LazyLock<SessionPool> = LazyLock::new(SessionPool::default);
+        let ((token, ticket), sessions) = (Default::default(), SESSIONS.clone());
         Client {
             transport,
             token,

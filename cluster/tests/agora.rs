@@ -21,6 +21,7 @@ fn run(command: &mut Command) -> (i32, String) {
 fn help_version_and_completions_cover_every_program() {
     for (line, code, expected) in [
         ("--version", 0, "(commit "),
+        ("buyer --version", 0, "(commit "),
         ("bench load --help", 0, "Usage: agora bench load"),
         ("buyer search --help", 0, "Usage: agora buyer search"),
         ("help seller sell", 0, "Usage: agora seller sell"),

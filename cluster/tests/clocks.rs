@@ -15,7 +15,7 @@ use time::format_description::well_known::Rfc3339;
 use tokio::time::sleep;
 
 use crate::common::{Launcher, PATIENCE, all_hold_the_same, done, small_cluster_of, until, write};
-use crate::market::{card, lamp, now_ms, set_clocks, sign_up, until_version};
+use crate::market::{card, lamp, log_in, now_ms, set_clocks, sign_up, until_version};
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -75,13 +75,19 @@ async fn a_clock_step_neither_stops_time_nor_hurries_it() {
     let mut file = small_cluster_of(3, 3, &directory.path().join("data"));
     file.financial.approval_rate = 1.0;
     let config = write(&file, directory.path());
-    set_clocks(&file, DAY_MS);
     let mut launcher = Launcher::up(&config);
     until_version(&file, CLUSTER_VERSION);
     let seller: SellerClient = sign_up(&file.seller, "mina").await;
-    let buyer: BuyerClient = sign_up(&file.buyer, "ada").await;
-    let last = seller.register_item(&lamp("Last", 1)).await.unwrap().item_id;
+    let old_login: BuyerClient = sign_up(&file.buyer, "ada").await;
+    let last = seller.with_key("last").register_item(&lamp("Last", 1)).await.unwrap().item_id;
     let plenty = seller.register_item(&lamp("Plenty", 1000)).await.unwrap().item_id;
+    launcher.crash();
+
+    set_clocks(&file, DAY_MS);
+    let mut launcher = Launcher::up(&config);
+    assert_eq!(old_login.cart().await.unwrap_err().code(), Some("invalid_session"));
+    let seller: SellerClient = log_in(&file.seller, "mina").await;
+    let buyer: BuyerClient = log_in(&file.buyer, "ada").await;
     assert!((date_error_ms(&buyer, plenty).await - DAY_MS).abs() < 15_000);
     until("status shows the skew", || done(&["status"], &file.data).contains("product-2 +86400.0 s"));
     launcher.crash();
@@ -95,6 +101,8 @@ async fn a_clock_step_neither_stops_time_nor_hurries_it() {
     }
     assert!(began.elapsed() > Duration::from_secs(15), "the purchase's lease was cut short");
     assert!(date_error_ms(&buyer, plenty).await.abs() < 15_000);
+    let again = seller.with_key("last").register_item(&lamp("Last", 1)).await;
+    assert_eq!(again.unwrap().quantity, 1, "the key is a minute old");
 
     // The login and the key outlive both steps. After the second, the client's clock is too far ahead for sessions.
     let units = seller.with_key("once").update_units(last, 1).await.unwrap();

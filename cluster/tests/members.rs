@@ -200,7 +200,7 @@ fn databases_that_lost_most_of_their_nodes_begin_anew_with_what_one_of_them_has(
         let told = done(&recover(left), &data);
         told.lines().filter(|line| line.starts_with("  ")).for_each(|line| commands += &format!("{line}\n"));
         // It has its own data still.
-        assert!(refused(&recover(left), &data).contains("is there already"));
+        assert!(refused(&recover(left), &data).contains("already exists"));
     }
     assert_eq!(commands.lines().count(), 6, "{commands}");
     // Whoever is not sure that it worked does it again.

@@ -40,12 +40,12 @@ pub async fn recover(file: &ClusterFile, name: &str, into: &Path) -> anyhow::Res
     let kind = kind.with_context(|| format!("the cluster file has no database node \"{name}\""))?;
     let left = file.data_of(name);
     if !left.is_dir() {
-        bail!("there is no {}", left.display());
+        bail!("{} does not exist", left.display());
     }
     let names = member::members(kind, file).into_values().map(|(name, _)| name);
     let directories: Vec<(String, PathBuf)> = names.map(|name| (name.clone(), into.join(name))).collect();
     if let Some((_, path)) = directories.iter().find(|(_, path)| path.exists()) {
-        bail!("{} is there already", path.display());
+        bail!("{} already exists", path.display());
     }
     let (source, absolute) = (left.canonicalize()?, std::path::absolute(into)?);
     let existing = absolute.ancestors().find_map(|path| path.canonicalize().ok());
@@ -60,7 +60,7 @@ pub async fn recover(file: &ClusterFile, name: &str, into: &Path) -> anyhow::Res
     }
     let filled = fill(kind, file, name, &there).await;
     let upto =
-        filled.with_context(|| format!("no {} database can begin from {}", kind.name(), left.display()));
+        filled.with_context(|| format!("can't recover the {} database from {}", kind.name(), left.display()));
     let recovered = upto.and_then(|upto| {
         for (name, path) in &directories {
             std::fs::rename(there.data_of(name), path)?;

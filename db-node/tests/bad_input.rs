@@ -43,7 +43,7 @@ async fn garbage_at_customer_nodes_changes_nothing_and_they_go_on() {
     // By a client that asks only one node. Others ask a second one when an answer is late, and what comes twice changes the time in
     // the state, perhaps only after it was looked at.
     let id = create_buyer(&only(&members[0].0, members[0].1), "first").await;
-    let before = equal_checksums(&nodes, &members).await;
+    let before = checksums_at_rest(&nodes, &members).await;
     for (me, address) in &members {
         let only_it = only(me, *address);
         let (from, _) = members.iter().find(|(other, _)| other != me).unwrap();
@@ -99,7 +99,7 @@ async fn garbage_at_product_nodes_changes_nothing_and_they_go_on() {
     let members = Nodes::addresses(&nodes.file.product);
     // By a client that asks only one node, as above.
     let id = register_item(&only(&members[0].0, members[0].1), "first").await.id.unwrap();
-    let before = equal_checksums(&nodes, &members).await;
+    let before = checksums_at_rest(&nodes, &members).await;
     for (seat, (me, address)) in (0_u64..).zip(&members) {
         let only_it = only(me, *address);
         let cluster = nodes.file.cluster.clone();
@@ -126,6 +126,22 @@ async fn garbage_at_product_nodes_changes_nothing_and_they_go_on() {
     assert_eq!(equal_checksums(&nodes, &members).await, before);
     for (me, address) in &members {
         register_item(&only(me, *address), me).await;
+    }
+}
+
+/// The checksums once every member has written its startup report, and none is retrying it.
+async fn checksums_at_rest(nodes: &Nodes, members: &[(String, SocketAddr)]) -> Vec<String> {
+    let until = crate::nodes::deadline();
+    loop {
+        let system = nodes.status(&members[0].0, false).await.and_then(|status| status.system);
+        let before = equal_checksums(nodes, members).await;
+        tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+        let all_reported =
+            system.is_some_and(|system| system.cluster_version == agora_machine::CLUSTER_VERSION);
+        if all_reported && equal_checksums(nodes, members).await == before {
+            return before;
+        }
+        assert!(std::time::Instant::now() < until, "an idle group keeps writing");
     }
 }
 

@@ -73,8 +73,8 @@ pub enum Happening {
 impl fmt::Display for Happening {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Happening::Began { fault, process, part } => write!(f, "{process}, {part}, is {fault}"),
-            Happening::Undone { fault, process } => write!(f, "{process} is no longer {fault}"),
+            Happening::Began { fault, process, part } => write!(f, "{process} is {fault} (target: {part})"),
+            Happening::Undone { fault, process } => write!(f, "{process}: fault ended ({fault})"),
             Happening::Ready { process, .. } => write!(f, "{process} is ready again"),
             Happening::Background { ails } => write!(f, "whole run: {ails}"),
             Happening::LeftOut { fault, target, why } => {

@@ -35,6 +35,8 @@ pub(crate) enum Table {
 pub(crate) enum Format {
     /// CSV with a header. Text that a spreadsheet could evaluate gets a leading apostrophe.
     Csv,
+    /// CSV with all text unchanged, for databases. Not safe to open in a spreadsheet.
+    RawCsv,
     /// One JSON object a line, with all text unchanged.
     Jsonl,
 }
@@ -142,33 +144,43 @@ fn write<const N: usize>(
             serde_json::Serializer::new(&mut *out).collect_map(columns.iter().zip(row))?;
             writeln!(out)
         }),
-        Format::Csv => {
+        Format::Csv | Format::RawCsv => {
             writeln!(out, "{}", columns.join(","))?;
-            // Quoted, so that a spreadsheet which also splits at semicolons does not start a cell inside a text.
-            let mut csv = csv::WriterBuilder::new().quote_style(csv::QuoteStyle::NonNumeric).from_writer(out);
-            rows.try_for_each(|row| csv.write_record(row.map(cell))).map_err(|error| {
-                match error.into_kind() {
-                    csv::ErrorKind::Io(error) => error,
-                    other => io::Error::other(format!("{other:?}")),
-                }
-            })?;
-            csv.flush()
+            rows.try_for_each(|row| {
+                let cells = columns.iter().zip(row).map(|(column, value)| cell(column, value, format));
+                writeln!(out, "{}", cells.collect::<Vec<_>>().join(","))
+            })
         }
     }
 }
 
-fn cell(value: Value) -> String {
-    match value {
-        Value::String(text) => escape_formula(text),
+/// Quotes by the column's type, where CSV writers go by the content: the name `007` is text.
+fn cell(column: &str, value: Value, format: Format) -> String {
+    let text = match value {
+        Value::String(money) if matches!(column, "price" | "amount") => return money,
+        Value::Number(number) => return number.to_string(),
+        Value::String(text) => text,
         // Keywords stay a JSON array, since a keyword may contain any separator.
         other => other.to_string(),
-    }
+    };
+    let text = match format {
+        // Some locales split at semicolons, also inside these quotes.
+        Format::Csv => text.split(';').map(escape).collect::<Vec<_>>().join(";"),
+        Format::RawCsv | Format::Jsonl => text,
+    };
+    format!("\"{}\"", text.replace('"', "\"\""))
 }
 
-/// Guards against CSV injection. A leading apostrophe is escaped too, so that removing one always gives the original back.
-fn escape_formula(text: String) -> String {
-    let is_formula = text.trim_start().starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
-    if is_formula || text.starts_with(['\'', '\t', '\r', '\n']) { format!("'{text}") } else { text }
+/// Keeps a spreadsheet from taking text for a formula or a number. A leading apostrophe is escaped too.
+fn escape(text: &str) -> String {
+    let bare = text.trim_start_matches(|c: char| c.is_whitespace() || c == '"');
+    let is_formula = bare.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
+    let is_number = bare.parse().is_ok_and(f64::is_finite);
+    if is_formula || is_number || text.starts_with(['\'', '\t', '\r', '\n']) {
+        format!("'{text}")
+    } else {
+        text.to_owned()
+    }
 }
 
 #[cfg(test)]
@@ -186,16 +198,18 @@ mod tests {
             ("\tx", "'\tx"),
             ("＝1", "'＝1"),
             ("'=1", "''=1"),
-            ("a;=1", "a;=1"),
+            ("a;=1", "a;'=1"),
+            ("007", "'007"),
             ("a\",=1", "a\"\",=1"),
             ("Ἀγορά", "Ἀγορά"),
         ] {
-            let [csv, json] = [Format::Csv, Format::Jsonl].map(|format| {
+            let [csv, raw, json] = [Format::Csv, Format::RawCsv, Format::Jsonl].map(|format| {
                 let mut out = Vec::new();
                 write(["name", "n"], [[text.into(), 7.into()]].into_iter(), format, &mut out).unwrap();
                 String::from_utf8(out).unwrap()
             });
             assert_eq!(csv, format!("name,n\n\"{cell}\",7\n"));
+            assert_eq!(&csv::Reader::from_reader(raw.as_bytes()).records().next().unwrap().unwrap()[0], text);
             assert_eq!(json, format!("{{\"name\":{},\"n\":7}}\n", Value::from(text)));
         }
     }

@@ -23,7 +23,7 @@ pub struct BackupArgs {
 }
 
 pub async fn backup(args: BackupArgs) -> anyhow::Result<ExitCode> {
-    let (shutdown, cluster, started) = (listen()?, args.source.cluster_file()?, Instant::now());
+    let (shutdown, cluster, started) = (listen()?, args.source.cluster_file().await?, Instant::now());
     out::note("taking a consistent snapshot");
     let (spinner, logged) = (ProgressBar::new_spinner(), Mutex::new(None));
     let progress = |section, bytes| {

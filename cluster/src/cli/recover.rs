@@ -13,15 +13,15 @@ use crate::cluster::with_remembered_changes;
 
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
-    /// The database node whose data are left, like `product-3`. It must not run.
+    /// The surviving database node, like `product-3`. It must be stopped.
     name: String,
     /// Where the new data directories go, one for each node of the database.
     #[arg(long, value_name = "DIR")]
     into: PathBuf,
-    /// The cluster file [default: the one that the data directory has from the last `up`]
+    /// The cluster file [default: the one in the data directory]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// The directory in which that node's own lies. [default: data, or what the cluster file says]
+    /// The parent of the node's directory [default: data, or the one in the cluster file]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 }
@@ -33,8 +33,8 @@ pub async fn recover(args: RecoverArgs) -> anyhow::Result<ExitCode> {
     let recovered = agora_db_node::recovery::recover(&file, &args.name, &into).await?;
     let names: Vec<&str> = recovered.directories.iter().map(|(name, _)| name.as_str()).collect();
     out::line(&format!(
-        "The {} database, as {} has it up to {} of its log, is in {} for {}.\n\n\
-         Stop all of its nodes. Then put each of these directories in the place of that node's own, on its machine, for example:",
+        "Recovered the {} database from {} (log position {}) into {} for {}.\n\n\
+         Stop all its nodes, then replace each node's directory on its machine:",
         recovered.database,
         file.data_of(&args.name).display(),
         recovered.upto,
@@ -48,9 +48,8 @@ pub async fn recover(args: RecoverArgs) -> anyhow::Result<ExitCode> {
         out::line(&format!("  [ -d {new} ] && {{ [ ! -e {own} ] || mv {own} {lost}; }} && mv {new} {own}"));
     }
     out::line(
-        "\nand start them again. Whatever is left of the old nodes is not let in any more.\n\
-         A directory at which a disk is mounted can't be moved: move away what it holds, or mount an empty disk, \
-         and then `cp -a NEW/. OWN && sync`.",
+        "\nRun `sync` and restart the nodes. The new group rejects the old directories.\n\
+         For a mount point, move its contents aside or mount an empty disk, then run `cp -a NEW/. MOUNT && sync`.",
     );
     Ok(ExitCode::SUCCESS)
 }
@@ -63,7 +62,8 @@ fn cluster_file(args: &RecoverArgs) -> anyhow::Result<(ClusterFile, PathBuf)> {
     let home = file.data.clone();
     // What is left may be a copy elsewhere.
     file.data = data.unwrap_or(file.data);
-    let unless = "which nodes the cluster has is not certain; to go by --config alone, move the data directory's cluster.toml aside";
+    let unless =
+        "the membership is ambiguous; to use --config alone, move the data directory's cluster.toml aside";
     Ok((with_remembered_changes(file).context(unless)?, home))
 }
 

@@ -10,6 +10,7 @@ use crate::backup::{self, Archive};
 use crate::cli::time;
 use crate::cli::up::STANDARD_DATA;
 use crate::cluster::with_remembered_changes;
+use crate::control::{Request, call};
 
 #[derive(Debug, Args)]
 pub struct SourceArgs {
@@ -25,9 +26,11 @@ pub struct SourceArgs {
 }
 
 impl SourceArgs {
-    pub fn cluster_file(&self) -> anyhow::Result<ClusterFile> {
+    pub async fn cluster_file(&self) -> anyhow::Result<ClusterFile> {
         let Some(config) = &self.config else {
             let data = self.data.clone().unwrap_or_else(|| STANDARD_DATA.into());
+            // Another cluster may be running at the addresses of a stopped one, as after a restore.
+            call(&data, &Request::Status { checksums: false, at: None }).await?;
             return Ok(ClusterFile::read(&data.join("cluster.toml"))?);
         };
         let mut file = ClusterFile::read(config)?;
@@ -37,6 +40,6 @@ impl SourceArgs {
     }
 
     pub async fn snapshot(&self) -> anyhow::Result<Archive> {
-        backup::snapshot(&self.cluster_file()?, self.timeout).await
+        backup::snapshot(&self.cluster_file().await?, self.timeout).await
     }
 }

@@ -59,7 +59,9 @@ pub async fn tell(data: &Path) {
 }
 
 fn says(process: &ProcessStatus) -> Option<(String, String)> {
-    let why = process.not_ready_because.as_ref()?;
+    // A node that the command itself has stopped is not waited for.
+    let why =
+        process.not_ready_because.as_ref().filter(|_| process.pid.is_some() || process.died.is_some())?;
     let applied = process.applied.map(|applied| format!(" (applied {applied})")).unwrap_or_default();
     Some((process.name.clone(), format!("{why}{applied}")))
 }

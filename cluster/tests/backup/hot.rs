@@ -117,6 +117,9 @@ async fn a_backup_needs_only_the_network_carries_the_configuration_and_leaves_no
     fs::create_dir(&out).unwrap();
     done(&["backup", arg(&good), "--config", arg(&config)], &nowhere);
     assert!(refused(&["backup", arg(&good)], &file.data).contains("already exists"));
+    let restored = file.data.with_file_name("not-started");
+    done(&["restore", arg(&good)], &restored);
+    assert!(refused(&["audit"], &restored).contains("no cluster runs"));
 
     let foreign = write(&ClusterFile { cluster: "other".into(), ..file.clone() }, root.path());
     let why = refused(&["backup", arg(&other), "--timeout", "0s", "--config", arg(&foreign)], &nowhere);

@@ -45,8 +45,9 @@ pub(crate) fn respond(outcome: Result<Body, Refusal>) -> Bytes {
 
 impl CustomerDb {
     pub(crate) fn apply_command(&mut self, now: Timestamp, command: &[u8]) -> Bytes {
-        let now = self.clock.advance(now);
-        if self.system.apply(now, command, || self.accounts.highest_id()) {
+        let is_control = self.system.apply(now, command, || self.accounts.highest_id());
+        let now = self.clock.advance(self.system.uptime(now));
+        if is_control {
             return respond(Ok(Body::Done(Done {})));
         }
         let Parsed { session, once, change } = match parse(command) {

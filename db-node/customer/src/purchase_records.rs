@@ -129,7 +129,7 @@ fn bought_to_wire(line: &BoughtLine) -> PurchaseLine {
 #[derive(Clone, Debug)]
 pub(crate) struct Purchases {
     pub(crate) rows: Table<PurchaseKey, PurchaseRow>,
-    /// The dates of those whose date is not their log time, since clocks had been stepped.
+    /// The dates of those whose date is not their recorded time, after a clock step or an outage.
     pub(crate) dates: Table<PurchaseKey, u64>,
     /// The completed ones: buyer and number.
     history: OrdMap<(u64, u64), PurchaseKey>,

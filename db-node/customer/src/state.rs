@@ -116,11 +116,11 @@ impl StateMachine for CustomerDb {
     }
 
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
-        self.answer(local_now, query)
+        self.answer(self.system.uptime(local_now), query)
     }
 
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes> {
-        self.sweep_due(local_now)
+        self.sweep_due(self.system.uptime(local_now))
     }
 
     fn take_changes(&mut self) -> Changes {

@@ -31,7 +31,7 @@ impl CustomerDb {
         let over = self.sessions.any_expired(now)
             || self.answers.any_older(now, ms(ANSWER_KEPT))
             || self.purchases.any_over(now)
-            || self.system.any_expired(now);
+            || self.system.is_sweep_due(now);
         let lag_ms = now.0.saturating_sub(self.clock.now().0);
         let must_move_on = !self.purchases.unfinished.rows.is_empty() && lag_ms >= ms(TIME_LAG_PROPOSED);
         (over || must_move_on).then(|| {

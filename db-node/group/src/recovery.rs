@@ -7,9 +7,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use agora_machine::{StateMachine, Timestamp};
-use agora_storage::{Directory, StateStore, StorageError};
+use agora_storage::{Directory, LogBatch, StateStore, StorageError};
 
 use crate::broadcast::RestoreError;
+use crate::rules::{self, Rules};
 use crate::{FrozenState, MachineKind, Replica, ReplicaError, Unapplied, id_floor};
 
 /// Why no group can begin from these data.
@@ -38,6 +39,7 @@ pub enum RecoveryError {
 /// The initial state of a new group, with its id floor raised.
 pub struct Seed {
     state: Arc<dyn FrozenState>,
+    rules: Rules,
     /// Where log time continues.
     pub(crate) time: Timestamp,
     /// The slot or log index that the state stands for. Never 0, or a later member would replay the log onto an empty state.
@@ -49,7 +51,7 @@ impl Seed {
     pub fn new<M: StateMachine>(mut state: M) -> Seed {
         let time = state.log_time();
         state.apply(time, &id_floor::command(state.system()));
-        Seed { state: Arc::new(state), time, index: 1 }
+        Seed { state: Arc::new(state), rules: MachineKind::of::<M>().rules, time, index: 1 }
     }
 
     /// From a replica that has applied all of a survivor's log.
@@ -57,10 +59,11 @@ impl Seed {
         let system = replica.clock().system();
         let time = system.as_ref().map_or(time, |system| system.time.max(time));
         replica.apply(&[(time, id_floor::command(system))], replica.position().unwrap_or_default())?;
-        Ok(Seed { state: replica.snapshot().1, time, index: index.max(1) })
+        Ok(Seed { state: replica.snapshot().1, rules: replica.kind().rules, time, index: index.max(1) })
     }
 
     pub(crate) fn install(&self, directory: &Directory, position: &[u8]) -> Result<(), StorageError> {
+        directory.log().write(LogBatch { meta: vec![rules::kept(self.rules)], ..LogBatch::default() })?;
         let mut staged = directory.state().stage()?;
         self.state.records().try_for_each(|record| staged.put(&record.key, &record.value))?;
         staged.install(position)

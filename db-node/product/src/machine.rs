@@ -68,7 +68,7 @@ impl StateMachine for ProductDb {
                 query::Body::GetSellerRating(get) => encode(self.seller_rating(get.seller_id)),
                 query::Body::GetTotals(_) => encode(Body::Totals(self.books().to_proto())),
                 query::Body::ListSold(list) => {
-                    self.list_sold(local_now, list.limit).map_or_else(refused, encode)
+                    self.list_sold(self.system.uptime(local_now), list.limit).map_or_else(refused, encode)
                 }
             })
         };
@@ -80,7 +80,7 @@ impl StateMachine for ProductDb {
     }
 
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes> {
-        self.sweep_if_due(local_now)
+        self.sweep_if_due(self.system.uptime(local_now))
     }
 
     fn take_changes(&mut self) -> Changes {
@@ -115,6 +115,7 @@ impl ProductDb {
         if self.system.apply(now, bytes, highest_number) {
             return encode(Body::Done(Done {}));
         }
+        let now = self.system.uptime(now);
         match command {
             Ok((Some(Identity { key, fingerprint }), request)) => {
                 let header = System::header(bytes, || request.owner());

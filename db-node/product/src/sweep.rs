@@ -29,7 +29,7 @@ impl ProductDb {
         let due = reservation_due
             || !self.removed.is_empty()
             || self.answers.any_older(now, ANSWER_KEPT_MS)
-            || self.system.any_expired(now);
+            || self.system.is_sweep_due(now);
         let sweep = Command { idempotency: None, body: Some(command::Body::Sweep(Sweep {})) };
         due.then(|| sweep.encode_to_vec().into())
     }

@@ -21,7 +21,7 @@ use crate::rest::key::{IdempotencyKey, Scope};
 use crate::rest::query::NoQuery;
 use crate::rest::token::Token;
 
-/// Who wants to log in.
+/// Login credentials.
 #[derive(ToSchema)]
 pub struct Login {
     #[schema(min_length = 1, max_length = 32)]

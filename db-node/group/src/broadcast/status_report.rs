@@ -90,7 +90,9 @@ impl StatusReport {
         let (taken_in, put_out) = (without(&roster, &before), without(&before, &roster));
         let (reason, incarnation) = (self.epoch_reason(status), status.incarnation.0);
         let did = if epoch.coordinator == status.me && reason.is_some() { "began" } else { "joined" };
-        tracing::info!(%epoch, reason, turns, taken_in, put_out, last, incarnation, "{did} an epoch");
+        if epoch.counter > 0 {
+            tracing::info!(%epoch, reason, turns, taken_in, put_out, last, incarnation, "{did} an epoch");
+        }
     }
 
     fn log_changes(&mut self, status: &Status, dropped: u64) {
@@ -103,7 +105,14 @@ impl StatusReport {
             let wants = status.wants_change.map(|reason| self.reason(&reason));
             let (standing, silent) = (status.standing, self.list(&status.silent));
             let outside = status.outside.map(because);
-            tracing::info!(?standing, outside, silent, wants, committed = status.committed.0, "standing");
+            tracing::info!(
+                ?standing,
+                outside,
+                silent,
+                wants,
+                committed = status.committed.0,
+                "member state changed"
+            );
         }
         if dropped > self.dropped {
             tracing::warn!(frames = dropped - self.dropped, "dropped frames for a slow peer");
@@ -135,7 +144,7 @@ impl StatusReport {
             Reason::Slow { member } => format!("{} takes its turns late", self.name(*member)),
             Reason::Unhealthy { member } => format!("{} is not healthy", self.name(*member)),
             Reason::NeverBegan { promised } => format!("epoch {promised} was promised and never began"),
-            Reason::WantsIn => "its coordinator has caught up and rejoins the rotation".into(),
+            Reason::WantsIn => "its coordinator has caught up and rejoins the roster".into(),
         }
     }
 
@@ -214,7 +223,7 @@ fn because(outside: Outside) -> String {
         Outside::Unhealthy(Health::SlowDisk) => "its disk is slow".into(),
         Outside::Unhealthy(Health::SkewedClock) => "its clock is skewed".into(),
         Outside::Unhealthy(Health::Healthy) | Outside::Waits => {
-            "it is up to date and waiting to join the rotation".into()
+            "it is up to date and waiting to join the roster".into()
         }
     }
 }

@@ -33,11 +33,17 @@ const TIME: TableId = TableId(241);
 const SESSIONS: TableId = TableId(242);
 const HORIZON: TableId = TableId(243);
 const USAGE: TableId = TableId(244);
+const SKIPPED: TableId = TableId(245);
 
 /// Starts a control entry. No protobuf message starts with 0, so `check` refuses it from clients.
 const CONTROL: &[u8] = b"\0control";
 /// More ids than the lost part of a history can have given out.
 const ID_GAP: u64 = 1_000_000_000;
+/// The most that a gap between two entries counts for. A longer one is an outage, or a restart with clocks
+/// ahead. This is enough to end logins and reservations, and spares idempotency keys.
+const GAP_MAX_MS: u64 = 15 * 60_000;
+/// An idle group writes a sweep this often, so that its time counts in full.
+const IDLE_SWEEP_MS: u64 = 10 * 60_000;
 /// Expired rows dropped with each new record, so that a busy table shrinks without sweeps.
 const EXPIRED_ALONG: usize = 2;
 
@@ -76,6 +82,8 @@ pub struct System {
     /// That row, or the default while there is none.
     cluster: Arc<ClusterState>,
     time: Table<(), u64>,
+    /// Log time that did not count, in all.
+    skipped_ms: Table<(), u64>,
     sessions: Sessions,
     usage: HourlyUsage,
 }
@@ -86,6 +94,7 @@ impl Default for System {
             cluster_row: Table::new(CLUSTER),
             cluster: Arc::default(),
             time: Table::new(TIME),
+            skipped_ms: Table::new(SKIPPED),
             sessions: Sessions::new(SESSIONS, HORIZON),
             usage: HourlyUsage::new(USAGE),
         }
@@ -93,13 +102,17 @@ impl Default for System {
 }
 
 impl System {
-    /// Sees every entry first. Returns whether it was a control entry, which is then applied.
+    /// Sees every entry first, with its log time. Returns whether it was a control entry, which is then applied.
     ///
     /// # Panics
     /// The entry raises the cluster version beyond this build's. To go on would fork the state.
     pub fn apply(&mut self, now: Timestamp, command: &[u8], highest_id: impl FnOnce() -> u64) -> bool {
         let control = command.strip_prefix(CONTROL).and_then(|bytes| Control::decode(bytes).ok()?.body);
         if self.time.get(&()).map_or(control.is_some(), |time| *time < now.0) {
+            let skipped_ms = now.0 - self.uptime(now).0;
+            if skipped_ms != self.skipped_ms() {
+                self.skipped_ms.insert((), skipped_ms);
+            }
             self.time.insert((), now.0);
         }
         let Some(control) = control else { return false };
@@ -127,9 +140,19 @@ impl System {
         self.cluster.version >= cluster::CLIENT_SESSIONS
     }
 
-    /// The date at this log time, in ms since the Unix epoch.
+    /// Log time without its long gaps. Everything expires by this, and the methods below take it as `now`.
+    pub fn uptime(&self, log_time: Timestamp) -> Timestamp {
+        let latest = self.time.get(&()).map_or(u64::MAX, |last| last.saturating_add(GAP_MAX_MS));
+        Timestamp(log_time.0.min(latest).saturating_sub(self.skipped_ms()))
+    }
+
+    fn skipped_ms(&self) -> u64 {
+        self.skipped_ms.get(&()).copied().unwrap_or(0)
+    }
+
+    /// The date, in ms since the Unix epoch.
     pub fn date_ms(&self, now: Timestamp) -> u64 {
-        now.0.saturating_add_signed(self.cluster.clock_offset_ms)
+        now.0.saturating_add(self.skipped_ms()).saturating_add_signed(self.cluster.clock_offset_ms)
     }
 
     /// A command's header. Unless it names an owner, `user` does.
@@ -189,9 +212,13 @@ impl System {
         Refusal::new(Code::RateLimited, detail)
     }
 
-    /// Whether [`System::sweep`] would drop anything.
-    pub fn any_expired(&self, now: Timestamp) -> bool {
-        self.sessions.first_expired(now).is_some() || self.usage.first_expired(now).is_some()
+    /// Whether [`System::sweep`] would drop anything, or the log has been idle for long.
+    pub fn is_sweep_due(&self, now: Timestamp) -> bool {
+        let idle_ms =
+            self.time.get(&()).map_or(0, |last| now.0.saturating_sub(self.uptime(Timestamp(*last)).0));
+        idle_ms >= IDLE_SWEEP_MS
+            || self.sessions.first_expired(now).is_some()
+            || self.usage.first_expired(now).is_some()
     }
 
     /// Drops expired rows, at most so many of each table.
@@ -221,17 +248,23 @@ impl System {
         self.sessions.rows.take_changes(changes);
         self.sessions.horizon_s.take_changes(changes);
         self.usage.rows.take_changes(changes);
+        self.skipped_ms.take_changes(changes);
     }
 
     /// All records in key order.
     pub fn records(&self) -> impl Iterator<Item = Record> + '_ {
         let sessions = self.sessions.rows.records().chain(self.sessions.horizon_s.records());
-        self.cluster_row.records().chain(self.time.records()).chain(sessions).chain(self.usage.rows.records())
+        self.cluster_row
+            .records()
+            .chain(self.time.records())
+            .chain(sessions)
+            .chain(self.usage.rows.records())
+            .chain(self.skipped_ms.records())
     }
 
     /// Whether a table is one of these.
     pub fn owns(table: TableId) -> bool {
-        (CLUSTER..=USAGE).contains(&table)
+        (CLUSTER..=SKIPPED).contains(&table)
     }
 
     /// Loads a record. [`System::index`] must follow the last one.
@@ -249,6 +282,7 @@ impl System {
             SESSIONS => self.sessions.rows.load(record),
             HORIZON => self.sessions.horizon_s.load(record),
             USAGE => self.usage.rows.load(record),
+            SKIPPED => self.skipped_ms.load(record),
             _ => Err(record.corrupt("not a system table")),
         }
     }

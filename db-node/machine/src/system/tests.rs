@@ -70,7 +70,11 @@ impl Subject {
 
     /// Lets time pass, sweeps, and reloads the tables from their records.
     fn wait(&mut self, hours: u64) {
-        self.now += hours * HOUR;
+        for _ in 0..hours * HOUR / IDLE_SWEEP_MS {
+            self.now += IDLE_SWEEP_MS;
+            assert!(self.system.is_sweep_due(Timestamp(self.now)));
+            self.system.apply(Timestamp(self.now), b"", || 0);
+        }
         self.system.sweep(Timestamp(self.now), usize::MAX);
         self.answers.forget_older(Timestamp(self.now), 24 * HOUR, usize::MAX);
         let stored = std::mem::take(&mut self.system);
@@ -115,6 +119,16 @@ fn only_a_majority_moves_the_date() {
     assert_eq!(subject.report(Report { clock_offset_ms: -9000, ..report(0) }).clock_offset_ms, 0);
     subject.report(Report { clock_offset_ms: -7000, ..report(1) });
     assert_eq!(subject.system.date_ms(Timestamp(START)), START - 7000);
+}
+
+#[test]
+fn a_long_gap_in_the_log_moves_the_date_and_counts_for_fifteen_minutes() {
+    let (mut subject, later) = (Subject::new(), Timestamp(START + 48 * HOUR));
+    subject.system.apply(later, b"", || 0);
+    subject.wait(0);
+    let now = subject.system.uptime(later);
+    assert_eq!((now.0, subject.system.date_ms(now)), (START + HOUR / 4, later.0));
+    assert!(!subject.system.is_sweep_due(now));
 }
 
 #[test]

@@ -14,6 +14,7 @@ mod entry;
 mod error;
 mod files;
 mod format1;
+mod high_water;
 mod layout;
 mod store;
 #[cfg(test)]

@@ -13,6 +13,7 @@ use agora_storage::{Directory, Identity, Log, LogBatch, StorageError};
 
 use super::entry::{Entry, State};
 use super::error::LedgerError;
+use super::high_water::HighWater;
 use super::totals::Totals;
 
 /// How much of the log a scan reads at a time.
@@ -22,7 +23,8 @@ const PAGE_BYTES: usize = 64 << 10;
 type Position = u32;
 
 pub(super) struct Store {
-    directory: Directory,
+    _directory: Directory,
+    high_water: HighWater,
     current: Snapshot,
     /// The id's hash and the latest position of each transaction. Unlike a hash table, a B-tree never pauses to rehash.
     index: BTreeSet<(u32, Position)>,
@@ -51,8 +53,8 @@ impl Store {
         let log = directory.log();
         let last = Position::try_from(log.last().unwrap_or(0))
             .map_err(|_| LedgerError::corrupt(path, "its log is too long"))?;
-        // Big-endian bytes compare like the numbers.
-        if directory.state().position().is_some_and(|closed_at| closed_at[..] > last.to_be_bytes()[..]) {
+        let high_water = HighWater::open(path).map_err(|error| LedgerError::unusable(path, error))?;
+        if high_water.get() > last {
             return Err(LedgerError::corrupt(
                 path,
                 format!("its log has lost the records after position {last}"),
@@ -65,7 +67,13 @@ impl Store {
             superseded: imbl::OrdSet::new(),
             totals: Totals::default(),
         };
-        let mut store = Store { directory, current, index: BTreeSet::new(), hasher: RandomState::new() };
+        let mut store = Store {
+            _directory: directory,
+            high_water,
+            current,
+            index: BTreeSet::new(),
+            hasher: RandomState::new(),
+        };
         for page in store.snapshot().pages() {
             for (position, record) in page? {
                 let entry = store.current.decode(position, &record)?;
@@ -94,15 +102,14 @@ impl Store {
     pub(super) fn sync(&self) -> Result<(), LedgerError> {
         self.current.log.sync().map_err(|error| self.current.failed(error))?;
         self.current.log.vouch();
-        Ok(())
+        self.high_water
+            .set(self.current.last)
+            .map_err(|error| LedgerError::unusable(&self.current.path, error))
     }
 
-    /// Syncs, and stores a high-water mark outside the log, which exposes a zeroed tail or a stale segment.
     pub(super) fn close(self) -> Result<(), LedgerError> {
         self.sync()?;
-        let state = self.directory.state();
-        let committed = state.commit_each(|_| {}, &self.current.last.to_be_bytes());
-        committed.and_then(|()| state.sync()).map_err(|error| self.current.failed(error))
+        self.high_water.sync().map_err(|error| LedgerError::unusable(&self.current.path, error))
     }
 
     pub(super) fn totals(&self) -> Totals {

@@ -65,9 +65,9 @@ fn nothing_is_lost_silently_after_a_crash() {
 }
 
 #[test]
-fn a_zeroed_tail_is_detected_after_a_graceful_shutdown() {
+fn a_zeroed_tail_is_detected_even_after_a_crash() {
     let directory = tempfile::tempdir().unwrap();
-    filled(directory.path(), 200).close().unwrap();
+    let _open = filled(directory.path(), 200);
     let mut image = files(directory.path());
     image.get_mut(Path::new(SEGMENT)).unwrap()[4096..].fill(0);
     assert!(reopen(materialize(&image).path()).unwrap_err().contains("has lost the records after"));
