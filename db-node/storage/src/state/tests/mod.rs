@@ -355,7 +355,7 @@ fn a_state_that_has_shrunk_gives_its_room_back_also_after_a_restart() {
 fn say_format(root: &Path, format: u32) {
     let identity = fs::read_to_string(root.join("identity")).unwrap();
     let (body, _) = identity.split_once("checksum").unwrap();
-    let mut body = body.replace("format = 10", &format!("format = {format}"));
+    let mut body = body.replace("format = 11", &format!("format = {format}"));
     if format == 3 {
         body = body.replace("state = 1\n", "");
     }
@@ -431,7 +431,7 @@ fn a_directory_of_an_earlier_format_becomes_one_of_todays_when_it_is_opened() {
         let mut expected = write(root.path());
         let state = open(root.path());
         assert!(content(&state) == expected);
-        assert!(fs::read_to_string(root.path().join("identity")).unwrap().contains("format = 10"));
+        assert!(fs::read_to_string(root.path().join("identity")).unwrap().contains("format = 11"));
         assert_eq!(generation::all(root.path()).unwrap().len(), 1);
         state.commit([(key(9), None::<&[u8]>)].into_iter(), b"new").unwrap();
         expected.0.remove(&key(9));
@@ -452,7 +452,7 @@ fn a_directory_of_format_6_stays_one_until_its_state_changes() {
     let state = open(root.path());
     assert!(says("format = 6"));
     change_in_sled(&state, 1);
-    assert!(says("format = 10"));
+    assert!(says("format = 11"));
     change_in_bulk(&state, 2);
     state.sync().unwrap();
     let expected = content(&state);
@@ -479,7 +479,7 @@ fn a_base_of_format_8_is_read_as_it_is_and_cut_into_parts_by_the_next_compaction
         let expected = content(&state);
         assert_eq!(says("format = 8"), !is_changed);
         assert!(matches!(state.compact(&mut || true), Ok(Compaction::Done { kept: 0, .. })));
-        assert!(says("format = 10") && state.generation().base.spans().len() == 2);
+        assert!(says("format = 11") && state.generation().base.spans().len() == 2);
         drop(state);
         assert!(content(&open(root.path())) == expected);
     }
