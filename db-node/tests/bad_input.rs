@@ -231,8 +231,14 @@ async fn nonsense_from_a_peer(address: SocketAddr, hello: raft::RaftRequest) {
         (append(leads, id(1000, 1000), id(999, 1001)), "no log has both"),
         // What has that index was committed long ago.
         (append(leads, id(1000, 1), id(1000, 1)), "no log has both"),
-        (Some(Body::Vote(raft::VoteRequest { vote: Some(impossible), last: None })), "out of range"),
-        (Some(Body::Vote(raft::VoteRequest { vote: Some(leads), last: None })), "is not the candidate"),
+        (
+            Some(Body::Vote(raft::VoteRequest { vote: Some(impossible), ..Default::default() })),
+            "out of range",
+        ),
+        (
+            Some(Body::Vote(raft::VoteRequest { vote: Some(leads), ..Default::default() })),
+            "is not the candidate",
+        ),
         (
             Some(Body::Snapshot(raft::SnapshotChunk { vote: Some(impossible), ..Default::default() })),
             "out of range",

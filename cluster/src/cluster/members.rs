@@ -1,6 +1,6 @@
 //! Adding nodes to the product database and taking them away, while the cluster runs.
 //!
-//! Whether a node belongs to the database is decided by the database's group alone (`db-node/group/src/raft/roster.rs`); it is
+//! Whether a node belongs to the database is decided by the database's group alone (`db-node/group/src/raft/membership/roster.rs`); it is
 //! asked over any of its nodes. What the launcher does is to start and stop the process, and to write down in the cluster file
 //! what the group has said. A new node is started with a file that names it, while the cluster's own file does so only once the
 //! group has taken it in as a learner; a node that goes is left out of the file as soon as the group has let it go. So whenever

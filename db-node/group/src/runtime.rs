@@ -24,7 +24,7 @@ pub(crate) use crate::simulation::executor::{JoinHandle, SimulatedRuntime as Ope
 #[cfg(test)]
 pub(crate) use biased_select as select;
 #[cfg(not(test))]
-pub(crate) use openraft::TokioRuntime as OpenraftRuntime;
+pub(crate) use openraft_rt_tokio::TokioRuntime as OpenraftRuntime;
 
 /// tokio's `select!`, without the dice that tokio throws to be fair.
 #[cfg(test)]

@@ -5,16 +5,17 @@ use std::collections::BTreeMap;
 use agora_machine::Timestamp;
 use agora_proto::raft::AppliedPosition;
 use agora_storage::Directory;
+use openraft::EntryPayload;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
-use openraft::{CommittedLeaderId, EntryPayload};
 use prost::Message;
 use tokio::sync::watch;
 
-use super::log_store::{LogStore, READ_BYTES};
-use super::seats::Seats;
+use super::group_name;
+use super::log::store::{LogStore, READ_BYTES};
+use super::membership::address_book::Seats;
 use super::state_machine::StateMachineStore;
-use super::types::{LogId, Member, Membership, NodeId, StoredMembership, Vote};
-use super::{group_name, wire};
+use super::types::{LeaderId, LogId, Member, Membership, NodeId, StoredMembership, Vote};
+use super::wire;
 use crate::recovery::{RecoveryError, Seed, copied};
 use crate::{MachineKind, Unapplied, rules};
 
@@ -46,6 +47,8 @@ pub async fn recover(
         if has_other_rules && has_commands {
             return Err(Unapplied { directory: left.path().display().to_string() }.into());
         }
+        let entries =
+            futures::stream::iter(entries.into_iter().map(|entry| Ok((entry, None))).collect::<Vec<_>>());
         machine.apply(entries).await.map_err(log_failed)?;
     }
     drop(machine);
@@ -76,8 +79,8 @@ async fn bootstrap_in_term(
         members.values().map(|(name, address)| Member { name: name.clone(), address: address.to_string() });
     let nodes: BTreeMap<NodeId, Member> = ids.zip(about).collect();
     let Some(founder) = nodes.keys().next().copied() else { return Ok(()) };
-    let upto = LogId::new(CommittedLeaderId::new(term, founder), seed.index);
-    let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes);
+    let upto = LogId::new(LeaderId { term, node_id: founder }, seed.index);
+    let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes).map_err(log_failed)?;
     let position = AppliedPosition {
         log_id: Some(wire::log_id_to_pb(upto)),
         membership: Some(wire::stored_membership_to_pb(&StoredMembership::new(Some(upto), membership))),

@@ -10,29 +10,29 @@ use agora_proto::raft::raft_peer_server::{RaftPeer, RaftPeerServer};
 use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
 use bytes::Bytes;
-use futures::future::join;
+use futures::future::FutureExt;
 use futures::stream::{Stream, StreamExt};
-use openraft::EntryPayload;
-use openraft::raft::AppendEntriesRequest;
+use openraft::raft::TransferLeaderRequest;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc};
+use tokio::task::unconstrained;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request as Call, Response, Status, Streaming};
 
-use super::claims;
-use super::commands::{BATCH_COMMANDS, DEADLINE};
-use super::complaints::Complaints;
-use super::election::Election;
+use super::election::timer::ElectionTimer;
 use super::group_name;
-use super::log_store::LogStore;
-use super::proposer::{Proposed, Proposer};
-use super::read_index::ReadIndex;
-use super::roster::Roster;
-use super::seat_change;
-use super::snapshot_receiver::SnapshotReceiver;
-use super::types::{NodeId, TypeConfig};
+use super::log::store::LogStore;
+use super::membership::change;
+use super::membership::roster::Roster;
+use super::requests::commands::{BATCH_COMMANDS, DEADLINE};
+use super::requests::proposer::{Proposed, Proposer};
+use super::requests::read_index::ReadIndex;
+use super::snapshot::receiver::SnapshotReceiver;
+use super::transport::complaints::Complaints;
+use super::types::NodeId;
+use super::validate;
 use super::view::View;
 use super::wire;
 use crate::rules;
@@ -44,15 +44,11 @@ pub type RaftPeerService = RaftPeerServer<PeerService>;
 /// Who has not said by then who it is takes a place, and what it has sent takes memory.
 const GREETS_WITHIN: Duration = Duration::from_secs(5);
 /// Requests of one peer that are handled at a time; while there are more, no further ones are read.
-const UNDER_WAY: usize = 512;
+const IN_FLIGHT: usize = 512;
 /// More than any peer forwards at a time: what enters the log has to fit into a message to each follower.
 const FORWARD_BYTES_MAX: usize = 1 << 20;
 /// Replies that wait to be written to the stream.
 const OUTGOING: usize = 256;
-/// Where entries have fewer, to apply them takes no longer than one more message for openraft.
-const MANY_COMMANDS: usize = 4;
-
-type Append = AppendEntriesRequest<TypeConfig>;
 
 /// Handles the requests of peers. Cheap to clone.
 #[derive(Clone)]
@@ -65,11 +61,12 @@ pub(crate) struct Inner {
     pub(crate) rules: u32,
     pub(crate) view: View,
     pub(crate) log: LogStore,
-    pub(crate) election: Election,
+    pub(crate) election: ElectionTimer,
     pub(crate) roster: Roster,
     pub(crate) proposer: Proposer,
     pub(crate) read_index: ReadIndex,
     pub(crate) snapshots: SnapshotReceiver,
+    pub(crate) history: validate::History,
     pub(crate) stop: CancellationToken,
 }
 
@@ -125,7 +122,7 @@ impl PeerService {
             }
         };
         let _incoming = self.inner.view.links.incoming(from);
-        let under_way = Arc::new(Semaphore::new(UNDER_WAY));
+        let in_flight = Arc::new(Semaphore::new(IN_FLIGHT));
         let complaints = Arc::new(Mutex::new(Complaints::default()));
         loop {
             let request = match requests.next().await {
@@ -136,10 +133,10 @@ impl PeerService {
                     return;
                 }
             };
-            let Ok(permit) = Arc::clone(&under_way).acquire_owned().await else { return };
+            let Ok(permit) = Arc::clone(&in_flight).acquire_owned().await else { return };
             let (inner, replies, stop) = (Arc::clone(&self.inner), replies.clone(), self.inner.stop.clone());
             let complaints = Arc::clone(&complaints);
-            runtime::spawn(async move {
+            let mut respond = Box::pin(async move {
                 let id = request.id;
                 let handled = runtime::select! {
                     () = stop.cancelled() => return,
@@ -155,6 +152,11 @@ impl PeerService {
                 let _ = replies.send(Ok(reply(id, body))).await;
                 drop(permit);
             });
+            // The first poll queues the request with openraft, which keeps pipelined appends in order. In the rare case that it has to
+            // wait before that, the next append is answered with a conflict and resent.
+            if unconstrained(&mut respond).now_or_never().is_none() {
+                runtime::spawn(respond);
+            }
         }
     }
 
@@ -213,34 +215,38 @@ impl Inner {
             Request::Append(request) => self.append(from, request).await.map(Reply::Append),
             Request::Vote(request) => {
                 let request = wire::vote_request(request).map_err(|malformed| malformed.0)?;
-                claims::stands(from, &request)?;
+                validate::campaigns(from, &request)?;
                 let reply = self.view.raft.vote(request).await.map_err(|error| error.to_string())?;
                 Ok(Reply::Vote(wire::vote_reply_to_pb(&reply)))
             }
             Request::Snapshot(chunk) => {
                 let vote = wire::peers_vote(chunk.vote).map_err(|malformed| malformed.0)?;
-                claims::leads(from, vote)?;
+                validate::leads(from, vote)?;
+                let last = chunk.last.as_ref().and_then(|meta| meta.log_id).map(wire::log_id);
+                self.history.check(vote, last.as_slice(), &self.log).await?;
                 self.snapshots.receive(&self.view, vote, chunk).await.map(Reply::Snapshot)
             }
             Request::Forward(forward) => self.forwarded(forward).await.map(Reply::Forward),
             Request::ReadIndex(request) => {
-                let index = self.read_index.answer(from, request).await;
+                let index = self.read_index.answer(request).await;
                 Ok(Reply::ReadIndex(pb::ReadIndexReply { index }))
             }
             Request::ConfirmLeader(request) => {
                 let vote = wire::peers_vote(request.vote).map_err(|malformed| malformed.0)?;
-                let confirmed = self.read_index.knows_none_above(vote);
+                let confirmed = self.read_index.confirms(vote);
                 Ok(Reply::ConfirmLeader(pb::ConfirmLeaderReply { confirmed }))
             }
-            Request::PreVote(request) => Ok(Reply::PreVote(self.election.answer(request))),
-            Request::Release(request) => Ok(Reply::Release(self.election.release(request).await)),
-            Request::TakeOver(request) => {
-                self.election.take_over(request).await;
-                Ok(Reply::TakeOver(pb::Blank {}))
+            Request::PreVote(request) => {
+                let request = wire::vote_request(request).map_err(|malformed| malformed.0)?;
+                validate::campaigns(from, &request)?;
+                self.election.pre_vote(request).await.map(Reply::PreVote).map_err(|error| error.to_string())
+            }
+            Request::TransferLeader(request) => {
+                self.transfer_leader(from, request).await.map(Reply::TransferLeader)
             }
             Request::ChangeSeat(request) => {
-                let changed = self.roster.lead_for_peer(&seat_change::from_request(request)?).await;
-                Ok(Reply::ChangeSeat(seat_change::reply(changed)))
+                let changed = self.roster.lead_for_peer(&change::from_request(request)?).await;
+                Ok(Reply::ChangeSeat(change::reply(changed)))
             }
             Request::Probe(_) => {
                 let founded = self.view.raft.is_initialized().await.map_err(|error| error.to_string())?;
@@ -253,37 +259,37 @@ impl Inner {
     async fn append(&self, from: NodeId, request: pb::AppendEntries) -> Result<pb::AppendReply, String> {
         let mut request = wire::append(request).map_err(|malformed| malformed.0)?;
         let committed = request.leader_commit;
-        claims::leads(from, request.vote)?;
-        let known = claims::known_to(request.vote, &self.log, self.view.metrics().last_applied);
-        claims::append(&mut request, known)?;
+        validate::leads(from, request.vote)?;
+        let known = validate::known_to(request.vote, &self.log, self.view.metrics().local_committed);
+        validate::append(&mut request, known)?;
         let listening = self.view.listen(request.vote);
         if let (Some(_), Some(committed)) = (&listening, committed) {
             self.view.note_committed(committed.index);
         }
-        claims::commit(&mut request, &self.log).await?;
-        let raft = &self.view.raft;
-        // Both are with openraft before it does either, and its answer to the second says all.
-        let reply = match self.news_in(&request) {
-            Some(news) => join(raft.append_entries(news), raft.append_entries(request)).await.1,
-            None => raft.append_entries(request).await,
-        };
-        let reply = reply.map_err(|error| error.to_string())?;
-        wire::append_reply_to_pb(reply).ok_or_else(|| "only some of the entries were accepted".into())
+        // openraft acknowledges heartbeats without the disk, so CheckQuorum would count a follower that can commit nothing.
+        if request.entries.is_empty() && self.log.health().is_stalled() {
+            return Err("this node's disk is stalled".into());
+        }
+        validate::commit(&mut request, &self.log).await?;
+        let (vote, committed) = (request.vote, request.leader_commit);
+        let ids: Vec<_> =
+            request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id)).collect();
+        self.history.check(vote, &ids, &self.log).await?;
+        let reply = self.view.raft.append_entries(request).await.map_err(|error| error.to_string())?;
+        self.history.record(vote, reply.as_ref().ok().copied().flatten(), committed);
+        Ok(wire::append_reply_to_pb(reply))
     }
 
-    /// What an append with many commands says is committed, as a heartbeat that the leader might have sent just before it.
-    ///
-    /// openraft applies that only when the new entries are on disk: the processor would wait for the disk, and then the answer
-    /// for the processor. Told of it first, it does both at the same time.
-    fn news_in(&self, request: &Append) -> Option<Append> {
-        let commands = request.entries.iter().map(|entry| match &entry.payload {
-            EntryPayload::Normal(batch) => batch.commands.len(),
-            EntryPayload::Blank | EntryPayload::Membership(_) => 0,
-        });
-        let (vote, prev_log_id) = (request.vote, request.prev_log_id);
-        let leader_commit = request.leader_commit.min(prev_log_id);
-        let is_worth_it = commands.sum::<usize>() >= MANY_COMMANDS && leader_commit > self.log.committed();
-        is_worth_it.then(|| Append { vote, prev_log_id, entries: Vec::new(), leader_commit })
+    async fn transfer_leader(&self, from: NodeId, request: pb::TransferLeader) -> Result<pb::Blank, String> {
+        let vote = wire::peers_vote(request.vote).map_err(|malformed| malformed.0)?;
+        let last = wire::peers_log_id(request.last).map_err(|malformed| malformed.0)?;
+        validate::leads(from, vote)?;
+        let handled = self
+            .view
+            .raft
+            .handle_transfer_leader(TransferLeaderRequest::new(vote, request.to.into(), last))
+            .await;
+        handled.map_err(|error| error.to_string())?.map(|()| pb::Blank {}).map_err(|error| error.to_string())
     }
 
     async fn forwarded(&self, forward: pb::Forward) -> Result<pb::ForwardReply, String> {

@@ -3,56 +3,50 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use agora_proto::raft as pb;
 use agora_storage::{Directory, Log, LogBatch, StorageError as DirectoryError};
+use openraft::EntryPayload;
+use openraft::async_runtime::WatchReceiver;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
-use openraft::{Config, EntryPayload, SnapshotPolicy};
 use prost::Message;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::dial::{Dial, MESSAGE_BYTES_MAX, Tcp};
-use super::election::Election;
-use super::link::Links;
-use super::log_store::{LogStore, read_from_disk};
-use super::log_writer::{PURGED, position};
+use super::config;
+use super::election::timer::ElectionTimer;
+use super::election::transfer::transfer_leadership;
+use super::log::store::{LogStore, read_from_disk};
+use super::log::writer::{PURGED, position};
+use super::membership::address_book;
+use super::membership::address_book::Seats;
+use super::membership::bootstrap;
+use super::membership::reconcile;
+use super::membership::roster::Roster;
 use super::network::Network;
-use super::proposer::Proposer;
-use super::read_index::ReadIndex;
-use super::reads::Reads;
-use super::roster::Roster;
-use super::seats::Seats;
+use super::requests::commands;
+use super::requests::proposer::Proposer;
+use super::requests::read_index::ReadIndex;
+use super::requests::reads::Reads;
 use super::service::{Inner, PeerService, RaftPeerService};
-use super::snapshot_receiver::SnapshotReceiver;
-use super::state_machine::{StateMachineStore, applied_index};
-use super::thrift::Thrift;
-use super::types::{NodeId, Raft, StorageError, Vote};
+use super::snapshot::receiver::SnapshotReceiver;
+use super::state_machine::{Raft, StateMachineStore, applied_index};
+use super::status;
+use super::transport::dial::{Dial, MESSAGE_BYTES_MAX, Tcp};
+use super::transport::link::Links;
+use super::types::NodeId;
 use super::upkeep::Upkeep;
 use super::view::View;
-use super::witnesses::Witnesses;
-use super::{commands, founding, leadership, membership, seats, status};
 use crate::handle::{Command, Failure, GroupHandle, GroupStatus, Protocol, Query};
 use crate::machine::MachineKind;
 use crate::place::AnotherPlace;
 use crate::replica::{Replica, ReplicaError};
 use crate::{Unapplied, rules, runtime};
 
-/// How long openraft waits for the answer to an append before it asks again (`network` sends entries only once). openraft calls this its heartbeat's interval; the real
-/// one is shorter (see `leadership`), because on a busy machine answers may well take longer than heartbeats should.
-const APPEND_TIMEOUT: Duration = Duration::from_millis(1000);
-/// How long a vote request has to be answered: the vote is written first, which takes some disks long. openraft would also hold
-/// elections after this time, and have followers refuse votes for as long after the leader's last word; see `election`.
-const VOTE_TIMEOUT: std::ops::Range<Duration> = Duration::from_secs(10)..Duration::from_secs(11);
-/// Entries between two snapshots.
-const SNAPSHOT_ENTRIES: u64 = if cfg!(test) { 1100 } else { 5000 };
-/// Entries that travel in one append, at most; bytes are bounded where the log is read. A follower has one append under way at a time,
-/// and one client makes an entry each millisecond: with fewer, one that is far away or has a slow disk would fall behind for ever.
-const APPEND_ENTRIES: u64 = 2048;
 /// How long a stopping node waits for what is under way.
 const GRACE: Duration = Duration::from_millis(500);
 
@@ -128,7 +122,6 @@ pub struct Running {
 /// What it takes to hand over.
 struct Leaving {
     view: View,
-    election: Election,
     proposer: Proposer,
 }
 
@@ -159,8 +152,8 @@ impl Running {
 
     /// Lets another member lead, if this one does: what is asked of it meanwhile waits a few milliseconds.
     pub async fn hand_over(&self) {
-        let Leaving { view, election, proposer } = &self.leaving;
-        let handed_over = leadership::hand_over(view, election, proposer);
+        let Leaving { view, proposer } = &self.leaving;
+        let handed_over = transfer_leadership(view, proposer);
         if timeout(GRACE, handed_over).await.is_err() {
             tracing::warn!("can't transfer leadership: requests in flight did not finish");
         }
@@ -193,22 +186,22 @@ impl Running {
             let stopping = || Failure::Unavailable("this node is stopping".into());
             let _one_at_a_time = one_at_a_time.lock().await;
             let mut metrics = raft.metrics();
-            let target = metrics.borrow().last_applied;
+            let target = metrics.borrow_watched().last_applied;
             loop {
-                let before = metrics.borrow().snapshot;
+                let before = metrics.borrow_watched().snapshot;
                 if before >= target {
                     break;
                 }
                 raft.trigger().snapshot().await.map_err(|_| stopping())?;
                 // One that was being built already may end before the target, and openraft builds no other meanwhile.
                 let built = metrics
-                    .wait_for(|metrics| metrics.snapshot > before || metrics.running_state.is_err())
+                    .wait_until(|metrics| metrics.snapshot > before || metrics.running_state.is_err())
                     .await;
                 built.map_err(|_| stopping())?.running_state.as_ref().map_err(|_| stopping())?;
             }
-            let upto = metrics.borrow().snapshot.ok_or_else(stopping)?.index;
+            let upto = metrics.borrow_watched().snapshot.ok_or_else(stopping)?.index;
             raft.trigger().purge_log(upto).await.map_err(|_| stopping())?;
-            let purged = metrics.wait_for(|metrics| metrics.purged.is_some_and(|id| id.index >= upto));
+            let purged = metrics.wait_until(|metrics| metrics.purged.is_some_and(|id| id.index >= upto));
             purged.await.map(drop).map_err(|_| stopping())
         }
     }
@@ -226,24 +219,6 @@ async fn shut_down(raft: &Raft, stop: &CancellationToken, tasks: &TaskTracker) {
     }
     tasks.close();
     tasks.wait().await;
-}
-
-fn config(cluster: &str) -> Config {
-    let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    Config {
-        cluster_name: cluster.into(),
-        heartbeat_interval: ms(APPEND_TIMEOUT),
-        election_timeout_min: ms(VOTE_TIMEOUT.start),
-        election_timeout_max: ms(VOTE_TIMEOUT.end),
-        enable_heartbeat: false,
-        enable_elect: false,
-        max_payload_entries: APPEND_ENTRIES,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
-        // `upkeep` purges the log.
-        max_in_snapshot_log_to_keep: u64::MAX,
-        replication_lag_threshold: SNAPSHOT_ENTRIES,
-        ..Config::default()
-    }
 }
 
 /// What a member has on its disk, loaded.
@@ -307,26 +282,9 @@ fn has_unapplied(log: &Log, applied: u64) -> Result<bool, String> {
     Ok(entries.iter().any(|entry| matches!(entry.payload, EntryPayload::Normal(_))))
 }
 
-/// A leader that starts again has to be elected again.
-///
-/// openraft would let it lead on in its old term at once, and confirm reads before anything was committed since the start: up
-/// to what its own state has applied, which may be behind what it had acknowledged. A leader of a new term first commits an
-/// entry of that term, and so all before it.
-async fn resign(mut log: LogStore, me: NodeId) -> Result<(), StorageError> {
-    match log.read_vote().await? {
-        Some(vote) if vote.committed && vote.leader_id().voted_for() == Some(me) => {
-            log.save_vote(&Vote { committed: false, ..vote }).await
-        }
-        _ => Ok(()),
-    }
-}
-
 /// A member that died when a snapshot had just taken the place of its state may have a log that ends before that. openraft purges such a
 /// log, but for one that ends with an entry of a later term, which was never committed: what comes next would leave a gap, at each start.
-pub(super) async fn close_gap(
-    mut log: LogStore,
-    machine: &mut StateMachineStore,
-) -> Result<(), StorageError> {
+pub(super) async fn close_gap(mut log: LogStore, machine: &mut StateMachineStore) -> std::io::Result<()> {
     let (applied, _) = machine.applied_state().await?;
     let last = log.get_log_state().await?.last_log_id;
     match applied.filter(|applied| last.is_some_and(|last| last.index < applied.index)) {
@@ -374,26 +332,22 @@ pub(crate) async fn start_with(
     AnotherPlace::check(&path, machine.seat_of_disk(me), seat)?;
     let rules = replica.kind().rules.own;
     let links = Links::new((&cluster, rules), me, machine.group(), dial);
-    let config = config(&cluster).validate().map_err(|error| log_failed(error.to_string()))?;
-    let own = Arc::new(OnceLock::new());
-    let thrift = Thrift::new(me, links.clone());
+    let config = config::openraft(&cluster).validate().map_err(|error| log_failed(error.to_string()))?;
+    let (followers, removed) = (Arc::default(), Arc::default());
     let network = Network {
         me,
         links: links.clone(),
         log: log.clone(),
-        raft: Arc::clone(&own),
-        thrift: thrift.clone(),
+        followers: Arc::clone(&followers),
+        removed: Arc::clone(&removed),
     };
-    resign(log.clone(), me).await.map_err(|error| log_failed(error.to_string()))?;
     close_gap(log.clone(), &mut machine).await.map_err(|error| log_failed(error.to_string()))?;
     let raft = Raft::new(me, Arc::new(config), network, log.clone(), machine).await;
     let raft = raft.map_err(|error| log_failed(error.to_string()))?;
-    // It is set only here.
-    let _ = own.set(raft.clone());
-    let (view, follow) = View::new(me, raft.clone(), links.clone(), replica.clock().clone());
+    let (view, follow) = View::new(me, raft.clone(), links.clone(), replica.clock().clone(), removed);
     let (proposer, propose) = Proposer::new(view.clone());
-    let (read_index, confirm) = ReadIndex::new(view.clone(), log.clone(), thrift.clone());
-    let election = Election::new(view.clone(), log.clone());
+    let read_index = ReadIndex { view: view.clone(), log: log.clone() };
+    let election = ElectionTimer::new(view.clone(), log.clone());
 
     let closing = CancellationToken::new();
     let (command_queue, commands) = mpsc::channel::<Command>(calls_max.max(1));
@@ -405,18 +359,13 @@ pub(crate) async fn start_with(
         known.keep(seats, &spawner.stop).into_iter().for_each(|link| spawner.spawn(link));
     };
     keep_links(&members.iter().map(|(seat, (_, address))| (*seat, *address)).collect());
-    let roster = Roster::new(view.clone(), election.clone(), proposer.clone(), read_index.clone());
+    let roster = Roster::new(view.clone(), proposer.clone(), read_index.clone());
     background.spawn(follow);
     background.spawn(propose);
-    background.spawn(confirm);
     background.spawn(election.clone().run());
-    background.spawn(leadership::run(view.clone()));
-    background.spawn(leadership::check_quorum(view.clone(), election.clone()));
-    background.spawn(leadership::with_others(view.clone(), log.clone()));
-    background.spawn(leadership::end_with_disk(view.clone(), log.clone()));
-    background.spawn(founding::run(view.clone(), members.clone()));
-    background.spawn(seats::follow(view.clone(), keep_links, members));
-    background.spawn(membership::run(view.clone(), roster.clone()));
+    background.spawn(bootstrap::run(view.clone(), members.clone()));
+    background.spawn(address_book::follow(view.clone(), keep_links, members));
+    background.spawn(reconcile::run(view.clone(), roster.clone()));
     background.spawn(status::run(view.clone(), log.clone(), applied.clone(), path.clone(), publish_status));
     let snapshots = SnapshotReceiver::new(replica.kind(), scratch, log.clone());
     let upkeep = Upkeep {
@@ -424,14 +373,13 @@ pub(crate) async fn start_with(
         log: log.clone(),
         replica: replica.clone(),
         proposer: proposer.clone(),
-        thrift,
+        followers,
         snapshots: snapshots.clone(),
     };
     background.spawn(upkeep.run());
-    let leaving = Leaving { view: view.clone(), election: election.clone(), proposer: proposer.clone() };
+    let leaving = Leaving { view: view.clone(), proposer: proposer.clone() };
     let callers = TaskTracker::new();
-    let witnesses = Witnesses::new(view.clone(), log.clone());
-    let reads = Reads::new(view.clone(), read_index.clone(), witnesses, applied, replica.clone());
+    let reads = Reads::new(view.clone(), read_index.clone(), applied, replica.clone());
     let serve_commands = commands::run(view.clone(), proposer.clone(), commands, closing.clone());
     runtime::spawn(callers.track_future(background.until_stopped(serve_commands)));
     let serve_queries = reads.run(queries, closing.clone());
@@ -448,6 +396,7 @@ pub(crate) async fn start_with(
             proposer,
             read_index,
             snapshots,
+            history: Default::default(),
             stop: background.stop.clone(),
         }),
     };

@@ -6,6 +6,7 @@
 //! No copy of the state is kept for it: each change would have to copy what it shares with that. Who needs a snapshot gets the state
 //! as it is then.
 
+use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,21 +14,24 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use agora_machine::Timestamp;
 use agora_proto::raft as pb;
 use bytes::Bytes;
-use openraft::storage::RaftStateMachine;
-use openraft::{EntryPayload, ErrorSubject, ErrorVerb, OptionalSend, RaftSnapshotBuilder};
+use futures::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use prost::Message;
 use tokio::sync::watch;
 
 use super::group_name;
-use super::log_store::{LogStore, failed};
+use super::log::store::LogStore;
 use super::types::{
-    Entry, LogId, NodeId, Responses, Snapshot, SnapshotData, SnapshotMeta, SnapshotState, StorageError,
-    StoredMembership, TypeConfig,
+    LogId, NodeId, Responses, Snapshot, SnapshotData, SnapshotMeta, SnapshotState, StoredMembership,
+    TypeConfig,
 };
 use super::wire;
 use crate::machine::Nothing;
 use crate::replica::{Replica, ReplicaError};
 use crate::{background, runtime};
+
+pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachineStore>;
 
 /// So many commands are applied on the worker that has them; changes of prices take it less than a millisecond. Queries would wait for
 /// them anyway, and on another thread, to which all their memory has to move, they cost a node a sixth more.
@@ -95,22 +99,11 @@ pub(crate) struct StateMachineStore {
     has_snapshot: Arc<AtomicBool>,
 }
 
-fn apply_failed(error: impl std::fmt::Display) -> StorageError {
-    failed(ErrorSubject::StateMachine, ErrorVerb::Write, error)
-}
-
-fn snapshot_failed(verb: ErrorVerb, error: impl std::fmt::Display) -> StorageError {
-    failed(ErrorSubject::Snapshot(None), verb, error)
-}
-
 /// Runs what blocks on a thread for it.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ReplicaError> + Send + 'static,
-) -> Result<T, String> {
-    match runtime::blocking(work).await {
-        Ok(outcome) => outcome.map_err(|error| error.to_string()),
-        Err(error) => Err(error.to_string()),
-    }
+) -> io::Result<T> {
+    runtime::blocking(work).await.map_err(io::Error::other)?.map_err(io::Error::other)
 }
 
 impl StateMachineStore {
@@ -129,8 +122,6 @@ impl StateMachineStore {
                 "its entries up to {purged} were purged, but the state was applied up to {upto} only; the disk has lost data"
             ));
         }
-        // It was read from disk.
-        log.covered(upto);
         let (group, has_snapshot) = (Arc::default(), Arc::default());
         let store = StateMachineStore { replica, log, progress, applied, group, has_snapshot };
         store.publish();
@@ -150,18 +141,14 @@ impl StateMachineStore {
 
     /// Of a snapshot of the state as it is.
     fn meta(&self) -> SnapshotMeta {
-        SnapshotMeta {
-            last_log_id: self.progress.applied,
-            last_membership: self.progress.membership.clone(),
-            snapshot_id: self.progress.applied.map_or_else(|| "empty".into(), |id| id.to_string()),
-        }
+        SnapshotMeta { last_log_id: self.progress.applied, last_membership: self.progress.membership.clone() }
     }
 
-    /// Applies entries as one batch.
-    async fn apply_together(&mut self, entries: Vec<Entry>) -> Result<Vec<Responses>, StorageError> {
+    /// Applies entries as one batch, and responds once readers can see it.
+    async fn apply_together(&mut self, entries: Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
         let mut commands: Vec<(Timestamp, Bytes)> = Vec::new();
         let mut counts = Vec::new();
-        for entry in entries {
+        for (entry, responder) in entries {
             let before = commands.len();
             self.progress.applied = Some(entry.log_id);
             match entry.payload {
@@ -182,20 +169,28 @@ impl StateMachineStore {
                     self.progress.membership = StoredMembership::new(Some(entry.log_id), membership);
                 }
             }
-            counts.push(commands.len() - before);
+            counts.push((commands.len() - before, responder));
         }
         let (replica, position) = (self.replica.clone(), self.progress.encode());
         let bytes: usize = commands.iter().map(|(_, command)| command.len()).sum();
         let responses = if commands.len() <= AT_ONCE && bytes <= AT_ONCE_BYTES && replica.is_free() {
             // As on a thread for it, nothing of the replica is used again after a panic.
             let applied = catch_unwind(AssertUnwindSafe(|| replica.apply(&commands, position)));
-            applied.map_err(|_| apply_failed("the state machine has panicked"))?.map_err(apply_failed)?
+            applied
+                .map_err(|_| io::Error::other("the state machine has panicked"))?
+                .map_err(io::Error::other)?
         } else {
-            blocking(move || replica.apply(&commands, position)).await.map_err(apply_failed)?
+            blocking(move || replica.apply(&commands, position)).await?
         };
         let mut responses = responses.into_iter();
         self.publish();
-        Ok(counts.into_iter().map(|count| Responses(responses.by_ref().take(count).collect())).collect())
+        for (count, responder) in counts {
+            let own = Responses(responses.by_ref().take(count).collect());
+            if let Some(responder) = responder {
+                responder.send(own);
+            }
+        }
+        Ok(())
     }
 
     fn publish(&self) {
@@ -205,68 +200,42 @@ impl StateMachineStore {
     }
 }
 
-impl Drop for StateMachineStore {
-    fn drop(&mut self) {
-        // openraft lets go of a state machine that has failed.
-        self.log.not_installed();
-    }
-}
-
 impl RaftStateMachine<TypeConfig> for StateMachineStore {
+    type SnapshotData = SnapshotData;
     type SnapshotBuilder = SnapshotBuilder;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.progress.applied, self.progress.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Responses>, StorageError>
+    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let (mut entries, mut responses) = (entries.into_iter().collect::<Vec<_>>(), Vec::new());
+        let mut entries: Vec<_> = entries.try_collect().await?;
         let awaited = self.replica.awaited();
-        if let Some(at) = entries.iter().position(|entry| Some(entry.log_id.index) == awaited) {
-            responses = self.apply_together(entries.drain(..=at).collect()).await?;
+        if let Some(at) = entries.iter().position(|(entry, _)| Some(entry.log_id.index) == awaited) {
+            self.apply_together(entries.drain(..=at).collect()).await?;
         }
         if !entries.is_empty() {
-            responses.extend(self.apply_together(entries).await?);
+            self.apply_together(entries).await?;
         }
-        Ok(responses)
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         self.log.snapshotted();
         SnapshotBuilder {
             replica: self.replica.clone(),
-            log: self.log.clone(),
             meta: self.meta(),
             has_snapshot: Arc::clone(&self.has_snapshot),
         }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotData>, StorageError> {
-        // Snapshots arrive through the peer service, which collects them in a file; see `snapshot_receiver`.
-        let state = SnapshotState::Own(Arc::new(Nothing));
-        Ok(Box::new(SnapshotData { position: Vec::new(), state }))
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta,
-        snapshot: Box<SnapshotData>,
-    ) -> Result<(), StorageError> {
-        let write_failed = |error: String| snapshot_failed(ErrorVerb::Write, error);
-        let progress = Progress::of(meta, &snapshot.position).map_err(write_failed)?;
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> io::Result<()> {
+        let progress = Progress::of(meta, &snapshot.position).map_err(io::Error::other)?;
         let replica = self.replica.clone();
-        let installed = blocking(move || background::run(|| install(&replica, *snapshot))).await;
-        match installed {
-            Ok(()) => self.log.covered(progress.applied.map_or(0, |id| id.index)),
-            Err(why) => {
-                self.log.not_installed();
-                return Err(write_failed(why));
-            }
-        }
+        blocking(move || background::run(|| install(&replica, snapshot))).await?;
         self.progress = progress;
         self.has_snapshot.store(true, Ordering::Relaxed);
         self.publish();
@@ -274,15 +243,14 @@ impl RaftStateMachine<TypeConfig> for StateMachineStore {
     }
 
     /// The state as it is, which may be newer than what openraft knows to be a snapshot. It allows for that.
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, StorageError> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         if !self.has_snapshot.load(Ordering::Relaxed) {
             return Ok(None);
         }
         let replica = self.replica.clone();
-        let copied = blocking(move || Ok(replica.snapshot())).await;
-        let (_, machine) = copied.map_err(|error| snapshot_failed(ErrorVerb::Read, error))?;
+        let (_, machine) = blocking(move || Ok(replica.snapshot())).await?;
         let data = SnapshotData { position: self.progress.encode(), state: SnapshotState::Own(machine) };
-        Ok(Some(Snapshot { meta: self.meta(), snapshot: Box::new(data) }))
+        Ok(Some(Snapshot { meta: self.meta(), snapshot: data }))
     }
 }
 
@@ -302,21 +270,21 @@ fn install(replica: &Replica, SnapshotData { position, state }: SnapshotData) ->
 /// Sees to it that the state can be had without the log up to here.
 pub(crate) struct SnapshotBuilder {
     replica: Replica,
-    log: LogStore,
     meta: SnapshotMeta,
     has_snapshot: Arc<AtomicBool>,
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
+    type SnapshotData = SnapshotData;
+
     /// It has no records: openraft wants to know of it, and asks for the current one when it sends one.
-    async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let replica = self.replica.clone();
         // The log below the snapshot may be purged once it is there: then the store must not need it any more.
-        blocking(move || replica.sync()).await.map_err(|error| snapshot_failed(ErrorVerb::Write, error))?;
-        self.log.covered(self.meta.last_log_id.map_or(0, |id| id.index));
+        blocking(move || replica.sync()).await?;
         self.has_snapshot.store(true, Ordering::Relaxed);
         let state = SnapshotState::Own(Arc::new(Nothing));
         let data = SnapshotData { position: Vec::new(), state };
-        Ok(Snapshot { meta: self.meta.clone(), snapshot: Box::new(data) })
+        Ok(Snapshot { meta: self.meta.clone(), snapshot: data })
     }
 }

@@ -3,22 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use openraft::ServerState;
+use openraft::{Instant, ServerState};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use super::config::{ELECTION_TIMEOUT, LEADER_LEASE};
 use super::group_name;
-use super::log_store::LogStore;
-use super::types::{Member, Membership, NodeId};
-use super::view::{Metrics, SILENCE, View};
+use super::log::store::LogStore;
+use super::types::{Member, Membership, Metrics, NodeId};
+use super::view::View;
 use crate::handle::{GroupStatus, Protocol, RaftMember};
 use crate::runtime;
 
 /// How long positions may be out of date.
 const INTERVAL: Duration = Duration::from_millis(100);
-
-/// After this time without an answer from a majority a leader does not count on it.
-const UNANSWERED_MAX: Duration = Duration::from_secs(2);
 
 /// How many log entries behind the group a node may be that serves: a second's work if they are little, several if they are full.
 const LAG_MAX: u64 = 1_000;
@@ -35,13 +33,11 @@ pub(crate) fn current(
     let metrics = view.metrics();
     let (mut protocol, mut not_ready_because) =
         (protocol(view, &metrics), why_not_ready(view, &metrics, directory));
-    // openraft says so only when the vote for somebody else is on disk, and a disk may stand still.
-    if metrics.state == ServerState::Leader
-        && log.vote() > Some(metrics.vote)
+    if let Some(why) = why_not_leading(view, log, &metrics)
         && let Protocol::Raft { leader, role, .. } = &mut protocol
     {
         (*leader, *role) = (None, "follower");
-        not_ready_because = Some("this node is stepping down, and its new vote is not on disk yet".into());
+        not_ready_because = Some(why.into());
     }
     GroupStatus {
         not_ready_because,
@@ -73,22 +69,29 @@ fn why_not_ready(view: &View, metrics: &Metrics, directory: &str) -> Option<Stri
         Some(leader) if leader != view.me && !view.links.is_up(leader) => {
             Some("the leader can't be reached".into())
         }
-        Some(leader) if leader == view.me && unanswered(metrics) => {
-            Some("no majority follows this leader".into())
-        }
         Some(leader) if leader == view.me => why_not_in_its_seat(view, metrics),
         Some(_) => why_not_in_its_seat(view, metrics).or_else(|| why_behind(view, metrics)),
     }
 }
 
-fn unanswered(metrics: &Metrics) -> bool {
-    metrics.millis_since_quorum_ack.is_some_and(|ms| Duration::from_millis(ms) > UNANSWERED_MAX)
+/// Why a node takes no writes although openraft's metrics call it the leader. Clients must not be routed to it.
+fn why_not_leading(view: &View, log: &LogStore, metrics: &Metrics) -> Option<&'static str> {
+    if metrics.state != ServerState::Leader {
+        return None;
+    }
+    if log.vote().is_some_and(|vote| vote.leader_id > metrics.vote.leader_id) {
+        return Some("this node is stepping down, and its new vote is not on disk yet");
+    }
+    let needs_others = metrics.membership_config.voter_ids().any(|voter| voter != view.me);
+    let unacknowledged =
+        metrics.last_quorum_acked.map_or_else(|| view.since_leader_change(), |at| at.elapsed());
+    (needs_others && unacknowledged >= LEADER_LEASE).then_some("no majority follows this leader")
 }
 
 /// Until a new node has its seat for certain, another disk that gets lost may be one too many.
 fn why_not_in_its_seat(view: &View, metrics: &Metrics) -> Option<String> {
     let (me, membership) = (view.me, &metrics.membership_config);
-    if membership.membership().get_node(&me).is_none() && view.silence() >= SILENCE {
+    if membership.membership().get_node(&me).is_none() && view.silence() >= ELECTION_TIMEOUT {
         return Some("the group does not know this node: it was removed, or has to be added first".into());
     }
     if membership.voter_ids().all(|voter| voter != me) {
@@ -130,7 +133,7 @@ fn protocol(view: &View, metrics: &Metrics) -> Protocol {
             ServerState::Shutdown => "shutdown",
         },
         voters: seats(&mut membership.voter_ids()),
-        learners: seats(&mut membership.learner_ids()),
+        learners: seats(&mut membership.non_write_voter_ids()),
         members: members(membership),
         members_since,
         group: group_name::known(view.links.group()),
@@ -179,7 +182,7 @@ pub(crate) async fn run(
             () = sleep(INTERVAL) => {},
         }
     }
-    if let Err(openraft::error::Fatal::StorageError(error)) = &view.metrics().running_state {
+    if let Err(openraft::errors::Fatal::StorageError(error)) = &view.metrics().running_state {
         tracing::error!(%error, "fatal error: this node is stopping");
     }
     let mut last = current(&view, &log, &applied, &directory);

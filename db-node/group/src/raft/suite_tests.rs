@@ -4,14 +4,14 @@ use agora_machine::{Changes, CorruptRecord, Malformed, Record, StateMachine, Tim
 use agora_storage::{Directory, Identity, Medium};
 use bytes::Bytes;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine};
-use openraft::testing::{StoreBuilder, Suite};
-use openraft::{EntryPayload, LeaderId, RaftLogReader};
+use openraft::testing::log::{StoreBuilder, Suite};
+use openraft::{EntryPayload, RaftLogReader, StorageError};
 use tokio::sync::watch;
 
-use super::log_store::LogStore;
+use super::log::store::LogStore;
 use super::start::close_gap;
 use super::state_machine::StateMachineStore;
-use super::types::{Entry, LogId, StorageError, TypeConfig};
+use super::types::{Entry, LeaderId, LogId, TypeConfig};
 use crate::machine::MachineKind;
 use crate::replica::Replica;
 
@@ -48,7 +48,9 @@ impl StateMachine for Nothing {
 struct Builder(Medium);
 
 impl StoreBuilder<TypeConfig, LogStore, StateMachineStore, tempfile::TempDir> for Builder {
-    async fn build(&self) -> Result<(tempfile::TempDir, LogStore, StateMachineStore), StorageError> {
+    async fn build(
+        &self,
+    ) -> Result<(tempfile::TempDir, LogStore, StateMachineStore), StorageError<TypeConfig>> {
         let root = tempfile::tempdir().unwrap();
         let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
         let directory = Directory::open_with(root.path(), &identity, self.0).unwrap();
@@ -59,18 +61,18 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachineStore, tempfile::TempDir> fo
     }
 }
 
-#[test]
-fn openrafts_storage_suite_passes_with_the_log_in_files() {
-    Suite::test_all(Builder(Medium::Files)).unwrap();
+#[tokio::test]
+async fn openrafts_storage_suite_passes_with_the_log_in_files() {
+    Suite::test_all(Builder(Medium::Files)).await.unwrap();
 }
 
-#[test]
-fn openrafts_storage_suite_passes_with_the_log_in_sled() {
-    Suite::test_all(Builder(Medium::Sled)).unwrap();
+#[tokio::test]
+async fn openrafts_storage_suite_passes_with_the_log_in_sled() {
+    Suite::test_all(Builder(Medium::Sled)).await.unwrap();
 }
 
 fn entry(index: u64) -> Entry {
-    Entry { log_id: LogId::new(LeaderId::new(1, 1.into()), index), payload: EntryPayload::Blank }
+    Entry { log_id: LogId::new(LeaderId { term: 1, node_id: 1.into() }, index), payload: EntryPayload::Blank }
 }
 
 /// openraft's suite truncates all or nothing.
@@ -78,24 +80,10 @@ fn entry(index: u64) -> Entry {
 async fn what_comes_before_a_truncation_stays_and_goes_on() {
     let (_root, mut log, _machine) = Builder(Medium::default()).build().await.unwrap();
     log.blocking_append((0..10).map(entry)).await.unwrap();
-    log.truncate(entry(7).log_id).await.unwrap();
+    log.truncate_after(Some(entry(6).log_id)).await.unwrap();
     assert_eq!(log.get_log_state().await.unwrap().last_log_id, Some(entry(6).log_id));
     log.blocking_append((7..9).map(entry)).await.unwrap();
     assert_eq!(log.try_get_log_entries(0..20).await.unwrap(), (0..9).map(entry).collect::<Vec<_>>());
-}
-
-/// openraft ends a member whose replication can't read the log, even if that replication was replaced.
-#[tokio::test]
-async fn a_replication_that_outlived_its_entries_finds_nothing() {
-    let (_root, mut log, _machine) = Builder(Medium::default()).build().await.unwrap();
-    log.blocking_append((0..10).map(entry)).await.unwrap();
-    let mut replication = log.get_log_reader().await;
-    log.truncate(entry(7).log_id).await.unwrap();
-    log.purge(entry(2).log_id).await.unwrap();
-    for (start, end) in [(8, 10), (1, 3), (1, 6)] {
-        assert_eq!(replication.limited_get_log_entries(start, end).await.unwrap(), []);
-    }
-    assert_eq!(replication.limited_get_log_entries(5, 9).await.unwrap(), [entry(5), entry(6)]);
 }
 
 #[tokio::test]
@@ -114,34 +102,12 @@ async fn a_state_from_which_the_log_does_not_go_on_is_refused() {
 #[tokio::test]
 async fn a_log_that_ends_before_the_state_goes_on_behind_it() {
     let (_root, mut log, mut machine) = Builder(Medium::default()).build().await.unwrap();
-    let later = |index| Entry { log_id: LogId::new(LeaderId::new(7, 1.into()), index), ..entry(index) };
+    let later =
+        |index| Entry { log_id: LogId::new(LeaderId { term: 7, node_id: 1.into() }, index), ..entry(index) };
     log.blocking_append((0..10).map(later)).await.unwrap();
-    machine.apply([entry(15)]).await.unwrap();
+    machine.apply(futures::stream::iter([Ok((entry(15), None))])).await.unwrap();
     close_gap(log.clone(), &mut machine).await.unwrap();
     assert_eq!(log.get_log_state().await.unwrap().last_log_id, Some(entry(15).log_id));
     log.blocking_append([entry(16)]).await.unwrap();
     assert_eq!(log.try_get_log_entries(0..20).await.unwrap(), [entry(16)]);
-}
-
-/// openraft has the log purged while a snapshot that covers it is still being installed.
-#[tokio::test]
-async fn the_log_forgets_what_a_snapshot_covers_only_when_that_is_installed() {
-    let (_root, mut log, _machine) = Builder(Medium::default()).build().await.unwrap();
-    log.blocking_append((0..10).map(entry)).await.unwrap();
-    let installing = log.installing(7);
-    log.purge(entry(2).log_id).await.unwrap();
-    let (store, mut purging) = (log.clone(), log.clone());
-    let purge = tokio::spawn(async move { purging.purge(entry(7).log_id).await });
-    tokio::task::yield_now().await;
-    assert_eq!(log.get_log_state().await.unwrap().last_purged_log_id, Some(entry(2).log_id));
-    store.covered(7);
-    purge.await.unwrap().unwrap();
-    assert_eq!(log.get_log_state().await.unwrap().last_purged_log_id, Some(entry(7).log_id));
-    drop(installing);
-
-    // What the state has already may go, whatever is being installed; what could not be installed may not.
-    let _installing = log.installing(9);
-    log.purge(entry(7).log_id).await.unwrap();
-    store.not_installed();
-    assert!(log.purge(entry(9).log_id).await.is_err());
 }

@@ -8,15 +8,19 @@ use bytes::Bytes;
 
 use crate::machine::{AnyMachine, FrozenState};
 
-pub(crate) type LogId = openraft::LogId<NodeId>;
-pub(crate) type Vote = openraft::Vote<NodeId>;
-pub(crate) type Entry = openraft::Entry<TypeConfig>;
+pub(crate) type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, NodeId>;
+pub(crate) type LogId = openraft::LogId<LeaderId>;
+pub(crate) type Vote = openraft::Vote<LeaderId>;
+pub(crate) type Entry = openraft::Entry<LeaderId, openraft::EntryPayload<Batch, Membership>>;
 pub(crate) type Membership = openraft::Membership<NodeId, Member>;
-pub(crate) type StoredMembership = openraft::StoredMembership<NodeId, Member>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<NodeId, Member>;
-pub(crate) type Snapshot = openraft::Snapshot<TypeConfig>;
-pub(crate) type StorageError = openraft::StorageError<NodeId>;
-pub(crate) type Raft = openraft::Raft<TypeConfig>;
+pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
+pub(crate) type Snapshot = openraft::Snapshot<LeaderId, Membership, SnapshotData>;
+pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
+pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
+pub(crate) type AppendResult = openraft::raft::AppendResult<TypeConfig>;
+pub(crate) type VoteRequest = openraft::raft::VoteRequest<TypeConfig>;
+pub(crate) type VoteResponse = openraft::raft::VoteResponse<TypeConfig>;
 
 openraft::declare_raft_types!(
     /// openraft as this group uses it.
@@ -25,8 +29,6 @@ openraft::declare_raft_types!(
         R = Responses,
         NodeId = NodeId,
         Node = Member,
-        Entry = openraft::Entry<TypeConfig>,
-        SnapshotData = SnapshotData,
         AsyncRuntime = crate::runtime::OpenraftRuntime,
 );
 
@@ -51,6 +53,12 @@ pub struct Batch {
 impl fmt::Debug for Batch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} commands at {} ms", self.commands.len(), self.time_ms)
+    }
+}
+
+impl fmt::Display for Batch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, f)
     }
 }
 

@@ -2,17 +2,19 @@
 //! removal of a snapshot that came only in part.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use agora_machine::Timestamp;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::log_store::LogStore;
-use super::proposer::{Proposed, Proposer};
-use super::snapshot_receiver::SnapshotReceiver;
-use super::thrift::Thrift;
-use super::types::NodeId;
-use super::view::{Metrics, View};
+use super::log::store::LogStore;
+use super::network::Followers;
+use super::requests::proposer::{Proposed, Proposer};
+use super::snapshot::receiver::SnapshotReceiver;
+use super::types::{Metrics, NodeId};
+use super::view::View;
 use crate::replica::Replica;
 use crate::runtime;
 
@@ -42,14 +44,14 @@ pub(crate) struct Upkeep {
     pub(crate) log: LogStore,
     pub(crate) replica: Replica,
     pub(crate) proposer: Proposer,
-    pub(crate) thrift: Thrift,
+    pub(crate) followers: Arc<Followers>,
     pub(crate) snapshots: SnapshotReceiver,
 }
 
 impl Upkeep {
     /// Runs until openraft stops.
     pub(crate) async fn run(self) {
-        let Upkeep { view, log, replica, proposer, thrift, snapshots } = self;
+        let Upkeep { view, log, replica, proposer, followers, snapshots } = self;
         let mut ticks = interval(INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut seen = BTreeMap::new();
@@ -64,7 +66,7 @@ impl Upkeep {
             }
             seen.extend(view.links.present().into_keys().map(|peer| (peer, Instant::now())));
             // Who takes no snapshot has no use for what follows one.
-            seen.retain(|peer, at| at.elapsed() < KEEP_FOR && !thrift.refuses_snapshots(*peer));
+            seen.retain(|peer, at| at.elapsed() < KEEP_FOR && !followers.refuses_snapshots(*peer));
             let (sized, snapshots) = (log.clone(), snapshots.clone());
             // Whoever writes the log may be waiting for the disk, and this for them.
             let looked_at_the_disk = runtime::blocking(move || {
@@ -73,10 +75,11 @@ impl Upkeep {
             });
             let Ok(bytes) = looked_at_the_disk.await else { return };
             let dispensable = dispensable(&view.metrics(), &seen, bytes);
-            if let Some(upto) = dispensable.filter(|upto| Some(*upto) > log.purged())
-                && view.raft.trigger().purge_log(upto).await.is_err()
-            {
-                return;
+            if let Some(upto) = dispensable.filter(|upto| Some(*upto) > log.purged()) {
+                if view.raft.trigger().purge_log(upto).await.is_err() {
+                    return;
+                }
+                followers.retained_from.fetch_max(upto + 1, Ordering::Relaxed);
             }
             if !view.leads() {
                 continue;
@@ -110,13 +113,11 @@ fn dispensable(metrics: &Metrics, seen: &BTreeMap<NodeId, Instant>, log_bytes: u
 
 #[cfg(test)]
 mod tests {
-    use openraft::LeaderId;
-
     use super::*;
-    use crate::raft::types::LogId;
+    use crate::raft::types::{LeaderId, LogId};
 
     fn at(index: u64) -> LogId {
-        LogId::new(LeaderId::new(1, NodeId::new(0, 1)), index)
+        LogId::new(LeaderId { term: 1, node_id: NodeId::new(0, 1) }, index)
     }
 
     #[test]

@@ -4,23 +4,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use openraft::metrics::RaftServerMetrics;
-use openraft::{RaftMetrics, ServerState};
+use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver;
+use openraft::type_config::alias::WatchReceiverOf;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::clock;
-use super::link::Links;
-use super::types::{NodeId, Raft, Vote};
+use super::state_machine::Raft;
+use super::transport::clock;
+use super::transport::link::Links;
+use super::types::{Metrics, NodeId, TypeConfig, Vote};
 use crate::log_clock::LogClock;
-
-pub(crate) type Metrics = RaftMetrics<NodeId, super::types::Member>;
-/// Who leads whom: the part of the metrics that seldom changes.
-pub(crate) type Standing = RaftServerMetrics<NodeId, super::types::Member>;
-
-/// After this time without a word from the leader a node helps others to elect a new one. Heartbeats come every 100 ms.
-pub(crate) const SILENCE: Duration = Duration::from_millis(450);
 
 /// Why a node that knows it refuses calls.
 pub(crate) const REMOVED: &str = "this node was removed from the group";
@@ -32,7 +27,7 @@ pub(crate) struct View {
     pub(crate) raft: Raft,
     pub(crate) links: Links,
     clock: LogClock,
-    metrics: watch::Receiver<Metrics>,
+    metrics: WatchReceiverOf<TypeConfig, Metrics>,
     leader: watch::Receiver<Leader>,
     heard: Arc<Mutex<Heard>>,
     leader_changed: Arc<Mutex<Instant>>,
@@ -75,17 +70,18 @@ impl View {
         raft: Raft,
         links: Links,
         clock: LogClock,
+        removed: Arc<AtomicBool>,
     ) -> (View, impl Future<Output = ()> + use<>) {
         let metrics = raft.metrics();
         let (publish, leader) = watch::channel(Leader::default());
-        let mut standing = raft.server_metrics();
+        let mut server = raft.server_metrics();
         let leader_changed = Arc::new(Mutex::new(Instant::now()));
         let changed_at = Arc::clone(&leader_changed);
         let follow = async move {
             loop {
                 let current = {
-                    let standing = standing.borrow_and_update();
-                    Leader { term: standing.vote.leader_id.term, node: standing.current_leader }
+                    let server = server.borrow_and_update();
+                    Leader { term: server.vote.leader_id.term, node: server.current_leader }
                 };
                 publish.send_if_modified(|leader| {
                     let changed = *leader != current;
@@ -95,35 +91,18 @@ impl View {
                     }
                     changed
                 });
-                if standing.changed().await.is_err() {
+                if server.changed().await.is_err() {
                     return;
                 }
             }
         };
         let heard = Arc::new(Mutex::new(Heard { last: Instant::now(), listening: 0 }));
-        let (removed, committed) = Default::default();
+        let committed = Arc::default();
         (View { me, raft, links, clock, metrics, leader, heard, leader_changed, removed, committed }, follow)
     }
 
     pub(crate) fn metrics(&self) -> watch::Ref<'_, Metrics> {
-        self.metrics.borrow()
-    }
-
-    /// Tells of each change of the metrics.
-    pub(crate) fn metrics_changes(&self) -> watch::Receiver<Metrics> {
-        self.metrics.clone()
-    }
-
-    /// Tells when leader, vote or members change, until openraft stops.
-    pub(crate) fn standing_changes(&self) -> watch::Receiver<Standing> {
-        self.raft.server_metrics()
-    }
-
-    /// A peer knows for certain that this node is no member any more.
-    pub(crate) fn note_removal(&self) {
-        if !self.removed.swap(true, Ordering::Relaxed) {
-            tracing::warn!(node = %self.me, "this node was removed from the group, or another node has its member id");
-        }
+        self.metrics.borrow_watched()
     }
 
     /// Whether this node has heard that it is no member any more, and from no leader since.
@@ -142,12 +121,12 @@ impl View {
     }
 
     pub(crate) fn leads(&self) -> bool {
-        self.metrics.borrow().state == ServerState::Leader
+        self.metrics.borrow_watched().state == ServerState::Leader
     }
 
     /// The term in which this node leads, if it does.
     pub(crate) fn leads_in(&self) -> Option<u64> {
-        let metrics = self.metrics.borrow();
+        let metrics = self.metrics.borrow_watched();
         (metrics.state == ServerState::Leader).then_some(metrics.current_term)
     }
 

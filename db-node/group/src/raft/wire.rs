@@ -5,16 +5,19 @@ use std::sync::Arc;
 
 use agora_machine::Malformed;
 use agora_proto::raft as pb;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
-use openraft::{CommittedLeaderId, EntryPayload};
+use openraft::EntryPayload;
+use openraft::raft::{AppendError, ConflictHint};
 use prost::Message;
 
-use super::types::{Batch, Entry, LogId, Member, Membership, NodeId, StoredMembership, TypeConfig, Vote};
+use super::types::{
+    AppendRequest, AppendResult, Batch, Entry, LeaderId, LogId, Member, Membership, NodeId, StoredMembership,
+    Vote, VoteRequest, VoteResponse,
+};
 
 /// Largest index that is believed to be one.
 const INDEX_MAX: u64 = 1 << 62;
 /// Terms beyond are no group's: what begins the next one could not be counted.
-pub(crate) const TERM_MAX: u64 = 1 << 62;
+const TERM_MAX: u64 = 1 << 62;
 
 fn missing(what: &str) -> Malformed {
     Malformed(format!("no {what}"))
@@ -25,7 +28,7 @@ pub(crate) fn log_id_to_pb(id: LogId) -> pb::LogId {
 }
 
 pub(crate) fn log_id(id: pb::LogId) -> LogId {
-    LogId::new(CommittedLeaderId::new(id.term, NodeId::from(id.node)), id.index)
+    LogId::new(LeaderId { term: id.term, node_id: NodeId::from(id.node) }, id.index)
 }
 
 /// A log id that a peer names. openraft calculates with indexes, so those that no log can have are refused here.
@@ -83,7 +86,10 @@ fn membership(membership: pb::Membership) -> Result<Membership, Malformed> {
     if configs.iter().flatten().any(|voter| !nodes.contains_key(voter)) {
         return Err(Malformed("a voter that is not a member".into()));
     }
-    Ok(Membership::new(configs, nodes))
+    if configs.is_empty() && nodes.is_empty() {
+        return Ok(Membership::default());
+    }
+    Membership::new(configs, nodes).map_err(|error| Malformed(error.to_string()))
 }
 
 pub(crate) fn stored_membership_to_pb(stored: &StoredMembership) -> pb::StoredMembership {
@@ -133,7 +139,7 @@ pub(crate) fn decode_entry(bytes: Vec<u8>) -> Result<Entry, Malformed> {
     entry(decoded)
 }
 
-pub(crate) fn append_to_pb(request: &AppendEntriesRequest<TypeConfig>) -> pb::AppendEntries {
+pub(crate) fn append_to_pb(request: &AppendRequest) -> pb::AppendEntries {
     pb::AppendEntries {
         vote: Some(vote_to_pb(request.vote)),
         prev: request.prev_log_id.map(log_id_to_pb),
@@ -143,7 +149,7 @@ pub(crate) fn append_to_pb(request: &AppendEntriesRequest<TypeConfig>) -> pb::Ap
 }
 
 /// An append request. openraft trusts that entries follow each other, so that is checked here.
-pub(crate) fn append(request: pb::AppendEntries) -> Result<AppendEntriesRequest<TypeConfig>, Malformed> {
+pub(crate) fn append(request: pb::AppendEntries) -> Result<AppendRequest, Malformed> {
     let prev_log_id = peers_log_id(request.prev)?;
     let entries = request.entries.into_iter().map(entry).collect::<Result<Vec<_>, _>>()?;
     let first = prev_log_id.map_or(0, |id| id.index + 1);
@@ -155,7 +161,7 @@ pub(crate) fn append(request: pb::AppendEntries) -> Result<AppendEntriesRequest<
             )));
         }
     }
-    Ok(AppendEntriesRequest {
+    Ok(AppendRequest {
         vote: peers_vote(request.vote)?,
         prev_log_id,
         leader_commit: peers_log_id(request.leader_commit)?,
@@ -163,36 +169,58 @@ pub(crate) fn append(request: pb::AppendEntries) -> Result<AppendEntriesRequest<
     })
 }
 
-/// None for a partial success, which no follower of openraft's has.
-pub(crate) fn append_reply_to_pb(reply: AppendEntriesResponse<NodeId>) -> Option<pb::AppendReply> {
+/// A follower accepts all entries of a request or none, so the reply need not name them.
+pub(crate) fn append_reply_to_pb(reply: AppendResult) -> pb::AppendReply {
     use pb::append_reply::Outcome;
     let outcome = match reply {
-        AppendEntriesResponse::Success => Outcome::Success(pb::Blank {}),
-        AppendEntriesResponse::PartialSuccess(_) => return None,
-        AppendEntriesResponse::HigherVote(vote) => Outcome::HigherVote(vote_to_pb(vote)),
-        AppendEntriesResponse::Conflict => Outcome::Conflict(pb::Blank {}),
+        Ok(_) => Outcome::Success(pb::Blank {}),
+        Err(AppendError::HigherVote(vote)) => Outcome::HigherVote(vote_to_pb(vote)),
+        Err(AppendError::Conflict { hint, .. }) => {
+            let hint = hint.into_iter().flat_map(|hint| hint.log_ids).map(log_id_to_pb).collect();
+            Outcome::Conflict(pb::Conflict { hint })
+        }
     };
-    Some(pb::AppendReply { outcome: Some(outcome) })
+    pb::AppendReply { outcome: Some(outcome) }
 }
 
-pub(crate) fn append_reply(reply: pb::AppendReply) -> Result<AppendEntriesResponse<NodeId>, Malformed> {
+/// The reply to a request with the entries after `prev` up to `last`.
+pub(crate) fn append_reply(
+    reply: pb::AppendReply,
+    prev: Option<LogId>,
+    last: Option<LogId>,
+) -> Result<AppendResult, Malformed> {
     use pb::append_reply::Outcome;
     Ok(match reply.outcome.ok_or_else(|| missing("outcome"))? {
-        Outcome::Success(_) => AppendEntriesResponse::Success,
-        Outcome::HigherVote(given) => AppendEntriesResponse::HigherVote(peers_vote(Some(given))?),
-        Outcome::Conflict(_) => AppendEntriesResponse::Conflict,
+        Outcome::Success(_) => Ok(last),
+        Outcome::HigherVote(given) => Err(AppendError::HigherVote(peers_vote(Some(given))?)),
+        Outcome::Conflict(conflict) => {
+            let log_id = prev.ok_or_else(|| Malformed("a conflict before the first entry".into()))?;
+            let ids = conflict.hint.into_iter().filter_map(|id| peers_log_id(Some(id)).transpose());
+            Err(AppendError::Conflict {
+                log_id,
+                hint: Some(ConflictHint::new(ids.collect::<Result<_, _>>()?)),
+            })
+        }
     })
 }
 
-pub(crate) fn vote_request_to_pb(request: &VoteRequest<NodeId>) -> pb::VoteRequest {
-    pb::VoteRequest { vote: Some(vote_to_pb(request.vote)), last: request.last_log_id.map(log_id_to_pb) }
+pub(crate) fn vote_request_to_pb(request: &VoteRequest) -> pb::VoteRequest {
+    pb::VoteRequest {
+        vote: Some(vote_to_pb(request.vote)),
+        last: request.last_log_id.map(log_id_to_pb),
+        transfer_from: request.leadership_transfer_from.map(vote_to_pb),
+    }
 }
 
-pub(crate) fn vote_request(request: pb::VoteRequest) -> Result<VoteRequest<NodeId>, Malformed> {
-    Ok(VoteRequest { vote: peers_vote(request.vote)?, last_log_id: peers_log_id(request.last)? })
+pub(crate) fn vote_request(request: pb::VoteRequest) -> Result<VoteRequest, Malformed> {
+    Ok(VoteRequest {
+        vote: peers_vote(request.vote)?,
+        last_log_id: peers_log_id(request.last)?,
+        leadership_transfer_from: request.transfer_from.map(vote),
+    })
 }
 
-pub(crate) fn vote_reply_to_pb(reply: &VoteResponse<NodeId>) -> pb::VoteReply {
+pub(crate) fn vote_reply_to_pb(reply: &VoteResponse) -> pb::VoteReply {
     pb::VoteReply {
         vote: Some(vote_to_pb(reply.vote)),
         granted: reply.vote_granted,
@@ -200,7 +228,7 @@ pub(crate) fn vote_reply_to_pb(reply: &VoteResponse<NodeId>) -> pb::VoteReply {
     }
 }
 
-pub(crate) fn vote_reply(reply: pb::VoteReply) -> Result<VoteResponse<NodeId>, Malformed> {
+pub(crate) fn vote_reply(reply: pb::VoteReply) -> Result<VoteResponse, Malformed> {
     Ok(VoteResponse {
         vote: peers_vote(reply.vote)?,
         vote_granted: reply.granted,
@@ -210,12 +238,10 @@ pub(crate) fn vote_reply(reply: pb::VoteReply) -> Result<VoteResponse<NodeId>, M
 
 #[cfg(test)]
 mod tests {
-    use openraft::LeaderId;
-
     use super::*;
 
     fn id(term: u64, index: u64) -> LogId {
-        LogId::new(LeaderId::new(term, NodeId::from(1)), index)
+        LogId::new(LeaderId { term, node_id: NodeId::from(1) }, index)
     }
 
     fn entries() -> Vec<Entry> {
@@ -226,7 +252,10 @@ mod tests {
         let batch =
             Batch { time_ms: 5, commands: Arc::from(vec!["a".into(), "".into(), vec![0, 255].into()]) };
         vec![
-            Entry { log_id: id(1, 0), payload: EntryPayload::Membership(Membership::new(voters, nodes)) },
+            Entry {
+                log_id: id(1, 0),
+                payload: EntryPayload::Membership(Membership::new(voters, nodes).unwrap()),
+            },
             Entry { log_id: id(1, 1), payload: EntryPayload::Blank },
             Entry { log_id: id(2, 2), payload: EntryPayload::Normal(batch) },
         ]
@@ -241,7 +270,7 @@ mod tests {
 
     #[test]
     fn append_requests_come_back_as_they_were() {
-        let request = AppendEntriesRequest {
+        let request = AppendRequest {
             vote: Vote::new_committed(2, NodeId::from(1)),
             prev_log_id: None,
             leader_commit: Some(id(1, 1)),
@@ -257,20 +286,20 @@ mod tests {
 
     #[test]
     fn replies_come_back_as_they_were() {
-        let replies = [
-            AppendEntriesResponse::Success,
-            AppendEntriesResponse::HigherVote(Vote::new(4, NodeId::from(2))),
-            AppendEntriesResponse::Conflict,
+        let (prev, last) = (id(1, 3), Some(id(2, 5)));
+        let replies: [AppendResult; 3] = [
+            Ok(last),
+            Err(AppendError::HigherVote(Vote::new(4, NodeId::from(2)))),
+            Err(AppendError::Conflict { log_id: prev, hint: Some(ConflictHint::new(vec![id(1, 1)])) }),
         ];
         for reply in replies {
-            let message = append_reply_to_pb(reply).unwrap();
-            assert_eq!(append_reply_to_pb(append_reply(message).unwrap()), Some(message));
+            assert_eq!(append_reply(append_reply_to_pb(reply.clone()), Some(prev), last).unwrap(), reply);
         }
     }
 
     #[test]
     fn entries_that_do_not_follow_each_other_are_refused() {
-        let mut message = append_to_pb(&AppendEntriesRequest {
+        let mut message = append_to_pb(&AppendRequest {
             vote: Vote::new_committed(2, NodeId::from(1)),
             prev_log_id: None,
             leader_commit: None,
@@ -285,7 +314,7 @@ mod tests {
         let vote = Some(vote_to_pb(Vote::new(1, NodeId::from(1))));
         let prev = Some(pb::LogId { term: 1, node: 1, index: u64::MAX });
         assert!(append(pb::AppendEntries { vote, prev, leader_commit: None, entries: vec![] }).is_err());
-        assert!(vote_request(pb::VoteRequest { vote, last: prev }).is_err());
+        assert!(vote_request(pb::VoteRequest { vote, last: prev, transfer_from: None }).is_err());
     }
 
     #[test]

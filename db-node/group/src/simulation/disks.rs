@@ -25,8 +25,6 @@ pub(super) enum Disks {
     Honest,
     /// They say so, and it is not.
     Pretending,
-    /// It is durable, but a leader does not wait for that before it counts on what its followers have.
-    NotWaitedFor,
 }
 
 /// Whether a disk can be relied on.

@@ -6,17 +6,17 @@
 //! process is by a signal.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::pin::Pin;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
+use openraft::{AsyncRuntime, OptionalSend};
+use openraft_rt_tokio::{TokioInstant, TokioRuntime};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -38,13 +38,6 @@ pub(crate) type Process = Option<usize>;
 struct Task {
     process: Process,
     future: Pin<Box<dyn Future<Output = ()>>>,
-}
-
-struct Late {
-    process: Process,
-    /// Gone if nobody waits any more: to wake its task then would give away that it was ever asked.
-    passed: Weak<AtomicBool>,
-    waker: Waker,
 }
 
 #[derive(Default)]
@@ -72,10 +65,9 @@ impl Wake for TaskWaker {
 }
 
 struct Executor {
+    seed: u64,
     tasks: RefCell<BTreeMap<u64, Task>>,
     ready: Arc<Mutex<Ready>>,
-    /// Sleepers whose time has come, and who go on when nobody else has anything to do.
-    late: RefCell<VecDeque<Late>>,
     paused: RefCell<BTreeSet<usize>>,
     clocks_ahead_ms: RefCell<BTreeMap<usize, i64>>,
     random: RefCell<StdRng>,
@@ -97,6 +89,11 @@ fn running() -> Option<Rc<Executor>> {
 /// Whether a simulation runs on this thread.
 pub(crate) fn is_running() -> bool {
     running().is_some()
+}
+
+/// The seed of the simulation, if one runs.
+pub(crate) fn seed() -> Option<u64> {
+    running().map(|executor| executor.seed)
 }
 
 /// Runs a simulation to its end. Returns what it returned, and a hash of all that happened on the way.
@@ -135,9 +132,9 @@ impl Drop for End {
 impl Executor {
     fn new(seed: u64) -> Executor {
         Executor {
+            seed,
             tasks: RefCell::default(),
             ready: Arc::default(),
-            late: RefCell::default(),
             paused: RefCell::default(),
             clocks_ahead_ms: RefCell::default(),
             random: RefCell::new(StdRng::seed_from_u64(seed)),
@@ -157,24 +154,11 @@ impl Executor {
 
     fn run_until_idle(&self, context: &Context<'_>, done: impl Fn() -> bool) {
         self.ready.lock().executor = Some(context.waker().clone());
-        while !done() {
-            if let Some(number) = self.draw() {
-                self.step(number);
-                continue;
-            }
-            let Some(sleeper) = self.next_late() else { return };
-            if let Some(passed) = sleeper.passed.upgrade() {
-                passed.store(true, Ordering::Relaxed);
-                sleeper.waker.wake();
-            }
+        while !done()
+            && let Some(number) = self.draw()
+        {
+            self.step(number);
         }
-    }
-
-    fn next_late(&self) -> Option<Late> {
-        let (mut late, paused) = (self.late.borrow_mut(), self.paused.borrow());
-        let may_run = |sleeper: &Late| sleeper.process.is_none_or(|at| !paused.contains(&at));
-        let next = late.iter().position(may_run)?;
-        late.remove(next)
     }
 
     /// Draws one of the tasks that are ready and not paused.
@@ -345,50 +329,23 @@ impl<T> Future for JoinHandle<T> {
     }
 }
 
-/// A timer of openraft's. openraft waits for a timer or for an event, whichever comes first, and lets tokio throw dice when
-/// both are there. So a timer counts only when nobody has anything else to do: all events have been taken by then.
-pub struct Sleep {
-    timer: Pin<Box<tokio::time::Sleep>>,
-    passed: Option<Arc<AtomicBool>>,
-}
-
-impl Future for Sleep {
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        if let Some(passed) = &self.passed {
-            return if passed.load(Ordering::Relaxed) { Poll::Ready(()) } else { Poll::Pending };
-        }
-        std::task::ready!(self.timer.as_mut().poll(context));
-        let Some(executor) = running() else { return Poll::Ready(()) };
-        let passed = Arc::new(AtomicBool::new(false));
-        let late = Late {
-            process: executor.current.get(),
-            passed: Arc::downgrade(&passed),
-            waker: context.waker().clone(),
-        };
-        executor.late.borrow_mut().push_back(late);
-        self.passed = Some(passed);
-        Poll::Pending
-    }
-}
-
 /// openraft's runtime: the simulation's, or tokio's where none runs.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct SimulatedRuntime;
+#[derive(Debug)]
+pub struct SimulatedRuntime(TokioRuntime);
 
 impl AsyncRuntime for SimulatedRuntime {
     type JoinError = JoinError;
     type JoinHandle<T: OptionalSend + 'static> = JoinHandle<T>;
-    type Sleep = Sleep;
-    type Instant = Instant;
+    type Sleep = tokio::time::Sleep;
+    type Instant = TokioInstant;
     type TimeoutError = tokio::time::error::Elapsed;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = tokio::time::Timeout<T>;
-    // For election timeouts only, which this group does without.
+    // For election timeouts only, whose configured range has a single value.
     type ThreadLocalRng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
-    type OneshotSender<T: OptionalSend> = <TokioRuntime as AsyncRuntime>::OneshotSender<T>;
-    type OneshotReceiver<T: OptionalSend> = oneshot::Receiver<T>;
-    type OneshotReceiverError = oneshot::error::RecvError;
+    type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
+    type Watch = <TokioRuntime as AsyncRuntime>::Watch;
+    type Oneshot = <TokioRuntime as AsyncRuntime>::Oneshot;
+    type Mutex<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::Mutex<T>;
 
     fn spawn<T>(future: T) -> JoinHandle<T::Output>
     where
@@ -398,12 +355,12 @@ impl AsyncRuntime for SimulatedRuntime {
         spawn(future)
     }
 
-    fn sleep(duration: Duration) -> Sleep {
-        Sleep { timer: Box::pin(tokio::time::sleep(duration)), passed: None }
+    fn sleep(duration: Duration) -> Self::Sleep {
+        TokioRuntime::sleep(duration)
     }
 
-    fn sleep_until(deadline: Instant) -> Sleep {
-        Sleep { timer: Box::pin(tokio::time::sleep_until(deadline)), passed: None }
+    fn sleep_until(deadline: TokioInstant) -> Self::Sleep {
+        TokioRuntime::sleep_until(deadline)
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(
@@ -414,10 +371,10 @@ impl AsyncRuntime for SimulatedRuntime {
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
-        deadline: Instant,
+        deadline: TokioInstant,
         future: F,
     ) -> Self::Timeout<R, F> {
-        tokio::time::timeout_at(deadline, future)
+        TokioRuntime::timeout_at(deadline, future)
     }
 
     fn is_panic(error: &JoinError) -> bool {
@@ -428,10 +385,11 @@ impl AsyncRuntime for SimulatedRuntime {
         TokioRuntime::thread_rng()
     }
 
-    fn oneshot<T>() -> (Self::OneshotSender<T>, Self::OneshotReceiver<T>)
-    where
-        T: OptionalSend,
-    {
-        TokioRuntime::oneshot()
+    fn new(threads: usize) -> Self {
+        SimulatedRuntime(TokioRuntime::new(threads))
+    }
+
+    fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {
+        self.0.block_on(future)
     }
 }

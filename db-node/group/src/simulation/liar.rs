@@ -24,7 +24,7 @@ use super::network::{From, Network};
 use super::tests::{PATIENCE, QUIET, number_from_environment, show_logs, with_a_leader};
 use super::warnings;
 use super::world::{World, address};
-use crate::raft::{Dial, Replies};
+use crate::raft::{Dial, Lane, Replies};
 
 /// So many members are lied to if the environment does not say.
 const SEEDS: u64 = 12;
@@ -44,7 +44,8 @@ impl Stream {
         let network = Network::default();
         network.listen(to, world.network.service(to).unwrap());
         let (requests, outgoing) = mpsc::channel(1);
-        let replies = From { network, at: usize::MAX }.dial(to, address(to), outgoing).await.unwrap();
+        let replies =
+            From { network, at: usize::MAX }.dial(to, address(to), Lane::Control, outgoing).await.unwrap();
         let mut stream = Stream { requests, replies };
         let (cluster, rules) = ("simulated".into(), <Counters>::RULES);
         let hello = pb::Hello { cluster, from, to: to as u64, group: 0, rules };
@@ -168,6 +169,7 @@ impl Liar {
             1 => Request::Vote(pb::VoteRequest {
                 vote: Some(self.vote(from, false)),
                 last: Some(self.recent_id()),
+                transfer_from: None,
             }),
             _ => Request::Append(self.append(from)),
         }
@@ -268,7 +270,7 @@ fn a_follower_that_claims_to_lack_everything_is_caught_up_when_it_stops_that() {
         let (follower, term) = ((leader + 1) % 3, world.term(leader));
         let lacks_it = |reply: &mut Reply| {
             if let Reply::Append(reply) = reply {
-                reply.outcome = Some(pb::append_reply::Outcome::Conflict(pb::Blank {}));
+                reply.outcome = Some(pb::append_reply::Outcome::Conflict(pb::Conflict::default()));
             }
         };
         world.network.forge(follower, Some(Box::new(lacks_it)));
@@ -305,38 +307,31 @@ fn a_term_that_no_group_can_have_is_not_taken_from_the_reply_to_a_snapshot() {
     });
 }
 
-/// A follower may name them by members that are no longer the leader's.
 #[test]
-fn a_leader_counts_only_witnesses_that_are_further_voters() {
-    executor::run(QUIET, async {
-        let (world, leader) = with_a_leader(5).await;
-        let mut nodes = Vec::new();
-        for behind in 0..3 {
-            nodes.push(Stream::open(&world, u64::MAX, (leader + behind) % 5).await.1);
-        }
-        let [leaders, readers, voters] = nodes[..] else { unreachable!() };
-        let vote = pb::Vote { term: world.term(leader).unwrap(), node: leaders, committed: true };
-        let (mut stream, _) = Stream::open(&world, readers, leader).await;
-        // Whoever the leader asks itself does not confirm.
-        let refuse = |reply: &mut Reply| {
-            if let Reply::ConfirmLeader(reply) = reply {
-                reply.confirmed = false;
-            }
-        };
-        (1..5).for_each(|behind| world.network.forge((leader + behind) % 5, Some(Box::new(refuse))));
-        let mut is_told_an_index = async |vote, witnesses: &[u64]| {
-            let question = pb::ReadIndex { vote: Some(vote), witnesses: witnesses.into() };
-            let reply = stream.ask(Request::ReadIndex(question)).await;
-            matches!(reply, Reply::ReadIndex(reply) if reply.index.is_some())
-        };
-        // The last one is another disk in a voter's seat.
-        for too_few in [&[][..], &[readers], &[leaders, readers, readers], &[voters ^ 1]] {
-            assert!(!is_told_an_index(vote, too_few).await, "{too_few:?} of {nodes:?}");
-        }
-        let newer = pb::Vote { term: vote.term + 1, ..vote };
-        assert!(!is_told_an_index(newer, &[voters]).await, "they would confirm another leader");
-        assert!(is_told_an_index(vote, &[voters]).await);
-    });
+fn a_readers_quorum_counts_only_for_the_leaders_own_term_and_membership() {
+    for (terms_ahead, membership_index, counts) in [(0, 0, true), (1, 0, false), (0, 1, false)] {
+        executor::run(QUIET, async move {
+            let (world, leader) = with_a_leader(5).await;
+            let first = Stream::open(&world, u64::MAX, 0).await.1;
+            let (mut stream, node) = Stream::open(&world, u64::MAX, leader).await;
+            // The leader's own round of heartbeats confirms nothing.
+            (1..5).for_each(|behind| world.network.cut(leader, (leader + behind) % 5));
+            let request = pb::ReadIndex {
+                leader: Some(pb::Vote {
+                    term: world.term(leader).unwrap() + terms_ahead,
+                    node,
+                    committed: true,
+                }),
+                membership: Some(pb::LogId { term: 0, node: first, index: membership_index }),
+            };
+            let reply = stream.ask(Request::ReadIndex(request)).await;
+            assert_eq!(
+                matches!(reply, Reply::ReadIndex(reply) if reply.index.is_some()),
+                counts,
+                "{request:?}"
+            );
+        });
+    }
 }
 
 /// Twenty times a second, but it is said once.

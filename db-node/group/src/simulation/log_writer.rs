@@ -6,10 +6,11 @@ use std::time::Duration;
 use agora_storage::{LogBatch, StorageError};
 use parking_lot::RwLock;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::executor;
-use crate::raft::{Change, Gathered, LogCache, LogDisk, LogProgress};
+use super::tests::QUIET;
+use crate::raft::{Change, DiskHealth, Gathered, LogCache, LogDisk};
 
 /// How long a write, and a sync, takes at most; now and then the disk is slower.
 const FAST: Duration = Duration::from_millis(3);
@@ -22,20 +23,20 @@ type Queue = dyn Fn(Change) -> Result<(), Change> + Send + Sync;
 pub(crate) fn spawn(
     log: &Arc<dyn LogDisk>,
     cache: &Arc<RwLock<LogCache>>,
-    progress: &LogProgress,
+    health: &DiskHealth,
 ) -> Option<Box<Queue>> {
     if !executor::is_running() {
         return None;
     }
     let (changes, queue) = mpsc::unbounded_channel();
-    executor::spawn(run(Arc::clone(log), Arc::clone(cache), progress.clone(), queue));
+    executor::spawn(run(Arc::clone(log), Arc::clone(cache), health.clone(), queue));
     Some(Box::new(move |change| changes.send(change).map_err(|unsent| unsent.0)))
 }
 
 async fn run(
     log: Arc<dyn LogDisk>,
     cache: Arc<RwLock<LogCache>>,
-    progress: LogProgress,
+    health: DiskHealth,
     mut queue: mpsc::UnboundedReceiver<Change>,
 ) {
     let mut committed = None;
@@ -46,16 +47,14 @@ async fn run(
             (gathered, next) = Gathered::of(first, || queue.try_recv().ok(), &mut committed);
             let Some(gathered) = gathered else { continue };
             let (batch, waiting) = gathered.into_parts();
-            let begun = Instant::now();
-            let outcome = write(&*log, &progress, batch).await;
-            progress.took(begun.elapsed());
-            waiting.conclude(&cache, &progress, outcome);
+            let outcome = write(&*log, &health, batch).await;
+            waiting.conclude(&cache, &health, outcome);
         }
     }
 }
 
-async fn write(log: &dyn LogDisk, progress: &LogProgress, batch: LogBatch) -> Result<(), Arc<StorageError>> {
-    progress.check()?;
+async fn write(log: &dyn LogDisk, health: &DiskHealth, batch: LogBatch) -> Result<(), Arc<StorageError>> {
+    health.begin_write()?;
     take_time(log).await;
     log.write(batch)?;
     let slow = log.sync_takes();
@@ -68,7 +67,8 @@ async fn write(log: &dyn LogDisk, progress: &LogProgress, batch: LogBatch) -> Re
 
 async fn take_time(log: &dyn LogDisk) {
     let slow = executor::draw(|random| rand::Rng::random_ratio(random, 1, SLOW_ONE_IN)).unwrap_or(false);
-    if let Some(time) = executor::random_below(if slow { SLOW } else { FAST })
+    if let Some(time) =
+        executor::random_below(if slow && executor::seed() != Some(QUIET) { SLOW } else { FAST })
         && time > FAST / 3
     {
         sleep(time).await;

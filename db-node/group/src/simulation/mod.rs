@@ -14,7 +14,8 @@
 //! A failure names its seed. `AGORA_SEED=n` replays it, `AGORA_SEEDS=n` tries so many:
 //!
 //! ```sh
-//! AGORA_SEEDS=2000 cargo test --config profile.dev.package.agora-group.opt-level=1 -p agora-group --lib simulation::tests::groups -- --nocapture
+//! AGORA_SEEDS=2000 cargo test --config profile.dev.package.agora-group.opt-level=1 \
+//!     --config profile.dev.package.validit.debug-assertions=true -p agora-group --lib simulation::tests::groups -- --nocapture
 //! ```
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
 

@@ -9,19 +9,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_proto::raft as pb;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt, ready};
 use futures::stream::StreamExt;
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::mpsc;
-use tokio::time::{interval, sleep};
+use tokio::time::{Instant, interval, sleep, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::executor;
 use super::receipts::{Receipts, Tap};
-use crate::raft::{Dial, PeerService, Replies};
+use crate::raft::{Dial, Lane, PeerService, Replies};
 
 /// How long a message takes at most, on a good day and on a bad one.
 pub(super) const DELAYS_MAX: [Duration; 3] =
@@ -47,6 +47,8 @@ struct State {
     cut: BTreeSet<(usize, usize)>,
     /// Whose requests get nowhere, though their replies do.
     muzzled: BTreeSet<usize>,
+    /// From whom to whom requests on the bulk lane are lost.
+    withheld: BTreeSet<(usize, usize)>,
     day: usize,
     /// What each message takes besides.
     distance: Duration,
@@ -92,7 +94,13 @@ impl Network {
         self.0.lock().muzzled.insert(at);
     }
 
+    /// Until the network is mended, one member's entries do not reach another, though its heartbeats do.
+    pub(super) fn withhold_entries(&self, from: usize, to: usize) {
+        self.0.lock().withheld.insert((from, to));
+    }
+
     pub(super) fn mend(&self) {
+        self.0.lock().withheld.clear();
         self.0.lock().cut.clear();
     }
 
@@ -129,10 +137,19 @@ impl Network {
             || executor::is_paused(other)
     }
 
-    async fn travel(&self, from: usize, to: usize) {
+    /// When a message that is sent now arrives, unless it is held up.
+    fn arrival(&self) -> Instant {
         let longest = DELAYS_MAX[self.0.lock().day % DELAYS_MAX.len()];
         let distance = self.0.lock().distance;
-        sleep(distance + executor::random_below(longest).unwrap_or(longest)).await;
+        Instant::now() + distance + executor::random_below(longest).unwrap_or(longest)
+    }
+
+    async fn travel(&self, from: usize, to: usize) {
+        sleep_until(self.arrival()).await;
+        self.until_connected(from, to).await;
+    }
+
+    async fn until_connected(&self, from: usize, to: usize) {
         while self.is_cut(from, to) {
             sleep(LOOK_AGAIN).await;
         }
@@ -151,6 +168,7 @@ impl Dial for From {
         &self,
         to: usize,
         _: SocketAddr,
+        lane: Lane,
         requests: mpsc::Receiver<pb::RaftRequest>,
     ) -> BoxFuture<'static, Result<Replies, String>> {
         let (network, from) = (self.network.clone(), self.at);
@@ -161,7 +179,7 @@ impl Dial for From {
             let broken = CancellationToken::new();
             let (to_service, arriving) = mpsc::channel(QUEUE);
             let (to_link, replies) = mpsc::channel(QUEUE);
-            let there = Pipe { network: network.clone(), from, to, asks: true, broken: broken.clone() };
+            let there = Pipe { network: network.clone(), from, to, asks: Some(lane), broken: broken.clone() };
             let tap = Arc::new(Mutex::new(Tap::default()));
             let (asking, state) = (Arc::clone(&tap), Arc::clone(&network.0));
             let carried = move |request| {
@@ -172,7 +190,7 @@ impl Dial for From {
             let answer = async move { service.answer(ReceiverStream::new(arriving)) };
             let answers = executor::spawn_on(Some(to), answer);
             let back =
-                Pipe { network: network.clone(), from: to, to: from, asks: false, broken: broken.clone() };
+                Pipe { network: network.clone(), from: to, to: from, asks: None, broken: broken.clone() };
             executor::spawn_on(None, async move {
                 if let Ok(answers) = answers.await {
                     let state = Arc::clone(&back.network.0);
@@ -199,12 +217,18 @@ struct Pipe {
     network: Network,
     from: usize,
     to: usize,
-    /// It carries the requests.
-    asks: bool,
+    /// It carries the requests of this lane.
+    asks: Option<Lane>,
     broken: CancellationToken,
 }
 
 impl Pipe {
+    fn loses(&self) -> bool {
+        let state = self.network.0.lock();
+        let is_withheld = |lane| lane == Lane::Bulk && state.withheld.contains(&(self.from, self.to));
+        self.asks.is_some_and(|lane| state.muzzled.contains(&self.from) || is_withheld(lane))
+    }
+
     async fn carry<A, B>(
         self,
         from: mpsc::Receiver<A>,
@@ -224,28 +248,25 @@ impl Pipe {
 
     async fn carry_on<A, B>(
         &self,
-        mut from: mpsc::Receiver<A>,
+        from: mpsc::Receiver<A>,
         to: mpsc::Sender<B>,
         carried: impl Fn(A) -> B,
         bytes: fn(&A) -> usize,
     ) {
-        while let Some(first) = from.recv().await {
-            if self.asks && self.network.0.lock().muzzled.contains(&self.from) {
-                continue;
+        // Messages travel at the same time, and arrive in order.
+        let sent = ReceiverStream::new(from).enumerate();
+        // The handshake always passes.
+        let sent = sent.filter_map(|(number, one)| ready((number == 0 || !self.loses()).then_some(one)));
+        let travel = |one| sleep_until(self.network.arrival()).map(|()| one);
+        let mut arriving = sent.map(travel).buffered(QUEUE);
+        while let Some(one) = arriving.next().await {
+            self.network.until_connected(self.from, self.to).await;
+            let each_byte = self.network.0.lock().narrow.get(&self.to).copied();
+            if let Some(each_byte) = each_byte {
+                sleep(each_byte * u32::try_from(bytes(&one)).unwrap()).await;
             }
-            let mut together = vec![first];
-            while let Ok(next) = from.try_recv() {
-                together.push(next);
-            }
-            self.network.travel(self.from, self.to).await;
-            for one in together {
-                let each_byte = self.network.0.lock().narrow.get(&self.to).copied();
-                if let Some(each_byte) = each_byte {
-                    sleep(each_byte * u32::try_from(bytes(&one)).unwrap()).await;
-                }
-                if to.send(carried(one)).await.is_err() {
-                    return;
-                }
+            if to.send(carried(one)).await.is_err() {
+                return;
             }
         }
         // That it has ended has to travel, too.

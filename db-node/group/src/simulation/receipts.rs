@@ -50,7 +50,7 @@ impl Tap {
     pub(super) fn reply(&mut self, reply: &pb::RaftReply, receipts: &mut Receipts) {
         match (&reply.body, self.asked.remove(&reply.id)) {
             (Some(Reply::Hello(welcome)), _) => self.follower = welcome.node,
-            (Some(Reply::Append(reply)), Some(asked)) => match (reply.outcome, asked) {
+            (Some(Reply::Append(reply)), Some(asked)) => match (&reply.outcome, asked) {
                 (Some(Outcome::Success(_)), Append { leader, last: Some(last), .. }) => {
                     let given = receipts.given.entry((self.follower, leader)).or_default();
                     *given = last.max(*given);

@@ -95,3 +95,28 @@ fn a_follower_applies_what_is_committed_while_its_disk_writes_the_next_entry() {
         assert!(outcomes.iter().all(|outcome| matches!(outcome, Outcome::Answered(_))), "{outcomes:?}");
     });
 }
+
+/// With one batch in flight, a call would wait half a round trip for it on average.
+#[test]
+fn writes_and_reads_are_pipelined() {
+    const ROUND_TRIP: Duration = Duration::from_millis(60);
+    const CALLS: u32 = 200;
+    for (call, behind_leader) in [(Call::Add, 0), (Call::Read, 0), (Call::Read, 1)] {
+        executor::run(QUIET, async move {
+            let (world, leader) = with_a_leader(5).await;
+            world.network.set_distance(ROUND_TRIP / 2);
+            let handle = world.handle((leader + behind_leader) % 5).unwrap();
+            let timed = async |number: u32| {
+                sleep(Duration::from_millis(3) * number).await;
+                let begun = Instant::now();
+                assert!(matches!(world.call(&handle, "a", call).await, Outcome::Answered(_)));
+                begun.elapsed()
+            };
+            let mut times = join_all((0..CALLS).map(timed)).await;
+            times.sort();
+            let median = times[times.len() / 2];
+            println!("{call:?}: {median:?}");
+            assert!(median < ROUND_TRIP.mul_f32(1.4), "{call:?} took {median:?}");
+        });
+    }
+}

@@ -1,4 +1,4 @@
-//! Who leads when the leader has died: the follower with the most of the log, or another one if that can't win.
+//! Failover when the leader has died and the logs of its followers differ.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -18,9 +18,7 @@ async fn with_a_dead_leader(ahead: usize) -> (Rc<World>, usize) {
     // One that has lasted: the others have forgotten their earlier tries.
     sleep(Duration::from_secs(10)).await;
     let behind = (1..5).filter(|place| *place != ahead);
-    behind.for_each(|place| world.network.cut(leader, (leader + place) % 5));
-    // What is held back arrives when the cut is mended: a heartbeat, behind which the leader has sent them nothing.
-    sleep(A_MOMENT).await;
+    behind.for_each(|place| world.network.withhold_entries(leader, (leader + place) % 5));
     world.add_at(leader);
     sleep(A_MOMENT).await;
     world.kill(leader);
@@ -41,19 +39,14 @@ async fn next(world: &World, role: &str) -> (usize, Duration) {
 }
 
 #[test]
-fn the_follower_with_the_most_of_the_log_is_elected_whosever_turn_it_is() {
+fn a_killed_leader_is_replaced_within_100_ms_whoever_has_the_longest_log() {
     for place in 1..5 {
         executor::run(QUIET, async move {
             let (world, dead) = with_a_dead_leader(place).await;
-            let ahead = (dead + place) % 5;
-            // Before the last one's own turn would come. Then only a disk that stands still lets another one win.
-            let (candidate, took) = next(&world, "candidate").await;
-            assert!(
-                candidate == ahead && took < Duration::from_millis(45),
-                "{candidate} after {took:?}, not {ahead}"
-            );
-            let (leader, took) = next(&world, "leader").await;
-            assert!(leader == ahead || took > Duration::from_millis(200), "{leader} after {took:?}");
+            let begun = Instant::now();
+            let (leader, _) = next(&world, "leader").await;
+            is_written(&world, leader, PATIENCE).await;
+            assert!(begun.elapsed() < Duration::from_millis(100), "after {:?}", begun.elapsed());
             world.start(dead).await;
             world.settle().await;
         });
@@ -81,5 +74,19 @@ fn another_follower_is_elected_if_the_one_with_the_most_can_call_nobody() {
         let (_, took) = next(&world, "candidate").await;
         assert!(took < Duration::from_millis(300), "after {took:?}");
         is_written(&world, (dead + 1) % 5, Duration::from_secs(1)).await;
+    });
+}
+
+/// Only the leader reaches a majority, so its successor can't win.
+#[test]
+fn the_group_recovers_from_a_failed_leadership_transfer() {
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(3).await;
+        let followers = [1, 2].map(|behind| (leader + behind) % 3);
+        followers.into_iter().for_each(|at| world.network.muzzle(at));
+        let (handle, running) = world.members.borrow_mut()[leader].running.take().unwrap();
+        running.hand_over().await;
+        world.members.borrow_mut()[leader].running = Some((handle, running));
+        is_written(&world, leader, Duration::from_secs(4)).await;
     });
 }

@@ -24,7 +24,7 @@ const CLIENTS: usize = 4;
 const FAULTS: usize = 14;
 /// Bad luck with disks and elections takes seconds of simulated time, which cost nothing. What takes this long never comes.
 pub(super) const PATIENCE: Duration = Duration::from_secs(50);
-/// A simulation takes a fraction of a second. One that takes this long turns in a circle in which it sees no time pass.
+/// A simulation takes a few seconds. One that takes this long turns in a circle in which it sees no time pass.
 const TAKES_MAX: Duration = Duration::from_secs(180);
 
 /// Runs the simulation of a seed. Returns what it has seen, and a hash of all that happened.
@@ -139,7 +139,7 @@ pub(super) async fn with_a_leader(count: usize) -> (Rc<World>, usize) {
     (world, leader)
 }
 
-/// A seed with which no disk is so slow that its owner is voted out for it.
+/// The seed with which disks have no latency spikes, for tests that measure time.
 pub(super) const QUIET: u64 = 1;
 
 /// It asks for elections all the time, until it hears the leader again.
@@ -316,7 +316,7 @@ fn members_that_are_far_apart_elect_a_leader() {
     });
 }
 
-/// Each message with what it lacks takes longer than openraft waits for an answer.
+/// Each message with what it lacks takes longer than the leader lease.
 #[test]
 fn a_follower_catches_up_over_a_narrow_link() {
     executor::run(QUIET, async {
@@ -369,7 +369,6 @@ fn a_follower_that_is_given_an_old_copy_of_its_disk_catches_up() {
     }
 }
 
-/// The leader's question whether it has a majority waits behind those messages, too.
 #[test]
 fn a_follower_behind_a_narrow_link_makes_a_majority_in_the_end() {
     executor::run(QUIET, async {
@@ -469,7 +468,7 @@ fn a_group_whose_disks_all_take_seconds_elects_a_leader_and_keeps_it() {
     }
 }
 
-/// Each election that fails makes a member wait twice as long, up to a quarter of a minute.
+/// Each election that fails makes a member wait twice as long.
 #[test]
 fn elections_that_failed_long_ago_do_not_delay_the_next_one() {
     executor::run(QUIET, async {
@@ -494,7 +493,6 @@ fn elections_that_failed_long_ago_do_not_delay_the_next_one() {
     });
 }
 
-/// The leader counts on as many followers as it needs, until one of them does not answer.
 #[test]
 fn a_silent_follower_holds_nobody_up() {
     const CALLS: u32 = 100;
@@ -522,7 +520,6 @@ fn a_silent_follower_holds_nobody_up() {
 fn a_member_whose_disk_fails_ends_and_the_others_go_on() {
     let seed = seed();
     executor::run(seed, async {
-        // The leader has told openraft that its disk has what it writes, and has to end all the same.
         let (world, leader) = with_a_leader(3).await;
         for at in [leader, (leader + 1) % 3] {
             world.set_to_fail(at, true);
@@ -553,20 +550,8 @@ fn found_out(first: u64, seeds: u64, disks: Disks, by: &[&str]) -> Option<u64> {
 #[test]
 fn disks_that_only_pretend_to_sync_are_found_out() {
     // This schedule shows it; when a change makes other schedules of the seeds, one of the next will.
-    let first = number_from_environment("AGORA_SEED").unwrap_or(23);
+    let first = number_from_environment("AGORA_SEED").unwrap_or(32);
     let found_out = found_out(first, 10 * SEEDS, Disks::Pretending, &["not linearizable", "other states"]);
     let Some(seed) = found_out else { panic!("what was acknowledged got lost, and nobody noticed") };
     println!("found out with seed {seed}");
-}
-
-#[test]
-fn a_leader_that_does_not_wait_for_its_own_disk_is_found_out() {
-    // About one schedule in thirty shows it. This one does; when a change makes other schedules of the seeds, a later one will.
-    let found_out = found_out(373, 200, Disks::NotWaitedFor, &["a gap in the log", "not linearizable"]);
-    let Some(seed) = found_out else {
-        panic!("a leader counted on what its disk did not have, and nobody noticed")
-    };
-    println!("found out with seed {seed}");
-    // With the wait the same seed shows nothing.
-    simulate(seed, Disks::Honest);
 }

@@ -134,11 +134,10 @@ impl World {
             let Member { file, log, state, disk, .. } = &members[at];
             (file.clone(), log.clone(), state.clone(), *disk)
         };
-        let (scratch, waits_for_own_disk) = (self.scratch.path().into(), self.disks != Disks::NotWaitedFor);
+        let scratch = self.scratch.path().into();
         let has_whole_messages = self.has_whole_messages.get();
         let load = async move {
             let mut log = LogStore::open(log).unwrap();
-            log.waits_for_own_disk = waits_for_own_disk;
             if !has_whole_messages {
                 log.message_bytes = MESSAGE_BYTES;
             }
@@ -392,6 +391,8 @@ impl World {
                 }
             }
         }
+        // Until the statuses show these calls.
+        sleep(Duration::from_millis(150)).await;
         let begun = Instant::now();
         while !self.all_at_one_place() {
             assert!(begun.elapsed() < RECOVERY_MAX, "not all catch up: {:?}", self.statuses());

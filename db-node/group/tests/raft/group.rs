@@ -218,6 +218,8 @@ impl Group {
     /// The leader, once all living members agree on one that lives.
     pub async fn leader(&self) -> usize {
         eventually("a leader", async || {
+            // Heartbeats can name the leader before the first membership has arrived.
+            self.alive().all(|member| self.handle(member).status().last > 0).then_some(())?;
             let mut leaders = self.alive().map(|member| leader_of(&self.handle(member)));
             let first = leaders.next()??;
             (self.running[first].is_some() && leaders.all(|leader| leader == Some(first))).then_some(first)

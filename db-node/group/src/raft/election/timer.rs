@@ -1,0 +1,157 @@
+//! The election timer: when to start openraft's pre-vote, and when to take part in another node's.
+//!
+//! openraft's own timer is fixed. This one fires at once when the connections to the leader break, and waits longer while disks are slow
+//! or elections fail. It affects liveness only: openraft decides every vote, and reads do not rely on the lease that is dropped here.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use agora_proto::raft as pb;
+use openraft::errors::RaftError;
+use openraft::raft::TransferLeaderRequest;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+
+use crate::raft::log::store::LogStore;
+use crate::raft::types::{LogId, NodeId, TypeConfig, VoteRequest};
+use crate::raft::view::View;
+use crate::raft::wire;
+use crate::runtime;
+
+const TICK: Duration = Duration::from_millis(50);
+/// Followers notice a broken connection together, so they campaign this far apart.
+const STAGGER: Duration = Duration::from_millis(10);
+/// After backing a candidate, a node backs none for this long whose log is no longer: the loser of a duel can depose the winner.
+const BACKS_FOR: Duration = Duration::from_millis(40);
+/// How long an election is left undisturbed after a vote, plus the time of so many writes.
+const VOTE_GRACE: Duration = Duration::from_millis(250);
+const VOTE_GRACE_WRITES: u32 = 3;
+/// Of both backoffs: between pre-votes, and between elections.
+const DOUBLINGS_MAX: u32 = 4;
+
+#[derive(Clone)]
+pub(crate) struct ElectionTimer {
+    view: View,
+    log: LogStore,
+    backed: Arc<Mutex<Option<Candidacy>>>,
+}
+
+struct Candidacy {
+    node: NodeId,
+    last: Option<LogId>,
+    since: Instant,
+}
+
+impl ElectionTimer {
+    pub(crate) fn new(view: View, log: LogStore) -> ElectionTimer {
+        ElectionTimer { view, log, backed: Arc::default() }
+    }
+
+    /// Campaigns whenever the leader is suspected, until openraft stops.
+    pub(crate) async fn run(self) {
+        let (mut leaders, mut links) = (self.view.leader_changes(), self.view.links.changes());
+        let mut last_led_term = self.view.metrics().current_term;
+        loop {
+            runtime::select! {
+                changed = leaders.changed() => if changed.is_err() { return },
+                _ = links.changed() => {},
+                () = sleep(TICK) => {},
+            }
+            // On a leader, openraft's timer does one thing: it recovers from a failed leadership transfer.
+            let (config, leads) = (self.view.raft.runtime_config(), self.view.leads());
+            if config.is_elect_enabled() != leads {
+                config.elect(leads);
+            }
+            let leader = *leaders.borrow();
+            if leader.node.is_some() {
+                last_led_term = leader.term;
+            }
+            let failed_elections = leader.term.saturating_sub(last_led_term + 1).min(DOUBLINGS_MAX.into());
+            if self.campaign(VOTE_GRACE * (1 << failed_elections)).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Repeats the pre-vote until there is a leader or an election.
+    async fn campaign(&self, grace: Duration) -> Result<(), RaftError<TypeConfig>> {
+        let is_due = || !self.view.leads() && !self.view.is_removed() && self.suspects_leader(grace);
+        if !is_due() {
+            return Ok(());
+        }
+        sleep(self.stagger()).await;
+        let mut backoff = STAGGER;
+        while is_due() {
+            if self.back(self.view.me, self.log.last()) {
+                self.drop_lease().await?;
+                // openraft ignores this on a node that is no voter.
+                self.view.raft.trigger().elect(true).await?;
+                backoff = (backoff * 2).min(STAGGER * (1 << DOUBLINGS_MAX));
+            }
+            sleep(backoff + runtime::random_below(backoff)).await;
+        }
+        Ok(())
+    }
+
+    /// Whether there is neither a live leader nor an election in progress.
+    fn suspects_leader(&self, grace: Duration) -> bool {
+        let health = self.log.health();
+        let Some(vote_age) = self.log.vote_age().filter(|_| !health.is_stalled()) else { return false };
+        // The log has a new vote before the view shows it.
+        match self.log.vote().filter(|vote| vote.committed).map(|vote| vote.leader_id.node_id) {
+            Some(leader) if leader != self.view.me => {
+                self.view.links.is_dead(leader) || self.view.silence() >= health.election_timeout()
+            }
+            _ => vote_age >= grace + health.last_latency() * VOTE_GRACE_WRITES,
+        }
+    }
+
+    fn stagger(&self) -> Duration {
+        let metrics = self.view.metrics();
+        let is_earlier = |voter: &NodeId| {
+            *voter < self.view.me && Some(*voter) != metrics.current_leader && self.view.links.is_up(*voter)
+        };
+        let step = STAGGER.max(self.log.health().latency());
+        metrics.membership_config.voter_ids().filter(is_earlier).map(|_| step).sum()
+    }
+
+    /// Backs a candidate with this log, unless one that is as good has just been backed.
+    fn back(&self, node: NodeId, last: Option<LogId>) -> bool {
+        let mut backed = self.backed.lock();
+        backed.take_if(|backed| backed.since.elapsed() >= BACKS_FOR || backed.last < last);
+        backed.get_or_insert(Candidacy { node, last, since: Instant::now() }).node == node
+    }
+
+    /// Ends the lease during which openraft rejects all candidates: on any node but its target, that is all a transfer request does.
+    async fn drop_lease(&self) -> Result<(), RaftError<TypeConfig>> {
+        let followed =
+            self.log.vote().filter(|vote| vote.committed && vote.leader_id.node_id != self.view.me);
+        let Some(vote) = followed else { return Ok(()) };
+        let request = TransferLeaderRequest::new(vote, vote.leader_id.node_id, None);
+        self.view.raft.handle_transfer_leader(request).await.map(drop).map_err(RaftError::Fatal)
+    }
+
+    /// Passes a peer's pre-vote to openraft, or abstains.
+    pub(crate) async fn pre_vote(
+        &self,
+        request: VoteRequest,
+    ) -> Result<pb::PreVoteReply, RaftError<TypeConfig>> {
+        let (candidate, last) = (request.vote.leader_id.node_id, request.last_log_id);
+        let removed = self.was_removed(candidate, last);
+        // A leader that campaigns for a later term has restarted or stepped down.
+        let has_abdicated = self.view.leader() == Some(candidate) && self.log.vote() < Some(request.vote);
+        if removed || !(has_abdicated || self.suspects_leader(VOTE_GRACE)) || !self.back(candidate, last) {
+            return Ok(pb::PreVoteReply { reply: None, removed });
+        }
+        self.drop_lease().await?;
+        let reply = self.view.raft.pre_vote(request).await?;
+        Ok(pb::PreVoteReply { reply: Some(wire::vote_reply_to_pb(&reply)), removed })
+    }
+
+    /// Whether a committed membership that is no older than a node's log excludes it.
+    fn was_removed(&self, node: NodeId, last: Option<LogId>) -> bool {
+        let metrics = self.view.metrics();
+        let membership = &metrics.membership_config;
+        (last..=metrics.last_applied).contains(membership.log_id()) && membership.get_node(&node).is_none()
+    }
+}

@@ -1,0 +1,10 @@
+//! openraft's outgoing RPCs over the links. It never calls into openraft, and passes on only replies that a peer has sent.
+
+mod client;
+mod followers;
+mod install;
+mod peer;
+mod pipeline;
+
+pub(crate) use followers::Followers;
+pub(crate) use peer::Network;

@@ -1,0 +1,60 @@
+//! Pipelined replication: a sliding window of appends in flight to one follower.
+
+use futures::future::{BoxFuture, FutureExt};
+use futures::stream::{self, BoxStream, Fuse, FuturesOrdered, Stream, StreamExt};
+
+use super::peer::Peer;
+use crate::raft::log::cache::entry_bytes;
+use crate::raft::transport::link::LinkError;
+use crate::raft::types::{AppendRequest, AppendResult};
+use crate::runtime;
+
+const WINDOW_APPENDS: usize = 64;
+/// 12 MB/s at a round trip of 20 ms, and two seconds of queue at 1 Mbit/s.
+const WINDOW_BYTES: usize = 256 << 10;
+
+type Replied = Result<AppendResult, LinkError>;
+
+struct Pipeline<'a> {
+    peer: &'a Peer,
+    requests: Fuse<BoxStream<'static, AppendRequest>>,
+    in_flight: FuturesOrdered<BoxFuture<'a, (usize, Replied)>>,
+    bytes: usize,
+}
+
+/// The replies to these requests, in order, up to the first that is no success.
+pub(super) fn replies<'a>(
+    peer: &'a Peer,
+    requests: BoxStream<'static, AppendRequest>,
+) -> impl Stream<Item = Replied> + Send + 'a {
+    let pipeline = Pipeline { peer, requests: requests.fuse(), in_flight: FuturesOrdered::new(), bytes: 0 };
+    stream::unfold(Some(pipeline), |pipeline| async move {
+        let mut pipeline = pipeline?;
+        let reply = pipeline.next_reply().await?;
+        let rest = matches!(reply, Ok(Ok(_))).then_some(pipeline);
+        Some((reply, rest))
+    })
+}
+
+impl Pipeline<'_> {
+    async fn next_reply(&mut self) -> Option<Replied> {
+        loop {
+            let has_room = self.in_flight.len() < WINDOW_APPENDS && self.bytes < WINDOW_BYTES;
+            runtime::select! {
+                Some((bytes, reply)) = self.in_flight.next() => {
+                    self.bytes -= bytes;
+                    return Some(reply);
+                },
+                Some(request) = self.requests.next(), if has_room => {
+                    let bytes: usize = request.entries.iter().map(entry_bytes).sum();
+                    match self.peer.append(&request) {
+                        Ok(reply) => self.in_flight.push_back(reply.map(move |reply| (bytes, reply)).boxed()),
+                        Err(error) => return Some(Err(error)),
+                    }
+                    self.bytes += bytes;
+                },
+                else => return None,
+            }
+        }
+    }
+}

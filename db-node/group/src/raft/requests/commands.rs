@@ -1,0 +1,282 @@
+//! Takes a node's commands and brings them to the leader, wherever that is.
+//!
+//! Commands that wait together travel together. While no leader is known, or it is lost, they wait, up to a deadline. A command is sent
+//! again only if it certainly did not enter the log; otherwise its caller is told that the outcome is unknown.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use agora_proto::raft as pb;
+use agora_proto::raft::forward_reply::Outcome;
+use agora_proto::raft::raft_reply::Body as Reply;
+use agora_proto::raft::raft_request::Body as Request;
+use bytes::Bytes;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio_util::sync::CancellationToken;
+
+use super::proposer::{LAST_WORD, Proposed, Proposer};
+use crate::handle::{Command, Failure};
+use crate::raft::config::ELECTION_TIMEOUT;
+use crate::raft::transport::link::LinkError;
+use crate::raft::types::NodeId;
+use crate::raft::view::{REMOVED, View};
+use crate::runtime;
+
+/// How long a command may take before its caller is told that it has failed, or may have.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
+/// Commands taken in at a time, besides those in the queue in front.
+const WAITING_MAX: usize = 4096;
+/// Commands that travel together, at most.
+pub(crate) const BATCH_COMMANDS: usize = 1024;
+const BATCH_BYTES: usize = 512 << 10;
+/// Full batches in flight, at most.
+const BATCHES_IN_FLIGHT: usize = 3;
+/// What is held back here misses the next entry. So this many may be in flight, as long as together they are less than a full one.
+const SMALL_BATCHES_IN_FLIGHT: usize = 64;
+/// A pause before the next attempt, after one that found no leader where one was expected.
+const PAUSE: Duration = Duration::from_millis(5);
+
+struct Waiting {
+    command: Command,
+    deadline: Instant,
+}
+
+/// What is left of a batch that certainly did not happen.
+type Returned = Vec<Waiting>;
+
+/// Batches, and what is in them.
+#[derive(Clone, Copy, Default)]
+struct Load {
+    batches: usize,
+    commands: usize,
+    bytes: usize,
+}
+
+impl Load {
+    fn of(batch: &[Waiting]) -> Load {
+        let bytes = batch.iter().map(|one| one.command.command.len()).sum();
+        Load { batches: 1, commands: batch.len(), bytes }
+    }
+
+    fn add(&mut self, Load { batches, commands, bytes }: Load) {
+        *self = Load {
+            batches: self.batches + batches,
+            commands: self.commands + commands,
+            bytes: self.bytes + bytes,
+        };
+    }
+
+    fn remove(&mut self, Load { batches, commands, bytes }: Load) {
+        *self = Load {
+            batches: self.batches - batches,
+            commands: self.commands - commands,
+            bytes: self.bytes - bytes,
+        };
+    }
+
+    /// Whether one more batch may be in flight beside these.
+    fn has_room(self) -> bool {
+        let is_small = self.commands < BATCH_COMMANDS && self.bytes < BATCH_BYTES;
+        self.batches < if is_small { SMALL_BATCHES_IN_FLIGHT } else { BATCHES_IN_FLIGHT }
+    }
+}
+
+/// Brings commands to the leader; once `closing`, no new ones, and it ends when all are answered.
+pub(crate) async fn run(
+    view: View,
+    proposer: Proposer,
+    mut commands: mpsc::Receiver<Command>,
+    closing: CancellationToken,
+) {
+    let mut in_flight = Load::default();
+    // Not more batches can return than are in flight.
+    let (give_back, mut given_back) = mpsc::channel::<(Load, Returned)>(SMALL_BATCHES_IN_FLIGHT);
+    let mut leader_changes = view.leader_changes();
+    let mut waiting: VecDeque<Waiting> = VecDeque::new();
+    let mut pause_until = Instant::now();
+    let mut open = true;
+    while open || !waiting.is_empty() || in_flight.batches > 0 {
+        // What is sent to a leader that is not heard gets no answer, and can't be given to the next one.
+        let leader = view.leader().filter(|_| !view.leader_is_lost(ELECTION_TIMEOUT));
+        expire(&mut waiting, leader.is_some());
+        while waiting.len() < WAITING_MAX
+            && let Ok(command) = commands.try_recv()
+        {
+            waiting.push_back(Waiting { command, deadline: Instant::now() + DEADLINE });
+        }
+        if view.is_removed() {
+            fail_all(std::mem::take(&mut waiting), REMOVED);
+            if !open && in_flight.batches == 0 {
+                return;
+            }
+        }
+        // Read once: a pause that ended between two looks at the clock would wake nobody.
+        let now = Instant::now();
+        let may_send = !waiting.is_empty() && in_flight.has_room() && now >= pause_until;
+        if let Some(leader) = leader.filter(|_| may_send) {
+            let batch = take_batch(&mut waiting);
+            let load = Load::of(&batch);
+            in_flight.add(load);
+            let (view, proposer, give_back) = (view.clone(), proposer.clone(), give_back.clone());
+            runtime::spawn(async move {
+                let returned = carry_out(&view, &proposer, leader, batch).await;
+                // It fails only if the node is stopping.
+                let _ = give_back.send((load, returned)).await;
+            });
+            continue;
+        }
+        if may_send && view.leader().is_some() {
+            // Nothing tells when it is heard again.
+            pause_until = now + PAUSE;
+        }
+        let next_deadline = waiting.front().map_or(now + DEADLINE, |first| first.deadline);
+        let wake = if pause_until > now { pause_until.min(next_deadline) } else { next_deadline };
+        runtime::select! {
+            () = closing.cancelled(), if !commands.is_closed() => commands.close(),
+            command = commands.recv(), if open && waiting.len() < WAITING_MAX => match command {
+                Some(command) => waiting.push_back(Waiting { command, deadline: Instant::now() + DEADLINE }),
+                None => open = false,
+            },
+            Some((load, returned)) = given_back.recv() => {
+                in_flight.remove(load);
+                if !returned.is_empty() {
+                    pause_until = Instant::now() + PAUSE;
+                    // Batches return in any order, and only the first one who waits is looked at for its deadline.
+                    waiting.extend(returned);
+                    waiting.make_contiguous().sort_by_key(|one| one.deadline);
+                }
+            },
+            changed = leader_changes.changed(), if !waiting.is_empty() => {
+                if changed.is_err() {
+                    return fail_all(waiting, "the node is stopping");
+                }
+                pause_until = Instant::now();
+            },
+            () = sleep_until(wake), if !waiting.is_empty() => {},
+        }
+    }
+}
+
+fn expire(waiting: &mut VecDeque<Waiting>, has_leader: bool) {
+    let now = Instant::now();
+    while waiting.front().is_some_and(|first| first.deadline <= now) {
+        if let Some(expired) = waiting.pop_front() {
+            let why = if has_leader {
+                "the group is accepting commands too slowly"
+            } else {
+                "the group has no leader"
+            };
+            answer(expired, Err(Failure::Unavailable(why.into())));
+        }
+    }
+}
+
+fn fail_all(waiting: VecDeque<Waiting>, why: &str) {
+    for one in waiting {
+        answer(one, Err(Failure::Unavailable(why.into())));
+    }
+}
+
+fn answer(waiting: Waiting, outcome: Result<Bytes, Failure>) {
+    // Whoever no longer waits needs no answer.
+    let _ = waiting.command.answer.send(outcome);
+}
+
+fn take_batch(waiting: &mut VecDeque<Waiting>) -> Vec<Waiting> {
+    let mut batch = Vec::new();
+    let mut bytes = 0;
+    while batch.len() < BATCH_COMMANDS && bytes < BATCH_BYTES {
+        match waiting.pop_front() {
+            // Nobody waits for it, and it has not been sent: it need not happen.
+            Some(left) if left.command.answer.is_closed() => {}
+            Some(next) => {
+                bytes += next.command.command.len();
+                batch.push(next);
+            }
+            None => break,
+        }
+    }
+    batch
+}
+
+/// Has a batch replicated and answers its commands. Returns those that certainly did not happen and may be tried again.
+async fn carry_out(view: &View, proposer: &Proposer, leader: NodeId, batch: Vec<Waiting>) -> Returned {
+    let Some(deadline) = batch.iter().map(|one| one.deadline).max() else { return Vec::new() };
+    let commands: Vec<Bytes> = batch.iter().map(|one| one.command.command.clone()).collect();
+    let outcome = async {
+        match leader == view.me {
+            true => proposer.propose(commands).await,
+            false => forward(view, leader, commands).await,
+        }
+    };
+    let outcome = timeout_at(deadline, outcome).await;
+    match outcome.unwrap_or_else(|_| Proposed::Unknown("timed out".into())) {
+        Proposed::Applied(responses) if responses.len() == batch.len() => {
+            for (one, response) in batch.into_iter().zip(responses) {
+                answer(one, Ok(response));
+            }
+        }
+        Proposed::NotLeader => return batch,
+        Proposed::Overloaded => {
+            for one in batch {
+                answer(one, Err(Failure::overloaded()));
+            }
+        }
+        Proposed::Applied(_) => unknown(batch, "the leader's reply does not match the request"),
+        Proposed::Unknown(why) => unknown(batch, &why),
+    }
+    Vec::new()
+}
+
+fn unknown(batch: Vec<Waiting>, why: &str) {
+    for one in batch {
+        answer(one, Err(Failure::OutcomeUnknown(why.into())));
+    }
+}
+
+async fn forward(view: &View, leader: NodeId, commands: Vec<Bytes>) -> Proposed {
+    let mut changes = view.leader_changes();
+    let request = view.links.request(leader, Request::Forward(pb::Forward { commands }));
+    let another = async {
+        // An error means that the node is stopping.
+        let _ = changes.wait_for(|now| now.node.is_some_and(|node| node != leader)).await;
+        // After a leadership transfer the old leader is alive, and about to reply.
+        sleep(LAST_WORD.max(ELECTION_TIMEOUT.saturating_sub(view.links.silence(leader)))).await;
+    };
+    let reply = runtime::select! {
+        reply = request => reply,
+        // An old leader may be stopped, or cut off, and never answer.
+        () = another => Err(LinkError::Broken),
+    };
+    match reply {
+        Ok(Reply::Forward(reply)) => match Outcome::try_from(reply.outcome) {
+            Ok(Outcome::Applied) => Proposed::Applied(reply.responses),
+            Ok(Outcome::NotLeader) => Proposed::NotLeader,
+            Ok(Outcome::Overloaded) => Proposed::Overloaded,
+            _ => Proposed::Unknown("leadership was lost".into()),
+        },
+        Ok(_) => Proposed::Unknown("unexpected reply from the leader".into()),
+        Err(LinkError::Down) => Proposed::NotLeader,
+        Err(error) => Proposed::Unknown(error.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_batches_are_in_flight_only_if_they_are_small() {
+        let batches = |commands, bytes| {
+            let mut in_flight = Load::default();
+            while in_flight.has_room() {
+                in_flight.add(Load { batches: 1, commands, bytes });
+            }
+            in_flight.batches
+        };
+        assert_eq!(batches(1, 100), 64);
+        assert_eq!([64, BATCH_COMMANDS].map(|commands| batches(commands, 100)), [16, 3]);
+        assert_eq!([64 << 10, BATCH_BYTES].map(|bytes| batches(1, bytes)), [8, 3]);
+    }
+}

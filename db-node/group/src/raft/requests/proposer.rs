@@ -1,0 +1,182 @@
+//! Puts the commands that wait at the leader, its own and those forwarded to it, into log entries.
+//!
+//! Several entries are in flight, paced by a `Window`. Commands that arrive between two entries share the next one.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use openraft::errors::ClientWriteError;
+use openraft::impls::ProgressResponder;
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use tokio::time::{sleep, timeout};
+
+use super::window::{Slot, Window};
+use crate::raft::types::{Batch, Responses};
+use crate::raft::view::{Leader, View};
+use crate::runtime;
+
+/// Proposals that may wait; more are refused as overload. (While there is no majority, twice as many.)
+pub(crate) const PROPOSALS_MAX: usize = 4096;
+/// An entry takes no further proposal beyond so many commands, or so many bytes of them.
+const ENTRY_COMMANDS: usize = 2048;
+const ENTRY_BYTES: usize = 1 << 20;
+/// How often it is looked for proposals that nobody waits for any more, while no entry can be made.
+const LOOK_THROUGH_EVERY: Duration = Duration::from_secs(1);
+/// How long one who leads no more may take to learn that an entry was committed all the same.
+pub(crate) const LAST_WORD: Duration = Duration::from_millis(50);
+
+/// Commands that came together, with the way back for their responses.
+#[derive(Debug)]
+pub(crate) struct Proposal {
+    pub(crate) commands: Vec<Bytes>,
+    pub(crate) answer: oneshot::Sender<Proposed>,
+}
+
+/// What became of a proposal.
+#[derive(Debug)]
+pub(crate) enum Proposed {
+    /// Replicated and applied: one response for each command.
+    Applied(Vec<Bytes>),
+    /// This node does not lead: nothing happened.
+    NotLeader,
+    /// Too much waits: nothing happened.
+    Overloaded,
+    /// The commands may or may not have entered the log.
+    Unknown(String),
+}
+
+/// Queues proposals for the entries to come. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct Proposer {
+    queue: mpsc::Sender<Proposal>,
+    window: Arc<Window>,
+}
+
+impl Proposer {
+    /// A proposer, and its task, which ends when all clones of the proposer are dropped.
+    pub(crate) fn new(view: View) -> (Proposer, impl Future<Output = ()>) {
+        let (queue, waiting) = mpsc::channel(PROPOSALS_MAX);
+        let window = Window::new();
+        (Proposer { queue, window: Arc::clone(&window) }, run(view, waiting, window))
+    }
+
+    /// Waits until no entry is in flight, and lets none be made for as long as the result lives.
+    pub(crate) async fn pause(&self) -> Option<OwnedSemaphorePermit> {
+        self.window.drain().await
+    }
+
+    /// Proposes commands, and waits until they are applied here, however long that takes.
+    pub(crate) async fn propose(&self, commands: Vec<Bytes>) -> Proposed {
+        let (answer, answered) = oneshot::channel();
+        match self.queue.try_send(Proposal { commands, answer }) {
+            Ok(()) => answered.await.unwrap_or_else(|_| Proposed::Unknown("the node is stopping".into())),
+            Err(mpsc::error::TrySendError::Full(_)) => Proposed::Overloaded,
+            Err(mpsc::error::TrySendError::Closed(_)) => Proposed::NotLeader,
+        }
+    }
+}
+
+async fn run(view: View, mut waiting: mpsc::Receiver<Proposal>, window: Arc<Window>) {
+    let mut next = VecDeque::new();
+    loop {
+        if next.is_empty() {
+            let Some(first) = waiting.recv().await else { return };
+            next.push_back(first);
+        }
+        let Some(slot) = slot(&window, &mut next, &mut waiting).await else { return };
+        let mut proposals = Vec::new();
+        let (mut commands, mut bytes) = (0, 0);
+        while commands < ENTRY_COMMANDS
+            && bytes < ENTRY_BYTES
+            && let Some(proposal) = next.pop_front().or_else(|| waiting.try_recv().ok())
+        {
+            // A proposal whose owner has left need not be carried out.
+            if !proposal.answer.is_closed() {
+                commands += proposal.commands.len();
+                bytes += proposal.commands.iter().map(Bytes::len).sum::<usize>();
+                proposals.push(proposal);
+            }
+        }
+        if !proposals.is_empty() {
+            propose(&view, proposals, slot).await;
+        }
+    }
+}
+
+/// Waits until an entry may be made. When that takes long, as it does without a majority, the owners of proposals leave, and others come:
+/// then those that are left behind go, or they would fill the memory, and all be carried out in the end.
+async fn slot(
+    window: &Arc<Window>,
+    next: &mut VecDeque<Proposal>,
+    waiting: &mut mpsc::Receiver<Proposal>,
+) -> Option<Slot> {
+    let slot = window.slot();
+    tokio::pin!(slot);
+    loop {
+        if let Ok(slot) = timeout(LOOK_THROUGH_EVERY, &mut slot).await {
+            return slot;
+        }
+        next.retain(|proposal| !proposal.answer.is_closed());
+        while next.len() < PROPOSALS_MAX
+            && let Ok(proposal) = waiting.try_recv()
+        {
+            if !proposal.answer.is_closed() {
+                next.push_back(proposal);
+            }
+        }
+    }
+}
+
+async fn propose(view: &View, mut proposals: Vec<Proposal>, slot: Slot) {
+    let Some(term) = view.leads_in() else { return answer_all(proposals, || Proposed::NotLeader) };
+    let commands: Vec<Bytes> = match proposals.as_mut_slice() {
+        [only] => only.commands.clone(),
+        several => several.iter().flat_map(|proposal| proposal.commands.iter().cloned()).collect(),
+    };
+    let batch = Batch { time_ms: view.now_ms(), commands: commands.into() };
+    let (responder, written) = ProgressResponder::complete_only();
+    let Ok(()) = view.raft.client_write_ff(batch, Some(responder)).await else {
+        // openraft has stopped without having taken it.
+        return answer_all(proposals, || Proposed::NotLeader);
+    };
+    let (mut changes, me) = (view.leader_changes(), view.me);
+    runtime::spawn(async move {
+        // A deposed leader may not learn the entry's fate for long; the caller had better retry.
+        let deposed = async {
+            // An error means that the node is stopping.
+            let another = |now: &Leader| now.node.is_some_and(|node| node != me);
+            let _ = changes.wait_for(|now| now.term > term || now.term == term && another(now)).await;
+            sleep(LAST_WORD).await;
+        };
+        let outcome = runtime::select! {
+            outcome = written => outcome.ok(),
+            () = deposed => None,
+        };
+        drop(slot);
+        match outcome {
+            Some(Ok(done)) => answer_applied(proposals, done.data),
+            // Rejected before it was appended.
+            Some(Err(ClientWriteError::ForwardToLeader(_))) => answer_all(proposals, || Proposed::NotLeader),
+            // An entry that this log has discarded may still be committed from another.
+            Some(Err(_)) | None => answer_all(proposals, || Proposed::Unknown("leadership was lost".into())),
+        }
+    });
+}
+
+fn answer_applied(proposals: Vec<Proposal>, responses: Responses) {
+    let mut responses = responses.0.into_iter();
+    for proposal in proposals {
+        let own = responses.by_ref().take(proposal.commands.len()).collect();
+        // Whoever no longer waits needs no answer.
+        let _ = proposal.answer.send(Proposed::Applied(own));
+    }
+}
+
+fn answer_all(proposals: Vec<Proposal>, proposed: impl Fn() -> Proposed) {
+    for proposal in proposals {
+        // Whoever no longer waits needs no answer.
+        let _ = proposal.answer.send(proposed());
+    }
+}

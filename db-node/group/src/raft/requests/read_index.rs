@@ -1,0 +1,115 @@
+//! ReadIndex (Ongaro's dissertation, 6.4): how far a state must be applied to serve the reads that began before the call.
+//!
+//! The index always comes from openraft's linearizer. openraft can also confirm the leadership, but it keeps one heartbeat in flight to
+//! each follower, and a follower's read would take a second round trip. So the reader asks the voters itself, while it asks the leader:
+//! if a quorum has no vote above the leader's, no later leader had committed anything when the reads began. No clock is involved.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use agora_proto::raft as pb;
+use agora_proto::raft::raft_reply::Body as Reply;
+use agora_proto::raft::raft_request::Body as Request;
+use futures::future::join;
+use futures::stream::{FuturesUnordered, StreamExt};
+use openraft::{LinearizerOption, ReadPolicy};
+use tokio::time::sleep;
+
+use crate::raft::log::store::LogStore;
+use crate::raft::quorum::is_majority;
+use crate::raft::types::{LogId, Membership, NodeId, Vote};
+use crate::raft::view::View;
+use crate::raft::wire;
+use crate::runtime;
+
+/// After this time the leader is also asked to confirm: it may reach voters that the reader does not.
+const HEDGE_AFTER: Duration = Duration::from_millis(50);
+
+#[derive(Clone)]
+pub(crate) struct ReadIndex {
+    pub(crate) view: View,
+    pub(crate) log: LogStore,
+}
+
+impl ReadIndex {
+    /// The read index, on any node. `None` if no leader is confirmed.
+    pub(crate) async fn get(&self) -> Option<u64> {
+        let vote = self.log.vote().filter(|vote| vote.committed)?;
+        let (leader, stored) = (vote.leader_id.node_id, self.view.metrics().membership_config.clone());
+        let request = pb::ReadIndex {
+            leader: Some(wire::vote_to_pb(vote)),
+            membership: stored.log_id().map(wire::log_id_to_pb),
+        };
+        let direct = async {
+            match join(self.ask_leader(leader, request), self.ask_voters(vote, stored.membership())).await {
+                (index, Some(is_confirmed)) => index.filter(|_| is_confirmed),
+                (_, None) => self.ask_leader(leader, pb::ReadIndex::default()).await,
+            }
+        };
+        let hedged = async {
+            sleep(HEDGE_AFTER).await;
+            self.ask_leader(leader, pb::ReadIndex::default()).await
+        };
+        runtime::select! {
+            index = direct => index,
+            Some(index) = hedged => Some(index),
+        }
+    }
+
+    async fn ask_leader(&self, leader: NodeId, request: pb::ReadIndex) -> Option<u64> {
+        if leader == self.view.me {
+            return self.answer(request).await;
+        }
+        match self.view.links.request(leader, Request::ReadIndex(request)).await {
+            Ok(Reply::ReadIndex(reply)) => reply.index,
+            _ => None,
+        }
+    }
+
+    /// Whether a quorum confirms the leader before any voter denies it. `None` if too few are connected.
+    async fn ask_voters(&self, vote: Vote, membership: &Membership) -> Option<bool> {
+        // The vote is this node's own, and the leader confirms by giving an index.
+        let mut confirmed = BTreeSet::from([self.view.me, vote.leader_id.node_id]);
+        let request = pb::ConfirmLeader { vote: Some(wire::vote_to_pb(vote)) };
+        let ask = |voter| async move {
+            (voter, self.view.links.request(voter, Request::ConfirmLeader(request)).await)
+        };
+        let mut replies: FuturesUnordered<_> =
+            membership.voter_ids().filter(|voter| !confirmed.contains(voter)).map(ask).collect();
+        while !is_majority(membership, &confirmed) {
+            if let (voter, Ok(Reply::ConfirmLeader(reply))) = replies.next().await? {
+                if !reply.confirmed {
+                    return Some(false);
+                }
+                confirmed.insert(voter);
+            }
+        }
+        Some(true)
+    }
+
+    /// The index for a reader, if this node leads. The reader's own quorum counts only for this leadership and this membership.
+    pub(crate) async fn answer(&self, request: pb::ReadIndex) -> Option<u64> {
+        if let Some(vote) = request.leader.map(wire::vote) {
+            let read = self.linearize(LinearizerOption::new(None, true)).await?;
+            let membership = *self.view.metrics().membership_config.log_id();
+            if read.leader_id == vote.leader_id && membership == request.membership.map(wire::log_id) {
+                return Some(read.index);
+            }
+        }
+        self.as_leader().await
+    }
+
+    /// The read index, if this node leads, confirmed by a round of openraft's heartbeats.
+    pub(crate) async fn as_leader(&self) -> Option<u64> {
+        self.linearize(ReadPolicy::ReadIndex.into()).await.map(|read| read.index)
+    }
+
+    async fn linearize(&self, option: LinearizerOption) -> Option<LogId> {
+        Some(*self.view.raft.get_read_linearizer(option).await.ok()?.read_log_id().log_id())
+    }
+
+    /// Whether this node has no vote above this one.
+    pub(crate) fn confirms(&self, vote: Vote) -> bool {
+        self.log.vote() <= Some(vote)
+    }
+}

@@ -1,0 +1,129 @@
+//! What openraft takes for granted of all that peers say, checked before it hears them.
+//!
+//! It compares log ids by their leaders first, and then goes by their indexes alone. Ids that contradict each other, or what this member
+//! knows to be committed, make it panic or leave a log from which it can't start. No peer that works says such things. One that
+//! lies and does not contradict itself is believed: Raft knows no defence against it.
+
+use parking_lot::Mutex;
+
+use super::log::store::LogStore;
+use super::types::{AppendRequest, LogId, NodeId, SnapshotMeta, Vote, VoteRequest};
+
+/// Entries that a leader's log must have: the last committed one, by the log store and by the metrics. Either may lag.
+pub(crate) type Known = [Option<LogId>; 2];
+
+/// Nothing if this member has heard of a later leader, who may have replaced what this one had.
+pub(crate) fn known_to(leader: Vote, log: &LogStore, by_metrics: Option<LogId>) -> Known {
+    // Before the vote is looked at, or it may be what a later leader has committed since.
+    let known = [log.committed(), by_metrics];
+    if log.vote() <= Some(leader) { known } else { Known::default() }
+}
+
+/// A peer leads by its own vote, and only once a majority has granted it.
+pub(crate) fn leads(from: NodeId, vote: Vote) -> Result<(), String> {
+    match vote.committed && vote.leader_id.node_id == from {
+        true => Ok(()),
+        false => Err(format!("{from} is not the leader of vote {vote}")),
+    }
+}
+
+/// A peer campaigns for itself, and has not been elected yet.
+pub(crate) fn campaigns(from: NodeId, request: &VoteRequest) -> Result<(), String> {
+    let vote = request.vote;
+    match !vote.committed && vote.leader_id.node_id == from {
+        true => Ok(()),
+        false => Err(format!("{from} is not the candidate of vote {vote}")),
+    }
+}
+
+/// All that an append names is in one log, which has what is `known` as well. It then commits no more than it shows the follower
+/// to have, as the Raft paper has it in figure 2: openraft would add what earlier appends have shown.
+pub(crate) fn append(request: &mut AppendRequest, known: Known) -> Result<(), String> {
+    let mut last = None;
+    for id in request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id)) {
+        in_one_log(id, known.into_iter().chain([last, request.leader_commit]))?;
+        last = Some(id);
+    }
+    for id in [last, request.leader_commit].into_iter().flatten() {
+        in_one_log(id, known)?;
+        written_by_now(id, request.vote)?;
+    }
+    request.leader_commit = request.leader_commit.min(last);
+    Ok(())
+}
+
+/// Has an append commit nothing if it names an earlier entry that this member has by another id. From a leader that works it then does
+/// not follow this log either, and is answered with a conflict.
+pub(crate) async fn commit(request: &mut AppendRequest, log: &LogStore) -> Result<(), String> {
+    let is_news = |id: &LogId| log.committed() < Some(*id) && Some(*id) < request.prev_log_id;
+    if let Some(id) = request.leader_commit.filter(is_news) {
+        let own = log.read(id.index, id.index + 1, 0).await.map_err(|error| error.to_string())?;
+        request.leader_commit.take_if(|_| own.iter().any(|entry| entry.log_id != id));
+    }
+    Ok(())
+}
+
+/// What leaders have said so far, with their votes. openraft remembers both.
+#[derive(Default)]
+pub(crate) struct History {
+    /// The last entry accepted. Its leader never takes it back (Leader Append-Only).
+    accepted: Mutex<Option<(Vote, LogId)>>,
+    /// The last commit announced, even by a rejected append. All later leaders have it (Leader Completeness).
+    committed: Mutex<Option<(Vote, LogId)>>,
+}
+
+impl History {
+    pub(crate) fn record(&self, leader: Vote, accepted: Option<LogId>, committed: Option<LogId>) {
+        for (known, id) in [(&self.accepted, accepted), (&self.committed, committed)] {
+            let (mut known, new) = (known.lock(), id.map(|id| (leader, id)));
+            if *known < new {
+                *known = new;
+            }
+        }
+    }
+
+    /// Checks that these ids from a leader agree with the history.
+    pub(crate) async fn check(&self, leader: Vote, ids: &[LogId], log: &LogStore) -> Result<(), String> {
+        let accepted = self.accepted.lock().filter(|(vote, _)| *vote == leader).map(|(_, id)| id);
+        let committed = self.committed.lock().filter(|(vote, _)| *vote <= leader).map(|(_, id)| id);
+        for id in ids {
+            in_one_log(*id, [accepted, committed])?;
+            if Some(*id) < accepted {
+                let own = log.read(id.index, id.index + 1, 0).await.map_err(|error| error.to_string())?;
+                // A later leader may have replaced it.
+                in_one_log(
+                    *id,
+                    [own.first().map(|entry| entry.log_id).filter(|_| log.vote() == Some(leader))],
+                )?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A snapshot is of a log that has what is `known`, and its members were named within it.
+pub(crate) fn snapshot(vote: Vote, meta: &SnapshotMeta, known: Known) -> Result<(), String> {
+    let last = meta.last_log_id.ok_or("a snapshot without a last log id")?;
+    let members = *meta.last_membership.log_id();
+    in_one_log(last, known.into_iter().chain([members]))?;
+    written_by_now(last, vote)?;
+    match members {
+        Some(members) if members <= last => in_one_log(members, known),
+        _ => Err(format!("a snapshot up to {last} without a membership at or before that entry")),
+    }
+}
+
+/// In one log the later entry is of the same leader or a later one, and each index is there once.
+fn in_one_log(id: LogId, others: impl IntoIterator<Item = Option<LogId>>) -> Result<(), String> {
+    match others.into_iter().flatten().find(|other| id.cmp(other) != id.index.cmp(&other.index)) {
+        Some(other) => Err(format!("no log has both {id} and {other}")),
+        None => Ok(()),
+    }
+}
+
+fn written_by_now(id: LogId, vote: Vote) -> Result<(), String> {
+    match id.leader_id <= vote.leader_id {
+        true => Ok(()),
+        false => Err(format!("{id} is from a later leader than {vote}")),
+    }
+}
