@@ -249,7 +249,10 @@ impl Inner {
                 Ok(Reply::ChangeSeat(change::reply(changed)))
             }
             Request::Probe(_) => {
-                let founded = self.view.raft.is_initialized().await.map_err(|error| error.to_string())?;
+                // A vote alone does not count: its candidate may have lost the only copy of the first entry.
+                let is_initialized =
+                    self.view.raft.is_initialized().await.map_err(|error| error.to_string())?;
+                let founded = is_initialized && self.log.last().is_some();
                 Ok(Reply::Probe(pb::ProbeReply { founded, node: self.view.me.to_bits() }))
             }
             Request::Hello(_) => Err("a second hello".into()),

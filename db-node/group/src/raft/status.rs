@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use super::config::{ELECTION_TIMEOUT, LEADER_LEASE};
 use super::group_name;
 use super::log::store::LogStore;
+use super::quorum::is_majority;
 use super::types::{Member, Membership, Metrics, NodeId};
 use super::view::View;
 use crate::handle::{GroupStatus, Protocol, RaftMember};
@@ -37,7 +38,7 @@ pub(crate) fn current(
         && let Protocol::Raft { leader, role, .. } = &mut protocol
     {
         (*leader, *role) = (None, "follower");
-        not_ready_because = Some(why.into());
+        not_ready_because.get_or_insert_with(|| why.into());
     }
     GroupStatus {
         not_ready_because,
@@ -61,6 +62,9 @@ fn why_not_ready(view: &View, metrics: &Metrics, directory: &str) -> Option<Stri
     {
         return Some(format!("a peer refuses this node, whose data directory is {directory}: {why}"));
     }
+    if has_lost_quorum(view, metrics) {
+        return Some("too many voters have lost their disks for a majority: restore those disks, or run `agora recover`".into());
+    }
     match metrics.current_leader {
         None if metrics.membership_config.voter_ids().next().is_none() => {
             Some("the group is not bootstrapped yet, or has not added this node yet".into())
@@ -72,6 +76,16 @@ fn why_not_ready(view: &View, metrics: &Metrics, directory: &str) -> Option<Stri
         Some(leader) if leader == view.me => why_not_in_its_seat(view, metrics),
         Some(_) => why_not_in_its_seat(view, metrics).or_else(|| why_behind(view, metrics)),
     }
+}
+
+/// Whether the voters are no quorum without those that now run on another disk. A node that hears a leader is merely behind.
+fn has_lost_quorum(view: &View, metrics: &Metrics) -> bool {
+    if view.silence() < ELECTION_TIMEOUT {
+        return false;
+    }
+    let (present, membership) = (view.links.present(), metrics.membership_config.membership());
+    let is_wiped = |voter: &NodeId| present.keys().any(|node| node.seat() == voter.seat() && node != voter);
+    !is_majority(membership, &membership.voter_ids().filter(|voter| !is_wiped(voter)).collect())
 }
 
 /// Why a node takes no writes although openraft's metrics call it the leader. Clients must not be routed to it.

@@ -27,6 +27,7 @@ mod faults;
 mod history;
 mod liar;
 pub(crate) mod log_writer;
+mod lost_disks;
 #[path = "../../tests/support/mod.rs"]
 pub(crate) mod machine;
 mod network;

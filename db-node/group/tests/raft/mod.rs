@@ -9,4 +9,5 @@ mod members;
 mod promises;
 #[path = "../support/relay.rs"]
 mod relay;
+mod slow_link;
 mod versions;

@@ -1,8 +1,6 @@
-//! Founds the group, once: the first member does so when all members answer, and none of them has anything yet.
+//! Bootstrap: the member with the lowest id initializes the group when all members of the cluster file report an empty log.
 //!
-//! All, not a majority: a member that has lost its disk is empty, too, and those that can't be asked may be the ones that
-//! remember. It waits to be brought up to date. The members are those of the cluster file, this once; the first one is that
-//! with the lowest seat. A node that is added later finds in its file some that are founded.
+//! A majority is not enough: a wiped member is empty too, and the unreachable ones may hold the data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -23,7 +21,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// A pause between attempts.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Founds the group if that is this node's to do, and if there is none.
+/// Bootstraps the group if that is this node's to do, and if there is none.
 pub(crate) async fn run(view: View, members: Seats) {
     if members.keys().next() != Some(&view.me.seat()) {
         return;
@@ -47,7 +45,7 @@ pub(crate) async fn run(view: View, members: Seats) {
     }
 }
 
-/// All nodes, if all answer and none has anything.
+/// All nodes, if all answer and all logs are empty.
 async fn all_if_empty(view: &View, members: &Seats) -> Option<BTreeMap<NodeId, Member>> {
     let peers = view.links.present().into_keys();
     let probes =

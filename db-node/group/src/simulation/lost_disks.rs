@@ -1,0 +1,51 @@
+//! Disks that are lost at the worst time.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::disks::Disks;
+use super::executor;
+use super::tests::{QUIET, with_a_leader};
+use super::world::World;
+
+#[test]
+fn bootstrap_survives_the_first_leader_losing_its_disk_right_after_the_vote() {
+    for seed in 0..16 {
+        executor::run(seed, async move {
+            let world = World::new(3, Disks::Honest).await;
+            // Its first entries reach one follower, or none.
+            world.network.withhold_entries(0, 1);
+            if seed % 4 != 0 {
+                world.network.withhold_entries(0, 2);
+            }
+            while !world.leads(0) {
+                sleep(Duration::from_millis(1)).await;
+            }
+            sleep(Duration::from_millis(seed * 2)).await;
+            world.lose_disk(0);
+            sleep(Duration::from_millis(10)).await;
+            world.network.mend();
+            world.start(0).await;
+            world.settle().await;
+        });
+    }
+}
+
+#[test]
+fn the_survivor_of_a_lost_majority_names_the_way_out() {
+    for behind_leader in 0..3 {
+        executor::run(QUIET, async move {
+            let (world, leader) = with_a_leader(3).await;
+            let [survivor, wiped @ ..] = [0, 1, 2].map(|next| (leader + behind_leader + next) % 3);
+            wiped.into_iter().for_each(|at| world.lose_disk(at));
+            for at in wiped {
+                world.start(at).await;
+            }
+            sleep(Duration::from_secs(5)).await;
+            let why = world.handle(survivor).unwrap().status().not_ready_because;
+            assert!(why.is_some_and(|why| why.contains("agora recover")), "{:?}", world.statuses());
+            assert!((0..3).all(|at| !world.leads(at)), "{:?}", world.statuses());
+        });
+    }
+}
