@@ -3,7 +3,7 @@
 //! A seed decides in which order tasks run, how long messages and disks take, and who is cut off, paused, killed,
 //! loses a disk, is added or removed, and when. Disks stand still for a while, and fail. A member that was killed, or whose
 //! disk has failed, loses what it has not synced, or some of it. Clients add to counters and read them at all members
-//! meanwhile. What is checked:
+//! meanwhile; with even seeds these are stocks in the real product database (`workload`). What is checked:
 //!
 //! - histories are linearizable (`history`): nothing acknowledged is lost, nothing refused has happened, no read is stale;
 //! - members that have applied the same part of the log have the same state;
@@ -36,4 +36,5 @@ mod shortcuts;
 mod succession;
 mod tests;
 mod warnings;
+mod workload;
 mod world;

@@ -14,6 +14,7 @@ use tracing_subscriber::EnvFilter;
 
 use super::disks::Disks;
 use super::history::{Call, Outcome};
+use super::workload::Workload;
 use super::world::{Summary, World};
 use super::{executor, faults, warnings};
 use crate::handle::{Failure, Protocol};
@@ -45,7 +46,8 @@ fn simulate(seed: u64, disks: Disks) -> (Summary, u64) {
 fn simulate_to_its_end(seed: u64, disks: Disks) -> (Summary, u64) {
     executor::run(seed, async move {
         let count = executor::draw(|random| [3, 3, 5, 7][random.random_range(0..4)]).unwrap_or(3);
-        let world = World::new(count, disks).await;
+        let workload = if seed.is_multiple_of(2) { Workload::Product } else { Workload::Counters };
+        let world = World::running(workload, count, disks).await;
         for _ in 0..CLIENTS {
             world.spawn_client();
         }

@@ -13,10 +13,9 @@ use tokio::time::{Instant, sleep};
 use super::disks::{Disks, MemoryLog, MemoryState};
 use super::executor;
 use super::history::{Call, Operation, Outcome, violation};
-use super::machine::{Counters, add, number};
 use super::network::{From, Network};
+use super::workload::Workload;
 use crate::handle::{Failure, GroupHandle, Protocol};
-use crate::machine::MachineKind;
 use crate::raft::{Changed, Loaded, LogStore, Running, SeatChange, Seats, start_with};
 use crate::replica::Replica;
 
@@ -38,6 +37,7 @@ pub(super) struct World {
     pub(super) members: RefCell<Vec<Member>>,
     founders: usize,
     disks: Disks,
+    workload: Workload,
     pub(super) scratch: tempfile::TempDir,
     /// Whether members that start from now on put as much into a message as real ones.
     pub(super) has_whole_messages: Cell<bool>,
@@ -96,11 +96,16 @@ fn name(seat: usize) -> String {
 
 impl World {
     pub(super) async fn new(count: usize, disks: Disks) -> Rc<World> {
+        World::running(Workload::Counters, count, disks).await
+    }
+
+    pub(super) async fn running(workload: Workload, count: usize, disks: Disks) -> Rc<World> {
         let world = Rc::new(World {
             network: Network::default(),
             members: RefCell::new((0..count).map(|_| Member::new(disks, file(0..count))).collect()),
             founders: count,
             disks,
+            workload,
             scratch: tempfile::tempdir().unwrap(),
             has_whole_messages: Cell::new(false),
             histories: RefCell::default(),
@@ -134,14 +139,14 @@ impl World {
             let Member { file, log, state, disk, .. } = &members[at];
             (file.clone(), log.clone(), state.clone(), *disk)
         };
-        let scratch = self.scratch.path().into();
+        let (scratch, kind) = (self.scratch.path().into(), self.workload.kind());
         let has_whole_messages = self.has_whole_messages.get();
         let load = async move {
             let mut log = LogStore::open(log).unwrap();
             if !has_whole_messages {
                 log.message_bytes = MESSAGE_BYTES;
             }
-            let replica = Replica::over(MachineKind::of::<Counters>(), Arc::new(state)).unwrap();
+            let replica = Replica::over(kind, Arc::new(state)).unwrap();
             Loaded { path: format!("the disk of member {at}"), disk, log, replica, scratch }
         };
         let loaded = executor::spawn_on(Some(at), load).await.unwrap();
@@ -337,11 +342,11 @@ impl World {
     pub(super) async fn call(&self, handle: &GroupHandle, counter: &'static str, call: Call) -> Outcome {
         let begun = self.tick();
         let answer = match call {
-            Call::Add => handle.execute(add(counter, 1)).await,
-            Call::Read => handle.query(counter.into()).await,
+            Call::Add => handle.execute(self.workload.increment(counter, begun)).await,
+            Call::Read => handle.query(self.workload.read(counter)).await,
         };
         let outcome = match answer {
-            Ok(answer) => Outcome::Answered(number(&answer)),
+            Ok(answer) => Outcome::Answered(self.workload.value(&answer)),
             Err(Failure::OutcomeUnknown(_)) => Outcome::Unknown,
             Err(Failure::Unavailable(_) | Failure::Overloaded { .. }) => Outcome::Refused,
             Err(malformed @ Failure::Malformed(_)) => panic!("{malformed}"),
