@@ -321,10 +321,10 @@ fn a_load_takes_turns_with_one_of_another_size_and_log_while_others_write() {
     let load = ["load", "--target", "product", "--op", "search", "--clients", "2", "--rate", "50"];
     let beside = ["--warmup", "0", "--seconds", "1", "--writes-beside", "20"];
     let sizes = ["--items", "30", "--against-items", "3", "--against-json", other.to_str().unwrap()];
-    let own = bench(&[&load[..], &beside, &sizes, &["--against-log", "sled"]].concat());
+    let own = bench(&[&load[..], &beside, &sizes, &["--against-log", "files"]].concat());
     let other: Value = serde_json::from_slice(&std::fs::read(other).unwrap()).unwrap();
     assert!(own["twin"].is_string() && own["twin"] == other["twin"], "{own}\n{other}");
-    assert!(own["log"].is_null() && other["log"] == "sled", "{own}\n{other}");
+    assert!(own["log"].is_null() && other["log"] == "files", "{own}\n{other}");
     // A disk may stand still for all of one run.
     assert!([&own, &other].iter().any(|report| report["writes_beside"].as_u64() > Some(0)), "{own}\n{other}");
     for (report, items) in [(own, 30), (other, 3)] {

@@ -63,8 +63,8 @@ pub fn open(root: &Path, me: usize, members: &[(String, SocketAddr)]) -> Directo
     let identity =
         Identity { cluster: "bench".into(), node: members[me].0.clone(), database: "product".into() };
     let medium = match std::env::var("AGORA_PRODUCT_LOG").as_deref() {
-        Ok("sled") => Medium::Sled,
-        Ok("files") | Err(_) => Medium::Files,
+        Ok("sled") | Err(_) => Medium::Sled,
+        Ok("files") => Medium::Files,
         Ok(other) => panic!("AGORA_PRODUCT_LOG is files or sled, not {other}"),
     };
     Directory::open_with(root.join(me.to_string()), &identity, medium).expect("a directory")

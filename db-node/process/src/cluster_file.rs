@@ -214,9 +214,9 @@ pub struct Log {
 #[serde(rename_all = "kebab-case")]
 pub enum LogStore {
     /// Plain files, which are faster.
-    #[default]
     Files,
     /// sled, like the state.
+    #[default]
     Sled,
 }
 

@@ -68,7 +68,7 @@ impl Conditions {
         items
             + &beside
             + &told(" at ", &self.node, "")
-            + if self.log == Some(LogStore::Sled) { ", log in sled" } else { "" }
+            + if self.log == Some(LogStore::Files) { ", log in files" } else { "" }
             + &told(", ", &self.down, " dead")
             + &told(", ", &self.slow, " slow")
             + &self.rtt_ms.label()

@@ -87,7 +87,7 @@ pub struct LoadArgs {
     #[arg(long, value_name = "MS", default_value_t, conflicts_with_all = ["data", "config"])]
     rtt: Rtt,
     /// Log store of the product nodes. Temporary cluster only.
-    #[arg(long, value_name = "STORE", default_value = "files", conflicts_with_all = ["data", "config"])]
+    #[arg(long, value_name = "STORE", default_value = "sled", conflicts_with_all = ["data", "config"])]
     log: LogStore,
     /// Measure the cluster running on this data directory [default: a temporary cluster on free ports]
     #[arg(long, value_name = "DIR")]
