@@ -190,7 +190,7 @@ impl Default for Bounds {
             keep_log_slots: 100_000,
             hold_log_bytes: 1 << 30,
             hold_log_slots: 2_000_000,
-            max_resend_bytes: 1 << 20,
+            max_resend_bytes: 256 << 10,
             max_resend_bytes_per_interval: 8 << 20,
             max_waiting_reads: 4096,
             max_read_rounds: 4,
@@ -199,6 +199,29 @@ impl Default for Bounds {
 }
 
 impl Timing {
+    /// The defaults, with everything that waits for a peer extended by the round trips that it takes.
+    #[must_use]
+    pub fn for_network(rtt: Duration, heartbeat: Duration, silence: Duration) -> Timing {
+        let local = Timing::default();
+        Timing {
+            heartbeat,
+            silence,
+            first_contact: local.first_contact.max(silence),
+            hold_up: local.hold_up.max(silence),
+            read_timeout: local.read_timeout.max(2 * silence),
+            ask_delay: local.ask_delay + rtt,
+            ask_delay_most: local.ask_delay_most + rtt,
+            read_widen: local.read_widen + 2 * rtt,
+            read_retry: local.read_retry + rtt,
+            slow_turn: local.slow_turn + rtt,
+            change_stagger: local.change_stagger + rtt,
+            change_retry: local.change_retry + rtt,
+            promise_grace: local.promise_grace + rtt,
+            change_timeout: local.change_timeout + 4 * rtt,
+            ..local
+        }
+    }
+
     /// So many turns of each owner are looked back on, to see whether it is slow: enough to tell what is usual from what is not.
     pub(crate) const TURNS: u32 = 32;
     /// A turn counts as no later than so many times `slow_turn`. So it takes half of its turns to make an owner slow: neither one

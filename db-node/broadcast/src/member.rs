@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::acks::Acks;
-use crate::config::Config;
+use crate::config::{Config, Timing};
 use crate::disk::Disk;
 use crate::epoch_change::{Change, Promised};
 use crate::founding::Founding;
@@ -121,6 +121,11 @@ impl Member {
         self.time_base = time_base;
     }
 
+    /// Replaces the timers. Those that are running keep their deadlines.
+    pub fn set_timing(&mut self, timing: Timing) {
+        self.config.timing = timing;
+    }
+
     /// Log time at the last step.
     #[must_use]
     pub fn log_time_ms(&self) -> u64 {
@@ -173,6 +178,7 @@ impl Member {
             self.counters.malformed += 1;
             return;
         }
+        self.note_isolation();
         if !self.observe(from, &message.envelope) {
             return;
         }
@@ -266,6 +272,9 @@ impl Member {
         }
         let hears = known.is_none() || self.list().names(from, disk) || self.is_silent(from);
         if hears {
+            if known.is_some() {
+                self.await_signs_of_life(Duration::ZERO);
+            }
             self.peers.speaks_from(from, disk);
             // What its last disk sent may have been for a group that never came to be, under ids that this one gives out anew.
             self.pending.forget(from, &self.log.tip().sequenced);

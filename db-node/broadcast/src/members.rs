@@ -178,12 +178,33 @@ impl Member {
         let peer = self.peers.get(member);
         let disk = peer.disk.filter(|_| self.speaks_from_another_disk(member) && !self.is_silent(member))?;
         match self.list().seat(member).disk {
-            // What remains must be able to decide.
-            Some(lost) => (self.list().filled() > self.config.majority())
-                .then_some(ListChange::Remove { member, disk: lost }),
+            Some(lost) => self.may_remove(member).then_some(ListChange::Remove { member, disk: lost }),
             None => (peer.epoch == self.accepted && !self.lags(peer.acknowledged, self.log.last()))
                 .then_some(ListChange::Add { member, disk }),
         }
+    }
+
+    /// A removal takes effect when stored, so the remaining voters must be a live quorum. On stale news it could remove a disk that
+    /// has returned and is now needed.
+    fn may_remove(&self, member: MemberId) -> bool {
+        let remains =
+            |other: &MemberId| *other != member && self.counts(*other) && self.is_heard_live(*other);
+        self.list().filled() > self.config.majority()
+            && self.is_heard_live(member)
+            && self.member_ids().filter(remains).count() >= self.config.majority()
+    }
+
+    /// Whether too few voters still have their disks for a quorum. A member that is behind can't tell.
+    #[must_use]
+    pub fn has_lost_quorum(&self) -> bool {
+        let is_behind = self.highest_known() > self.log.last()
+            || self.peer_ids().any(|peer| self.peers.get(peer).epoch > self.accepted);
+        let may_vote = |member: &MemberId| {
+            let is_wiped =
+                self.disk_of(*member).is_some() && !self.counts(*member) && !self.is_silent(*member);
+            self.list().seat(*member).disk.is_some() && !is_wiped
+        };
+        !self.is_empty() && !is_behind && self.member_ids().filter(may_vote).count() < self.config.majority()
     }
 
     /// See the module's description.

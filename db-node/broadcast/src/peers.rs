@@ -15,6 +15,8 @@ use crate::rules::Rule;
 pub(crate) struct Peers {
     peers: Vec<Peer>,
     started: Duration,
+    /// Messages before this time are too old to justify removing a voter.
+    stale_until: Option<Duration>,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -112,7 +114,7 @@ impl Peer {
 
 impl Peers {
     pub(crate) fn new(members: u16, now: Duration) -> Self {
-        Peers { peers: vec![Peer::unknown(); usize::from(members)], started: now }
+        Peers { peers: vec![Peer::unknown(); usize::from(members)], started: now, stale_until: None }
     }
 
     pub(crate) fn get(&self, member: MemberId) -> &Peer {
@@ -215,6 +217,26 @@ impl Member {
         let may_count = |member: MemberId| self.disk_of(member).is_none() || self.counts(member);
         let heard = |member: &MemberId| may_count(*member) && !self.is_silent(*member);
         self.member_ids().filter(heard).count() >= self.config.majority()
+    }
+
+    /// Called before each message: a member that was cut off or paused first reads a backlog.
+    pub(crate) fn note_isolation(&mut self) {
+        if !self.hears_majority() {
+            self.await_signs_of_life(2 * self.config.timing.join_delay);
+        }
+    }
+
+    /// Only messages that arrive after this delay show that a peer lives. Without a `join_delay`, all do.
+    pub(crate) fn await_signs_of_life(&mut self, delay: Duration) {
+        if !self.config.timing.join_delay.is_zero() {
+            self.peers.stale_until = self.peers.stale_until.max(Some(self.now.monotonic + delay));
+        }
+    }
+
+    /// Whether a member is alive by a message that is newer than any backlog and any change of disks.
+    pub(crate) fn is_heard_live(&self, member: MemberId) -> bool {
+        member == self.me
+            || (!self.is_silent(member) && self.peers.get(member).last_heard >= self.peers.stale_until)
     }
 
     /// Says that this member lives, and renews what may be resent.

@@ -262,6 +262,9 @@ fn two_seats_change_hands(broken: Option<Rule>) {
     world.run_for(ms(3000));
     let roster = world.node(m0).member.as_ref().unwrap().status().roster;
     assert_eq!(roster.iter().map(|seat| seat.member).collect::<Vec<_>>(), [m0]);
+    // Otherwise m0 removes nobody until it hears a quorum, and safety must not rest on that.
+    let hasty = agora_broadcast::Timing { join_delay: Duration::ZERO, ..Default::default() };
+    world.node_mut(m0).member.as_mut().unwrap().set_timing(hasty);
     for (one, other) in [(m0, m1), (m0, m2), (m3, m1), (m3, m2), (m4, m1), (m4, m2)] {
         cut(&mut world, one, other);
     }

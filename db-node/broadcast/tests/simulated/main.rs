@@ -5,6 +5,7 @@
 mod broken_rules;
 mod clock;
 mod half_connected;
+mod lost_disks;
 mod scenarios;
 mod shrink;
 mod simulate;
