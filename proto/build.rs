@@ -2,8 +2,18 @@
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=agora");
-    let files =
-        ["common", "customer", "product", "database", "broadcast", "snapshot", "raft", "system", "admin"];
+    let files = [
+        "common",
+        "customer",
+        "product",
+        "database",
+        "broadcast",
+        "snapshot",
+        "raft",
+        "system",
+        "admin",
+        "peer",
+    ];
     let descriptors = protox::compile(files.map(|name| format!("agora/{name}.proto")), ["."])?;
     tonic_prost_build::configure()
         .bytes(".")

@@ -7,7 +7,7 @@ use std::time::Duration;
 use agora_customer::CustomerDb;
 use agora_group::broadcast::{self, Bounds, BroadcastOptions, LinkFaults};
 use agora_group::raft::{self, RaftOptions, Roster};
-use agora_group::{GroupHandle, MachineKind, Reporter};
+use agora_group::{GroupHandle, MachineKind, PeerOptions, Reporter, Timing};
 use agora_machine::CLUSTER_VERSION;
 use agora_process::{ClusterFile, Endpoint};
 use agora_product::ProductDb;
@@ -37,20 +37,22 @@ pub(crate) async fn start(
         max_version: file.log.max_cluster_version.map_or(CLUSTER_VERSION, |max| max.min(CLUSTER_VERSION)),
         dedup_budget_bytes: u64::from(file.admission.dedup_mebibytes) << 20,
     };
+    let peers = PeerOptions { timing: timing(file) };
     let (group, running) = match kind {
         Kind::Customer => {
             let (faults, bounds, members) = (faults(file), bounds(file), members.into_values().collect());
             let moves = moves(file);
             let options =
                 BroadcastOptions { cluster, me, members, moves, directory, calls_max, faults, bounds };
-            let start = move || broadcast::start(MachineKind::of::<CustomerDb>(), options);
+            let start = move || broadcast::start_with(MachineKind::of::<CustomerDb>(), options, peers);
             let (group, service, running) = tokio::task::spawn_blocking(start).await??;
             service.add_to(routes);
             (group, Running::Broadcast(running))
         }
         Kind::Product => {
             let options = RaftOptions { cluster, me, members, directory, calls_max };
-            let (group, service, running) = raft::start(MachineKind::of::<ProductDb>(), options).await?;
+            let (group, service, running) =
+                raft::start_with(MachineKind::of::<ProductDb>(), options, peers).await?;
             routes.add_service(service);
             (group, Running::Raft(Box::new(running)))
         }
@@ -73,6 +75,15 @@ pub(crate) fn members(kind: Kind, file: &ClusterFile) -> BTreeMap<usize, (String
 fn moves(file: &ClusterFile) -> BTreeMap<usize, u32> {
     let moves = |(index, node): (usize, &Endpoint)| Some((index, *file.moves.get(&node.name)?));
     file.customer.iter().enumerate().filter_map(moves).collect()
+}
+
+fn timing(file: &ClusterFile) -> Timing {
+    let ms = |ms: Option<u64>| ms.map(Duration::from_millis);
+    Timing {
+        rtt: ms(file.timing.rtt_ms),
+        heartbeat: ms(file.timing.heartbeat_ms),
+        failure_timeout: ms(file.timing.failure_timeout_ms),
+    }
 }
 
 fn bounds(file: &ClusterFile) -> Bounds {

@@ -11,26 +11,22 @@ use agora_customer::CustomerDb;
 use agora_db_client::{Database, Options, Schema};
 use agora_machine::StateMachine;
 use agora_product::ProductDb;
-use agora_proto::broadcast::broadcast_peer_client::BroadcastPeerClient;
-use agora_proto::broadcast::meetings_client::MeetingsClient;
 use agora_proto::database::call::Body;
 use agora_proto::database::database_client::DatabaseClient;
-use agora_proto::raft::raft_peer_client::RaftPeerClient;
-use agora_proto::raft::{raft_reply, raft_request};
+use agora_proto::peer::peer_client::PeerClient;
+use agora_proto::peer::{Hello, Packet, packet};
+use agora_proto::raft::raft_request;
+use agora_proto::snapshot::Chunk;
 use agora_proto::{broadcast, database, raft};
 use prost::Message;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use tonic::metadata::{Binary, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Request, Status};
+use tonic::{Code, Streaming};
 
 const STATUS: &str = "/agora.v1.database.Database/Status";
 const CHANGE_SEAT: &str = "/agora.v1.database.Database/ChangeSeat";
-const BROADCAST_LINK: &str = "/agora.v1.broadcast.BroadcastPeer/Link";
-const TAKE_SNAPSHOT: &str = "/agora.v1.snapshot.Snapshots/Take";
-const MEET: &str = "/agora.v1.broadcast.Meetings/Meet";
-const RAFT_LINK: &str = "/agora.v1.raft.RaftPeer/Link";
+const LINK: &str = "/agora.v1.peer.Peer/Link";
 /// More than any node takes.
 const TOO_LARGE: usize = (64 << 20) + 1;
 
@@ -44,20 +40,18 @@ async fn garbage_at_customer_nodes_changes_nothing_and_they_go_on() {
     // the state, perhaps only after it was looked at.
     let id = create_buyer(&only(&members[0].0, members[0].1), "first").await;
     let before = checksums_at_rest(&nodes, &members).await;
-    for (me, address) in &members {
+    for (seat, (me, address)) in members.iter().enumerate() {
         let only_it = only(me, *address);
-        let (from, _) = members.iter().find(|(other, _)| other != me).unwrap();
-        let introduction = Introduction { cluster: &nodes.file.cluster, from, to: me };
-        let stranger = [PIPELINE, STATUS, CHANGE_SEAT, BROADCAST_LINK, TAKE_SNAPSHOT, MEET].map(Call::of);
-        let heartbeat = frame(Some(broadcast::frame::Body::Ack(broadcast::Ack {})));
-        let peer = |path, first| Call { metadata: introduction.encoded(), first, ..Call::of(path) };
-        let peer = [
-            peer(BROADCAST_LINK, None),
-            peer(BROADCAST_LINK, Some(heartbeat.encode_to_vec())),
-            peer(TAKE_SNAPSHOT, None),
-            peer(MEET, None),
-        ];
-        for call in stranger.iter().chain(&peer) {
+        let from = &members[(seat + 1) % 3].0;
+        let introduce = |name: &str, moved| {
+            let address_book = Some(broadcast::Whereabouts { moved });
+            let extension =
+                broadcast::Handshake { name: name.into(), moves: 0, address_book }.encode_to_vec();
+            hello(&nodes, seat as u64, "broadcast", CustomerDb::RULES, extension)
+        };
+        let stranger = [PIPELINE, STATUS, CHANGE_SEAT, LINK].map(Call::of);
+        let peer = Call { first: Some(introduce(from, vec![]).encode_to_vec()), ..Call::of(LINK) };
+        for call in stranger.iter().chain([&peer]) {
             for garbage in Garbage::ALL {
                 call.go_wrong(garbage, *address, &mut random).await;
             }
@@ -76,12 +70,11 @@ async fn garbage_at_customer_nodes_changes_nothing_and_they_go_on() {
             (frame(Some(broadcast::frame::Body::AskEntries(beyond))), Code::InvalidArgument),
             (frame(Some(requests(TOO_LARGE))), Code::OutOfRange),
         ] {
-            let mut request = Request::new(tokio_stream::iter([frame]));
-            introduction.add_to(&mut request);
-            let mut client = BroadcastPeerClient::new(channel(*address).await);
-            assert_eq!(client.link(request).await.unwrap_err().code(), code);
+            let mut replies =
+                link(*address, introduce(from, vec![]), vec![payload(0, &frame)]).await.unwrap();
+            assert_eq!(replies.message().await.unwrap_err().code(), code);
         }
-        nobody_has_moved(*address, &introduction).await;
+        nobody_has_moved(*address, from, introduce).await;
         assert_eq!(buyer(&only_it, "first").await, Some(id), "{me}");
         assert!(nodes.group(me).await.moved.is_empty(), "{me}");
     }
@@ -102,17 +95,9 @@ async fn garbage_at_product_nodes_changes_nothing_and_they_go_on() {
     let before = checksums_at_rest(&nodes, &members).await;
     for (seat, (me, address)) in (0_u64..).zip(&members) {
         let only_it = only(me, *address);
-        let cluster = nodes.file.cluster.clone();
-        let hello = raft::Hello {
-            cluster,
-            from: ((seat + 1) % 3) << 48,
-            to: seat,
-            group: 0,
-            rules: ProductDb::RULES,
-        };
-        let hello = raft::RaftRequest { id: 1, body: Some(raft_request::Body::Hello(hello)) };
-        let stranger = [PIPELINE, STATUS, CHANGE_SEAT, RAFT_LINK].map(Call::of);
-        let peer = Call { first: Some(hello.encode_to_vec()), ..Call::of(RAFT_LINK) };
+        let hello = hello(&nodes, seat, "raft", ProductDb::RULES, Vec::new());
+        let stranger = [PIPELINE, STATUS, CHANGE_SEAT, LINK].map(Call::of);
+        let peer = Call { first: Some(hello.encode_to_vec()), ..Call::of(LINK) };
         for call in stranger.iter().chain([&peer]) {
             for garbage in Garbage::ALL {
                 call.go_wrong(garbage, *address, &mut random).await;
@@ -146,7 +131,11 @@ async fn checksums_at_rest(nodes: &Nodes, members: &[(String, SocketAddr)]) -> V
 }
 
 /// What a peer of the customer group may not say of who has moved, and what nobody else may.
-async fn nobody_has_moved(address: SocketAddr, introduction: &Introduction<'_>) {
+async fn nobody_has_moved(
+    address: SocketAddr,
+    from: &str,
+    introduce: impl Fn(&str, Vec<broadcast::whereabouts::Moved>) -> Packet,
+) {
     let moved = |member, address: &str, moves| broadcast::whereabouts::Moved {
         member,
         address: address.into(),
@@ -154,44 +143,28 @@ async fn nobody_has_moved(address: SocketAddr, introduction: &Introduction<'_>) 
     };
     let good = moved(1, "10.0.0.1:7101", 1);
     let nonsense = [
-        (vec![moved(3, "10.0.0.1:7101", 1)], Code::InvalidArgument, "there is no member 3"),
-        (
-            vec![moved(1, "nowhere", 1)],
-            Code::InvalidArgument,
-            "\"nowhere\" is not a usable address for member 1",
-        ),
-        (vec![moved(1, "0.0.0.0:7101", 1)], Code::InvalidArgument, "not a usable address"),
-        (vec![moved(1, &"x".repeat(100), 1)], Code::InvalidArgument, "at most 64 bytes"),
-        (vec![moved(1, "10.0.0.1:7101", 0)], Code::InvalidArgument, "move count is 0"),
-        (vec![good.clone(), good.clone()], Code::InvalidArgument, "moved twice"),
-        (
-            vec![good.clone(), moved(2, "10.0.0.1:7101", 1)],
-            Code::InvalidArgument,
-            "which another member uses",
-        ),
-        (vec![good.clone(); 4], Code::InvalidArgument, "lists 4 moved members"),
-        (vec![good.clone(); 1 << 16], Code::OutOfRange, ""),
+        (vec![moved(3, "10.0.0.1:7101", 1)], "there is no member 3"),
+        (vec![moved(1, "nowhere", 1)], "\"nowhere\" is not a usable address for member 1"),
+        (vec![moved(1, "0.0.0.0:7101", 1)], "not a usable address"),
+        (vec![moved(1, &"x".repeat(100), 1)], "at most 64 bytes"),
+        (vec![moved(1, "10.0.0.1:7101", 0)], "move count is 0"),
+        (vec![good.clone(), good.clone()], "moved twice"),
+        (vec![good.clone(), moved(2, "10.0.0.1:7101", 1)], "which another member uses"),
+        (vec![good.clone(); 4], "lists 4 moved members"),
+        (vec![good.clone(); 1 << 16], "exceeds"),
     ];
-    let meet = async |moved, introduction: &Introduction<'_>| {
-        let mut request = Request::new(broadcast::Whereabouts { moved });
-        introduction.add_to(&mut request);
-        MeetingsClient::new(channel(address).await).meet(request).await
-    };
-    for (moved, code, why) in nonsense {
-        let refused = meet(moved, introduction).await.unwrap_err();
-        assert_eq!(refused.code(), code, "{refused}");
-        assert!(refused.message().contains(why), "{refused}");
+    for (moved, why) in nonsense {
+        let refused = link(address, introduce(from, moved), vec![]).await.unwrap_err();
+        assert!(refused.contains(why), "{refused}");
     }
-    let stranger = Introduction { from: "customer-9", ..*introduction };
-    let refused = meet(vec![good], &stranger).await.unwrap_err();
-    assert_eq!(refused.code(), Code::FailedPrecondition, "{refused}");
-    assert_eq!(meet(vec![], introduction).await.unwrap().into_inner().moved, []);
+    let refused = link(address, introduce("customer-9", vec![good]), vec![]).await.unwrap_err();
+    assert!(refused.contains("is not member"), "{refused}");
 }
 
 /// What a peer of the product group may not say.
-async fn nonsense_from_a_peer(address: SocketAddr, hello: raft::RaftRequest) {
+async fn nonsense_from_a_peer(address: SocketAddr, hello: Packet) {
     use raft_request::Body;
-    let Some(Body::Hello(raft::Hello { from: node, .. })) = hello.body else { unreachable!() };
+    let Some(packet::Body::Hello(Hello { from: node, .. })) = hello.body else { unreachable!() };
     let leads = raft::Vote { term: 1000, node, committed: true };
     let impossible = raft::Vote { term: u64::MAX, ..leads };
     let id = |term, index| Some(raft::LogId { term, node, index });
@@ -202,14 +175,12 @@ async fn nonsense_from_a_peer(address: SocketAddr, hello: raft::RaftRequest) {
     let whole_snapshot = |position: &raft::AppliedPosition, records: &'static str, checksum| {
         Some(Body::Snapshot(raft::SnapshotChunk {
             vote: Some(leads),
-            records: records.into(),
-            checksum,
+            chunk: Some(Chunk { records: records.into(), checksum, last: true, ..Chunk::default() }),
             last: Some(raft::SnapshotMeta {
                 log_id: id(1000, 1_000_000),
                 membership: position.membership.clone(),
                 position: position.encode_to_vec().into(),
             }),
-            ..Default::default()
         }))
     };
     let membership =
@@ -222,7 +193,6 @@ async fn nonsense_from_a_peer(address: SocketAddr, hello: raft::RaftRequest) {
         (whole_snapshot(&there, "no records", 1_475_999_662), "ends within a record"),
         // One record, with the key 0x7f and the value 1, which no product database has.
         (whole_snapshot(&there, "\x06\x0a\x01\x7f\x12\x01\x01", 547_694_225), "record"),
-        (Some(Body::Hello(raft::Hello::default())), "a second hello"),
         (Some(Body::Append(raft::AppendEntries::default())), "no vote"),
         (append(impossible, None, None), "out of range"),
         (append(raft::Vote { committed: false, ..leads }, None, None), "is not the leader of vote"),
@@ -246,7 +216,7 @@ async fn nonsense_from_a_peer(address: SocketAddr, hello: raft::RaftRequest) {
         (
             Some(Body::Snapshot(raft::SnapshotChunk {
                 vote: Some(leads),
-                records: "no records".into(),
+                chunk: Some(Chunk { records: "no records".into(), ..Chunk::default() }),
                 ..Default::default()
             })),
             "checksum",
@@ -261,31 +231,41 @@ async fn nonsense_from_a_peer(address: SocketAddr, hello: raft::RaftRequest) {
         ),
     ];
     let (nonsense, because): (Vec<_>, Vec<_>) = nonsense.into_iter().unzip();
-    let nonsense = (2..).zip(nonsense).map(|(id, body)| raft::RaftRequest { id, body });
-    let mut replies = link(address, std::iter::once(hello.clone()).chain(nonsense)).await.unwrap();
-    let welcome = replies.message().await.unwrap().unwrap().body;
-    assert!(matches!(welcome, Some(raft_reply::Body::Hello(hello)) if hello.refused_because.is_empty()));
+    let nonsense = (2..).zip(nonsense).map(|(id, body)| payload(id, &raft::RaftRequest { body }));
+    let mut replies = link(address, hello.clone(), nonsense.collect()).await.unwrap();
     for _ in &because {
         let reply = replies.message().await.unwrap().unwrap();
         let because = because[usize::try_from(reply.id).unwrap() - 2];
         assert!(
-            matches!(&reply.body, Some(raft_reply::Body::Failed(why)) if why.contains(because)),
+            matches!(&reply.body, Some(packet::Body::Failed(why)) if why.contains(because)),
             "{because}: {reply:?}"
         );
     }
     let forward = Body::Forward(raft::Forward { commands: vec![vec![0; TOO_LARGE].into()] });
-    let forward = raft::RaftRequest { id: 2, body: Some(forward) };
-    let mut replies = link(address, [hello, forward].into_iter()).await.unwrap();
-    assert!(replies.message().await.unwrap().is_some(), "welcome");
-    assert!(replies.message().await.ok().flatten().is_none(), "the link is closed");
+    let forward = payload(2, &raft::RaftRequest { body: Some(forward) });
+    let mut replies = link(address, hello, vec![forward]).await.unwrap();
+    assert_eq!(replies.message().await.unwrap_err().code(), Code::OutOfRange);
 }
 
-async fn link(
-    address: SocketAddr,
-    requests: impl Iterator<Item = raft::RaftRequest> + Send + 'static,
-) -> Result<tonic::Streaming<raft::RaftReply>, Status> {
-    let mut client = RaftPeerClient::new(channel(address).await);
-    client.link(tokio_stream::iter(requests.collect::<Vec<_>>())).await.map(tonic::Response::into_inner)
+/// The hello of the member after `to`.
+fn hello(nodes: &Nodes, to: u64, protocol: &str, rules: u32, extension: Vec<u8>) -> Packet {
+    let (cluster, from) = (nodes.file.cluster.clone(), ((to + 1) % 3) << 48);
+    let hello = Hello { cluster, protocol: protocol.into(), rules, from, to, extension: extension.into() };
+    Packet { id: 0, body: Some(packet::Body::Hello(hello)) }
+}
+
+fn payload(id: u64, message: &impl Message) -> Packet {
+    Packet { id, body: Some(packet::Body::Payload(message.encode_to_vec().into())) }
+}
+
+/// The replies to these packets, or why the hello is refused.
+async fn link(address: SocketAddr, hello: Packet, packets: Vec<Packet>) -> Result<Streaming<Packet>, String> {
+    let packets = tokio_stream::iter(std::iter::once(hello).chain(packets));
+    let mut replies = PeerClient::new(channel(address).await).link(packets).await.unwrap().into_inner();
+    let Some(packet::Body::HelloReply(reply)) = replies.message().await.unwrap().unwrap().body else {
+        panic!("no handshake")
+    };
+    if reply.refused_because.is_empty() { Ok(replies) } else { Err(reply.refused_because) }
 }
 
 /// A message that is too large for a client's stream ends that.
@@ -300,38 +280,6 @@ async fn too_large_for_a_call(address: SocketAddr) {
 fn frame(body: Option<broadcast::frame::Body>) -> broadcast::Frame {
     let epoch = Some(broadcast::Epoch { counter: 1, coordinator: 0 });
     broadcast::Frame { incarnation: 1, epoch, body, ..broadcast::Frame::default() }
-}
-
-/// By which rules a member of the customer group says that it applies commands.
-const RULES: &str = "agora-rules";
-
-/// How a member of the customer group says who it is.
-struct Introduction<'a> {
-    cluster: &'a str,
-    from: &'a str,
-    to: &'a str,
-}
-
-impl Introduction<'_> {
-    fn said(&self) -> [(&'static str, MetadataValue<Binary>); 3] {
-        let said =
-            [("agora-cluster-bin", self.cluster), ("agora-from-bin", self.from), ("agora-to-bin", self.to)];
-        said.map(|(key, value)| (key, MetadataValue::from_bytes(value.as_bytes())))
-    }
-
-    fn encoded(&self) -> Vec<(&'static str, String)> {
-        let text =
-            |value: MetadataValue<Binary>| String::from_utf8(value.as_encoded_bytes().to_vec()).unwrap();
-        let said = self.said().map(|(key, value)| (key, text(value)));
-        said.into_iter().chain([(RULES, CustomerDb::RULES.to_string())]).collect()
-    }
-
-    fn add_to<T>(&self, request: &mut Request<T>) {
-        for (key, value) in self.said() {
-            request.metadata_mut().insert_bin(key, value);
-        }
-        request.metadata_mut().insert(RULES, CustomerDb::RULES.into());
-    }
 }
 
 async fn channel(address: SocketAddr) -> Channel {

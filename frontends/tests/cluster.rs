@@ -334,6 +334,7 @@ fn cluster_file(shape: Shape, data: PathBuf, ports: &mut FreePorts) -> ClusterFi
             seed: 7,
         },
         links: Links::default(),
+        timing: Default::default(),
         admission: (shape.admission)(),
         log: Log::default(),
         seats: Seats::default(),

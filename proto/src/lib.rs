@@ -28,7 +28,13 @@ pub mod broadcast {
     #![allow(missing_docs, clippy::doc_markdown)]
     tonic::include_proto!("agora.v1.broadcast");
 }
-/// How a member of the customer group gets the whole state from another one.
+/// The transport between the members of a group.
+pub mod peer {
+    #![allow(missing_docs, clippy::doc_markdown)]
+    tonic::include_proto!("agora.v1.peer");
+}
+
+/// The records of a state machine, as snapshots and backups carry them.
 pub mod snapshot {
     #![allow(missing_docs, clippy::doc_markdown)]
     tonic::include_proto!("agora.v1.snapshot");

@@ -223,7 +223,7 @@ pub fn run_matches(matches: &ArgMatches) -> ExitCode {
     let runtime = match cli.command {
         // More workers would take from what is measured, and make no more calls.
         Command::Bench(bench::BenchCommand::Load(ref load)) if load.is_beside_its_cluster() => {
-            agora_process::runtime()
+            agora_process::colocated_runtime()
         }
         _ => tokio::runtime::Builder::new_multi_thread().enable_all().build(),
     };

@@ -1,6 +1,5 @@
 //! The face of a group: what the gRPC service in front of it may ask.
 
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -13,6 +12,7 @@ use tokio::sync::{Mutex, Semaphore, mpsc, oneshot, watch};
 use crate::log_clock::LogClock;
 use crate::machine::FrozenState;
 use crate::runtime;
+use crate::status::GroupStatus;
 
 /// Checksums that may be asked for at a time. They are computed one after the other: each walks the whole state, on a
 /// thread that applying may need.
@@ -98,94 +98,6 @@ impl Future for Answer {
             answered.unwrap_or_else(|_| Err((self.if_stopped)("this node is stopping".into())))
         })
     }
-}
-
-/// What a node knows of its group; `applied`, `last` and `first` are slots or log indexes.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GroupStatus {
-    /// None: it serves. Else why it does not, for people.
-    pub not_ready_because: Option<String>,
-    /// Last position applied.
-    pub applied: u64,
-    /// Last position in the log.
-    pub last: u64,
-    /// First position still in the log.
-    pub first: u64,
-    /// Last position known to be committed.
-    pub committed: u64,
-    /// What only one protocol has.
-    pub protocol: Option<Protocol>,
-}
-
-/// The part of a status that only one protocol has. Members are named by their index in the cluster file, or by their seat.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Protocol {
-    /// The broadcast group.
-    Broadcast {
-        /// Counter and coordinator of the accepted epoch.
-        epoch: (u64, usize),
-        /// Who takes turns, in order.
-        roster: Vec<usize>,
-        /// Who owns the next unassigned slot.
-        next_owner: usize,
-        /// This node's incarnation.
-        incarnation: u64,
-        /// Why the epoch was begun; who has restarted since does not know.
-        epoch_reason: Option<String>,
-        /// Why this node takes no turns; none if it does.
-        outside_because: Option<String>,
-        /// The disk that this node speaks from.
-        disk: String,
-        /// Per member, the disk that counts in the group's decisions; none while the seat is vacant.
-        seats: Vec<Option<String>>,
-        /// Members that speak from a disk without a seat, as far as this node hears.
-        learners: Vec<usize>,
-        /// Members that have moved, as far as this node has heard.
-        moved: Vec<MovedMember>,
-    },
-    /// The openraft group.
-    Raft {
-        /// The current term.
-        term: u64,
-        /// The leader, if one is known.
-        leader: Option<usize>,
-        /// This node's role: "leader", "follower", "candidate", "learner" or "shutdown".
-        role: &'static str,
-        /// Who votes.
-        voters: Vec<usize>,
-        /// Who only learns.
-        learners: Vec<usize>,
-        /// All who have a seat.
-        members: Vec<RaftMember>,
-        /// One more than the log position of these members, if that is applied; else 0.
-        members_since: u64,
-        /// What the group is called, which is different for each founding; 0 if that is not known.
-        group: u64,
-    },
-}
-
-/// A member of the broadcast group that is not where the first cluster file had it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MovedMember {
-    /// Its index.
-    pub member: usize,
-    /// Where it is.
-    pub address: SocketAddr,
-    /// How often it has moved: of two addresses the one with the higher number counts.
-    pub moves: u32,
-}
-
-/// Who has a seat in an openraft group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RaftMember {
-    /// The seat.
-    pub seat: usize,
-    /// The node's name; empty if that was not written down.
-    pub name: String,
-    /// The address of its services.
-    pub address: String,
-    /// Whether the seat has a vote; if not, its node learns.
-    pub votes: bool,
 }
 
 type TakeSnapshot = Arc<dyn Fn() -> (u64, Arc<dyn FrozenState>) + Send + Sync>;

@@ -3,5 +3,6 @@
 
 mod broadcast;
 mod raft;
+mod relay;
 mod replica;
 mod support;

@@ -37,6 +37,9 @@ pub struct ClusterFile {
     /// How the database nodes keep their logs.
     #[serde(default)]
     pub log: Log,
+    /// Overrides of the database nodes' timers.
+    #[serde(default, skip_serializing_if = "crate::Timing::is_default")]
+    pub timing: crate::Timing,
     /// How often customer nodes were moved to another address, by their names; those that never were are left out. Of two files
     /// the one with the higher number knows better where a node is. `cluster replace-node --address` writes this.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -386,7 +389,7 @@ impl ClusterFile {
                 "[moves] has {moves} for \"{name}\"; it counts how often a customer node moved, from 1 to {MOVES_MAX}"
             ));
         }
-        self.admission.validate().map_err(ClusterFileError::Invalid)
+        self.admission.validate().and(self.timing.validate()).map_err(ClusterFileError::Invalid)
     }
 
     fn validate_seats(&self) -> Result<(), String> {
@@ -538,6 +541,7 @@ pub fn standard_cluster(data: PathBuf, mut address: impl FnMut() -> SocketAddr) 
             seed: 0,
         },
         links: Links::default(),
+        timing: Default::default(),
         admission: Admission::default(),
         log: Log::default(),
         moves: BTreeMap::new(),

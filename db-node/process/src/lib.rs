@@ -12,6 +12,7 @@ mod priority;
 mod program;
 mod runtime;
 mod shutdown;
+mod timing;
 
 pub use allocator::allocator_setting;
 pub use cluster_file::{
@@ -24,5 +25,6 @@ pub use logging::init_logging;
 pub use open_files::{connections_possible, raise_open_files};
 pub use priority::{Turn, let_others_go_first};
 pub use program::run_program;
-pub use runtime::{crowd_runtime, runtime};
+pub use runtime::{colocated_runtime, crowd_runtime, runtime};
 pub use shutdown::{Shutdown, shutdown_signal};
+pub use timing::Timing;

@@ -1,21 +1,30 @@
-//! The async runtimes of a process that shares its machine with others.
+//! The async runtimes of a process.
 
 use std::num::NonZero;
 
 use tokio::runtime::{Builder, Runtime};
 
+use crate::lifeline::is_launched;
 use crate::open_files;
 use crate::priority::{Turn, let_others_go_first};
 
-/// A runtime with workers for half of the machine's cores, at least one. The other half is for the threads that write, apply and
-/// answer queries, and for the processes beside this one; more workers would only wake each other up. It may have as many
-/// connections as the system lets this process have.
+/// A runtime with a worker for each core, or as [`colocated_runtime`] under the local launcher. Raises the limit on open files.
 ///
 /// # Errors
 /// The system gives no threads.
 pub fn runtime() -> std::io::Result<Runtime> {
     open_files::raise_open_files();
     workers().build()
+}
+
+/// A runtime for a process that shares its machine with a whole cluster: half of the cores, since more workers would only wake each
+/// other.
+///
+/// # Errors
+/// The system gives no threads.
+pub fn colocated_runtime() -> std::io::Result<Runtime> {
+    open_files::raise_open_files();
+    workers().worker_threads(half_of_the_cores()).build()
 }
 
 /// A second runtime, of as many workers that let the first one's go first: for what comes in crowds, so that whoever has little to
@@ -28,10 +37,16 @@ pub fn crowd_runtime() -> std::io::Result<Runtime> {
 }
 
 fn workers() -> Builder {
-    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
     let mut builder = Builder::new_multi_thread();
-    builder.worker_threads((cores / 2).max(1)).enable_all();
+    builder.enable_all();
+    if is_launched() {
+        builder.worker_threads(half_of_the_cores());
+    }
     builder
+}
+
+fn half_of_the_cores() -> usize {
+    (std::thread::available_parallelism().map_or(1, NonZero::get) / 2).max(1)
 }
 
 #[cfg(all(test, target_os = "linux"))]

@@ -56,15 +56,13 @@ impl Garbage {
 #[derive(Clone, Debug)]
 pub struct Call {
     pub path: &'static str,
-    /// Who makes it, if it matters.
-    pub metadata: Vec<(&'static str, String)>,
     /// The message before the one that is wrong.
     pub first: Option<Vec<u8>>,
 }
 
 impl Call {
     pub fn of(path: &'static str) -> Call {
-        Call { path, metadata: Vec::new(), first: None }
+        Call { path, first: None }
     }
 
     /// Makes it on a connection of its own, and waits for the end of that.
@@ -102,7 +100,6 @@ impl Call {
         literal(":authority", "test");
         literal("content-type", "application/grpc");
         literal("te", "trailers");
-        self.metadata.iter().for_each(|(name, value)| literal(name, value));
         let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
         let first = self.first.iter().map(|first| message(first.len() as u32, first));
         let first = first.map(|message| frame(DATA, 0, 1, &message));

@@ -1,7 +1,7 @@
 //! Links between product nodes that can be cut. Each node finds the others by a cluster file of its own, which leads through relays;
 //! clients go straight to the nodes.
 
-#[path = "../../group/tests/support/relay.rs"]
+#[path = "../../group/tests/relay.rs"]
 mod relay;
 
 use relay::{Network, Relay};

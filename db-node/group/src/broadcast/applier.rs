@@ -2,7 +2,6 @@
 //! the clients whose commands these were. Snapshots are installed here, too. The driver applies little slots itself (`direct`):
 //! whoever changes the state holds the [`Turn`].
 
-use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 
 use agora_broadcast::{Delivery, Epoch, Slot};
@@ -13,10 +12,10 @@ use tokio::sync::{mpsc, oneshot};
 use super::applied::Applied;
 use super::direct::Turn;
 use super::fatal::Fatal;
+use super::position;
 use super::waiting::{Answers, answer_all};
-use super::{position, snapshot_take};
 use crate::replica::ReplicaError;
-use crate::spool;
+use crate::snapshot::SnapshotFile;
 use crate::{Failure, Replica};
 
 /// Jobs that wait. When it is full the driver waits: a group commits no faster than it applies.
@@ -32,7 +31,7 @@ pub(super) enum Job {
     /// A committed slot.
     Apply { delivery: Delivery, answers: Answered },
     /// A state that covers all slots up to this one, assigned in this epoch, to be installed unless there is a later one already.
-    Install { slot: Slot, epoch: Epoch, file: PathBuf, done: oneshot::Sender<Result<(), String>> },
+    Install { slot: Slot, epoch: Epoch, file: SnapshotFile, done: oneshot::Sender<Result<(), String>> },
 }
 
 /// Starts the thread. It ends when the senders are dropped and all is applied, or when the store fails or the state machine
@@ -71,9 +70,6 @@ fn run(
         batch.apply(replica, applied)?;
         if let Some(Job::Install { slot, epoch, file, done }) = next {
             let installed = install(replica, applied, (slot, epoch), &file)?;
-            // What can't be removed now is removed at the next start. Before anybody is told: the next snapshot comes into a file of
-            // this name.
-            let _ = spool::remove(&file);
             // Who asked for it is gone only when the node stops.
             let _ = done.send(installed);
         }
@@ -133,14 +129,14 @@ fn install(
     replica: &Replica,
     applied: &Applied,
     (slot, epoch): (Slot, Epoch),
-    file: &Path,
+    file: &SnapshotFile,
 ) -> Result<Result<(), String>, ReplicaError> {
     if slot <= applied.slot() {
         return Ok(Ok(()));
     }
-    let records = match snapshot_take::read(file) {
+    let records = match file.records() {
         Ok(records) => records,
-        Err(error) => return Ok(Err(error.to_string())),
+        Err(error) => return Ok(Err(error)),
     };
     match replica.try_install(records, position::of(slot, epoch)) {
         Ok(()) => {

@@ -4,15 +4,12 @@
 //! load the cost of a turn, of a message and of an fsync is shared by many.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
-use agora_broadcast::{
-    Base, Epoch, Input, Member, MemberId, Message, Output, ProposalId, ReadId, Refused, Slot,
-};
+use agora_broadcast::{Input, Member, MemberId, Output, ProposalId, ReadId, Refused, Slot, Timing};
 use agora_machine::Timestamp;
 use agora_sabotage::Promise;
-use bytes::Bytes;
-use prost::Message as _;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -20,35 +17,21 @@ use super::applied::Applied;
 use super::applier::Job;
 use super::clock::Clock;
 use super::direct::{Direct, Torn};
+use super::event::Event;
 use super::intake::{Commands, Queries};
-use super::links::Links;
-use super::log_writer::{LogWriter, Persist, Unwritten};
+use super::outbox::Outbox;
+use super::pacer::Pacer;
+use super::persist::{Persist, Unwritten, Wal};
 use super::reader::ReadJob;
 use super::status_report::StatusReport;
 use super::waiting::{Waiting, answer_all};
-use super::wire;
 use crate::handle::{Failure, Query};
+use crate::peer::Pacing;
 
 /// Messages taken in one turn, so that clients and the clock get theirs in between.
 const EVENTS_AT_ONCE: usize = 512;
-/// Own requests under way. With more, commands wait and travel together: fewer, larger messages and fsyncs.
-const REQUESTS_UNDER_WAY: usize = 4;
-/// Reads under way; further queries share the next one.
-const READS_UNDER_WAY: usize = 2;
-
-/// Something for the driver, from outside.
-pub(super) enum Event {
-    /// A message from a peer.
-    Received { from: MemberId, message: Message },
-    /// The connection with a peer broke, or none can be made.
-    PeerLost(MemberId),
-    /// Asks for the protocol's part of a snapshot of the state at this slot, which a peer is to be given.
-    BaseAt { to: MemberId, slot: Slot, answer: oneshot::Sender<Option<(Epoch, Base)>> },
-    /// A peer is being given a snapshot, or has just been given it.
-    GivesSnapshot { to: MemberId, slot: Slot },
-    /// A peer's snapshot is installed.
-    SnapshotInstalled { from: MemberId, epoch: Epoch, base: Base },
-}
+/// How often the timers are adjusted to the measured round-trip time.
+const RETIME_EVERY: Duration = Duration::from_millis(100);
 
 /// What the driver listens to, besides the log.
 pub(super) struct Inputs {
@@ -60,12 +43,12 @@ pub(super) struct Inputs {
 
 /// Where the driver sends things.
 pub(super) struct Outlets {
-    pub(super) log: LogWriter,
+    pub(super) log: Wal,
     pub(super) applier: mpsc::Sender<Job>,
     pub(super) readers: mpsc::Sender<ReadJob>,
     /// In place of both, for what takes no time. None: a test looks at what they get.
     pub(super) direct: Option<Direct>,
-    pub(super) links: Links,
+    pub(super) outbox: Outbox,
     /// Whom to fetch a snapshot from, when one is needed.
     pub(super) snapshots: mpsc::Sender<MemberId>,
     pub(super) status: StatusReport,
@@ -81,6 +64,10 @@ pub(super) struct Driver {
     waiting: Waiting,
     reads: HashMap<ReadId, Vec<Query>>,
     unwritten: Unwritten,
+    pacing: Pacing,
+    retime_at: Instant,
+    request_pacer: Pacer,
+    read_pacer: Pacer,
     last_proposal: u64,
     last_read: u64,
     /// What the protocol said in this turn and is not carried out yet.
@@ -101,6 +88,10 @@ impl Driver {
     ) -> Self {
         let (reads, outputs) = (HashMap::new(), Vec::new());
         Driver {
+            pacing: outlets.outbox.links.timers().pacing(),
+            retime_at: Instant::now(),
+            request_pacer: Pacer::default(),
+            read_pacer: Pacer::default(),
             member,
             clock,
             applied,
@@ -118,20 +109,31 @@ impl Driver {
     /// Runs until told to stop, or until a thread that it needs has ended.
     pub(super) async fn run(mut self, stop: CancellationToken) {
         while let Some(Ok(first)) = stop.run_until_cancelled(self.next()).await {
+            self.retime();
             self.turn(first);
             if self.carry_out().await.is_err() {
                 break;
             }
-            self.outlets.status.tell(&self.member, self.applied.slot(), &self.outlets.links);
+            self.outlets.status.tell(&self.member, self.applied.slot(), self.outlets.outbox.dropped());
         }
         self.abandon();
     }
 
+    fn retime(&mut self) {
+        if Instant::now() >= self.retime_at {
+            let timers = self.outlets.outbox.links.timers();
+            self.member.set_timing(Timing::for_network(timers.rtt, timers.heartbeat, timers.failure_timeout));
+            (self.pacing, self.retime_at) = (timers.pacing(), Instant::now() + RETIME_EVERY);
+        }
+    }
+
     /// Waits until there is something to do.
     async fn next(&mut self) -> Result<Option<Event>, Gone> {
+        // Before the checks below, or a gap that ends in between would wake nobody.
+        let paced = [self.request_pacer.due(), self.read_pacer.due()];
         let (may_propose, may_read) = (self.may_propose(), self.may_read());
         let due = self.member.next_wakeup().map(|due| self.clock.at(due));
-        let due = due.into_iter().chain(self.unwritten.until).min();
+        let due = paced.into_iter().chain([due, self.unwritten.until]).flatten().min();
         let due = async move {
             match due {
                 Some(due) => tokio::time::sleep_until(due).await,
@@ -157,13 +159,14 @@ impl Driver {
     }
 
     fn may_propose(&self) -> bool {
-        self.waiting.requests() < REQUESTS_UNDER_WAY
+        self.request_pacer.is_open(self.pacing, self.waiting.requests())
     }
 
     /// Reads must not fill the readers' queue: the driver must never wait for it, since readers wait for slots that the
     /// driver delivers.
     fn may_read(&self) -> bool {
-        self.reads.len() < READS_UNDER_WAY && self.outlets.readers.capacity() > READS_UNDER_WAY
+        self.read_pacer.is_open(self.pacing, self.reads.len())
+            && self.outlets.readers.capacity() > Pacing::WINDOW_MAX
     }
 
     /// Tells the protocol all that happened.
@@ -235,6 +238,7 @@ impl Driver {
         if commands.is_empty() {
             return;
         }
+        self.request_pacer.started(self.pacing.gap);
         self.last_proposal += 1;
         let proposal = ProposalId(self.last_proposal);
         self.waiting.propose(proposal, answers);
@@ -250,6 +254,7 @@ impl Driver {
         if queries.is_empty() {
             return;
         }
+        self.read_pacer.started(self.pacing.gap);
         self.last_read += 1;
         let read = ReadId(self.last_read);
         self.reads.insert(read, queries);
@@ -266,11 +271,11 @@ impl Driver {
         let mut outputs = std::mem::take(&mut self.outputs);
         for output in outputs.drain(..) {
             match output {
-                Output::Send { to, message } => self.outlets.links.send(to, &frame(&message)),
-                Output::SendAll { message, first } => self.outlets.links.send_all(&frame(&message), first),
+                Output::Send { to, message } => self.outlets.outbox.send(to, &message),
+                Output::SendAll { message, first } => self.outlets.outbox.send_all(&message, first),
                 Output::Persist { id, writes, patience } => {
                     self.unwritten.add(Persist { id, writes }, patience, Instant::now());
-                    self.write(true).await?;
+                    self.write(true).await;
                 }
                 Output::Deliver(delivery) => {
                     let answers = self.waiting.delivered(&delivery);
@@ -302,13 +307,15 @@ impl Driver {
             }
         }
         self.outputs = outputs;
-        self.write(self.unwritten.until.is_none() || !self.member.is_read_from()).await
+        self.write(self.unwritten.until.is_none() || !self.member.is_read_from()).await;
+        Ok(())
     }
 
     /// Has the log written with what need not, or may not, wait for more.
-    async fn write(&mut self, may_wait: bool) -> Result<(), Gone> {
-        let Some(persist) = self.unwritten.take_if(Instant::now(), may_wait) else { return Ok(()) };
-        self.outlets.log.queue.send(persist).await.map_err(|_| Gone)
+    async fn write(&mut self, may_wait: bool) {
+        if let Some(persist) = self.unwritten.take_if(Instant::now(), may_wait) {
+            self.outlets.log.submit(persist).await;
+        }
     }
 
     fn answer_queries(&mut self, read: ReadId, slot: Slot) -> Result<(), Gone> {
@@ -341,10 +348,6 @@ impl Driver {
         }
         self.waiting.abandon();
     }
-}
-
-fn frame(message: &Message) -> Bytes {
-    wire::encode(message).encode_to_vec().into()
 }
 
 fn failure(why: Refused) -> Failure {

@@ -1,16 +1,22 @@
-//! The driver alone: one of three members whose peers are nowhere, with channels in place of its disk and its state.
+//! The driver alone: one of three members whose peers are nowhere, with channels in place of its state.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::sync::Arc;
 
-use agora_broadcast::{Config, DiskId, Durable, Incarnation, Slot, Timing};
+use agora_broadcast::{Config, DiskId, Durable, Incarnation, Slot};
+use agora_storage::{Directory, Identity};
+use bytes::Bytes;
 use tokio::sync::oneshot;
 
+use super::super::fatal::Fatal;
 use super::super::faults::LinkFaults;
-use super::super::peers::{Peer, Peers};
+use super::super::handshake::Members;
 use super::super::whereabouts::{Place, Whereabouts};
 use super::*;
 use crate::handle::Command;
+use crate::peer::{self, Handshake, Links, NodeId, Tcp};
+use crate::status::Publisher;
+use crate::wal::Writer;
 
 const ME: MemberId = MemberId(1);
 const INCARNATION: Incarnation = Incarnation(4);
@@ -27,42 +33,48 @@ impl Alone {
     /// It takes this time until it knows that it hears nobody.
     fn start(first_contact: Duration) -> Alone {
         let nowhere = std::net::SocketAddr::from(([127, 0, 0, 1], 9));
-        let peer = |id| Peer { id: MemberId(id), name: format!("customer-{id}") };
         let place = Place { address: nowhere, moves: 0 };
         let whereabouts = Whereabouts::new(ME.0.into(), vec![place; 3]).unwrap();
-        let all = (0..3).map(peer).collect();
-        let peers = Peers {
-            cluster: "test".into(),
-            rules: 1,
-            me: ME.0.into(),
-            all,
+        let hooks = Box::new(Members {
+            me: 1,
+            names: Vec::new(),
             whereabouts: whereabouts.clone(),
+            events: mpsc::channel(1).0,
+        });
+        let handshake = Handshake {
+            cluster: "test".into(),
+            protocol: "broadcast",
+            rules: 1,
+            me: NodeId::new(1, 2),
+            hooks,
         };
         let stop = CancellationToken::new();
         let (events_in, events) = mpsc::channel(16);
-        // The links report to nobody: what becomes of the peers is up to the test.
-        let links = Links::start(&peers, &LinkFaults::default(), &mpsc::channel(1).0, &stop);
+        let timing = peer::Timing { failure_timeout: Some(first_contact), ..peer::Timing::default() };
+        let links = Links::new(handshake, Arc::new(Tcp), timing, stop.clone());
         let (commands_in, commands) = mpsc::channel(64);
         let (queries_in, queries) = mpsc::channel(64);
-        let (queue, persists) = mpsc::channel(64);
-        let (report, persisted) = watch::channel(agora_broadcast::PersistId(0));
+        let root = tempfile::tempdir().unwrap();
+        let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
+        let writer = Writer::spawn(Arc::new(Directory::open(root.path(), &identity).unwrap().log())).unwrap();
         let (applier, jobs) = mpsc::channel(64);
         let (readers, read_jobs) = mpsc::channel(64);
         let (snapshots, wanted) = mpsc::channel(1);
         let (state_report, state_durable) = watch::channel(Slot(0));
-        let (status, status_out) = StatusReport::new(Vec::new(), whereabouts);
+        let (publisher, status_out) = Publisher::new(links.clone(), String::new());
+        let status = StatusReport::new(Vec::new(), whereabouts, publisher);
+        let outbox = Outbox::new(links, 1, 3, &LinkFaults::default());
         let clock = Clock::start();
         let durable = founded();
-        let timing = Timing { first_contact, ..Timing::default() };
-        let member = Member::new(Config { timing, ..Config::new(ME, 3) }, durable, clock.now());
+        let member = Member::new(Config::new(ME, 3), durable, clock.now());
         let (commands, queries) = (Commands::new(commands), Queries::new(queries));
         let inputs = Inputs { events, commands, queries, state_durable };
-        let log = LogWriter { queue, persisted };
-        let outlets = Outlets { log, applier, readers, direct: None, links, snapshots, status };
+        let log = Wal::new(Arc::new(writer), Fatal::new().0);
+        let outlets = Outlets { log, applier, readers, direct: None, outbox, snapshots, status };
         let waiting = Waiting::new(ME, INCARNATION);
         let driver = Driver::new(member, waiting, clock, Applied::new(Slot(0)), inputs, outlets);
         tokio::spawn(driver.run(stop.clone()));
-        let ends = (persists, report, jobs, read_jobs, wanted, queries_in, state_report, status_out);
+        let ends = (root, jobs, read_jobs, wanted, queries_in, state_report, status_out);
         Alone { events: events_in, commands: commands_in, stop, _ends: Box::new(ends) }
     }
 
@@ -113,9 +125,9 @@ fn is_unknown(answer: &Result<Result<Bytes, Failure>, oneshot::error::RecvError>
 #[tokio::test]
 async fn requests_that_a_snapshot_covers_are_answered_and_make_way_for_others() {
     let alone = Alone::start(Duration::from_secs(3600));
-    let mut answers = alone.requests(REQUESTS_UNDER_WAY).await;
+    let mut answers = alone.requests(Pacing::WINDOW_MIN).await;
     let mut next = alone.command();
-    alone.installed(3).await;
+    alone.installed(Pacing::WINDOW_MIN as u64 - 1).await;
     let mut last = answers.pop().unwrap();
     for answer in answers {
         let answer = answer.await;
@@ -127,7 +139,7 @@ async fn requests_that_a_snapshot_covers_are_answered_and_make_way_for_others() 
         tokio::task::yield_now().await;
     }
     assert!(next.try_recv().is_err());
-    alone.installed(5).await;
+    alone.installed(Pacing::WINDOW_MIN as u64 + 1).await;
     let (last, next) = (last.await, next.await);
     assert!(is_unknown(&last) && is_unknown(&next), "{last:?}, {next:?}");
 }
@@ -135,7 +147,7 @@ async fn requests_that_a_snapshot_covers_are_answered_and_make_way_for_others() 
 #[tokio::test]
 async fn who_does_not_get_on_refuses_what_would_wait_behind_requests_under_way() {
     let alone = Alone::start(Duration::from_secs(3600));
-    let mut under_way = alone.requests(REQUESTS_UNDER_WAY).await;
+    let mut under_way = alone.requests(Pacing::WINDOW_MIN).await;
     let next = alone.command();
     assert!(matches!(next.await, Ok(Err(Failure::Unavailable(_)))));
     assert!(under_way.iter_mut().all(|answer| answer.try_recv().is_err()), "these may come about yet");
@@ -144,7 +156,7 @@ async fn who_does_not_get_on_refuses_what_would_wait_behind_requests_under_way()
 #[tokio::test]
 async fn who_is_cut_off_refuses_what_would_wait_behind_requests_under_way() {
     let alone = Alone::start(Duration::from_millis(700));
-    let under_way = alone.requests(REQUESTS_UNDER_WAY).await;
+    let under_way = alone.requests(Pacing::WINDOW_MIN).await;
     let next = alone.command();
     // Nobody was heard within the time of first contact: now this member knows that it is cut off.
     assert!(matches!(next.await, Ok(Err(Failure::Unavailable(_)))));

@@ -1,15 +1,14 @@
 //! The broadcast group: a thin shell around the pure protocol of `agora_broadcast`.
 //!
 //! One task owns the protocol (`driver`). Around it, each with a bounded queue:
-//! - `log_writer`, a thread: makes the protocol's writes durable, one fsync for all that wait; `log_batch` and `records` say
-//!   how they look on disk, and `restore` reads them back;
+//! - `persist`, `records`: the protocol's writes in the WAL; `restore` reads them back;
 //! - `applier`, a thread: applies committed slots to the replica, and answers clients;
 //! - `reader`, threads: answer queries once their slot is applied;
 //! - `direct`: the little things of both, which the driver does itself;
 //! - `state_sync`, a thread: makes the state durable now and then, so that the log can be purged;
-//! - `links`, `outgoing`, `peer_service`, `peers`, `wire`: streams between the members; `faults` are inflicted there;
-//! - `whereabouts`, `meeting`: where the members are, also those that have moved since the cluster file was written;
-//! - `snapshot_give`, `snapshot_take`: the whole state, for a member that the log no longer helps;
+//! - `inbox`, `outbox`, `wire`: messages over the links; `faults` are injected there;
+//! - `handshake`, `whereabouts`: the address book, with the members that have moved;
+//! - `donor`, `fetcher`: snapshots, for a member that is behind the log;
 //! - `recovery`: a new group from what one member of an old one has;
 //! - `intake` and `waiting`: commands on their way in, and the clients that wait for their answers;
 //! - `maintenance`: what the state machine itself finds worth replicating.
@@ -21,30 +20,25 @@ mod applied;
 mod applier;
 mod clock;
 mod direct;
+mod donor;
 mod driver;
+mod event;
 mod fatal;
 mod faults;
+mod fetcher;
+mod handshake;
+mod inbox;
 mod intake;
-mod links;
-mod log_batch;
-mod log_writer;
 mod maintenance;
-mod meeting;
-mod outgoing;
-mod peer_service;
-mod peers;
+mod outbox;
+mod pacer;
+mod persist;
 mod position;
-mod raw_codec;
 mod reader;
 mod records;
 mod recovery;
 mod restore;
 mod running;
-mod snapshot_check;
-mod snapshot_give;
-mod snapshot_take;
-#[cfg(test)]
-mod snapshot_tests;
 mod state_sync;
 mod status_report;
 mod waiting;
@@ -57,12 +51,13 @@ use std::sync::Arc;
 
 use agora_broadcast::{Config, DiskId, Member, MemberId};
 use agora_storage::{Directory, StorageError};
+use futures::FutureExt;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+pub use crate::peer::PeerService as BroadcastPeerService;
 pub use agora_broadcast::Bounds;
 pub use faults::LinkFaults;
-pub use peer_service::BroadcastPeerService;
 pub use records::BadRecord;
 pub use recovery::{bootstrap, recover};
 pub use restore::RestoreError;
@@ -71,19 +66,25 @@ pub use running::Running;
 use applied::Applied;
 use clock::Clock;
 use direct::{Direct, Turn};
+use donor::Donor;
 use driver::{Driver, Inputs, Outlets};
 use fatal::Fatal;
+use fetcher::Fetcher;
+use handshake::Members;
+use inbox::Inbox;
 use intake::{Commands, Queries};
-use links::Links;
-use peers::{Peer, Peers};
-use snapshot_take::Taker;
+use outbox::Outbox;
+use persist::Wal;
 use status_report::StatusReport;
 use waiting::Waiting;
 use whereabouts::{Place, Whereabouts};
 
+use crate::peer::{Handshake, Links, NodeId, Pacing, PeerOptions, Tcp};
 use crate::place::AnotherPlace;
 use crate::replica::ReplicaError;
-use crate::room::Room;
+use crate::snapshot::Sink;
+use crate::status::Publisher;
+use crate::wal::Writer;
 use crate::{GroupHandle, MachineKind, Replica, Unapplied, rules};
 
 /// Messages from peers that wait for the driver; when it is full, peers are held back.
@@ -152,13 +153,25 @@ pub fn start(
     kind: MachineKind,
     options: BroadcastOptions,
 ) -> Result<(GroupHandle, BroadcastPeerService, Running), StartError> {
-    let peers = peers(kind.rules.own, &options)?;
-    let (me, members) = (MemberId(number(options.me)?), number(peers.all.len())?);
+    start_with(kind, options, PeerOptions::default())
+}
+
+/// As [`start`], with options for the links to the peers.
+///
+/// # Errors
+/// As [`start`].
+pub fn start_with(
+    kind: MachineKind,
+    options: BroadcastOptions,
+    peers: PeerOptions,
+) -> Result<(GroupHandle, BroadcastPeerService, Running), StartError> {
+    let whereabouts = whereabouts(&options)?;
+    let (me, members) = (MemberId(number(options.me)?), number(options.members.len())?);
     let path = options.directory.path().display().to_string();
     let log_failed = |why| StartError::Log { directory: path.clone(), why };
     let state_failed = |why| StartError::State { directory: path.clone(), why };
     let log = options.directory.log();
-    let room = Room::new(options.directory.scratch().map_err(|error| state_failed(error.into()))?);
+    let sink = Sink::new(options.directory.scratch().map_err(|error| state_failed(error.into()))?);
     let replica = Replica::open(kind, options.directory.state()).map_err(state_failed)?;
     if rules::differ(kind.rules, &log) {
         // What was applied is about to be dropped from the log.
@@ -186,41 +199,65 @@ pub fn start(
     let stop = CancellationToken::new();
     let (fatal, alarm) = Fatal::new();
     let applied = Applied::new(slot);
-    let (log, log_thread) = log_writer::start(log, fatal.clone())?;
+    let writer = Arc::new(Writer::spawn(Arc::new(log))?);
+    let log = Wal::new(Arc::clone(&writer), fatal.clone());
     let turn = Turn::default();
     let (applier, applier_thread) =
         applier::start(replica.clone(), applied.clone(), turn.clone(), fatal.clone())?;
     let (readers, mut threads) = reader::start(&replica, &applied, &fatal)?;
     let (state_sync, sync_thread) = state_sync::start(replica.clone(), applied.clone(), fatal.clone())?;
-    threads.extend([log_thread, applier_thread, sync_thread]);
+    threads.extend([applier_thread, sync_thread]);
 
     let (events_in, events) = mpsc::channel(EVENTS);
     let (commands_in, commands) = mpsc::channel(options.calls_max.max(1));
     let (queries_in, queries) = mpsc::channel(options.calls_max.max(1));
-    let names = options.members.iter().map(|(name, _)| name.clone()).collect();
-    let (status, status_out) = StatusReport::new(names, peers.whereabouts.clone());
-    let links = Links::start(&peers, &options.faults, &events_in, &stop);
+    let names: Vec<_> = options.members.iter().map(|(name, _)| name.clone()).collect();
+    let hooks = Members {
+        me: options.me,
+        names: names.clone(),
+        whereabouts: whereabouts.clone(),
+        events: events_in.clone(),
+    };
+    let handshake = Handshake {
+        cluster: options.cluster,
+        protocol: "broadcast",
+        rules: kind.rules.own,
+        me: NodeId::new(options.me, disk.0),
+        hooks: Box::new(hooks),
+    };
+    let links = Links::new(handshake, Arc::new(Tcp), peers.timing, stop.clone());
+    let outbox = Outbox::new(links.clone(), options.me, members.into(), &options.faults);
+    let (publisher, status_out) = Publisher::new(links.clone(), path);
+    let status = StatusReport::new(names, whereabouts.clone(), publisher);
     let (snapshots, wanted) = mpsc::channel(1);
-    let (events_back, install) = (events_in.clone(), applier.clone());
-    let taker =
-        Taker { peers: peers.clone(), wanted, applier: install, events: events_back, room, begun: None };
-    let service = BroadcastPeerService::new(peers, replica.clone(), events_in, stop.clone());
+    let fetcher = Fetcher { links: links.clone(), sink, applier: applier.clone(), events: events_in.clone() };
+    let donor = Donor::new(replica.clone(), events_in.clone(), members.into());
+    let service =
+        BroadcastPeerService::new(links.clone(), Inbox { events: events_in, donor: Arc::clone(&donor) });
     let clock = Clock::start();
     let waiting = Waiting::new(me, durable.incarnation);
-    let config = Config { seed: rand::random(), bounds: options.bounds, ..Config::new(me, members) };
+    // The driver paces the read rounds.
+    let bounds = Bounds { max_read_rounds: Pacing::WINDOW_MAX, ..options.bounds };
+    let config = Config { seed: rand::random(), bounds, ..Config::new(me, members) };
     #[cfg(feature = "breakable")]
     let config = Config { broken: broken_rule(), ..config };
     let member = Member::new(config, durable, clock.now());
     let (queries, commands) = (Queries::new(queries), Commands::new(commands));
     let inputs = Inputs { events, commands, queries, state_durable: state_sync.durable.clone() };
     let direct = Direct { replica: replica.clone(), applied: applied.clone(), turn, fatal: fatal.clone() };
-    let outlets = Outlets { log, applier, readers, direct: Some(direct), links, snapshots, status };
+    let outlets = Outlets { log, applier, readers, direct: Some(direct), outbox, snapshots, status };
     let driver = Driver::new(member, waiting, clock, applied, inputs, outlets);
 
     let group = GroupHandle::new(kind.check, commands_in, queries_in, status_out, checksum(&replica));
     let group = replica.attach(group, |position| position::slot(position).0);
     let maintenance = maintenance::run(replica, group.clone(), options.me, stop.clone());
-    let running = Running::start(driver, maintenance, taker, state_sync, threads, (fatal, alarm), stop);
+    let tasks = vec![
+        maintenance.boxed(),
+        fetcher.run(wanted).boxed(),
+        donor.expire().boxed(),
+        whereabouts.direct(links).boxed(),
+    ];
+    let running = Running::start(driver, tasks, writer, state_sync, threads, (fatal, alarm), stop);
     Ok((group, service, running))
 }
 
@@ -232,7 +269,7 @@ fn broken_rule() -> Option<agora_broadcast::Rule> {
     agora_sabotage::breaks(Promise::WholeEpochs).then_some(Rule::NeverClaimWithLess)
 }
 
-fn peers(rules: u32, options: &BroadcastOptions) -> Result<Peers, StartError> {
+fn whereabouts(options: &BroadcastOptions) -> Result<Whereabouts, StartError> {
     let count = number(options.members.len())?;
     if options.me >= options.members.len() || count > Config::MOST_MEMBERS {
         return Err(StartError::Members);
@@ -243,10 +280,7 @@ fn peers(rules: u32, options: &BroadcastOptions) -> Result<Peers, StartError> {
         moves: moves(&index),
     };
     let places = options.members.iter().enumerate().map(place).collect();
-    let whereabouts = Whereabouts::new(options.me, places).ok_or(StartError::Members)?;
-    let members = options.members.iter().zip(0..);
-    let all = members.map(|((name, _), id)| Peer { id: MemberId(id), name: name.clone() }).collect();
-    Ok(Peers { cluster: options.cluster.clone(), rules, me: options.me, all, whereabouts })
+    Whereabouts::new(options.me, places).ok_or(StartError::Members)
 }
 
 fn number(index: usize) -> Result<u16, StartError> {

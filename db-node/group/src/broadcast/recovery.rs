@@ -4,7 +4,7 @@ use agora_broadcast::{Base, DiskId, Durable, Entry, Epoch, Incarnation, MemberId
 use agora_machine::Timestamp;
 use agora_storage::{Directory, LogBatch};
 
-use super::log_batch::{ACCEPTED, BASE, INCARNATION, PROMISED};
+use super::persist::{ACCEPTED, BASE, INCARNATION, PROMISED};
 use super::{position, records, restore};
 use crate::recovery::{RecoveryError, Seed, copied};
 use crate::{MachineKind, Unapplied, rules};

@@ -3,7 +3,7 @@
 use agora_broadcast::{Base, BrokenLog, DiskId, Durable, Entry, Epoch, Incarnation, ListChange, Slot};
 use agora_storage::{Log, LogBatch, StorageError};
 
-use super::log_batch::{ACCEPTED, BASE, BOUND, INCARNATION, PROMISED};
+use super::persist::{ACCEPTED, BASE, BOUND, INCARNATION, PROMISED};
 use super::records::{self, BadRecord};
 use crate::rules;
 

@@ -1,9 +1,10 @@
 //! A member that runs: how to see that it failed, and how to stop it.
 
-use std::future::Future;
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use futures::future::{BoxFuture, FutureExt};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -11,19 +12,18 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::driver::Driver;
 use super::fatal::Fatal;
-use super::snapshot_take::Taker;
 use super::state_sync::StateSync;
+use crate::wal::Writer;
 
 /// How long a thread that has ended may take to tell why.
 const TELLS_WITHIN: Duration = Duration::from_secs(1);
 
-/// A member that runs. Dropping it stops the member too, but does not wait for its disk.
+/// A member that runs. Dropping it stops the member too, but does not sync its state.
 pub struct Running {
     stop: DropGuard,
     alarm: watch::Receiver<Option<String>>,
-    driver: JoinHandle<()>,
-    maintenance: JoinHandle<()>,
-    taker: JoinHandle<()>,
+    tasks: Vec<JoinHandle<()>>,
+    wal: Arc<Writer>,
     state_sync: StateSync,
     threads: Vec<thread::JoinHandle<()>>,
 }
@@ -31,8 +31,8 @@ pub struct Running {
 impl Running {
     pub(super) fn start(
         driver: Driver,
-        maintenance: impl Future<Output = ()> + Send + 'static,
-        taker: Taker,
+        tasks: Vec<BoxFuture<'static, ()>>,
+        wal: Arc<Writer>,
         state_sync: StateSync,
         threads: Vec<thread::JoinHandle<()>>,
         (fatal, alarm): (Fatal, watch::Receiver<Option<String>>),
@@ -45,11 +45,9 @@ impl Running {
             }
         });
         let driver = tokio::spawn(watch_over(tokio::spawn(driver.run(stop.clone())), fatal, stop.clone()));
-        let maintenance = tokio::spawn(maintenance);
-        let token = stop.clone();
-        let taker =
-            tokio::spawn(async move { token.run_until_cancelled(taker.run()).await.unwrap_or_default() });
-        Running { stop: stop.drop_guard(), alarm, driver, maintenance, taker, state_sync, threads }
+        let spawn = |task| tokio::spawn(stop.clone().run_until_cancelled_owned(task).map(drop));
+        let tasks = tasks.into_iter().map(spawn).chain([driver]).collect();
+        Running { stop: stop.drop_guard(), alarm, tasks, wal, state_sync, threads }
     }
 
     /// Returns, with the reason, when the member can't go on. As long as it can, it does not return.
@@ -63,16 +61,16 @@ impl Running {
 
     /// Stops the member: answers who still waits, ends the links, and makes the state durable.
     pub async fn stop(self) {
-        let Running { stop, driver, maintenance, taker, state_sync, threads, .. } = self;
+        let Running { stop, tasks, wal, state_sync, threads, .. } = self;
         stop.disarm().cancel();
-        for task in [driver, maintenance, taker] {
+        for task in tasks {
             if let Err(error) = task.await {
                 tracing::error!(%error, "a task of the group died");
             }
         }
         // Only now is all applied that ever will be.
         let join = move || {
-            drop(state_sync);
+            drop((wal, state_sync));
             threads.into_iter().filter_map(|thread| thread.join().err()).count()
         };
         match tokio::task::spawn_blocking(join).await {

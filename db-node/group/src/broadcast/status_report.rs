@@ -9,11 +9,9 @@ use std::time::{Duration, Instant};
 use agora_broadcast::{
     CatchUp, Epoch, Health, Means, Member, MemberId, MemberList, Outside, Reason, Slot, Standing, Status,
 };
-use tokio::sync::watch;
 
-use super::links::Links;
 use super::whereabouts::Whereabouts;
-use crate::handle::{GroupStatus, MovedMember, Protocol};
+use crate::status::{GroupStatus, MovedMember, Protocol, Publisher, Quorum};
 
 /// A status is at most this old while the group works.
 const PERIOD: Duration = Duration::from_millis(20);
@@ -23,7 +21,7 @@ pub(super) struct StatusReport {
     /// The members' names, by their ids.
     names: Vec<String>,
     whereabouts: Whereabouts,
-    report: watch::Sender<GroupStatus>,
+    publisher: Publisher,
     told: Option<Instant>,
     prepared: Option<Epoch>,
     epoch: Option<Epoch>,
@@ -34,14 +32,11 @@ pub(super) struct StatusReport {
 }
 
 impl StatusReport {
-    pub(super) fn new(names: Vec<String>, whereabouts: Whereabouts) -> (Self, watch::Receiver<GroupStatus>) {
-        let starting =
-            GroupStatus { not_ready_because: Some("it is starting".into()), ..GroupStatus::default() };
-        let (report, status) = watch::channel(starting);
-        let report = StatusReport {
+    pub(super) fn new(names: Vec<String>, whereabouts: Whereabouts, publisher: Publisher) -> Self {
+        StatusReport {
             names,
             whereabouts,
-            report,
+            publisher,
             told: None,
             prepared: None,
             epoch: None,
@@ -49,13 +44,12 @@ impl StatusReport {
             standing: None,
             members: None,
             dropped: 0,
-        };
-        (report, status)
+        }
     }
 
     /// Called every turn: tells what is new, if there is another epoch or the last time was long enough ago. The protocol's
     /// heartbeat makes sure that there is a turn soon after the last change.
-    pub(super) fn tell(&mut self, member: &Member, applied: Slot, links: &Links) {
+    pub(super) fn tell(&mut self, member: &Member, applied: Slot, dropped: u64) {
         self.log_preparation(member);
         let is_same_epoch = self.epoch == Some(member.epoch());
         if is_same_epoch && self.told.is_some_and(|told| told.elapsed() < PERIOD) {
@@ -64,8 +58,14 @@ impl StatusReport {
         self.told = Some(Instant::now());
         let status = member.status();
         self.log_epoch(&status);
-        self.log_changes(&status, links.dropped());
-        self.report.send_replace(self.group_status(&status, applied, links.refusal()));
+        self.log_changes(&status, dropped);
+        let quorum = match status.standing {
+            _ if self.whereabouts.moved_away().is_some() => Quorum::NotMissing,
+            Standing::CutOff if member.has_lost_quorum() => Quorum::Lost,
+            Standing::CutOff | Standing::Empty => Quorum::Unreachable,
+            _ => Quorum::NotMissing,
+        };
+        self.publisher.publish(self.group_status(&status, applied), quorum);
     }
 
     fn log_preparation(&mut self, member: &Member) {
@@ -159,11 +159,8 @@ impl StatusReport {
             .collect()
     }
 
-    fn group_status(&self, status: &Status, applied: Slot, refusal: Option<String>) -> GroupStatus {
-        let outside_because = status.outside.map(|outside| match (outside, refusal) {
-            (Outside::CutOff | Outside::Empty, Some(why)) => format!("a peer refuses this node: {why}"),
-            _ => because(outside),
-        });
+    fn group_status(&self, status: &Status, applied: Slot) -> GroupStatus {
+        let outside_because = status.outside.map(because);
         let moved_away = self.whereabouts.moved_away().map(|place| {
             format!("it was moved to {}: this old instance is no longer a member", place.address)
         });

@@ -5,7 +5,7 @@
 //! disk that turns up where the member was. And where files of one count differ on purpose, since a process has ways of its own to
 //! the others, each keeps its own.
 //!
-//! Members tell each other when a link is made, and whenever there is news (`meeting`). Nothing of it is written down: who starts
+//! Members tell each other with every handshake and keepalive. Nothing of it is written down: who starts
 //! again with an older file hears of a moved member from that one itself, which knows where to find it, or from any other. And
 //! nothing depends on it for safety: who answers at an address introduces itself, and its disk counts by the list of members alone.
 
@@ -16,6 +16,8 @@ use std::sync::Arc;
 use agora_broadcast::MemberId;
 use agora_proto::broadcast as pb;
 use tokio::sync::watch;
+
+use crate::peer::Links;
 
 /// No address is longer.
 const ADDRESS_BYTES: usize = 64;
@@ -110,22 +112,13 @@ impl Whereabouts {
         self.places.subscribe()
     }
 
-    /// Waits until a member is known to be elsewhere.
-    pub(super) async fn when_elsewhere(&self, member: MemberId, than: SocketAddr) {
-        self.when(member, |place| place.address != than).await;
-    }
-
-    /// Waits until a member is known to have moved more often than that.
-    pub(super) async fn when_moved_since(&self, member: MemberId, moves: u32) {
-        self.when(member, |place| place.moves > moves).await;
-    }
-
-    async fn when(&self, member: MemberId, is: impl Fn(&Place) -> bool) {
-        let mut changes = self.places.subscribe();
-        let is_so = |places: &Vec<Place>| places.get(usize::from(member.0)).is_some_and(&is);
-        // It can't be closed while this one holds it.
-        if changes.wait_for(is_so).await.is_err() {
-            std::future::pending().await
+    /// Keeps the links pointed at the current addresses.
+    pub(super) async fn direct(self, links: Links) {
+        let mut changes = self.changes();
+        changes.mark_changed();
+        while changes.changed().await.is_ok() {
+            let addresses = changes.borrow().iter().map(|place| place.address).enumerate().collect();
+            links.keep(&addresses);
         }
     }
 }
@@ -175,8 +168,6 @@ fn can_be_found_at(address: &SocketAddr) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn at(port: u16, moves: u32) -> Place {
@@ -240,16 +231,6 @@ mod tests {
         assert!(!changes.has_changed().unwrap());
         known.learn(&[(ONE, at(20, 1))]);
         assert!(changes.has_changed().unwrap());
-    }
-
-    #[tokio::test]
-    async fn news_are_waited_for() {
-        let known = whereabouts();
-        let waited = known.when_elsewhere(ONE, at(2, 0).address);
-        assert!(tokio::time::timeout(Duration::from_millis(1), waited).await.is_err());
-        let (waited, since) = (known.when_elsewhere(ONE, at(2, 0).address), known.when_moved_since(ONE, 0));
-        known.learn(&[(ONE, at(20, 1))]);
-        tokio::join!(waited, since);
     }
 
     #[test]

@@ -218,11 +218,11 @@ fn member(value: u32) -> Result<MemberId> {
     u16::try_from(value).map(MemberId).map_err(|_| Malformed::OutOfRange("a member"))
 }
 
-fn epoch_to(epoch: Epoch) -> pb::Epoch {
+pub(super) fn epoch_to(epoch: Epoch) -> pb::Epoch {
     pb::Epoch { counter: epoch.counter, coordinator: epoch.coordinator.0.into() }
 }
 
-fn epoch(epoch: Option<pb::Epoch>, what: &'static str) -> Result<Epoch> {
+pub(super) fn epoch(epoch: Option<pb::Epoch>, what: &'static str) -> Result<Epoch> {
     let epoch = epoch.ok_or(Malformed::Missing(what))?;
     Ok(Epoch { counter: number(epoch.counter, what)?, coordinator: member(epoch.coordinator)? })
 }

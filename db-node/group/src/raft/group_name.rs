@@ -2,7 +2,14 @@
 //!
 //! It is called by the node that founded it, whose disk is unlike any other.
 
-use super::types::NodeId;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use agora_proto::raft as pb;
+use bytes::Bytes;
+use prost::Message;
+
+use crate::peer::{Hooks, NodeId};
 
 /// Of who has no data yet.
 pub(crate) const NONE: u64 = 0;
@@ -37,6 +44,24 @@ pub(crate) fn differ(one: u64, other: u64) -> bool {
     let is_recovered = (one | other) & RECOVERED != 0;
     let are_known = |name| name != NOT_KNOWN || is_recovered;
     one != other && [one, other].into_iter().all(|name| name != NONE && are_known(name))
+}
+
+/// Refuses links between nodes of different groups. Holds this node's group, which it may learn later.
+pub(crate) struct SameGroup(pub(crate) Arc<AtomicU64>);
+
+impl Hooks for SameGroup {
+    fn extension(&self) -> Bytes {
+        pb::Handshake { group: self.0.load(Ordering::Relaxed) }.encode_to_vec().into()
+    }
+
+    fn admit(&self, _: NodeId, extension: Bytes) -> Result<(), String> {
+        let theirs = pb::Handshake::decode(extension).map_err(|error| error.to_string())?;
+        if differ(self.0.load(Ordering::Relaxed), theirs.group) {
+            return Err("the two nodes hold data of different groups that were bootstrapped under the same name: give \
+                 the node with the wrong data directory its correct one, or an empty one with `agora replace-node`".into());
+        }
+        Ok(())
+    }
 }
 
 #[cfg(test)]

@@ -9,10 +9,10 @@
 //! | `membership` | bootstrap, learners, adding and removing members |
 //! | `election` | the election timer and leadership transfer |
 //! | `requests` | batching and pipelining of writes and reads |
-//! | `network`, `snapshot` | outgoing RPCs; snapshot transfer |
+//! | `network`, `snapshot` | outgoing RPCs; installing a snapshot |
 //! | `view`, `validate` | who leads; checks of what peers send |
-//! | `state_machine`, `log`, `transport` | storage and links |
-//! | `wire`, `quorum`, `config`, `types`, `group_name`, `node_id` | encodings and definitions |
+//! | `state_machine`, `log`, `rpc` | storage; typed requests over the links |
+//! | `wire`, `quorum`, `config`, `types`, `group_name` | encodings and definitions |
 //!
 //! Invariants:
 //!
@@ -27,10 +27,10 @@ mod group_name;
 mod log;
 mod membership;
 mod network;
-mod node_id;
 mod quorum;
 mod recovery;
 mod requests;
+mod rpc;
 mod service;
 mod snapshot;
 mod start;
@@ -38,24 +38,21 @@ mod state_machine;
 mod status;
 #[cfg(test)]
 mod suite_tests;
-mod transport;
 mod types;
 mod upkeep;
 mod validate;
 mod view;
 mod wire;
 
+pub use crate::peer::PeerService;
 pub use membership::address_book::Seats;
 pub use membership::change::{Changed, SeatChange};
 pub use membership::roster::{Roster, SEATS_MAX, VOTERS_MIN};
 pub use recovery::{bootstrap, recover};
-pub use service::{PeerService, RaftPeerService};
-pub use start::{RaftOptions, Running, StartError, start};
+pub use service::RaftPeerService;
+pub use start::{RaftOptions, Running, StartError, start, start_with};
 #[cfg(test)]
 pub(crate) use {
-    log::{
-        cache::LogCache, disk::LogDisk, health::DiskHealth, store::LogStore, writer::Change, writer::Gathered,
-    },
-    start::{Loaded, start_with},
-    transport::dial::{Dial, Lane, Replies},
+    log::store::LogStore,
+    start::{Loaded, start_loaded},
 };

@@ -1,7 +1,5 @@
 //! Starts a member of an openraft group, and stops it.
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,8 +18,9 @@ use tokio_util::task::TaskTracker;
 use super::config;
 use super::election::timer::ElectionTimer;
 use super::election::transfer::transfer_leadership;
+use super::group_name::SameGroup;
+use super::log::change::{PURGED, position};
 use super::log::store::{LogStore, read_from_disk};
-use super::log::writer::{PURGED, position};
 use super::membership::address_book;
 use super::membership::address_book::Seats;
 use super::membership::bootstrap;
@@ -32,19 +31,20 @@ use super::requests::commands;
 use super::requests::proposer::Proposer;
 use super::requests::read_index::ReadIndex;
 use super::requests::reads::Reads;
-use super::service::{Inner, PeerService, RaftPeerService};
-use super::snapshot::receiver::SnapshotReceiver;
+use super::service::{RaftPeerService, Service};
+use super::snapshot::SnapshotReceiver;
 use super::state_machine::{Raft, StateMachineStore, applied_index};
-use super::status;
-use super::transport::dial::{Dial, MESSAGE_BYTES_MAX, Tcp};
-use super::transport::link::Links;
+use super::status::StatusReport;
 use super::types::NodeId;
 use super::upkeep::Upkeep;
 use super::view::View;
-use crate::handle::{Command, Failure, GroupHandle, GroupStatus, Protocol, Query};
+use crate::handle::{Command, Failure, GroupHandle, Query};
 use crate::machine::MachineKind;
+use crate::peer::{Dial, Handshake, Links, PeerOptions, PeerService, Tcp, Timing};
 use crate::place::AnotherPlace;
 use crate::replica::{Replica, ReplicaError};
+use crate::snapshot::Sink;
+use crate::status::{GroupStatus, Protocol, Publisher};
 use crate::{Unapplied, rules, runtime};
 
 /// How long a stopping node waits for what is under way.
@@ -302,25 +302,35 @@ pub async fn start(
     kind: MachineKind,
     options: RaftOptions,
 ) -> Result<(GroupHandle, RaftPeerService, Running), StartError> {
+    start_with(kind, options, PeerOptions::default()).await
+}
+
+/// As [`start`], with options for the links to the peers.
+///
+/// # Errors
+/// As [`start`].
+pub async fn start_with(
+    kind: MachineKind,
+    options: RaftOptions,
+    peers: PeerOptions,
+) -> Result<(GroupHandle, RaftPeerService, Running), StartError> {
     let RaftOptions { cluster, me, members, directory, calls_max } = options;
     if !members.contains_key(&me) {
         return Err(StartError::NoSuchMember { me, members: members.len() });
     }
     let loaded = load(kind, directory).await?;
     let (handle, service, running) =
-        start_with(cluster, (me, members), loaded, Arc::new(Tcp), calls_max).await?;
-    let service = RaftPeerService::new(service)
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    Ok((handle, service, running))
+        start_loaded(cluster, (me, members), loaded, Arc::new(Tcp), peers.timing, calls_max).await?;
+    Ok((handle, service.server(), running))
 }
 
 /// Starts a member in its seat with what is loaded, on a network of any kind.
-pub(crate) async fn start_with(
+pub(crate) async fn start_loaded(
     cluster: String,
     (seat, members): (usize, Seats),
     loaded: Loaded,
     dial: Arc<dyn Dial>,
+    timing: Timing,
     calls_max: usize,
 ) -> Result<(GroupHandle, PeerService, Running), StartError> {
     let Loaded { path, disk, log, replica, scratch } = loaded;
@@ -331,8 +341,13 @@ pub(crate) async fn start_with(
     let me = NodeId::new(seat, disk);
     AnotherPlace::check(&path, machine.seat_of_disk(me), seat)?;
     let rules = replica.kind().rules.own;
-    let links = Links::new((&cluster, rules), me, machine.group(), dial);
-    let config = config::openraft(&cluster).validate().map_err(|error| log_failed(error.to_string()))?;
+    let background = Background { stop: CancellationToken::new(), tasks: TaskTracker::new() };
+    let (group, hooks) = (machine.group(), Box::new(SameGroup(machine.group())));
+    let handshake = Handshake { cluster: cluster.clone(), protocol: "raft", rules, me, hooks };
+    let links = Links::new(handshake, dial, timing, background.stop.clone());
+    let config = config::openraft(&cluster, links.timers())
+        .validate()
+        .map_err(|error| log_failed(error.to_string()))?;
     let (followers, removed) = (Arc::default(), Arc::default());
     let network = Network {
         me,
@@ -352,29 +367,29 @@ pub(crate) async fn start_with(
     let closing = CancellationToken::new();
     let (command_queue, commands) = mpsc::channel::<Command>(calls_max.max(1));
     let (query_queue, queries) = mpsc::channel::<Query>(calls_max.max(1));
-    let (publish_status, status) = watch::channel(status::current(&view, &log, &applied, &path));
-    let background = Background { stop: CancellationToken::new(), tasks: TaskTracker::new() };
-    let (known, spawner) = (links.clone(), background.clone());
-    let keep_links = move |seats: &BTreeMap<usize, SocketAddr>| {
-        known.keep(seats, &spawner.stop).into_iter().for_each(|link| spawner.spawn(link));
-    };
-    keep_links(&members.iter().map(|(seat, (_, address))| (*seat, *address)).collect());
+    let (publisher, status) = Publisher::new(links.clone(), path.clone());
+    let report =
+        StatusReport { view: view.clone(), log: log.clone(), applied: applied.clone(), group, publisher };
+    report.publish();
+    links.keep(&members.iter().map(|(seat, (_, address))| (*seat, *address)).collect());
     let roster = Roster::new(view.clone(), proposer.clone(), read_index.clone());
     background.spawn(follow);
     background.spawn(propose);
     background.spawn(election.clone().run());
     background.spawn(bootstrap::run(view.clone(), members.clone()));
-    background.spawn(address_book::follow(view.clone(), keep_links, members));
+    background.spawn(address_book::follow(view.clone(), members));
     background.spawn(reconcile::run(view.clone(), roster.clone()));
-    background.spawn(status::run(view.clone(), log.clone(), applied.clone(), path.clone(), publish_status));
-    let snapshots = SnapshotReceiver::new(replica.kind(), scratch, log.clone());
+    background.spawn(report.run());
+    let (kind, sink) = (replica.kind(), Sink::new(scratch));
+    let snapshots =
+        SnapshotReceiver { view: view.clone(), log: log.clone(), kind, sink, installing: Arc::default() };
     let upkeep = Upkeep {
         view: view.clone(),
         log: log.clone(),
         replica: replica.clone(),
         proposer: proposer.clone(),
         followers,
-        snapshots: snapshots.clone(),
+        snapshots: snapshots.sink.clone(),
     };
     background.spawn(upkeep.run());
     let leaving = Leaving { view: view.clone(), proposer: proposer.clone() };
@@ -385,21 +400,10 @@ pub(crate) async fn start_with(
     let serve_queries = reads.run(queries, closing.clone());
     runtime::spawn(callers.track_future(background.until_stopped(serve_queries)));
 
-    let service = PeerService {
-        inner: Arc::new(Inner {
-            cluster,
-            rules,
-            view,
-            log,
-            election,
-            roster: roster.clone(),
-            proposer,
-            read_index,
-            snapshots,
-            history: Default::default(),
-            stop: background.stop.clone(),
-        }),
-    };
+    let history = Default::default();
+    let service =
+        Service { view, log, election, roster: roster.clone(), proposer, read_index, snapshots, history };
+    let service = PeerService::new(links, service);
     let summed = replica.clone();
     let sum = move |index| summed.checksum_at(index, applied_index);
     let handle =

@@ -29,7 +29,7 @@ use super::types::{
 use super::wire;
 use crate::machine::Nothing;
 use crate::replica::{Replica, ReplicaError};
-use crate::{background, runtime};
+use crate::runtime;
 
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachineStore>;
 
@@ -235,7 +235,7 @@ impl RaftStateMachine<TypeConfig> for StateMachineStore {
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> io::Result<()> {
         let progress = Progress::of(meta, &snapshot.position).map_err(io::Error::other)?;
         let replica = self.replica.clone();
-        blocking(move || background::run(|| install(&replica, snapshot))).await?;
+        blocking(move || install(&replica, snapshot)).await?;
         self.progress = progress;
         self.has_snapshot.store(true, Ordering::Relaxed);
         self.publish();

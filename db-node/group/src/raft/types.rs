@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-pub use super::node_id::NodeId;
+pub use crate::peer::NodeId;
 use bytes::Bytes;
 
 use crate::machine::{AnyMachine, FrozenState};

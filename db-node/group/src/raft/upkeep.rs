@@ -12,11 +12,11 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use super::log::store::LogStore;
 use super::network::Followers;
 use super::requests::proposer::{Proposed, Proposer};
-use super::snapshot::receiver::SnapshotReceiver;
 use super::types::{Metrics, NodeId};
 use super::view::View;
 use crate::replica::Replica;
 use crate::runtime;
+use crate::snapshot::Sink;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A snapshot is due when so many bytes were appended since the last one, besides openraft's count of entries. It costs no more than
@@ -45,7 +45,7 @@ pub(crate) struct Upkeep {
     pub(crate) replica: Replica,
     pub(crate) proposer: Proposer,
     pub(crate) followers: Arc<Followers>,
-    pub(crate) snapshots: SnapshotReceiver,
+    pub(crate) snapshots: Sink,
 }
 
 impl Upkeep {

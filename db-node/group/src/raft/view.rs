@@ -12,10 +12,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::state_machine::Raft;
-use super::transport::clock;
-use super::transport::link::Links;
 use super::types::{Metrics, NodeId, TypeConfig, Vote};
 use crate::log_clock::LogClock;
+use crate::peer::{Links, clock};
 
 /// Why a node that knows it refuses calls.
 pub(crate) const REMOVED: &str = "this node was removed from the group";
@@ -172,13 +171,14 @@ impl View {
         self.leader_changed.lock().elapsed()
     }
 
-    /// Whether there is no leader, as far as this node can tell: none is known, or the connections with it have broken, or
-    /// it has been silent for so long.
-    pub(crate) fn leader_is_lost(&self, silence: Duration) -> bool {
-        match self.leader() {
-            None => true,
-            Some(leader) if leader == self.me => false,
-            Some(leader) => self.links.is_dead(leader) || self.silence() >= silence,
-        }
+    /// Whether no leader has been heard for a failure timeout.
+    pub(crate) fn hears_no_leader(&self) -> bool {
+        self.silence() >= self.links.failure_timeout(self.leader().unwrap_or(self.me))
+    }
+
+    /// The leader, unless its connections have broken or it is silent.
+    pub(crate) fn live_leader(&self) -> Option<NodeId> {
+        self.leader()
+            .filter(|leader| *leader == self.me || !(self.links.is_dead(*leader) || self.hears_no_leader()))
     }
 }

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use agora_proto::peer::packet::Body;
+use agora_proto::raft::RaftReply;
 use agora_proto::raft::raft_reply::Body as Reply;
+use prost::Message;
 use tokio::time::{Instant, sleep};
 
 use super::executor;
@@ -18,13 +21,15 @@ async fn refuses_snapshots(world: &Rc<World>, leader: usize) -> Arc<AtomicUsize>
     world.compact(leader);
     sleep(Duration::from_secs(1)).await;
     let counts = Arc::clone(&refused);
-    let no_room = move |reply: &mut Reply| {
-        if let Reply::Snapshot(_) = reply {
-            *reply = Reply::Failed("no room".into());
+    let no_room = move |reply: &mut Body| {
+        if let Body::Payload(payload) = reply
+            && let Some(Reply::Snapshot(_)) = RaftReply::decode(payload.clone()).unwrap().body
+        {
+            *reply = Body::Failed("no room".into());
             counts.fetch_add(1, Ordering::Relaxed);
         }
     };
-    world.network.forge(follower, Some(Box::new(no_room)));
+    world.network.forge_packets(follower, no_room);
     world.lose_disk(follower);
     world.start(follower).await;
     refused

@@ -14,8 +14,8 @@ use rand::Rng;
 use tokio::time::Instant;
 
 use super::executor;
-use crate::raft::LogDisk;
 use crate::state_disk::{Found, Staged, StateDisk};
+use crate::wal::LogDisk;
 
 /// What becomes of what disks are asked to make durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -7,9 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use agora_machine::StateMachine;
+use agora_proto::peer::packet::Body;
+use agora_proto::peer::{Hello, Packet};
 use agora_proto::raft as pb;
 use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
+use agora_proto::snapshot::Chunk;
 use futures::StreamExt;
 use prost::Message;
 use rand::rngs::StdRng;
@@ -17,6 +20,7 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
+use tokio_stream::wrappers::ReceiverStream;
 
 use super::executor;
 use super::machine::{Counters, add};
@@ -24,7 +28,7 @@ use super::network::{From, Network};
 use super::tests::{PATIENCE, QUIET, number_from_environment, show_logs, with_a_leader};
 use super::warnings;
 use super::world::{World, address};
-use crate::raft::{Dial, Lane, Replies};
+use crate::peer::{Dial, Lane, Replies};
 
 /// So many members are lied to if the environment does not say.
 const SEEDS: u64 = 12;
@@ -33,7 +37,7 @@ const MESSAGES: usize = 60;
 
 /// A stream to a member in the name of a peer.
 struct Stream {
-    requests: mpsc::Sender<pb::RaftRequest>,
+    requests: mpsc::Sender<Packet>,
     replies: Replies,
 }
 
@@ -44,17 +48,29 @@ impl Stream {
         let network = Network::default();
         network.listen(to, world.network.service(to).unwrap());
         let (requests, outgoing) = mpsc::channel(1);
-        let replies =
-            From { network, at: usize::MAX }.dial(to, address(to), Lane::Control, outgoing).await.unwrap();
+        let replies = From { network, at: usize::MAX }
+            .dial(to, address(to), Lane::Control, ReceiverStream::new(outgoing).boxed())
+            .await
+            .unwrap();
         let mut stream = Stream { requests, replies };
         let (cluster, rules) = ("simulated".into(), <Counters>::RULES);
-        let hello = pb::Hello { cluster, from, to: to as u64, group: 0, rules };
-        let Reply::Hello(welcome) = stream.ask(Request::Hello(hello)).await else { panic!("no welcome") };
+        let hello =
+            Hello { cluster, protocol: "raft".into(), from, to: to as u64, rules, ..Hello::default() };
+        let Body::HelloReply(welcome) = stream.exchange(Body::Hello(hello)).await else {
+            panic!("no welcome")
+        };
         (stream, welcome.node)
     }
 
-    async fn ask(&mut self, request: Request) -> Reply {
-        self.requests.send(pb::RaftRequest { id: 1, body: Some(request) }).await.unwrap();
+    /// `None` if the request fails.
+    async fn ask(&mut self, request: Request) -> Option<Reply> {
+        let payload = pb::RaftRequest { body: Some(request) }.encode_to_vec().into();
+        let Body::Payload(reply) = self.exchange(Body::Payload(payload)).await else { return None };
+        pb::RaftReply::decode(reply).unwrap().body
+    }
+
+    async fn exchange(&mut self, request: Body) -> Body {
+        self.requests.send(Packet { id: 1, body: Some(request) }).await.unwrap();
         timeout(PATIENCE, self.replies.next()).await.unwrap().unwrap().unwrap().body.unwrap()
     }
 }
@@ -160,7 +176,7 @@ impl Liar {
         let membership = Some(pb::StoredMembership { log_id: named_at, membership: Some(self.membership()) });
         let position = pb::AppliedPosition { log_id, membership: membership.clone(), time_ms: 0, group: 0 };
         let last = Some(pb::SnapshotMeta { log_id, membership, position: position.encode_to_vec().into() });
-        pb::SnapshotChunk { vote: Some(vote), last, ..Default::default() }
+        pb::SnapshotChunk { vote: Some(vote), last, chunk: Some(Chunk { last: true, ..Chunk::default() }) }
     }
 
     fn request(&mut self, from: u64) -> Request {
@@ -232,7 +248,7 @@ async fn lie_to_a_member(world: Rc<World>, leader: usize, seed: u64) -> usize {
             tracing::info!(?request, "a lie");
             let reply = streams[turn].ask(request.clone()).await;
             tracing::info!(?reply, "what came of it");
-            believed += usize::from(liar.learn(request, reply));
+            believed += usize::from(reply.is_some_and(|reply| liar.learn(request, reply)));
         }
         sleep(Duration::from_secs(1)).await;
         assert_ne!(world.role(victim), Some("shutdown"), "{:?}", world.statuses());
@@ -324,7 +340,7 @@ fn a_readers_quorum_counts_only_for_the_leaders_own_term_and_membership() {
                 }),
                 membership: Some(pb::LogId { term: 0, node: first, index: membership_index }),
             };
-            let reply = stream.ask(Request::ReadIndex(request)).await;
+            let reply = stream.ask(Request::ReadIndex(request)).await.unwrap();
             assert_eq!(
                 matches!(reply, Reply::ReadIndex(reply) if reply.index.is_some()),
                 counts,
@@ -378,19 +394,23 @@ fn a_snapshot_that_names_its_members_in_two_ways_is_refused_and_each_reason_is_l
             let position = position.encode_to_vec().into();
             let last = Some(pb::SnapshotMeta { log_id, membership: members(named), position });
             let vote = Some(pb::Vote { term, node, committed: true });
-            Request::Snapshot(pb::SnapshotChunk { vote, last, ..Default::default() })
+            Request::Snapshot(pb::SnapshotChunk {
+                vote,
+                last,
+                chunk: Some(Chunk { last: true, ..Chunk::default() }),
+            })
         };
         let both = [node, other];
         for _ in 0..3 {
-            for lie in [Request::Hello(pb::Hello::default()), snapshot(&both, &both[..1])] {
-                assert!(matches!(stream.ask(lie).await, Reply::Failed(_)));
+            for lie in [Request::Vote(pb::VoteRequest::default()), snapshot(&both, &both[..1])] {
+                assert_eq!(stream.ask(lie).await, None);
             }
         }
         assert_eq!(world.handle(victim).unwrap().status().applied, index);
-        assert!(matches!(stream.ask(snapshot(&both, &both)).await, Reply::Snapshot(_)));
+        assert!(matches!(stream.ask(snapshot(&both, &both)).await, Some(Reply::Snapshot(_))));
     };
     let warnings = warnings::during(|| _ = executor::run(QUIET, lied_to));
-    for why in ["a second hello", "its position does not match its metadata"] {
+    for why in ["no vote", "its position does not match its metadata"] {
         assert_eq!(warnings.matches(why).count(), 1, "{why}");
     }
 }
@@ -400,12 +420,12 @@ fn a_peer_that_answers_for_another_seat_is_not_taken_for_a_new_disk() {
     executor::run(QUIET, async {
         let (world, leader) = with_a_leader(3).await;
         let (liar, other) = ((leader + 1) % 3, (leader + 2) % 3);
-        let elsewhere = move |reply: &mut Reply| {
-            if let Reply::Hello(welcome) = reply {
+        let elsewhere = move |reply: &mut Body| {
+            if let Body::HelloReply(welcome) = reply {
                 welcome.node = (other as u64) << 48 | 7;
             }
         };
-        world.network.forge(liar, Some(Box::new(elsewhere)));
+        world.network.forge_packets(liar, elsewhere);
         let applied = || world.handle(leader).unwrap().status().applied;
         let before = applied();
         world.kill(liar);

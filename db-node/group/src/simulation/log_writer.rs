@@ -4,52 +4,34 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_storage::{LogBatch, StorageError};
-use parking_lot::RwLock;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use super::executor;
 use super::tests::QUIET;
-use crate::raft::{Change, DiskHealth, Gathered, LogCache, LogDisk};
+use crate::wal::{Batch, DiskHealth, LogDisk, Queue, Write};
 
 /// How long a write, and a sync, takes at most; now and then the disk is slower.
 const FAST: Duration = Duration::from_millis(3);
 const SLOW: Duration = Duration::from_millis(400);
 const SLOW_ONE_IN: u32 = 200;
 
-type Queue = dyn Fn(Change) -> Result<(), Change> + Send + Sync;
-
 /// The queue of a writer, if a simulation runs.
-pub(crate) fn spawn(
-    log: &Arc<dyn LogDisk>,
-    cache: &Arc<RwLock<LogCache>>,
-    health: &DiskHealth,
-) -> Option<Box<Queue>> {
+pub(crate) fn spawn(log: &Arc<dyn LogDisk>, health: &DiskHealth) -> Option<Queue> {
     if !executor::is_running() {
         return None;
     }
-    let (changes, queue) = mpsc::unbounded_channel();
-    executor::spawn(run(Arc::clone(log), Arc::clone(cache), health.clone(), queue));
-    Some(Box::new(move |change| changes.send(change).map_err(|unsent| unsent.0)))
+    let (writes, queue) = mpsc::unbounded_channel();
+    executor::spawn(run(Arc::clone(log), health.clone(), queue));
+    Some(Box::new(move |write| drop(writes.send(write))))
 }
 
-async fn run(
-    log: Arc<dyn LogDisk>,
-    cache: Arc<RwLock<LogCache>>,
-    health: DiskHealth,
-    mut queue: mpsc::UnboundedReceiver<Change>,
-) {
-    let mut committed = None;
+async fn run(log: Arc<dyn LogDisk>, health: DiskHealth, mut queue: mpsc::UnboundedReceiver<Box<dyn Write>>) {
     while let Some(first) = queue.recv().await {
-        let mut next = Some(first);
-        while let Some(first) = next.take() {
-            let gathered;
-            (gathered, next) = Gathered::of(first, || queue.try_recv().ok(), &mut committed);
-            let Some(gathered) = gathered else { continue };
-            let (batch, waiting) = gathered.into_parts();
-            let outcome = write(&*log, &health, batch).await;
-            waiting.conclude(&cache, &health, outcome);
-        }
+        let (batch, writes) = Batch::gather(first, || queue.try_recv().ok());
+        let outcome = write(&*log, &health, batch).await;
+        health.end_write(&outcome);
+        writes.into_iter().for_each(|write| write.complete(outcome.clone()));
     }
 }
 

@@ -8,9 +8,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_proto::peer::Packet;
+use agora_proto::peer::packet::Body;
 use agora_proto::raft as pb;
 use futures::future::{BoxFuture, FutureExt, ready};
-use futures::stream::StreamExt;
+use futures::stream::{BoxStream, StreamExt};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::mpsc;
@@ -21,7 +23,7 @@ use tonic::Status;
 
 use super::executor;
 use super::receipts::{Receipts, Tap};
-use crate::raft::{Dial, Lane, PeerService, Replies};
+use crate::peer::{Dial, Lane, Packets, PeerService, Replies};
 
 /// How long a message takes at most, on a good day and on a bad one.
 pub(super) const DELAYS_MAX: [Duration; 3] =
@@ -35,6 +37,7 @@ const QUEUE: usize = 256;
 
 /// Changes a reply.
 pub(super) type Forgery = Box<dyn Fn(&mut pb::raft_reply::Body) + Send>;
+type PacketForgery = Box<dyn Fn(&mut Body) + Send>;
 
 /// All members' network. All clones are the same.
 #[derive(Clone, Default)]
@@ -56,7 +59,7 @@ struct State {
     narrow: BTreeMap<usize, Duration>,
     receipts: Receipts,
     /// What becomes of the replies of a member, if anything.
-    forged: BTreeMap<usize, Forgery>,
+    forged: BTreeMap<usize, PacketForgery>,
 }
 
 impl std::fmt::Debug for Network {
@@ -106,9 +109,17 @@ impl Network {
 
     /// From now on the replies of a member are changed so, or no more.
     pub(super) fn forge(&self, at: usize, forgery: Option<Forgery>) {
-        let forged = &mut self.0.lock().forged;
-        forged.remove(&at);
-        forged.extend(forgery.map(|forgery| (at, forgery)));
+        self.forge_packets(at, move |body| {
+            if let (Some(forge), Body::Payload(payload)) = (&forgery, body) {
+                let mut reply = pb::RaftReply::decode(payload.clone()).unwrap();
+                forge(reply.body.as_mut().unwrap());
+                *payload = reply.encode_to_vec().into();
+            }
+        });
+    }
+
+    pub(super) fn forge_packets(&self, at: usize, forgery: impl Fn(&mut Body) + Send + 'static) {
+        self.0.lock().forged.insert(at, Box::new(forgery));
     }
 
     /// From now on messages take as long as on this kind of day.
@@ -169,7 +180,7 @@ impl Dial for From {
         to: usize,
         _: SocketAddr,
         lane: Lane,
-        requests: mpsc::Receiver<pb::RaftRequest>,
+        requests: Packets,
     ) -> BoxFuture<'static, Result<Replies, String>> {
         let (network, from) = (self.network.clone(), self.at);
         Box::pin(async move {
@@ -187,14 +198,14 @@ impl Dial for From {
                 Ok::<_, Status>(request)
             };
             executor::spawn_on(None, there.carry(requests, to_service, carried, Message::encoded_len));
-            let answer = async move { service.answer(ReceiverStream::new(arriving)) };
+            let answer = async move { service.accept(ReceiverStream::new(arriving).boxed()) };
             let answers = executor::spawn_on(Some(to), answer);
             let back =
                 Pipe { network: network.clone(), from: to, to: from, asks: None, broken: broken.clone() };
             executor::spawn_on(None, async move {
                 if let Ok(answers) = answers.await {
                     let state = Arc::clone(&back.network.0);
-                    let carried = |reply: Result<pb::RaftReply, Status>| {
+                    let carried = |reply: Result<Packet, Status>| {
                         let mut reply = reply.map_err(|status| status.to_string())?;
                         let mut state = state.lock();
                         tap.lock().reply(&reply, &mut state.receipts);
@@ -231,7 +242,7 @@ impl Pipe {
 
     async fn carry<A, B>(
         self,
-        from: mpsc::Receiver<A>,
+        from: BoxStream<'static, A>,
         to: mpsc::Sender<B>,
         carried: impl Fn(A) -> B,
         bytes: fn(&A) -> usize,
@@ -248,13 +259,13 @@ impl Pipe {
 
     async fn carry_on<A, B>(
         &self,
-        from: mpsc::Receiver<A>,
+        from: BoxStream<'static, A>,
         to: mpsc::Sender<B>,
         carried: impl Fn(A) -> B,
         bytes: fn(&A) -> usize,
     ) {
         // Messages travel at the same time, and arrive in order.
-        let sent = ReceiverStream::new(from).enumerate();
+        let sent = from.enumerate();
         // The handshake always passes.
         let sent = sent.filter_map(|(number, one)| ready((number == 0 || !self.loses()).then_some(one)));
         let travel = |one| sleep_until(self.network.arrival()).map(|()| one);

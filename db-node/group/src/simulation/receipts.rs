@@ -5,10 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use agora_proto::peer::Packet;
+use agora_proto::peer::packet::Body;
 use agora_proto::raft as pb;
 use agora_proto::raft::append_reply::Outcome;
 use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
+use prost::Message;
 
 /// A leader's term and id.
 type Leader = (u64, u64);
@@ -37,8 +40,11 @@ struct Append {
 }
 
 impl Tap {
-    pub(super) fn request(&mut self, request: &pb::RaftRequest, receipts: &Receipts) {
-        let Some(Request::Append(append)) = &request.body else { return };
+    pub(super) fn request(&mut self, request: &Packet, receipts: &Receipts) {
+        let Some(Body::Payload(payload)) = &request.body else { return };
+        let Some(Request::Append(append)) = pb::RaftRequest::decode(payload.clone()).unwrap().body else {
+            return;
+        };
         let leader = append.vote.map(|vote| (vote.term, vote.node)).unwrap();
         let prev = append.prev.map(|id| id.index);
         let last = append.entries.last().and_then(|entry| entry.log_id).map(|id| id.index).or(prev);
@@ -47,10 +53,14 @@ impl Tap {
         self.asked.insert(request.id, Append { leader, last, follows_receipt });
     }
 
-    pub(super) fn reply(&mut self, reply: &pb::RaftReply, receipts: &mut Receipts) {
-        match (&reply.body, self.asked.remove(&reply.id)) {
-            (Some(Reply::Hello(welcome)), _) => self.follower = welcome.node,
-            (Some(Reply::Append(reply)), Some(asked)) => match (&reply.outcome, asked) {
+    pub(super) fn reply(&mut self, reply: &Packet, receipts: &mut Receipts) {
+        let body = match &reply.body {
+            Some(Body::HelloReply(welcome)) => return self.follower = welcome.node,
+            Some(Body::Payload(payload)) => pb::RaftReply::decode(payload.clone()).unwrap().body,
+            _ => None,
+        };
+        if let (Some(Reply::Append(reply)), Some(asked)) = (body, self.asked.remove(&reply.id)) {
+            match (&reply.outcome, asked) {
                 (Some(Outcome::Success(_)), Append { leader, last: Some(last), .. }) => {
                     let given = receipts.given.entry((self.follower, leader)).or_default();
                     *given = last.max(*given);
@@ -62,8 +72,7 @@ impl Tap {
                     receipts.broken.get_or_insert_with(lost);
                 }
                 _ => {}
-            },
-            _ => {}
+            }
         }
     }
 }

@@ -105,6 +105,8 @@ fn writes_and_reads_are_pipelined() {
         executor::run(QUIET, async move {
             let (world, leader) = with_a_leader(5).await;
             world.network.set_distance(ROUND_TRIP / 2);
+            // Until the links have measured it.
+            sleep(Duration::from_secs(5)).await;
             let handle = world.handle((leader + behind_leader) % 5).unwrap();
             let timed = async |number: u32| {
                 sleep(Duration::from_millis(3) * number).await;

@@ -17,7 +17,8 @@ use super::history::{Call, Outcome};
 use super::workload::Workload;
 use super::world::{Summary, World};
 use super::{executor, faults, warnings};
-use crate::handle::{Failure, Protocol};
+use crate::handle::Failure;
+use crate::status::Protocol;
 
 /// So many seeds are tried if the environment does not say.
 const SEEDS: u64 = 24;

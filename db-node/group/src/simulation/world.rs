@@ -15,9 +15,10 @@ use super::executor;
 use super::history::{Call, Operation, Outcome, violation};
 use super::network::{From, Network};
 use super::workload::Workload;
-use crate::handle::{Failure, GroupHandle, Protocol};
-use crate::raft::{Changed, Loaded, LogStore, Running, SeatChange, Seats, start_with};
+use crate::handle::{Failure, GroupHandle};
+use crate::raft::{Changed, Loaded, LogStore, Running, SeatChange, Seats, start_loaded};
 use crate::replica::Replica;
+use crate::status::Protocol;
 
 const COUNTERS: [&str; 3] = ["a", "b", "c"];
 /// How long a client rests at most between two calls.
@@ -151,7 +152,8 @@ impl World {
         };
         let loaded = executor::spawn_on(Some(at), load).await.unwrap();
         let dial = Arc::new(From { network: self.network.clone(), at });
-        let start = start_with("simulated".into(), (at, file), loaded, dial, 8192);
+        let start =
+            start_loaded("simulated".into(), (at, file), loaded, dial, crate::Timing::default(), 8192);
         let (handle, service, running) = executor::spawn_on(Some(at), start).await.unwrap().unwrap();
         self.network.listen(at, service);
         self.members.borrow_mut()[at].running = Some((handle, running));
@@ -435,7 +437,7 @@ impl World {
         first.is_some() && applied.all(|other| other == first)
     }
 
-    pub(super) fn statuses(&self) -> Vec<Option<crate::handle::GroupStatus>> {
+    pub(super) fn statuses(&self) -> Vec<Option<crate::GroupStatus>> {
         (0..self.count()).map(|at| self.handle(at).map(|handle| handle.status())).collect()
     }
 }

@@ -19,6 +19,7 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 
+use crate::relay::{Network, Relay};
 use crate::support::{Counters, add, number};
 
 /// How long anything may take before the test is taken to hang. A member that was put out again and again, because the machine
@@ -32,6 +33,8 @@ pub struct Group {
     pub moves: BTreeMap<usize, u32>,
     pub faults: LinkFaults,
     pub bounds: Bounds,
+    /// Members that start from now on connect through these relays.
+    pub network: Network,
     /// That of members that are started from now on.
     pub kind: MachineKind,
     /// Nobody else gets the port of a member that is away, nor one that a member has left.
@@ -113,7 +116,17 @@ impl Group {
         let root = tempfile::tempdir().unwrap();
         let moves = BTreeMap::new();
         let (kind, nodes) = (MachineKind::of::<Counters>(), Vec::new());
-        let mut group = Group { members: names, moves, faults, bounds, kind, ports, root, nodes };
+        let mut group = Group {
+            members: names,
+            moves,
+            faults,
+            bounds,
+            network: Network::default(),
+            kind,
+            ports,
+            root,
+            nodes,
+        };
         for (me, listener) in listeners.into_iter().enumerate() {
             let node = group.node(me, listener, group.directory(me)).await;
             group.nodes.push(Some(node));
@@ -125,6 +138,18 @@ impl Group {
         group
     }
 
+    pub async fn start_relayed(members: usize, bounds: Bounds) -> Group {
+        let mut group = Group::start_with(members, LinkFaults::default(), bounds).await;
+        for from in 0..members {
+            for to in (0..members).filter(|to| *to != from) {
+                group.network.relays.push(Relay::start(from, to, group.members[to].1).await);
+            }
+            group.stop(from).await;
+            group.restart(from).await;
+        }
+        group
+    }
+
     fn directory(&self, me: usize) -> PathBuf {
         self.root.path().join(&self.members[me].0)
     }
@@ -132,11 +157,15 @@ impl Group {
     async fn node(&self, me: usize, listener: TcpListener, directory: PathBuf) -> Node {
         let name = &self.members[me].0;
         let identity = Identity { cluster: "test".into(), node: name.clone(), database: "customer".into() };
+        let mut members = self.members.clone();
+        for relay in self.network.relays.iter().filter(|relay| relay.from == me) {
+            members[relay.to].1 = relay.address;
+        }
         let options = BroadcastOptions {
             // A name of its own: members of another test may still be ending at the same ports.
             cluster: self.root.path().display().to_string(),
             me,
-            members: self.members.clone(),
+            members,
             moves: self.moves.clone(),
             directory: open(directory, &identity).await,
             calls_max: 10_000,

@@ -96,4 +96,9 @@ async fn no_group_is_founded_while_one_member_does_not_answer() {
         assert!(disks(&status).1.is_empty(), "{status:?}");
         assert!(knows_of_none(&status), "{status:?}");
     }
+    group.restart(2).await;
+    let names_the_way_out = |status: &GroupStatus| {
+        status.not_ready_because.as_ref().is_some_and(|why| why.contains("agora recover"))
+    };
+    group.until(2, "pointing to recovery", names_the_way_out).await;
 }

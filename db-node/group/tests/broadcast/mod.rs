@@ -4,4 +4,5 @@ mod group;
 mod lost_disk;
 mod moved;
 mod promises;
+mod slow_link;
 mod versions;

@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use tokio_stream::wrappers::TcpListenerStream;
 use tokio_util::sync::CancellationToken;
 
-use super::relay::{Network, Relay};
+use crate::relay::{Network, Relay};
 use crate::support::{Counters, add, number};
 
 /// What connects members.

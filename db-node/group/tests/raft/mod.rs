@@ -7,7 +7,5 @@ mod group;
 mod lost_disk;
 mod members;
 mod promises;
-#[path = "../support/relay.rs"]
-mod relay;
 mod slow_link;
 mod versions;

@@ -18,7 +18,7 @@ use crate::raft::view::View;
 use crate::raft::wire;
 use crate::runtime;
 
-const TICK: Duration = Duration::from_millis(50);
+const TICK: Duration = Duration::from_millis(25);
 /// Followers notice a broken connection together, so they campaign this far apart.
 const STAGGER: Duration = Duration::from_millis(10);
 /// After backing a candidate, a node backs none for this long whose log is no longer: the loser of a duel can depose the winner.
@@ -88,7 +88,7 @@ impl ElectionTimer {
                 self.view.raft.trigger().elect(true).await?;
                 backoff = (backoff * 2).min(STAGGER * (1 << DOUBLINGS_MAX));
             }
-            sleep(backoff + runtime::random_below(backoff)).await;
+            sleep(self.rtt() + backoff + runtime::random_below(backoff)).await;
         }
         Ok(())
     }
@@ -100,10 +100,15 @@ impl ElectionTimer {
         // The log has a new vote before the view shows it.
         match self.log.vote().filter(|vote| vote.committed).map(|vote| vote.leader_id.node_id) {
             Some(leader) if leader != self.view.me => {
-                self.view.links.is_dead(leader) || self.view.silence() >= health.election_timeout()
+                self.view.links.is_dead(leader)
+                    || self.view.silence() >= health.extend(self.view.links.failure_timeout(leader))
             }
-            _ => vote_age >= grace + health.last_latency() * VOTE_GRACE_WRITES,
+            _ => vote_age >= grace + self.rtt() + health.last_latency() * VOTE_GRACE_WRITES,
         }
+    }
+
+    fn rtt(&self) -> Duration {
+        self.view.links.timers().rtt
     }
 
     fn stagger(&self) -> Duration {
@@ -111,14 +116,14 @@ impl ElectionTimer {
         let is_earlier = |voter: &NodeId| {
             *voter < self.view.me && Some(*voter) != metrics.current_leader && self.view.links.is_up(*voter)
         };
-        let step = STAGGER.max(self.log.health().latency());
+        let step = STAGGER.max(self.log.health().latency()) + self.rtt();
         metrics.membership_config.voter_ids().filter(is_earlier).map(|_| step).sum()
     }
 
     /// Backs a candidate with this log, unless one that is as good has just been backed.
     fn back(&self, node: NodeId, last: Option<LogId>) -> bool {
         let mut backed = self.backed.lock();
-        backed.take_if(|backed| backed.since.elapsed() >= BACKS_FOR || backed.last < last);
+        backed.take_if(|backed| backed.since.elapsed() >= BACKS_FOR + self.rtt() || backed.last < last);
         backed.get_or_insert(Candidacy { node, last, since: Instant::now() }).node == node
     }
 

@@ -6,6 +6,7 @@ use futures::future::join_all;
 use tokio::time::timeout;
 
 use crate::raft::requests::proposer::Proposer;
+use crate::raft::rpc::Rpc;
 use crate::raft::types::NodeId;
 use crate::raft::view::View;
 

@@ -1,7 +1,7 @@
-//! The log store, with group commit. It knows nothing of peers.
+//! openraft's log store over the WAL. It knows nothing of peers.
 
 pub(crate) mod cache;
-pub(crate) mod disk;
-pub(crate) mod health;
+pub(crate) mod change;
 pub(crate) mod store;
-pub(crate) mod writer;
+#[cfg(test)]
+mod store_tests;

@@ -1,6 +1,6 @@
 //! openraft's log over [`agora_storage::Log`]: entries, the vote, and how far is committed.
 //!
-//! Writes go through one thread ([`LogWriter`]), in openraft's order. Reads come from memory where they can: entries are
+//! Writes go through one thread ([`Writer`]), in openraft's order. Reads come from memory where they can: entries are
 //! readable as soon as `append` returns, though they are durable only when their callback is called.
 
 use std::fmt::Debug;
@@ -19,12 +19,11 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::cache::{LogCache, entry_bytes};
-use super::disk::LogDisk;
-use super::health::DiskHealth;
-use super::writer::{self, COMMITTED, Change, LogWriter, PURGED, VOTE, position};
+use super::change::{self, COMMITTED, Change, PURGED, VOTE, Write, position};
 use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
 use crate::raft::wire;
 use crate::runtime;
+use crate::wal::{DiskHealth, LogDisk, Writer};
 
 /// About how many bytes of entries are read, and sent to a peer, at a time.
 pub(crate) const READ_BYTES: usize = 64 << 10;
@@ -42,8 +41,9 @@ pub(crate) struct LogStore {
 struct Inner {
     log: Arc<dyn LogDisk>,
     cache: Arc<RwLock<LogCache>>,
-    writer: LogWriter,
-    health: DiskHealth,
+    /// Its queue is bounded by the replication window on a follower, and on a leader by what commits until its disk counts as stalled.
+    writer: Writer,
+    unsaved_commit: Mutex<Option<LogId>>,
     committed: RwLock<Option<LogId>>,
     vote: RwLock<Option<Vote>>,
     /// When the vote became durable, or was loaded; `None` while it is being written.
@@ -54,26 +54,38 @@ struct Inner {
     purging: Arc<Mutex<()>>,
 }
 
+impl Inner {
+    fn submit(&self, change: Change) {
+        self.writer.submit(Write { change, committed: self.unsaved_commit.lock().take() });
+    }
+}
+
+impl Drop for Inner {
+    fn drop(&mut self) {
+        if self.unsaved_commit.get_mut().is_some() {
+            self.submit(Change::Barrier(oneshot::channel().0));
+        }
+    }
+}
+
 impl LogStore {
     /// The log on this disk. Blocks.
     pub(crate) fn open(log: impl LogDisk + 'static) -> Result<LogStore, String> {
         let log: Arc<dyn LogDisk> = Arc::new(log);
-        let purged = writer::read_meta::<pb::LogId>(&*log, PURGED)?.map(wire::log_id);
+        let purged = change::read_meta::<pb::LogId>(&*log, PURGED)?.map(wire::log_id);
         let last = match log.last() {
             Some(last) => read_from_disk(&*log, last - 1, last, 0)?.pop().map(|entry| entry.log_id),
             None => None,
         };
-        let committed = writer::read_meta::<pb::LogId>(&*log, COMMITTED)?.map(wire::log_id);
-        let vote = writer::read_meta::<pb::Vote>(&*log, VOTE)?.map(wire::vote);
+        let committed = change::read_meta::<pb::LogId>(&*log, COMMITTED)?.map(wire::log_id);
+        let vote = change::read_meta::<pb::Vote>(&*log, VOTE)?.map(wire::vote);
         let cache = Arc::new(RwLock::new(LogCache::new(purged, log.first().map(|first| first - 1), last)));
-        let health = DiskHealth::default();
-        let writer = LogWriter::spawn(Arc::clone(&log), Arc::clone(&cache), health.clone());
-        let writer = writer.map_err(|error| error.to_string())?;
+        let writer = Writer::spawn(Arc::clone(&log)).map_err(|error| error.to_string())?;
         let inner = Inner {
             log,
             cache,
             writer,
-            health,
+            unsaved_commit: Mutex::default(),
             committed: RwLock::new(committed),
             vote: RwLock::new(vote),
             voted_at: Mutex::new(Some(Instant::now())),
@@ -120,7 +132,7 @@ impl LogStore {
     }
 
     pub(crate) fn health(&self) -> &DiskHealth {
-        &self.inner.health
+        self.inner.writer.health()
     }
 
     /// Bytes on disk.
@@ -138,9 +150,9 @@ impl LogStore {
         *self.inner.unsnapshotted_bytes.lock() = 0;
     }
 
-    async fn change(&self, change: impl FnOnce(writer::Done) -> Change) -> io::Result<()> {
+    async fn change(&self, change: impl FnOnce(change::Done) -> Change) -> io::Result<()> {
         let (done, outcome) = oneshot::channel();
-        self.inner.writer.send(change(done));
+        self.inner.submit(change(done));
         outcome.await.map_err(|_| io::Error::other("the log writer has stopped"))?.map_err(io::Error::other)
     }
 
@@ -252,7 +264,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         *self.inner.committed.write() = committed;
-        self.inner.writer.send(Change::Committed(committed));
+        *self.inner.unsaved_commit.lock() = committed;
         Ok(())
     }
 
@@ -276,7 +288,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         };
         *self.inner.unsnapshotted_bytes.lock() +=
             entries.iter().map(|entry| entry_bytes(entry) as u64).sum::<u64>();
-        self.inner.writer.send(Change::Append { entries, flushed: callback });
+        self.inner.submit(Change::Append {
+            entries,
+            cache: Arc::clone(&self.inner.cache),
+            flushed: callback,
+        });
         Ok(())
     }
 

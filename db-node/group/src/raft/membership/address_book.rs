@@ -20,14 +20,14 @@ use crate::raft::view::View;
 /// By its seat, a member's name and the address of its services.
 pub type Seats = BTreeMap<usize, (String, SocketAddr)>;
 
-/// Keeps links to those seats that there are, until openraft stops. `run` runs what a link needs.
-pub(crate) async fn follow<T>(view: View, keep: impl Fn(&BTreeMap<usize, SocketAddr>) -> T, file: Seats) {
+/// Keeps links to those seats that there are, until openraft stops.
+pub(crate) async fn follow(view: View, file: Seats) {
     let mut server = view.raft.server_metrics();
     let mut known = None;
     loop {
         let membership = Arc::clone(&server.borrow_and_update().membership_config);
         if known != Some(*membership.log_id()) {
-            keep(&wanted(membership.membership(), view.me, &file));
+            view.links.keep(&wanted(membership.membership(), view.me, &file));
             known = Some(*membership.log_id());
         }
         if server.changed().await.is_err() {

@@ -14,6 +14,7 @@ use openraft::errors::{InitializeError, RaftError};
 use tokio::time::{sleep, timeout};
 
 use super::address_book::Seats;
+use crate::raft::rpc::Rpc;
 use crate::raft::types::{Member, NodeId};
 use crate::raft::view::View;
 

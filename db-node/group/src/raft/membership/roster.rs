@@ -39,6 +39,7 @@ use crate::raft::election::transfer::transfer_leadership;
 use crate::raft::quorum::has_caught_up;
 use crate::raft::requests::proposer::Proposer;
 use crate::raft::requests::read_index::ReadIndex;
+use crate::raft::rpc::Rpc;
 use crate::raft::types::{Member, Membership, Metrics, NodeId};
 use crate::raft::view::View;
 

@@ -15,8 +15,7 @@ use parking_lot::Mutex;
 use super::install::Installer;
 use super::peer::{Network, Peer};
 use super::pipeline;
-use crate::raft::transport::dial::Lane;
-use crate::raft::transport::link::LinkError;
+use crate::peer::{Lane, LinkError};
 use crate::raft::types::{
     AppendRequest, AppendResult, Member, NodeId, Snapshot, SnapshotData, TypeConfig, Vote, VoteRequest,
     VoteResponse,

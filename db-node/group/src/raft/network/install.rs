@@ -4,15 +4,17 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use agora_proto::raft as pb;
+use agora_proto::raft::raft_reply::Body as Reply;
+use agora_proto::raft::raft_request::Body as Request;
 use futures::future::BoxFuture;
 use tokio::time::sleep;
 
 use super::peer::Peer;
-use crate::raft::snapshot::sender::{self, Uploaded};
-use crate::raft::transport::complaints::Complaints;
-use crate::raft::transport::link::LinkError;
+use crate::peer::{Complaints, LinkError, Links, NodeId};
+use crate::raft::rpc::{self, Rpc};
 use crate::raft::types::{Snapshot, SnapshotState, Vote};
 use crate::raft::wire;
+use crate::snapshot::{self, Source};
 
 /// The backoff after a refusal, as for lack of disk space, doubles within these bounds.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
@@ -28,8 +30,41 @@ pub(super) struct Installer {
 }
 
 struct Upload {
-    header: pb::SnapshotChunk,
+    /// The leader's vote and the snapshot's index.
+    header: (Vote, u64),
     done: BoxFuture<'static, Result<Uploaded, LinkError>>,
+}
+
+enum Uploaded {
+    /// The peer has all records. This chunk, once given the metadata, makes it install them.
+    Complete(Box<pb::SnapshotChunk>),
+    /// The peer ended the upload with its own vote.
+    Rejected(pb::Vote),
+}
+
+async fn upload(links: Links, target: NodeId, vote: Vote, mut source: Source) -> Result<Uploaded, LinkError> {
+    let mut number = 0;
+    while let Some(chunk) = source.chunk(number).await {
+        let is_last = chunk.last;
+        let request =
+            pb::SnapshotChunk { vote: Some(wire::vote_to_pb(vote)), chunk: Some(chunk), last: None };
+        if is_last {
+            return Ok(Uploaded::Complete(Box::new(request)));
+        }
+        let reply = snapshot::exchange(&links, target, rpc::encode(Request::Snapshot(request))).await?;
+        if let Some(theirs) = vote_in(rpc::decode(reply)?)? {
+            return Ok(Uploaded::Rejected(theirs));
+        }
+        number += 1;
+    }
+    Err(LinkError::Down)
+}
+
+fn vote_in(reply: Reply) -> Result<Option<pb::Vote>, LinkError> {
+    match reply {
+        Reply::Snapshot(reply) => Ok(reply.vote),
+        _ => Err(LinkError::unexpected_reply()),
+    }
 }
 
 impl Installer {
@@ -41,12 +76,11 @@ impl Installer {
         snapshot: Snapshot,
     ) -> Result<Vote, LinkError> {
         let links = &peer.network.links;
-        let mut changes = links.changes();
         peer.follower.refuses_snapshots.store(false, Ordering::Relaxed);
         if !links.is_up(peer.target) {
             // The peer may be down for days. Neither keep a copy of the state meanwhile, nor make one for each retry.
             drop((snapshot, self.upload.take()));
-            while !links.is_up(peer.target) && changes.changed().await.is_ok() {}
+            links.until_up(peer.target).await;
             return Err(LinkError::Down);
         }
         let sent = self.send(peer, vote, snapshot).await;
@@ -65,16 +99,15 @@ impl Installer {
 
     async fn send(&mut self, peer: &Peer, vote: Vote, snapshot: Snapshot) -> Result<Vote, LinkError> {
         let (links, Snapshot { meta, snapshot: data }) = (&peer.network.links, snapshot);
-        let snapshot_id = meta.last_log_id.map(|id| id.to_string()).unwrap_or_default();
-        let header =
-            pb::SnapshotChunk { vote: Some(wire::vote_to_pb(vote)), snapshot_id, ..Default::default() };
+        let index = meta.last_log_id.map_or(0, |id| id.index);
+        let header = (vote, index);
         let state = match data.state {
             SnapshotState::Own(state) => state,
             SnapshotState::Received(machine) => machine.frozen(),
         };
         self.upload.take_if(|upload| upload.header != header);
         let upload = self.upload.get_or_insert_with(|| {
-            let done = Box::pin(sender::upload(links.clone(), peer.target, header.clone(), state));
+            let done = Box::pin(upload(links.clone(), peer.target, vote, Source::new(index, state)));
             Upload { header, done }
         });
         let uploaded = (&mut upload.done).await;
@@ -91,7 +124,7 @@ impl Installer {
                     membership: Some(wire::stored_membership_to_pb(&meta.last_membership)),
                     position: data.position.into(),
                 });
-                sender::send(links, peer.target, *chunk).await?
+                vote_in(links.request(peer.target, Request::Snapshot(*chunk)).await?)?
             }
         };
         let theirs = wire::peers_vote(theirs)?;

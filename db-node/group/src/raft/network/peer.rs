@@ -12,9 +12,9 @@ use openraft::raft::AppendError;
 use tokio::time::timeout;
 
 use super::followers::{Follower, Followers};
+use crate::peer::{Lane, LinkError, Links};
 use crate::raft::log::store::LogStore;
-use crate::raft::transport::dial::Lane;
-use crate::raft::transport::link::{LinkError, Links};
+use crate::raft::rpc::{self, Rpc};
 use crate::raft::types::{AppendRequest, AppendResult, NodeId, Vote, VoteRequest, VoteResponse};
 use crate::raft::wire;
 
@@ -65,10 +65,10 @@ impl Peer {
         let prev_was_acknowledged = *self.follower.acknowledged.lock() >= Some((vote, prev));
         let reply = timeout(
             RPC_TIMEOUT,
-            links.send(self.target, self.lane, Request::Append(wire::append_to_pb(request)))?,
+            links.call(self.target, self.lane, rpc::encode(Request::Append(wire::append_to_pb(request))))?,
         );
         Ok(Box::pin(async move {
-            let Reply::Append(reply) = reply.await.map_err(|_| LinkError::Broken)?? else {
+            let Reply::Append(reply) = rpc::decode(reply.await.map_err(|_| LinkError::Broken)??)? else {
                 return Err(LinkError::unexpected_reply());
             };
             let result = wire::append_reply(reply, prev, last)?;

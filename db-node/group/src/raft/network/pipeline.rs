@@ -4,8 +4,8 @@ use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{self, BoxStream, Fuse, FuturesOrdered, Stream, StreamExt};
 
 use super::peer::Peer;
+use crate::peer::LinkError;
 use crate::raft::log::cache::entry_bytes;
-use crate::raft::transport::link::LinkError;
 use crate::raft::types::{AppendRequest, AppendResult};
 use crate::runtime;
 

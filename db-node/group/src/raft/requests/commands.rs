@@ -17,8 +17,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::proposer::{LAST_WORD, Proposed, Proposer};
 use crate::handle::{Command, Failure};
-use crate::raft::config::ELECTION_TIMEOUT;
-use crate::raft::transport::link::LinkError;
+use crate::peer::LinkError;
+use crate::raft::rpc::Rpc;
 use crate::raft::types::NodeId;
 use crate::raft::view::{REMOVED, View};
 use crate::runtime;
@@ -98,7 +98,7 @@ pub(crate) async fn run(
     let mut open = true;
     while open || !waiting.is_empty() || in_flight.batches > 0 {
         // What is sent to a leader that is not heard gets no answer, and can't be given to the next one.
-        let leader = view.leader().filter(|_| !view.leader_is_lost(ELECTION_TIMEOUT));
+        let leader = view.live_leader();
         expire(&mut waiting, leader.is_some());
         while waiting.len() < WAITING_MAX
             && let Ok(command) = commands.try_recv()
@@ -242,7 +242,8 @@ async fn forward(view: &View, leader: NodeId, commands: Vec<Bytes>) -> Proposed 
         // An error means that the node is stopping.
         let _ = changes.wait_for(|now| now.node.is_some_and(|node| node != leader)).await;
         // After a leadership transfer the old leader is alive, and about to reply.
-        sleep(LAST_WORD.max(ELECTION_TIMEOUT.saturating_sub(view.links.silence(leader)))).await;
+        sleep(LAST_WORD.max(view.links.failure_timeout(leader).saturating_sub(view.links.silence(leader))))
+            .await;
     };
     let reply = runtime::select! {
         reply = request => reply,

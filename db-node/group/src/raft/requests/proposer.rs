@@ -48,7 +48,7 @@ pub(crate) enum Proposed {
 }
 
 /// Queues proposals for the entries to come. Cheap to clone.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Proposer {
     queue: mpsc::Sender<Proposal>,
     window: Arc<Window>,
@@ -58,7 +58,7 @@ impl Proposer {
     /// A proposer, and its task, which ends when all clones of the proposer are dropped.
     pub(crate) fn new(view: View) -> (Proposer, impl Future<Output = ()>) {
         let (queue, waiting) = mpsc::channel(PROPOSALS_MAX);
-        let window = Window::new();
+        let window = Window::new(view.links.clone());
         (Proposer { queue, window: Arc::clone(&window) }, run(view, waiting, window))
     }
 

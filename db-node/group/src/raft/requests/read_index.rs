@@ -17,6 +17,7 @@ use tokio::time::sleep;
 
 use crate::raft::log::store::LogStore;
 use crate::raft::quorum::is_majority;
+use crate::raft::rpc::Rpc;
 use crate::raft::types::{LogId, Membership, NodeId, Vote};
 use crate::raft::view::View;
 use crate::raft::wire;
@@ -47,7 +48,7 @@ impl ReadIndex {
             }
         };
         let hedged = async {
-            sleep(HEDGE_AFTER).await;
+            sleep(HEDGE_AFTER + self.view.links.timers().rtt).await;
             self.ask_leader(leader, pb::ReadIndex::default()).await
         };
         runtime::select! {

@@ -73,7 +73,7 @@ impl Reads {
 
     /// Answers queries; once `closing`, no new ones.
     pub(crate) async fn run(self, mut queries: mpsc::Receiver<Query>, closing: CancellationToken) {
-        let (in_flight, window) = (Arc::new(Semaphore::new(IN_FLIGHT)), Window::new());
+        let (in_flight, window) = (Arc::new(Semaphore::new(IN_FLIGHT)), Window::new(self.view.links.clone()));
         loop {
             let first = runtime::select! {
                 () = closing.cancelled(), if !queries.is_closed() => {

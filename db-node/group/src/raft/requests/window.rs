@@ -1,60 +1,49 @@
-//! A paced window of batches in flight.
-//!
-//! Without pacing, a burst would fill the window with batches of one request, and all other requests would wait a whole round trip.
+//! A window of batches in flight, paced by the round-trip time.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
-const IN_FLIGHT_MAX: u32 = 8;
-/// A request then waits an eighth of a round trip for its batch, on average.
-const BATCHES_PER_ROUND_TRIP: u32 = 4;
-/// Each batch costs all members work, which shorter gaps would not repay.
-const GAP_MIN: Duration = Duration::from_millis(1);
-const GAP_MAX: Duration = Duration::from_millis(10);
+use crate::peer::{Links, Pacing};
 
-#[derive(Debug)]
+/// A batch is in flight while this lives.
+pub(crate) type Slot = OwnedSemaphorePermit;
+
 pub(crate) struct Window {
+    links: Links,
+    /// Under a smaller window, each batch takes several.
     slots: Arc<Semaphore>,
-    /// Of the batch that finished last.
-    latency: Mutex<Duration>,
     next_at: Mutex<Instant>,
 }
 
-/// A batch is in flight while this lives.
-pub(crate) struct Slot {
-    window: Arc<Window>,
-    since: Instant,
-    _permit: OwnedSemaphorePermit,
-}
-
-impl Drop for Slot {
-    fn drop(&mut self) {
-        *self.window.latency.lock() = self.since.elapsed();
-    }
-}
-
 impl Window {
-    pub(crate) fn new() -> Arc<Window> {
-        let slots = Arc::new(Semaphore::new(IN_FLIGHT_MAX as usize));
-        Arc::new(Window { slots, latency: Mutex::default(), next_at: Mutex::new(Instant::now()) })
+    pub(crate) fn new(links: Links) -> Arc<Window> {
+        Arc::new(Window {
+            links,
+            slots: Arc::new(Semaphore::new(Pacing::WINDOW_MAX)),
+            next_at: Mutex::new(Instant::now()),
+        })
     }
 
     /// Waits until the next batch may start: at once if none is in flight.
-    pub(crate) async fn slot(self: &Arc<Self>) -> Option<Slot> {
-        let next_at = *self.next_at.lock();
-        drop(timeout_at(next_at, self.drain()).await);
-        let permit = Arc::clone(&self.slots).acquire_owned().await.ok()?;
-        let (since, gap) = (Instant::now(), *self.latency.lock() / BATCHES_PER_ROUND_TRIP);
-        *self.next_at.lock() = since + gap.clamp(GAP_MIN, GAP_MAX);
-        Some(Slot { window: Arc::clone(self), since, _permit: permit })
+    pub(crate) async fn slot(&self) -> Option<Slot> {
+        let (pacing, next_at) = (self.links.timers().pacing(), *self.next_at.lock());
+        if next_at > Instant::now() {
+            drop(timeout_at(next_at, self.drain()).await);
+        }
+        let slot = self.acquire(Pacing::WINDOW_MAX / pacing.window).await;
+        *self.next_at.lock() = Instant::now() + pacing.gap;
+        slot
     }
 
     /// Waits until no batch is in flight, and lets none start while the result lives.
-    pub(crate) async fn drain(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.slots).acquire_many_owned(IN_FLIGHT_MAX).await.ok()
+    pub(crate) async fn drain(&self) -> Option<Slot> {
+        self.acquire(Pacing::WINDOW_MAX).await
+    }
+
+    async fn acquire(&self, slots: usize) -> Option<Slot> {
+        Arc::clone(&self.slots).acquire_many_owned(u32::try_from(slots).ok()?).await.ok()
     }
 }

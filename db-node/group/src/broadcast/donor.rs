@@ -1,0 +1,80 @@
+//! Serves snapshots to members that are behind the log, one transfer for each.
+
+use std::sync::Arc;
+
+use agora_broadcast::{MemberId, Slot};
+use agora_proto::broadcast::{FetchChunk, FetchChunkReply};
+use tokio::sync::{Mutex, mpsc, oneshot};
+use tokio::time::{Instant, sleep};
+
+use super::event::Event;
+use super::{position, records, wire};
+use crate::Replica;
+use crate::snapshot::{RESUME_WITHIN, Source};
+
+const STOPPING: &str = "this node is stopping";
+
+pub(super) struct Donor {
+    replica: Replica,
+    events: mpsc::Sender<Event>,
+    transfers: Vec<Mutex<Option<Transfer>>>,
+}
+
+struct Transfer {
+    slot: Slot,
+    header: FetchChunkReply,
+    source: Source,
+    used_at: Instant,
+}
+
+impl Transfer {
+    async fn chunk(&mut self, number: u64) -> Option<FetchChunkReply> {
+        self.used_at = Instant::now();
+        Some(FetchChunkReply { chunk: Some(self.source.chunk(number).await?), ..self.header.clone() })
+    }
+}
+
+impl Donor {
+    pub(super) fn new(replica: Replica, events: mpsc::Sender<Event>, members: usize) -> Arc<Donor> {
+        Arc::new(Donor { replica, events, transfers: (0..members).map(|_| Mutex::default()).collect() })
+    }
+
+    /// The requested chunk, or else the first one of a new snapshot.
+    pub(super) async fn chunk(&self, to: MemberId, fetch: FetchChunk) -> Result<FetchChunkReply, String> {
+        let mut current = self.transfers.get(usize::from(to.0)).ok_or("no such member")?.lock().await;
+        if let Some(transfer) = current.as_mut().filter(|transfer| transfer.slot.0 == fetch.slot)
+            && let Some(reply) = transfer.chunk(fetch.number).await
+        {
+            // Renews the hold on the log after the snapshot.
+            self.events.send(Event::GivesSnapshot { to, slot: transfer.slot }).await.map_err(|_| STOPPING)?;
+            return Ok(reply);
+        }
+        Ok(current.insert(self.begin(to).await?).chunk(0).await.ok_or(STOPPING)?)
+    }
+
+    async fn begin(&self, to: MemberId) -> Result<Transfer, &'static str> {
+        let replica = self.replica.clone();
+        let (position, state) =
+            tokio::task::spawn_blocking(move || replica.snapshot()).await.map_err(|_| STOPPING)?;
+        let (slot, (answer, answered)) = (position::slot(position.as_deref()), oneshot::channel());
+        self.events.send(Event::BaseAt { to, slot, answer }).await.map_err(|_| STOPPING)?;
+        let (epoch, base) = answered.await.map_err(|_| STOPPING)?.ok_or("the log was just purged; retry")?;
+        tracing::info!(peer = %to, slot = slot.0, "sending a snapshot");
+        let header = FetchChunkReply {
+            chunk: None,
+            epoch: Some(wire::epoch_to(epoch)),
+            base: records::base(&base).into(),
+        };
+        Ok(Transfer { slot, header, source: Source::new(slot.0, state), used_at: Instant::now() })
+    }
+
+    /// Drops abandoned transfers: while a snapshot is kept, what changes takes memory twice.
+    pub(super) async fn expire(self: Arc<Self>) {
+        loop {
+            sleep(RESUME_WITHIN / 10).await;
+            for transfer in &self.transfers {
+                transfer.lock().await.take_if(|transfer| transfer.used_at.elapsed() >= RESUME_WITHIN);
+            }
+        }
+    }
+}

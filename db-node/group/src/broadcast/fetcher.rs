@@ -1,0 +1,90 @@
+//! Fetches a snapshot from a peer and installs it. The old state stays until the new one is complete.
+
+use agora_broadcast::{MemberId, Slot};
+use agora_proto::broadcast::call::Body;
+use agora_proto::broadcast::{Call, FetchChunk, FetchChunkReply};
+use prost::Message;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+
+use super::applier::Job;
+use super::event::{Event, member_id};
+use super::{records, wire};
+use crate::peer::{Links, NodeId};
+use crate::snapshot::{self, RESUME_WITHIN, Sink, SnapshotFile};
+
+const STOPPING: &str = "this node is stopping";
+
+pub(super) struct Fetcher {
+    pub(super) links: Links,
+    pub(super) sink: Sink,
+    pub(super) applier: mpsc::Sender<Job>,
+    pub(super) events: mpsc::Sender<Event>,
+}
+
+impl Fetcher {
+    /// Fetches a snapshot whenever the protocol names a donor.
+    pub(super) async fn run(self, mut wanted: mpsc::Receiver<MemberId>) {
+        let mut last_donor = None;
+        while let Some(from) = self.next(&mut wanted).await {
+            let resumed = last_donor.filter(|donor| self.links.is_up(*donor)).zip(self.sink.resume_at());
+            let Some((donor, at)) = resumed.or_else(|| Some((self.links.node(from.0.into())?, (0, 0))))
+            else {
+                continue;
+            };
+            last_donor = Some(donor);
+            match self.fetch(donor, at).await {
+                Ok(slot) => tracing::info!(slot = slot.0, "installed a snapshot"),
+                Err(error) => tracing::warn!(from = %donor, error, "can't fetch a snapshot"),
+            }
+            // The protocol asks again if this one did not help.
+            while wanted.try_recv().is_ok() {}
+        }
+    }
+
+    async fn next(&self, wanted: &mut mpsc::Receiver<MemberId>) -> Option<MemberId> {
+        if let Ok(from) = timeout(RESUME_WITHIN, wanted.recv()).await {
+            return from;
+        }
+        let sink = self.sink.clone();
+        tokio::task::spawn_blocking(move || sink.drop_abandoned()).await.ok()?;
+        wanted.recv().await
+    }
+
+    async fn fetch(&self, donor: NodeId, (mut slot, mut number): (u64, u64)) -> Result<Slot, String> {
+        if self.sink.resume_at().is_none() {
+            // Before the donor keeps a state and its log for this member.
+            self.sink.check_space()?;
+        }
+        tracing::info!(peer = %donor, chunk = number, "fetching a snapshot");
+        loop {
+            let call = Call { body: Some(Body::FetchChunk(FetchChunk { slot, number })) };
+            let reply = snapshot::exchange(&self.links, donor, call.encode_to_vec().into()).await;
+            let mut reply = FetchChunkReply::decode(reply.map_err(|error| error.to_string())?)
+                .map_err(|error| error.to_string())?;
+            let chunk = reply.chunk.take().ok_or("a reply without a chunk")?;
+            (slot, number) = (chunk.position, chunk.number.saturating_add(1));
+            if let Some(file) = self.sink.write(chunk).await? {
+                return self.install(member_id(donor), reply, file).await;
+            }
+        }
+    }
+
+    async fn install(
+        &self,
+        from: MemberId,
+        header: FetchChunkReply,
+        file: SnapshotFile,
+    ) -> Result<Slot, String> {
+        let epoch = wire::epoch(header.epoch, "epoch").map_err(|error| error.to_string())?;
+        let base = records::read_base(&header.base).map_err(|error| error.to_string())?;
+        let (slot, (done, installed)) = (base.slot, oneshot::channel());
+        self.applier
+            .send(Job::Install { slot, epoch: base.epoch, file, done })
+            .await
+            .map_err(|_| STOPPING)?;
+        installed.await.map_err(|_| STOPPING)??;
+        self.events.send(Event::SnapshotInstalled { from, epoch, base }).await.map_err(|_| STOPPING)?;
+        Ok(slot)
+    }
+}

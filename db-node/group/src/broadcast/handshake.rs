@@ -1,0 +1,106 @@
+//! The broadcast's part of the handshake: member names, and gossip of the address book.
+//!
+//! The old instance of a member that was moved is refused, and learns where it went.
+
+use agora_broadcast::MemberId;
+use agora_proto::broadcast as pb;
+use bytes::Bytes;
+use prost::Message;
+use tokio::sync::mpsc;
+
+use super::event::{Event, member_id};
+use super::whereabouts::{Place, Whereabouts, from_pb, to_pb};
+use crate::peer::{Hooks, NodeId};
+
+pub(super) struct Members {
+    pub(super) me: usize,
+    pub(super) names: Vec<String>,
+    pub(super) whereabouts: Whereabouts,
+    pub(super) events: mpsc::Sender<Event>,
+}
+
+impl Members {
+    fn name(&self, member: usize) -> &str {
+        self.names.get(member).map_or("", String::as_str)
+    }
+}
+
+impl Hooks for Members {
+    fn extension(&self) -> Bytes {
+        let address_book = Some(to_pb(&self.whereabouts.moved()));
+        pb::Handshake { name: self.name(self.me).into(), moves: self.whereabouts.own_moves(), address_book }
+            .encode_to_vec()
+            .into()
+    }
+
+    fn admit(&self, peer: NodeId, extension: Bytes) -> Result<(), String> {
+        let pb::Handshake { name, moves, address_book } =
+            pb::Handshake::decode(extension).map_err(|error| error.to_string())?;
+        if self.names.get(peer.seat()) != Some(&name) {
+            return Err(format!(
+                "{name:?} is not member {} of this group: the cluster files differ",
+                peer.seat()
+            ));
+        }
+        let told =
+            from_pb(address_book.unwrap_or_default(), self.names.len()).map_err(|error| error.to_string())?;
+        for (member, Place { address, moves }) in self.whereabouts.learn(&told) {
+            tracing::info!(member = self.name(member.0.into()), %address, moves, from = name, "a member has moved");
+        }
+        let peer_moved = self.whereabouts.of(member_id(peer)).filter(|place| place.moves > moves);
+        let (name, place) = match (peer_moved, self.whereabouts.moved_away()) {
+            (Some(place), _) => (name.as_str(), place),
+            (None, Some(place)) => (self.name(self.me), place),
+            (None, None) => return Ok(()),
+        };
+        Err(format!("{name} was moved to {}; its old instance is no longer a member", place.address))
+    }
+
+    fn disconnected(&self, member: usize) {
+        if let Ok(member) = u16::try_from(member) {
+            // If the queue is full, the next failed dial repeats the hint.
+            let _ = self.events.try_send(Event::PeerLost(MemberId(member)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A member whose cluster file has moved member 0 so often.
+    fn member(me: usize, moves: u16) -> Members {
+        let place = |port, moves: u16| Place {
+            address: ([127, 0, 0, 1], port + 10 * moves).into(),
+            moves: moves.into(),
+        };
+        let whereabouts = Whereabouts::new(me, vec![place(1, moves), place(2, 0)]).unwrap();
+        Members { me, names: vec!["one".into(), "two".into()], whereabouts, events: mpsc::channel(1).0 }
+    }
+
+    fn admit(host: &Members, guest: &Members) -> Result<(), String> {
+        host.admit(NodeId::new(guest.me, 7), guest.extension())
+    }
+
+    #[test]
+    fn the_old_instance_of_a_moved_member_is_refused_and_learns_why() {
+        let (old, new, other) = (member(0, 0), member(0, 1), member(1, 0));
+        assert_eq!([admit(&other, &old), admit(&other, &new), admit(&new, &other)], [Ok(()), Ok(()), Ok(())]);
+        for refused in [admit(&other, &old), admit(&old, &other)] {
+            assert!(refused.unwrap_err().contains("one was moved to 127.0.0.1:11"));
+        }
+        assert!(old.whereabouts.moved_away().is_some());
+    }
+
+    #[test]
+    fn a_name_must_match_its_member_id() {
+        for id in [1, 9] {
+            assert!(
+                member(1, 0)
+                    .admit(NodeId::new(id, 7), member(0, 0).extension())
+                    .unwrap_err()
+                    .contains("is not member")
+            );
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Decodes what peers send, and hands it to the driver or the snapshot donor.
+
+use std::sync::Arc;
+
+use agora_proto::broadcast as pb;
+use agora_proto::broadcast::call::Body;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use prost::Message;
+use tokio::sync::mpsc;
+
+use super::donor::Donor;
+use super::event::{Event, member_id};
+use super::wire;
+use crate::peer::{Handler, NodeId};
+
+pub(super) struct Inbox {
+    pub(super) events: mpsc::Sender<Event>,
+    pub(super) donor: Arc<Donor>,
+}
+
+impl Handler for Inbox {
+    fn message(&self, from: NodeId, payload: Bytes) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            let frame = pb::Frame::decode(payload).map_err(|error| error.to_string())?;
+            let message = wire::decode(frame).map_err(|malformed| malformed.to_string())?;
+            self.events
+                .send(Event::Received { from: member_id(from), message })
+                .await
+                .map_err(|_| "this node is stopping".into())
+        })
+    }
+
+    fn request(&self, from: NodeId, payload: Bytes) -> BoxFuture<'_, Result<Bytes, String>> {
+        Box::pin(async move {
+            let call = pb::Call::decode(payload).map_err(|error| error.to_string())?;
+            match call.body.ok_or("a request without a body")? {
+                Body::Retransmission(frame) => self.message(from, frame).await.map(|()| Bytes::new()),
+                Body::FetchChunk(fetch) => {
+                    Ok(self.donor.chunk(member_id(from), fetch).await?.encode_to_vec().into())
+                }
+            }
+        })
+    }
+}

@@ -1,0 +1,164 @@
+//! Serves the streams that peers open: admits them, and hands their payloads to the protocol.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use agora_proto::peer::packet::Body;
+use agora_proto::peer::peer_server::{Peer, PeerServer};
+use agora_proto::peer::{Hello, Packet};
+use bytes::Bytes;
+use futures::future::{BoxFuture, FutureExt};
+use futures::stream::{BoxStream, StreamExt, TryStreamExt};
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::unconstrained;
+use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::service::RoutesBuilder;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::complaints::Complaints;
+use super::dial::PACKET_BYTES_MAX;
+use super::links::Links;
+use super::node_id::NodeId;
+use crate::runtime;
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Requests in flight on one stream. Beyond it, the stream is not read.
+const IN_FLIGHT: usize = 512;
+const QUEUED_REPLIES: usize = 256;
+
+type Packets = BoxStream<'static, Result<Packet, Status>>;
+type ReplyQueue = mpsc::Sender<Result<Packet, Status>>;
+
+/// What a protocol does with its peers' payloads.
+pub(crate) trait Handler: Send + Sync {
+    /// Requests run concurrently, but are first polled in order.
+    fn request(&self, from: NodeId, payload: Bytes) -> BoxFuture<'_, Result<Bytes, String>>;
+
+    /// One-way messages are handled one at a time, which is their backpressure. An error closes the stream.
+    fn message(&self, _from: NodeId, _payload: Bytes) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { Err("a request without an id".into()) })
+    }
+}
+
+/// The service that a member mounts for its peers. Cheap to clone.
+#[derive(Clone)]
+pub struct PeerService {
+    links: Links,
+    handler: Arc<dyn Handler>,
+}
+
+impl std::fmt::Debug for PeerService {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "PeerService of node {}", self.links.handshake().me)
+    }
+}
+
+#[tonic::async_trait]
+impl Peer for PeerService {
+    type LinkStream = Packets;
+
+    async fn link(&self, request: Request<Streaming<Packet>>) -> Result<Response<Packets>, Status> {
+        Ok(Response::new(self.accept(request.into_inner().boxed())))
+    }
+}
+
+impl PeerService {
+    pub(crate) fn new(links: Links, handler: impl Handler + 'static) -> PeerService {
+        PeerService { links, handler: Arc::new(handler) }
+    }
+
+    /// Mounts it.
+    pub fn add_to(&self, routes: &mut RoutesBuilder) {
+        routes.add_service(self.server());
+    }
+
+    pub(crate) fn server(&self) -> PeerServer<PeerService> {
+        PeerServer::new(self.clone()).max_decoding_message_size(PACKET_BYTES_MAX)
+    }
+
+    /// Serves a stream until it ends or this node stops.
+    pub(crate) fn accept(&self, packets: Packets) -> Packets {
+        let ((replies, outgoing), service) = (mpsc::channel(QUEUED_REPLIES), self.clone());
+        runtime::spawn(self.links.stop().run_until_cancelled_owned(async move {
+            if let Err(status) = service.serve(packets, &replies).await {
+                // The dialer logs it once; this side would log every retry.
+                tracing::debug!(%status, "a link from a peer ended");
+                let _ = replies.send(Err(status)).await;
+            }
+        }));
+        ReceiverStream::new(outgoing).boxed()
+    }
+
+    async fn serve(&self, mut packets: Packets, replies: &ReplyQueue) -> Result<(), Status> {
+        let first = timeout(HANDSHAKE_TIMEOUT, packets.try_next()).await.unwrap_or(Ok(None))?;
+        let Some(Body::Hello(hello)) = first.and_then(|packet| packet.body) else {
+            return Err(Status::failed_precondition("the first packet must be a hello"));
+        };
+        let from = NodeId::from(hello.from);
+        if !self.admits(hello, replies).await {
+            return Ok(());
+        }
+        let _incoming = self.links.incoming(from.seat());
+        let in_flight = Arc::new(Semaphore::new(IN_FLIGHT));
+        let caller = Arc::new(Caller {
+            from,
+            handler: Arc::clone(&self.handler),
+            replies: replies.clone(),
+            complaints: Mutex::default(),
+        });
+        while let Some(Packet { id, body }) = packets.try_next().await? {
+            match body {
+                Some(Body::Hello(hello)) if hello.from == from.to_bits() => {
+                    if !self.admits(hello, replies).await {
+                        break;
+                    }
+                }
+                Some(Body::Payload(payload)) if id == 0 => {
+                    self.handler.message(from, payload).await.map_err(Status::invalid_argument)?
+                }
+                Some(Body::Payload(payload)) => {
+                    let permit = Arc::clone(&in_flight).acquire_owned().await;
+                    let mut respond =
+                        Box::pin(Arc::clone(&caller).respond(id, payload).map(|()| drop(permit)));
+                    if unconstrained(&mut respond).now_or_never().is_none() {
+                        runtime::spawn(self.links.stop().run_until_cancelled_owned(respond));
+                    }
+                }
+                _ => return Err(Status::invalid_argument("an unexpected packet")),
+            }
+        }
+        Ok(())
+    }
+
+    async fn admits(&self, hello: Hello, replies: &ReplyQueue) -> bool {
+        let reply = self.links.handshake().reply(hello);
+        let is_admitted = reply.refused_because.is_empty();
+        replies.send(Ok(Packet { id: 0, body: Some(Body::HelloReply(reply)) })).await.is_ok() && is_admitted
+    }
+}
+
+/// An admitted peer on one stream.
+struct Caller {
+    from: NodeId,
+    handler: Arc<dyn Handler>,
+    replies: ReplyQueue,
+    complaints: Mutex<Complaints>,
+}
+
+impl Caller {
+    async fn respond(self: Arc<Self>, id: u64, payload: Bytes) {
+        let handled = self.handler.request(self.from, payload).await;
+        if let Err(why) = &handled
+            && self.complaints.lock().is_news(why)
+        {
+            tracing::warn!(peer = %self.from, why, "a peer's request failed");
+        }
+        // If this fails the link is broken, and the peer knows.
+        let _ = self
+            .replies
+            .send(Ok(Packet { id, body: Some(handled.map_or_else(Body::Failed, Body::Payload)) }))
+            .await;
+    }
+}

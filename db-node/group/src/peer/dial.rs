@@ -1,0 +1,72 @@
+//! Opens a stream to a peer.
+
+use std::net::SocketAddr;
+
+use agora_proto::peer::Packet;
+use agora_proto::peer::peer_client::PeerClient;
+use futures::future::{BoxFuture, FutureExt};
+use futures::stream::{BoxStream, StreamExt, TryStreamExt};
+use tonic::transport::Endpoint;
+use tonic::{Code, Status};
+
+/// Far above what the protocols put into one packet.
+pub(super) const PACKET_BYTES_MAX: usize = 64 << 20;
+
+/// One of the two connections of a link, which keep data from blocking heartbeats at the head of the line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lane {
+    /// Heartbeats, acknowledgements, votes and reads.
+    Control,
+    /// Commands, log entries and snapshots.
+    Bulk,
+}
+
+pub(crate) type Packets = BoxStream<'static, Packet>;
+pub(crate) type Replies = BoxStream<'static, Result<Packet, String>>;
+
+/// A network: real or simulated.
+pub(crate) trait Dial: Send + Sync {
+    fn dial(
+        &self,
+        member: usize,
+        address: SocketAddr,
+        lane: Lane,
+        packets: Packets,
+    ) -> BoxFuture<'static, Result<Replies, String>>;
+}
+
+/// gRPC over TCP.
+pub(crate) struct Tcp;
+
+impl Dial for Tcp {
+    fn dial(
+        &self,
+        _: usize,
+        address: SocketAddr,
+        _: Lane,
+        packets: Packets,
+    ) -> BoxFuture<'static, Result<Replies, String>> {
+        Box::pin(async move {
+            let endpoint =
+                Endpoint::from_shared(format!("http://{address}")).map_err(|error| error.to_string())?;
+            let channel = endpoint.tcp_nodelay(true).connect().await.map_err(|error| chain(&error))?;
+            let mut client = PeerClient::new(channel).max_decoding_message_size(PACKET_BYTES_MAX);
+            // Boxed, because rustc can't prove this future `Send` inside another.
+            let opened = FutureExt::boxed(client.link(packets));
+            Ok(opened.await.map_err(describe)?.into_inner().map_err(describe).boxed())
+        })
+    }
+}
+
+fn describe(status: Status) -> String {
+    match status.code() {
+        Code::Unimplemented => "it does not speak this peer protocol: is it an older release?".into(),
+        _ => status.to_string(),
+    }
+}
+
+/// An error with all its causes: the first one alone says only "transport error".
+fn chain(error: &dyn std::error::Error) -> String {
+    let causes = std::iter::successors(error.source(), |cause| cause.source());
+    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
+}

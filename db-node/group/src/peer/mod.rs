@@ -1,0 +1,43 @@
+//! The transport between members, under both protocols. It never looks into a payload. See `docs/transport.md`.
+//!
+//! Imports point down this table.
+//!
+//! | module | job |
+//! |---|---|
+//! | `accept` | serves the streams that peers open |
+//! | `links` | all links of a node, and the failure detector |
+//! | `link` | keeps one peer connected: handshake, keepalive, reconnects |
+//! | `connection` | send queues, and the requests in flight |
+//! | `dial`, `handshake` | opens a stream; decides who is admitted |
+//! | `timing`, `clock` | timers from measured round trips; the peers' clocks |
+
+mod accept;
+pub(crate) mod clock;
+mod complaints;
+mod connection;
+mod dial;
+mod handshake;
+mod link;
+mod links;
+mod node_id;
+mod timing;
+
+pub(crate) use accept::Handler;
+pub use accept::PeerService;
+pub(crate) use complaints::Complaints;
+pub(crate) use connection::LinkError;
+pub(crate) use dial::{Dial, Lane, Tcp};
+#[cfg(test)]
+pub(crate) use dial::{Packets, Replies};
+pub(crate) use handshake::{Handshake, Hooks};
+pub(crate) use links::Links;
+pub use node_id::NodeId;
+pub use timing::Timing;
+pub(crate) use timing::{Pacing, Timers};
+
+/// How a member talks to its peers.
+#[derive(Clone, Debug, Default)]
+pub struct PeerOptions {
+    /// Overrides of the timers.
+    pub timing: Timing,
+}

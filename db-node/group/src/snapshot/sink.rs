@@ -1,0 +1,105 @@
+//! Verifies chunks and spools them to a file.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use agora_proto::snapshot::Chunk;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::file::SnapshotFile;
+use super::room::Room;
+use super::spool::Spool;
+use super::transfer::RESUME_WITHIN;
+use crate::runtime;
+
+/// The receiving end. It holds one transfer at a time, which a chunk numbered 0 replaces. Clones share it.
+#[derive(Clone, Debug)]
+pub(crate) struct Sink {
+    room: Room,
+    partial: Arc<Mutex<Option<Partial>>>,
+}
+
+#[derive(Debug)]
+struct Partial {
+    position: u64,
+    next: u64,
+    hasher: crc32fast::Hasher,
+    last_chunk_at: Instant,
+    spool: Spool,
+    file: SnapshotFile,
+}
+
+impl Sink {
+    pub(crate) fn new(scratch: PathBuf) -> Sink {
+        Sink { room: Room::new(scratch), partial: Arc::default() }
+    }
+
+    /// Adds a chunk; the last one yields the file. An error discards the transfer.
+    pub(crate) async fn write(&self, chunk: Chunk) -> Result<Option<SnapshotFile>, String> {
+        let sink = self.clone();
+        runtime::blocking(move || sink.write_blocking(&chunk)).await.map_err(|error| error.to_string())?
+    }
+
+    /// The position of an unfinished transfer, and the number of the chunk that it needs.
+    pub(crate) fn resume_at(&self) -> Option<(u64, u64)> {
+        self.partial.lock().as_ref().map(|partial| (partial.position, partial.next))
+    }
+
+    /// Fails if the last snapshot did not fit on the disk, and a new one still would not.
+    pub(crate) fn check_space(&self) -> Result<(), String> {
+        self.room
+            .make_sure(&SnapshotFile::new(&self.room.directory).path)
+            .map_err(|error| self.disk_error(&error))
+    }
+
+    /// Deletes a transfer that was not resumed in time. Blocks.
+    pub(crate) fn drop_abandoned(&self) {
+        if let Some(mut partial) = self.partial.try_lock() {
+            partial.take_if(|partial| partial.last_chunk_at.elapsed() >= RESUME_WITHIN);
+        }
+    }
+
+    fn write_blocking(&self, chunk: &Chunk) -> Result<Option<SnapshotFile>, String> {
+        let mut slot = self.partial.lock();
+        let mut partial = match slot.take() {
+            _ if chunk.number == 0 => self.begin(chunk.position).map_err(|error| self.disk_error(&error))?,
+            Some(partial)
+                if partial.position == chunk.position
+                    && (partial.next - 1..=partial.next).contains(&chunk.number) =>
+            {
+                partial
+            }
+            _ => return Err("a snapshot chunk is out of order".into()),
+        };
+        // Otherwise it is repeated because its acknowledgement was lost.
+        if chunk.number == partial.next {
+            // A disk that fills up during the installation would stop the node.
+            let written =
+                self.room.make_sure(&partial.file.path).and_then(|()| partial.spool.append(&chunk.records));
+            written.map_err(|error| self.disk_error(&error))?;
+            partial.hasher.update(&chunk.records);
+            partial.next += 1;
+        }
+        if partial.hasher.clone().finalize() != chunk.checksum {
+            return Err("a snapshot chunk does not match its checksum".into());
+        }
+        if chunk.last {
+            return Ok(Some(partial.file));
+        }
+        partial.last_chunk_at = Instant::now();
+        *slot = Some(partial);
+        Ok(None)
+    }
+
+    fn begin(&self, position: u64) -> io::Result<Partial> {
+        let file = SnapshotFile::new(&self.room.directory);
+        let (spool, hasher) = (Spool::create(&file.path)?, crc32fast::Hasher::new());
+        Ok(Partial { position, next: 0, hasher, last_chunk_at: Instant::now(), spool, file })
+    }
+
+    fn disk_error(&self, error: &io::Error) -> String {
+        format!("a snapshot can't be written to {}: {error}", self.room.directory.display())
+    }
+}

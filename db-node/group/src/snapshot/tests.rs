@@ -1,0 +1,82 @@
+//! A source and a sink, with chunks repeated, lost and corrupted between them.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use agora_machine::Record;
+use agora_proto::snapshot::Chunk;
+use tempfile::TempDir;
+
+use super::*;
+use crate::machine::FrozenState;
+
+struct State(u8);
+
+impl FrozenState for State {
+    fn records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
+        Box::new((0..50).map(|key| Record { key: vec![key].into(), value: vec![self.0; 200].into() }))
+    }
+}
+
+/// A transfer of which the first chunk has arrived.
+async fn begun() -> (Source, Sink, TempDir) {
+    let scratch = tempfile::tempdir().unwrap();
+    let (mut source, sink) = (Source::new(1, Arc::new(State(1))), Sink::new(scratch.path().into()));
+    sink.write(source.chunk(0).await.unwrap()).await.unwrap();
+    (source, sink, scratch)
+}
+
+fn files(scratch: &TempDir) -> Vec<PathBuf> {
+    scratch.path().read_dir().unwrap().map(|entry| entry.unwrap().path()).collect()
+}
+
+#[tokio::test]
+async fn a_new_transfer_replaces_a_partial_one_and_survives_repeated_chunks() {
+    let (_, sink, scratch) = begun().await;
+    let mut source = Source::new(2, Arc::new(State(2)));
+    for number in (0..).flat_map(|number| [number; 2]) {
+        if let Some(file) = sink.write(source.chunk(number).await.unwrap()).await.unwrap() {
+            assert!(number > 5 && file.records().unwrap().map(Result::unwrap).eq(State(2).records()));
+            break;
+        }
+        assert_eq!((sink.resume_at(), files(&scratch).len()), (Some((2, number + 1)), 1));
+    }
+    assert_eq!((source.chunk(1).await, files(&scratch).len()), (None, 0));
+}
+
+#[tokio::test]
+async fn a_corrupt_foreign_or_early_chunk_discards_the_transfer() {
+    let next = begun().await.0.chunk(1).await.unwrap();
+    for (chunk, why) in [
+        (Chunk { records: next.records.slice(1..), ..next.clone() }, "checksum"),
+        (Chunk { position: 2, ..next.clone() }, "out of order"),
+        (Chunk { number: 2, ..next }, "out of order"),
+    ] {
+        let (_, sink, scratch) = begun().await;
+        assert!(sink.write(chunk).await.unwrap_err().contains(why));
+        assert_eq!((sink.resume_at(), files(&scratch).len()), (None, 0));
+    }
+}
+
+#[tokio::test]
+async fn a_snapshot_that_would_fill_the_disk_is_refused_and_so_is_the_next() {
+    let (mut source, sink, scratch) = begun().await;
+    let first = source.chunk(0).await.unwrap();
+    // A sparse file.
+    std::fs::File::options().write(true).open(&files(&scratch)[0]).unwrap().set_len(8 << 40).unwrap();
+    for chunk in [source.chunk(1).await.unwrap(), first] {
+        assert!(sink.write(chunk).await.unwrap_err().contains("free space"));
+        assert!(files(&scratch).is_empty() && sink.check_space().is_err());
+    }
+}
+
+#[tokio::test]
+async fn an_abandoned_transfer_is_deleted() {
+    let (_, sink, scratch) = begun().await;
+    tokio::time::pause();
+    for left in [1, 0] {
+        tokio::time::advance(RESUME_WITHIN * 2 / 3).await;
+        sink.drop_abandoned();
+        assert_eq!(files(&scratch).len(), left);
+    }
+}
