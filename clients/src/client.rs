@@ -2,6 +2,7 @@
 //! is here; what only one of them can ask for is in `buyer` and `seller`.
 
 use std::marker::PhantomData;
+use std::path::Path;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -60,11 +61,24 @@ impl<R: Role> std::fmt::Debug for Client<R> {
 
 impl<R: Role> Client<R> {
     /// One who knows these frontends (`http://host:port`), all of them for this role. Nothing is sent yet.
+    /// `https` servers are verified against the system's roots.
     ///
     /// # Errors
     /// There is no server among them, or one that is no address.
     pub fn new(servers: Vec<String>, options: ClientOptions) -> Result<Self, Error> {
-        Ok(Self::over(Transport::new(&servers, options)?))
+        Ok(Self::over(Transport::new(&servers, options, None)?))
+    }
+
+    /// [`Client::new`] that, given a PEM file, trusts only the CAs in it and takes `host:port` for `https`.
+    ///
+    /// # Errors
+    /// Those of [`Client::new`], or the file holds no certificate.
+    pub fn with_ca_cert(
+        servers: Vec<String>,
+        options: ClientOptions,
+        ca_cert: Option<&Path>,
+    ) -> Result<Self, Error> {
+        Ok(Self::over(Transport::new(&servers, options, ca_cert)?))
     }
 
     /// Another one, not logged in, who shares connections and what is known of the frontends' health.

@@ -32,8 +32,9 @@ use crate::prober::{Checksums, Prober};
 use crate::process::{Life, Place, Process};
 
 pub use members::Removed;
-pub(crate) use members::{with_remembered_changes, write_file};
+pub(crate) use members::{New, new_node, with_remembered_changes, write_file};
 pub use relocate::Moved;
+pub(crate) use replace::set_aside;
 pub(crate) use start::lock_path;
 
 /// How long processes that were told to stop may take, before they are killed. Frontends may need 8 s: 4 to answer the calls that
@@ -80,6 +81,10 @@ impl Cluster {
     /// The cluster file, as the processes read it.
     pub fn file(&self) -> Arc<ClusterFile> {
         Arc::clone(&self.inner.file.read())
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.inner.closed.is_cancelled()
     }
 
     /// Tells when there are other processes than before.
@@ -191,7 +196,7 @@ impl Cluster {
         // It may have been moved, removed or started meanwhile.
         let process = self.named(&process.spec.name)?;
         if process.life().pid().is_none() {
-            plan::check_free([(process.spec.name.as_str(), process.spec.address)].into_iter()).await?;
+            plan::check_free(plan::listeners(&self.file(), &process.spec.name, process.spec.address)).await?;
             process.start().await?;
         }
         Ok(process.spec.name.clone())

@@ -1,5 +1,6 @@
 //! Where the outside finds a cluster.
 
+use agora_net::Address;
 use agora_process::{ClusterFile, Endpoint};
 
 /// Where clients and tools find the cluster.
@@ -20,15 +21,15 @@ pub struct Endpoints {
 impl Endpoints {
     /// Those of a cluster file.
     pub fn of(file: &ClusterFile) -> Self {
-        let urls =
-            |endpoints: &[Endpoint]| endpoints.iter().map(|e| format!("http://{}", e.address)).collect();
-        let addresses = |endpoints: &[Endpoint]| endpoints.iter().map(|e| e.address.to_string()).collect();
+        let urls = |endpoints: &[Endpoint]| endpoints.iter().map(|e| file.url(e.address)).collect();
+        let addresses =
+            |endpoints: &[Endpoint]| endpoints.iter().map(|e| Address(e.address).to_string()).collect();
         Endpoints {
             buyer: urls(&file.buyer),
             seller: urls(&file.seller),
             customer_db: addresses(&file.customer),
             product_db: addresses(&file.product),
-            financial: format!("http://{}", file.financial.address),
+            financial: file.url(file.financial.address),
         }
     }
 }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use agora_net::Address;
 use agora_process::{ClusterFileError, Role};
 
 /// Why something could not be done with a cluster.
@@ -130,13 +131,13 @@ pub enum ClusterError {
         path: PathBuf,
     },
     /// Nobody could find a node there.
-    #[error("{address} is not an address that peers can connect to: give a specific IP address and port")]
+    #[error("{at} is not an address that peers can connect to: give a specific host and port", at = Address(*address))]
     NoAddress {
         /// The address.
         address: SocketAddr,
     },
     /// It is where it shall go.
-    #[error("{name} is already at {address}; omit --address to replace it in place")]
+    #[error("{name} is already at {at}; omit --address to replace it in place", at = Address(*address))]
     AlreadyThere {
         /// The node.
         name: String,
@@ -145,8 +146,9 @@ pub enum ClusterError {
     },
     /// The address is that of another product node, which an earlier attempt may have added.
     #[error(
-        "{address} is the address of {other}. If that node replaces {name}, finish with `agora \
-         remove-node {name}`; otherwise choose another address"
+        "{at} is the address of {other}. If that node replaces {name}, finish with `agora \
+         remove-node {name}`; otherwise choose another address",
+        at = Address(*address)
     )]
     AddressOfPeer {
         /// The node that was to go there.
@@ -157,7 +159,7 @@ pub enum ClusterError {
         other: String,
     },
     /// The address is that of another process.
-    #[error("{address} is the address of {other}; choose another one for {name}")]
+    #[error("{at} is the address of {other}; choose another one for {name}", at = Address(*address))]
     AddressOfAnother {
         /// The node that was to go there.
         name: String,
@@ -168,8 +170,9 @@ pub enum ClusterError {
     },
     /// It is no process of this launcher, and lives.
     #[error(
-        "{name} still runs at {address}, outside this launcher: stop it there first with `agora kill \
-         {name}`; nothing was changed"
+        "{name} still runs at {at}, outside this launcher: stop it there first with `agora kill \
+         {name}`; nothing was changed",
+        at = Address(*address)
     )]
     StillRuns {
         /// The node.
@@ -179,8 +182,9 @@ pub enum ClusterError {
     },
     /// A product node is started by the launcher that moves it.
     #[error(
-        "{address} is not on this machine: to move a product node, run this command on the destination \
-         machine. (Its launcher needs a cluster file with at least one local process, such as a frontend)"
+        "{at} is not on this machine: to move a product node, run this command on the destination \
+         machine. (Its launcher needs a cluster file with at least one local process, such as a frontend)",
+        at = Address(*address)
     )]
     NotOnThisMachine {
         /// Where it shall go.
@@ -321,7 +325,7 @@ pub enum ClusterError {
         says: String,
     },
     /// There is no port for a new node.
-    #[error("none of the {tried} ports above {address} is free")]
+    #[error("none of the {tried} ports above {at} is free", at = Address(*address))]
     NoPortAbove {
         /// The address of the last node.
         address: SocketAddr,
@@ -349,7 +353,7 @@ pub enum ClusterError {
         paused: Vec<String>,
     },
     /// The process runs on another machine.
-    #[error("{name} is not a process of this launcher: its address {address} is elsewhere")]
+    #[error("{name} is not a process of this launcher: its address {at} is elsewhere", at = Address(*address))]
     Elsewhere {
         /// The process.
         name: String,
@@ -380,9 +384,10 @@ pub struct Taken {
 impl std::fmt::Display for Taken {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Taken { name, address, error } = self;
+        let address = Address(*address);
         match error.kind() {
             io::ErrorKind::AddrInUse => {
-                write!(f, "port {} is taken, and {name} needs it ({address})", address.port())
+                write!(f, "port {} is taken, and {name} needs it ({address})", address.0.port())
             }
             _ => write!(f, "{name} can't listen on {address}: {error}"),
         }

@@ -6,10 +6,12 @@
 //!
 //! The launcher knows neither what the databases hold nor how they agree. What measures and demonstrates speaks to them as any client does.
 
+mod access;
 mod asked;
 pub mod backup;
 mod bench;
 pub mod books;
+mod certificates;
 mod cli;
 mod cluster;
 mod control;
@@ -18,7 +20,9 @@ mod demo;
 mod dispatch;
 mod endpoints;
 mod error;
+mod health;
 mod logs;
+mod membership;
 mod names;
 pub mod network;
 mod options;

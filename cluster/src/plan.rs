@@ -1,9 +1,10 @@
 //! Which process listens where: fixed ports for people, free ones for experiments.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use agora_net::Address;
 use agora_process::{ClusterFile, Endpoint, FreePorts, standard_cluster};
 use tokio::time::{Instant, sleep};
 
@@ -82,8 +83,36 @@ fn set_ports(file: &mut ClusterFile, mut port: impl FnMut(u32, usize) -> u16) {
 
 /// Whether the address belongs to this machine.
 pub(crate) fn is_local(address: SocketAddr) -> bool {
-    let ip: IpAddr = address.ip();
-    ip.is_loopback() || ip.is_unspecified() || TcpListener::bind((ip, 0)).is_ok()
+    local_socket(address).is_some()
+}
+
+/// What an address resolves to on this machine.
+fn local_socket(address: SocketAddr) -> Option<SocketAddr> {
+    let is_ours = |at: &SocketAddr| at.ip().is_loopback() || TcpListener::bind((at.ip(), 0)).is_ok();
+    Address(address).resolve_blocking().ok()?.into_iter().find(is_ours)
+}
+
+/// Whether a process belongs on this machine: by its address, or behind NAT by the one that it binds.
+pub(crate) fn belongs_here(file: &ClusterFile, name: &str, address: SocketAddr) -> bool {
+    let is_ours =
+        |listen: &Address| !listen.0.ip().is_unspecified() && !listen.is_loopback() && is_local(listen.0);
+    is_local(address) || file.listen.get(name).is_some_and(is_ours)
+}
+
+/// The sockets that a process binds.
+pub(crate) fn listeners<'a>(
+    file: &ClusterFile,
+    name: &'a str,
+    address: SocketAddr,
+) -> std::vec::IntoIter<(&'a str, SocketAddr)> {
+    let mut all = vec![(name, file.listen_address(name, address).0)];
+    all.extend(file.metrics.get(name).map(|metrics| (name, metrics.0)));
+    all.into_iter()
+}
+
+/// Tries whether an address can be listened on.
+pub(crate) fn try_bind(address: SocketAddr) -> std::io::Result<()> {
+    TcpListener::bind(local_socket(address).unwrap_or(address)).map(drop)
 }
 
 /// Checks that all addresses can be listened on, before anything starts.
@@ -104,7 +133,7 @@ pub(crate) async fn check_free_within<'a>(
     let until = Instant::now() + patience;
     let mut taken = Vec::new();
     for (name, address) in processes {
-        while let Err(error) = TcpListener::bind(address) {
+        while let Err(error) = try_bind(address) {
             if Instant::now() >= until {
                 taken.push(Taken { name: name.to_owned(), address, error });
                 break;

@@ -6,13 +6,16 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use agora_process::Role;
+use agora_net::Address;
+use agora_process::{ClusterFile, ClusterFileError, Role};
+use agora_proto::database::change_seat_reply::Outcome;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::status_reply::Group;
 use agora_proto::database::{ChangeSeatReply, ChangeSeatRequest, MovedMember, StatusReply, StatusRequest};
 use parking_lot::Mutex;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
+use crate::access::Access;
 use crate::status::ProcessStatus;
 
 /// How long a process may take to say how it is.
@@ -56,32 +59,36 @@ impl Checksums {
 /// Asks processes how they are, over connections that it keeps.
 #[derive(Debug)]
 pub(crate) struct Prober {
-    http: reqwest::Client,
-    nodes: Mutex<HashMap<SocketAddr, DatabaseClient<Channel>>>,
-}
-
-impl Default for Prober {
-    fn default() -> Self {
-        Prober { http: http(), nodes: Mutex::default() }
-    }
-}
-
-/// A client of this cluster's processes, whatever proxy the environment names for everything else.
-pub(crate) fn http() -> reqwest::Client {
-    reqwest::Client::builder().no_proxy().build().unwrap_or_default()
+    access: Access,
+    frontends: reqwest::Client,
+    financial: reqwest::Client,
+    nodes: Mutex<HashMap<(Role, SocketAddr), DatabaseClient<Channel>>>,
 }
 
 impl Prober {
+    pub fn of(file: &ClusterFile) -> Result<Self, ClusterFileError> {
+        Access::of(file).map(Prober::new)
+    }
+
+    fn new(access: Access) -> Self {
+        Prober {
+            frontends: access.http(Role::Buyer),
+            financial: access.http(Role::Financial),
+            access,
+            nodes: Mutex::default(),
+        }
+    }
+
     /// Whether the process can serve; if not, why.
     pub async fn ready(&self, role: Role, address: SocketAddr) -> Result<(), String> {
         match role {
             Role::Customer | Role::Product => {
-                let status = self.node_status(address).await?;
+                let status = self.node_status(role, address).await?;
                 let reason = || format!("not ready: {}", status.not_ready_because);
                 if status.ready { Ok(()) } else { Err(reason()) }
             }
-            Role::Buyer | Role::Seller => self.http_ready(address, "readyz").await,
-            Role::Financial => self.http_ready(address, "healthz").await,
+            Role::Buyer | Role::Seller => self.http_ready(role, address, "readyz").await,
+            Role::Financial => self.http_ready(role, address, "healthz").await,
         }
     }
 
@@ -99,7 +106,8 @@ impl Prober {
             }
             return Ok(Vec::new());
         }
-        let mut reply = self.node_status_by(status.address, checksums.request(status.role)).await?;
+        let mut reply =
+            self.node_status_by(status.role, status.address, checksums.request(status.role)).await?;
         let moved = match &mut reply.group {
             Some(Group::Broadcast(group)) => std::mem::take(&mut group.moved),
             _ => Vec::new(),
@@ -109,16 +117,17 @@ impl Prober {
     }
 
     /// What a database node says of itself.
-    pub async fn node_status(&self, address: SocketAddr) -> Result<StatusReply, String> {
-        self.node_status_by(address, StatusRequest::default()).await
+    pub async fn node_status(&self, role: Role, address: SocketAddr) -> Result<StatusReply, String> {
+        self.node_status_by(role, address, StatusRequest::default()).await
     }
 
     async fn node_status_by(
         &self,
+        role: Role,
         address: SocketAddr,
         request: StatusRequest,
     ) -> Result<StatusReply, String> {
-        let mut client = self.node(address)?;
+        let mut client = self.node(role, address)?;
         let patience = if request.checksum { CHECKSUM_PATIENCE } else { PATIENCE };
         let reply = tokio::time::timeout(patience, client.status(request)).await;
         match reply {
@@ -134,65 +143,84 @@ impl Prober {
         address: SocketAddr,
         request: ChangeSeatRequest,
     ) -> Result<ChangeSeatReply, String> {
-        let mut client = self.node(address)?;
+        let mut client = self.node(Role::Product, address)?;
         match tokio::time::timeout(CHANGE_PATIENCE, client.change_seat(request)).await {
+            Ok(Err(status)) if status.code() == tonic::Code::PermissionDenied => {
+                Ok(ChangeSeatReply { outcome: Outcome::Refused.into(), why: describe(&status) })
+            }
             Ok(Ok(reply)) => Ok(reply.into_inner()),
             Ok(Err(status)) => Err(describe(&status)),
             Err(_) => Err(no_answer(CHANGE_PATIENCE)),
         }
     }
 
-    fn node(&self, address: SocketAddr) -> Result<DatabaseClient<Channel>, String> {
+    fn node(&self, role: Role, address: SocketAddr) -> Result<DatabaseClient<Channel>, String> {
         let mut nodes = self.nodes.lock();
-        if let Some(client) = nodes.get(&address) {
+        if let Some(client) = nodes.get(&(role, address)) {
             return Ok(client.clone());
         }
-        let endpoint =
-            Endpoint::from_shared(format!("http://{address}")).map_err(|error| error.to_string())?;
+        let endpoint = agora_net::endpoint(Address(address)).map_err(|error| error.to_string())?;
         // A connection that has died with the network is given up, or everything asked after it would wait for that one.
         let endpoint = endpoint
             .connect_timeout(PATIENCE)
             .http2_keep_alive_interval(PING_AFTER)
             .keep_alive_timeout(PING_AFTER)
             .keep_alive_while_idle(true);
-        let client = DatabaseClient::new(endpoint.connect_lazy());
-        nodes.insert(address, client.clone());
+        let client = DatabaseClient::new(self.access.dialer(role).connect_lazy(&endpoint));
+        nodes.insert((role, address), client.clone());
         Ok(client)
     }
 
     /// Whether a frontend or the financial service answers, ready or not.
-    pub async fn is_alive(&self, address: SocketAddr) -> bool {
-        self.http_ready(address, "healthz").await.is_ok()
+    pub async fn is_alive(&self, role: Role, address: SocketAddr) -> bool {
+        !matches!(role, Role::Customer | Role::Product)
+            && self.http_ready(role, address, "healthz").await.is_ok()
     }
 
     /// How often the financial service has waited for its disk, if it tells.
     async fn ledger_syncs(&self, address: SocketAddr) -> Option<u64> {
-        let answer =
-            self.http.get(format!("http://{address}/metrics")).timeout(PATIENCE).send().await.ok()?;
+        let answer = self.get(Role::Financial, address, "metrics").await.ok()?;
         let metrics = answer.text().await.ok()?;
         metrics.lines().find_map(|line| line.strip_prefix("agora_financial_syncs_total ")?.parse().ok())
     }
 
-    async fn http_ready(&self, address: SocketAddr, path: &str) -> Result<(), String> {
-        let answer = self.http.get(format!("http://{address}/{path}")).timeout(PATIENCE).send().await;
+    async fn get(&self, role: Role, address: SocketAddr, path: &str) -> reqwest::Result<reqwest::Response> {
+        let http = if role == Role::Financial { &self.financial } else { &self.frontends };
+        http.get(format!("{}://{}/{path}", self.access.scheme(), Address(address)))
+            .timeout(PATIENCE)
+            .send()
+            .await
+    }
+
+    async fn http_ready(&self, role: Role, address: SocketAddr, path: &str) -> Result<(), String> {
+        let answer = self.get(role, address, path).await;
         match answer {
             Ok(answer) if answer.status().is_success() => Ok(()),
             Ok(answer) => Err(format!("/{path} returned {}", answer.status())),
             Err(error) if error.is_timeout() => Err(no_answer(PATIENCE)),
-            Err(_) => Err(NOT_LISTENING.to_owned()),
+            Err(error) => {
+                Err(io_cause(&error).unwrap_or_else(|| anyhow::Error::new(error).root_cause().to_string()))
+            }
         }
     }
 }
 
 /// Why a gRPC call failed. tonic calls every failure to connect "tcp connect error"; the cause is in its sources.
 fn describe(status: &tonic::Status) -> String {
-    let mut causes = std::iter::successors(status.source(), |&cause| cause.source());
-    match causes.find_map(|cause| cause.downcast_ref::<io::Error>()) {
-        Some(error) if error.kind() == io::ErrorKind::ConnectionRefused => NOT_LISTENING.to_owned(),
-        Some(error) => format!("unreachable: {error}"),
+    match io_cause(status) {
+        Some(cause) => cause,
         None if status.message().is_empty() => format!("gRPC status {}", status.code()),
         None => status.message().to_owned(),
     }
+}
+
+fn io_cause(error: &dyn Error) -> Option<String> {
+    let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
+    let error = causes.find_map(|cause| cause.downcast_ref::<io::Error>())?;
+    Some(match error.kind() {
+        io::ErrorKind::ConnectionRefused => NOT_LISTENING.to_owned(),
+        _ => format!("unreachable: {error}"),
+    })
 }
 
 fn no_answer(patience: Duration) -> String {
@@ -208,7 +236,7 @@ mod tests {
         // Bound but not listening: the port is ours, and refuses connections.
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        let (prober, address) = (Prober::default(), socket.local_addr().unwrap());
+        let (prober, address) = (Prober::new(Access::default()), socket.local_addr().unwrap());
         for role in [Role::Customer, Role::Product, Role::Buyer] {
             assert_eq!(prober.ready(role, address).await.unwrap_err(), NOT_LISTENING);
         }

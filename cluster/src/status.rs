@@ -71,7 +71,8 @@ pub struct ProcessStatus {
     pub name: String,
     /// What it is.
     pub role: Role,
-    /// Where it listens.
+    /// Where others find it; may stand for a host name, as in [`agora_net::Address`].
+    #[serde(with = "agora_net::serde_address")]
     pub address: SocketAddr,
     /// Its process id, while it has one.
     pub pid: Option<u32>,

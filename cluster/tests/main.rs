@@ -12,7 +12,10 @@ mod launcher;
 mod market;
 mod members;
 mod moving;
+mod observability;
+mod operator;
 mod signals;
+mod tls;
 #[path = "common/tool.rs"]
 mod tool;
 mod upgrade;

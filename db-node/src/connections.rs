@@ -8,22 +8,27 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures::Stream;
+use agora_net::{Acceptor, Caller, Io};
+use futures::{Stream, StreamExt};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Sleep, sleep};
-use tonic::transport::server::{Connected, TcpConnectInfo};
+use tonic::transport::server::Connected;
 
 /// When no connection can be had from the operating system (it has no more file handles, say), the next attempt is made after this.
 const AFTER_ERROR: Duration = Duration::from_millis(100);
 
-/// What every client of HTTP/2 begins with has so many bytes.
-const PREFACE_BYTES: usize = 24;
+/// What every client of HTTP/2 begins with.
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+const PREFACE_BYTES: usize = PREFACE.len();
 
 /// A connection with a place of its own.
-pub(crate) struct Connection {
-    stream: TcpStream,
+pub(crate) struct Connection<S = TcpStream> {
+    stream: S,
+    caller: Caller,
+    /// It began with something else, such as a scrape. No pings watch it, so it keeps its deadline.
+    is_http1: bool,
     /// So many bytes of the preface have not come.
     missing: usize,
     /// When it is given up if they still have not.
@@ -42,9 +47,32 @@ pub(crate) fn connections(
         let place = Arc::clone(&places).acquire_owned().await.ok()?;
         let stream = accept(&listener).await;
         let due = Box::pin(sleep(begin_within));
-        let connection = Connection { stream, missing: PREFACE_BYTES, due, _place: place };
+        let connection = Connection {
+            stream,
+            caller: Caller::Unauthenticated,
+            is_http1: false,
+            missing: PREFACE_BYTES,
+            due,
+            _place: place,
+        };
         Some((Ok(connection), (listener, places)))
     })
+}
+
+/// Those that pass the TLS handshake. Handshakes run concurrently, bounded by the places that they hold.
+pub(crate) fn secured(
+    incoming: impl Stream<Item = io::Result<Connection>>,
+    acceptor: Acceptor,
+) -> impl Stream<Item = io::Result<Connection<agora_net::Stream>>> {
+    let handshakes = incoming.map(move |connection| {
+        let acceptor = acceptor.clone();
+        async move {
+            let Connection { stream, is_http1, missing, due, _place, .. } = connection.ok()?;
+            let (stream, caller) = acceptor.accept(stream).await?;
+            Some(Ok(Connection { stream, caller, is_http1, missing, due, _place }))
+        }
+    });
+    handshakes.buffer_unordered(usize::MAX).filter_map(std::future::ready)
 }
 
 async fn accept(listener: &TcpListener) -> TcpStream {
@@ -65,15 +93,15 @@ async fn accept(listener: &TcpListener) -> TcpStream {
     }
 }
 
-impl Connected for Connection {
-    type ConnectInfo = TcpConnectInfo;
+impl<S: Io> Connected for Connection<S> {
+    type ConnectInfo = Caller;
 
-    fn connect_info(&self) -> TcpConnectInfo {
-        self.stream.connect_info()
+    fn connect_info(&self) -> Caller {
+        self.caller
     }
 }
 
-impl AsyncRead for Connection {
+impl<S: Io> AsyncRead for Connection<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -81,15 +109,18 @@ impl AsyncRead for Connection {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
+        let expected = PREFACE.iter().skip(PREFACE_BYTES - self.missing);
+        self.is_http1 |=
+            expected.zip(buffer.filled().iter().skip(before)).any(|(expected, byte)| expected != byte);
         self.missing = self.missing.saturating_sub(buffer.filled().len() - before);
-        if read.is_pending() && self.missing > 0 && self.due.as_mut().poll(cx).is_ready() {
+        if read.is_pending() && (self.missing > 0 || self.is_http1) && self.due.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
         read
     }
 }
 
-impl AsyncWrite for Connection {
+impl<S: Io> AsyncWrite for Connection<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
@@ -119,7 +150,7 @@ impl AsyncWrite for Connection {
 mod tests {
     use std::pin::pin;
 
-    use futures::{FutureExt, StreamExt};
+    use futures::FutureExt;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::time::timeout;
 
@@ -146,9 +177,11 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let mut incoming = pin!(connections(listener, 1, 20 * MS));
-        for (said, is_given_up) in [(0, true), (PREFACE_BYTES - 1, true), (PREFACE_BYTES, false)] {
+        let (partial, other) = (&PREFACE[..PREFACE_BYTES - 1], &[0; PREFACE_BYTES][..]);
+        for (bytes, is_given_up) in [(&[][..], true), (partial, true), (other, true), (PREFACE, false)] {
+            let said = bytes.len();
             let mut client = TcpStream::connect(address).await.unwrap();
-            client.write_all(&vec![0; said]).await.unwrap();
+            client.write_all(bytes).await.unwrap();
             let mut connection = incoming.next().await.unwrap().unwrap();
             // What was said may take longer to come than there is time to begin.
             let mut come = [0; PREFACE_BYTES];

@@ -6,15 +6,20 @@
 //! - `args`: the command line.
 //! - `node`: the life of the process: open, start, serve, stop.
 //! - `connections`: what the service listens to, bounded.
+//! - `access`: which certificate role may call what.
+//! - `monitor`, `probes`: the group's status as metrics, and as health checks.
 //! - `member`: which group replicates which state machine.
 //! - [`recovery`]: a database founded anew from what one node has.
 //! - [`restore`]: a database bootstrapped from a backup.
 //! - [`service`]: the gRPC face.
 
+mod access;
 mod args;
 mod connections;
 mod member;
+mod monitor;
 mod node;
+mod probes;
 pub mod recovery;
 pub mod restore;
 pub mod service;

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_net::{Acceptor, Address};
 use agora_process::{ClusterFile, LogStore};
 use agora_proto::{customer, product};
 use agora_storage::{Directory, Identity, Medium, StorageError};
@@ -11,13 +12,15 @@ use anyhow::{Context, anyhow};
 use prost::Message;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
-use tonic::service::{Routes, RoutesBuilder};
+use tonic::service::Routes;
 use tonic::transport::Server;
 
 use crate::args::{Args, Kind};
-use crate::connections::connections;
+use crate::connections::{connections, secured};
 use crate::member::{self, Running};
+use crate::probes::Probes;
 use crate::service::{Disk, Service, ServiceOptions};
+use crate::{access, monitor};
 
 /// How long calls under way may take when the node stops.
 const DRAIN: Duration = Duration::from_secs(3);
@@ -60,11 +63,20 @@ async fn live(
 ) -> anyhow::Result<()> {
     let stop = agora_process::shutdown_signal()?;
     // First the port: two processes with one name must not get as far as the data.
-    let listener = TcpListener::bind(address).await.with_context(|| format!("can't listen on {address}"))?;
+    let Some(server) = stop.run_until_cancelled(agora_process::Server::bind(file, kind.role(), name)).await
+    else {
+        return Ok(());
+    };
+    let (server, probes) = (server?, Probes::new(stop.clone()));
+    if let Some(listener) = server.metrics {
+        tokio::spawn(agora_telemetry::serve(listener, probes.http()));
+    }
     let directory = open(kind, name, file).await?;
     let mut routes = Routes::builder();
     let disk = directory.clone();
     let (group, running) = member::start(kind, file, me, directory, &mut routes).await?;
+    probes.mount(group.clone(), &mut routes).await?;
+    tokio::spawn(stop.clone().run_until_cancelled_owned(monitor::run(group.clone(), disk.clone())));
     let options = ServiceOptions {
         node: name.to_owned(),
         database: kind.name(),
@@ -80,8 +92,9 @@ async fn live(
     let service = Service::new(group, options);
     routes.add_service(service.server());
     routes.add_service(service.admin(file.cluster.clone(), barrier_query(kind).into()));
-    tracing::info!(node = name, %address, database = kind.name(), "serving");
-    let served = serve(listener, routes, &service, running, stop).await;
+    let routes = access::guard(routes.routes().into_axum_router().merge(probes.http()), kind.role().into());
+    tracing::info!(node = name, address = %Address(address), database = kind.name(), "serving");
+    let served = serve(server.listener, server.acceptor, routes, &service, running, stop).await;
     tracing::info!(node = name, "stopped");
     served
 }
@@ -122,7 +135,8 @@ pub(crate) async fn open(kind: Kind, name: &str, file: &ClusterFile) -> anyhow::
 /// Serves until told to stop, or until the member can't go on.
 async fn serve(
     listener: TcpListener,
-    routes: RoutesBuilder,
+    acceptor: Acceptor,
+    routes: Routes,
     service: &Service,
     running: Running,
     stop: CancellationToken,
@@ -133,9 +147,11 @@ async fn serve(
         .initial_connection_window_size(WINDOW_BYTES)
         .max_concurrent_streams(STREAMS)
         .http2_keepalive_interval(Some(PING_AFTER))
-        .add_routes(routes.routes())
+        // For scrapers. With TLS they negotiate HTTP/2, and dialers wait for the server to speak first.
+        .accept_http1(matches!(acceptor, Acceptor::Plain))
+        .add_routes(routes)
         .serve_with_incoming_shutdown(
-            connections(listener, CONNECTIONS, BEGIN_WITHIN),
+            secured(connections(listener, CONNECTIONS, BEGIN_WITHIN), acceptor),
             close.clone().cancelled_owned(),
         );
     let mut server = tokio::spawn(server);

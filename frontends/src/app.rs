@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use agora_net::{CertRole, Credentials, Dialer};
 use agora_process::{ClusterFile, Endpoint};
 use agora_proto::common::{Code, Role};
 use agora_proto::customer::{self, GetSession, TouchSession, command, query, response};
@@ -20,6 +21,7 @@ use crate::rest::key::Scope;
 use crate::rest::token::{Token, invalid_session};
 use crate::server::connections::Peer;
 use crate::server::health;
+use crate::server::observe::AccessLog;
 use crate::server::places::Places;
 use crate::server::rates::{Client, Rates};
 use crate::server::sessions::Sessions;
@@ -58,6 +60,8 @@ pub struct App {
     pub patience: Duration,
     /// Purchases under way or being finished: they go on when their client leaves, and a stopping frontend waits for them.
     pub purchases: TaskTracker,
+    /// Whether requests are logged.
+    pub access_log: AccessLog,
 }
 
 impl App {
@@ -65,7 +69,11 @@ impl App {
     ///
     /// # Errors
     /// The password hashing or the payment client can't be set up.
-    pub fn new(role: Role, cluster: &ClusterFile) -> anyhow::Result<Arc<Self>> {
+    pub fn new(
+        role: Role,
+        cluster: &ClusterFile,
+        credentials: Option<&Credentials>,
+    ) -> anyhow::Result<Arc<Self>> {
         let nodes = |endpoints: &[Endpoint]| {
             endpoints.iter().map(|e| (e.name.clone(), e.address)).collect::<Vec<_>>()
         };
@@ -73,14 +81,24 @@ impl App {
             moves: cluster.moves.clone(),
             ..agora_db_client::Options::default()
         };
+        let dialer = |server| Dialer::new(credentials, server);
+        let bank = format!("{}/", cluster.url(cluster.financial.address));
         Ok(Arc::new(App {
             role,
             databases: Databases {
-                customer: agora_db_client::Database::connect(nodes(&cluster.customer), options()),
-                product: agora_db_client::Database::connect(nodes(&cluster.product), options()),
+                customer: agora_db_client::Database::connect_with(
+                    nodes(&cluster.customer),
+                    options(),
+                    dialer(CertRole::Customer),
+                ),
+                product: agora_db_client::Database::connect_with(
+                    nodes(&cluster.product),
+                    options(),
+                    dialer(CertRole::Product),
+                ),
             },
             passwords: Passwords::new(cluster.admission.password_hashes)?,
-            payments: PaymentClient::new(format!("http://{}/", cluster.financial.address), PAYMENT_TIMEOUTS)?,
+            payments: PaymentClient::with_dialer(bank, PAYMENT_TIMEOUTS, &dialer(CertRole::Financial))?,
             admission: Places::new(cluster.admission.frontend_requests),
             tills: Places::new(cluster.admission.frontend_requests / REQUESTS_PER_PURCHASE),
             rates: Rates::new(cluster.admission.client_requests_per_s),
@@ -88,6 +106,7 @@ impl App {
             readiness: health::Shared::default(),
             patience: Duration::from_millis(cluster.admission.answer_within_ms),
             purchases: TaskTracker::new(),
+            access_log: AccessLog(cluster.http.access_log),
         }))
     }
 }

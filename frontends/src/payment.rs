@@ -6,7 +6,9 @@
 use std::fmt;
 use std::time::Duration;
 
+use agora_net::Dialer;
 use agora_proto::{Cents, key_hash};
+use agora_telemetry::{Span, TRACEPARENT};
 use reqwest::StatusCode;
 use reqwest::header::CONTENT_TYPE;
 
@@ -113,11 +115,23 @@ impl PaymentClient {
     /// # Errors
     /// The HTTP client can't be set up.
     pub fn new(base_url: impl Into<String>, timeouts: PaymentTimeouts) -> Result<Self, PaymentError> {
-        let http = reqwest::Client::builder()
+        Self::with_dialer(base_url, timeouts, &Dialer::default())
+    }
+
+    /// [`PaymentClient::new`] with a dialer's TLS credentials.
+    ///
+    /// # Errors
+    /// The HTTP client can't be set up.
+    pub fn with_dialer(
+        base_url: impl Into<String>,
+        timeouts: PaymentTimeouts,
+        dialer: &Dialer,
+    ) -> Result<Self, PaymentError> {
+        let http = dialer
+            .http()
             .connect_timeout(timeouts.connect)
             .timeout(timeouts.request)
             .redirect(reqwest::redirect::Policy::none())
-            .no_proxy()
             .build()
             .map_err(|error| PaymentError::NotDone(error.to_string()))?;
         Ok(PaymentClient { http, url: base_url.into() })
@@ -160,18 +174,29 @@ impl PaymentClient {
 
     /// Sends an operation, and returns the body of the reply if it is no fault.
     async fn call(&self, operation: &str, parameters: &[(&str, &str)]) -> Result<Element, PaymentError> {
-        let request = self
+        let span = Span::client(|| operation.to_owned());
+        let mut request = self
             .http
             .post(&self.url)
             .header(CONTENT_TYPE, soap::CONTENT_TYPE)
             .header("SOAPAction", format!("\"{}:{operation}\"", soap::FINANCIAL_NAMESPACE))
             .body(soap::write_message(operation, parameters));
-        let response = request.send().await.map_err(|error| not_sent_or_unknown(&error))?;
+        if let Some(parent) = span.traceparent() {
+            request = request.header(TRACEPARENT, parent);
+        }
+        let response = request
+            .send()
+            .await
+            .inspect_err(|error| span.fail(error))
+            .map_err(|error| not_sent_or_unknown(&error))?;
         let status = response.status();
         if status == StatusCode::SERVICE_UNAVAILABLE {
             return Err(PaymentError::NotDone("it is overloaded".into()));
         }
         let message = read_bounded(response).await?;
+        if status == StatusCode::FORBIDDEN {
+            return Err(PaymentError::NotDone(String::from_utf8_lossy(&message).into_owned()));
+        }
         let body = soap::read_body(&message).map_err(|fault| {
             PaymentError::Unknown(format!("status {status}, and no SOAP message: {}", fault.text))
         })?;
@@ -209,10 +234,12 @@ fn boolean(text: &str) -> Result<bool, PaymentError> {
 /// Without a connection nothing was sent; anything later may have reached the service.
 fn not_sent_or_unknown(error: &reqwest::Error) -> PaymentError {
     // The text of reqwest's errors names the URL and nothing of the request's content.
+    let cause = std::iter::successors(std::error::Error::source(error), |cause| cause.source()).last();
+    let why = cause.map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"));
     if error.is_connect() || error.is_builder() {
-        PaymentError::NotDone(error.to_string())
+        PaymentError::NotDone(why)
     } else {
-        PaymentError::Unknown(error.to_string())
+        PaymentError::Unknown(why)
     }
 }
 

@@ -339,5 +339,9 @@ fn cluster_file(shape: Shape, data: PathBuf, ports: &mut FreePorts) -> ClusterFi
         log: Log::default(),
         seats: Seats::default(),
         moves: BTreeMap::new(),
+        tls: None,
+        http: agora_process::Http::default(),
+        listen: BTreeMap::new(),
+        metrics: BTreeMap::new(),
     }
 }

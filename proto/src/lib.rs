@@ -66,9 +66,13 @@ pub mod limits;
 mod money;
 mod purpose;
 pub mod text;
+pub mod traceparent;
 
 pub use client_session::{SessionCall, SessionPool};
 pub use idempotency::{IDEMPOTENCY_HASH_BYTES, key_hash};
 pub use item_id::ParseItemIdError;
 pub use money::{Cents, ParseCentsError};
 pub use purpose::Purpose;
+
+/// The encoded `FileDescriptorSet` of all protocols, for gRPC reflection.
+pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

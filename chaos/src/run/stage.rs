@@ -92,6 +92,7 @@ impl Stage {
     /// Takes the cluster whose launcher runs on this data directory, if all of it is well.
     pub async fn running(data: &Path) -> anyhow::Result<Stage> {
         let cluster = Subject::Running(RunningCluster::find(data).await?);
+        anyhow::ensure!(cluster.file().tls.is_none(), "chaos needs a cluster without TLS");
         cluster.wait_ready(READY_WITHIN).await.context("the cluster is unhealthy")?;
         let collector = Collector::new(cluster.clone(), READY_WITHIN);
         collector.settle().await?;

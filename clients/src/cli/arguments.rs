@@ -37,6 +37,9 @@ pub(super) struct Common {
     /// Frontends, as in 127.0.0.1:8201, comma-separated or repeated; calls fail over between them
     #[arg(long = "server", value_name = "URL", value_delimiter = ',', global = true)]
     servers: Vec<String>,
+    /// Verify https servers against the CAs in this PEM file [default: the system's roots]
+    #[arg(long, value_name = "FILE", env = "AGORA_CA_CERT", global = true)]
+    pub ca_cert: Option<PathBuf>,
     #[command(flatten)]
     pub per_call: PerCall,
     /// Where the session is stored
@@ -71,7 +74,9 @@ impl Common {
         let named = std::env::var(texts.servers_variable).unwrap_or_default();
         let named: Vec<String> =
             named.split([',', ' ']).filter(|server| !server.is_empty()).map(str::to_owned).collect();
-        if named.is_empty() { texts.default_servers() } else { named }
+        let scheme = if self.ca_cert.is_some() { "https:" } else { "http:" };
+        let defaults = texts.default_servers().into_iter().map(|url| url.replace("http:", scheme));
+        if named.is_empty() { defaults.collect() } else { named }
     }
 
     pub fn options(&self) -> ClientOptions {

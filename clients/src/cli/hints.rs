@@ -3,6 +3,7 @@
 use super::failure::CliError;
 use super::program::Texts;
 use crate::Error;
+use crate::error::BAD_CERTIFICATE;
 
 /// The next step for someone who sees this error.
 pub(super) fn hint(error: &CliError, texts: &Texts) -> Option<String> {
@@ -18,6 +19,9 @@ pub(super) fn hint(error: &CliError, texts: &Texts) -> Option<String> {
         CliError::Call(Error::Unavailable(failure)) if failure.code.is_some() => {
             Some("Nothing was done. Try again later; `agora status` shows what is down.".to_owned())
         }
+        CliError::Call(Error::Unavailable(failure)) if failure.reason.contains(BAD_CERTIFICATE) => Some(
+            "Nothing was sent. Check the server's name, and give a private CA with --ca-cert.".to_owned(),
+        ),
         CliError::Call(Error::Unavailable(_)) => Some(format!(
             "Nothing was done. Is the cluster up (`agora up`)? Name its {name} frontends with --server or {}.",
             texts.servers_variable

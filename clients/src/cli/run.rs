@@ -92,7 +92,7 @@ pub(super) struct Desk<P: Program> {
 impl<P: Program> Desk<P> {
     fn open(common: &Common) -> Result<Self, CliError> {
         let servers = common.servers(&P::TEXTS);
-        let client = Client::new(servers.clone(), common.options())?;
+        let client = Client::with_ca_cert(servers.clone(), common.options(), common.ca_cert.as_deref())?;
         servers::look_up(&servers)?;
         let file = SessionFile::open(common.session_file.clone(), &P::TEXTS)?;
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 
 use super::request::Request;
-use crate::error::Error;
+use crate::error::{BAD_CERTIFICATE, Error};
 
 /// Longest answer that is read.
 const ANSWER_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -39,6 +39,8 @@ pub(crate) enum Effect {
 pub(crate) enum Fault {
     /// The frontend is down or hangs: go to another one at once.
     Frontend,
+    /// Its certificate was refused.
+    Certificate,
     /// The frontend is alive, and can't serve this now.
     Busy { retry_after: Option<Duration> },
     /// The marketplace as a whole asks this caller to slow down.
@@ -135,7 +137,8 @@ fn unreachable(frontend: &str, error: &reqwest::Error) -> Failed {
         error if error.is_timeout() => "does not answer in time".into(),
         error => format!("can't be reached: {}", innermost(error)),
     };
-    Failed { reason: format!("{frontend} {why}"), effect, fault: Fault::Frontend }
+    let fault = if why.contains(BAD_CERTIFICATE) { Fault::Certificate } else { Fault::Frontend };
+    Failed { reason: format!("{frontend} {why}"), effect, fault }
 }
 
 /// The last cause says most: "Connection refused (os error 111)".

@@ -1,5 +1,7 @@
 //! The loop around the attempts of a call.
 
+use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -32,10 +34,23 @@ pub(crate) struct Transport {
 }
 
 impl Transport {
-    pub fn new(servers: &[String], options: ClientOptions) -> Result<Self, Error> {
-        let frontends = Arc::new(Frontends::new(servers)?);
+    pub fn new(servers: &[String], options: ClientOptions, ca_cert: Option<&Path>) -> Result<Self, Error> {
+        // Whoever names a CA must not end up in plaintext for want of a scheme.
+        let secured = |server: &String| {
+            if ca_cert.is_none() || server.contains("://") {
+                server.clone()
+            } else {
+                format!("https://{server}")
+            }
+        };
+        let frontends = Arc::new(Frontends::new(&servers.iter().map(secured).collect::<Vec<_>>())?);
+        // Loading the system's roots takes longer than a call.
+        let needs_roots = frontends.urls().any(|url| url.starts_with("https:"));
+        let roots = if needs_roots { super::roots::load(ca_cert)? } else { Vec::new() };
         // Frontends are spoken to directly: a proxy in the environment is meant for the web.
-        let http = reqwest::Client::builder()
+        let http = roots
+            .into_iter()
+            .fold(reqwest::Client::builder(), reqwest::ClientBuilder::add_root_certificate)
             .no_proxy()
             .connect_timeout(options.connect_timeout)
             .redirect(reqwest::redirect::Policy::none())
@@ -186,6 +201,8 @@ struct Run<'a> {
     /// Some attempt may have taken effect. Never unset.
     perhaps_done: bool,
     stumbles: usize,
+    /// Frontends whose certificate was refused. Once that is all of them, waiting does not help.
+    untrusted: BTreeSet<usize>,
     /// The next attempt leaves the frontend that the call began at, which is down, for one that is well. It costs nothing: all
     /// calls that were under way there do the same, and none of them does it twice.
     moves: bool,
@@ -207,6 +224,7 @@ impl<'a> Run<'a> {
             attempts: 0,
             perhaps_done: false,
             stumbles: 0,
+            untrusted: BTreeSet::new(),
             moves: false,
             not_before: None,
             reason: "the deadline passed before the first attempt".into(),
@@ -258,7 +276,13 @@ impl<'a> Run<'a> {
         let bounded =
             |wait: Option<Duration>| wait.map(|wait| wait.min(self.transport.options.retry_after_max));
         match failed.fault {
-            Fault::Frontend => {
+            Fault::Frontend | Fault::Certificate => {
+                if failed.fault == Fault::Certificate
+                    && self.untrusted.insert(index)
+                    && self.untrusted.len() == frontends.len()
+                {
+                    return Err(self.give_up());
+                }
                 frontends.failed(index, now, &mut rng);
                 // Another one that is well is tried at once: this failure says nothing about it.
                 let at_once = frontends.any_well(now);

@@ -43,7 +43,7 @@ pub(crate) struct Choice {
 }
 
 impl Frontends {
-    /// Checks the addresses: `http://host:port`, or `host:port` for short.
+    /// Checks the addresses: `http://host:port`, `https://host:port`, or `host:port` for the first.
     pub fn new(servers: &[String]) -> Result<Self, Error> {
         let mut members: Vec<Frontend> = Vec::new();
         for server in servers {
@@ -144,8 +144,8 @@ fn base_url(server: &str) -> Result<String, Error> {
     }
     let text = if server.contains("://") { server.to_owned() } else { format!("http://{server}") };
     let url = reqwest::Url::parse(&text).map_err(|error| wrong(&error.to_string()))?;
-    if url.scheme() != "http" {
-        return Err(wrong("only http is supported"));
+    if !matches!(url.scheme(), "http" | "https") {
+        return Err(wrong("only http and https are supported"));
     }
     if url.host_str().is_none_or(str::is_empty) || url.query().is_some() || url.fragment().is_some() {
         return Err(wrong("it must be a host and a port"));
@@ -167,8 +167,7 @@ mod tests {
         assert_eq!((frontends.len(), frontends.url(0)), (1, "http://127.0.0.1:8201"));
         assert_eq!(frontends.position("http://127.0.0.1:8201"), Some(0));
         assert_eq!(frontends.position("http://127.0.0.1:8202"), None);
-        for wrong in
-            ["", "https://a", "ftp://a", "http://", "a b", "http://a?b", "nonsense", "a:b", "a:99999"]
+        for wrong in ["", "https://", "ftp://a", "http://", "a b", "http://a?b", "nonsense", "a:b", "a:99999"]
         {
             assert!(matches!(Frontends::new(&[wrong.into()]), Err(Error::Configuration(_))), "{wrong:?}");
         }

@@ -16,6 +16,7 @@ mod detector;
 mod frontends;
 mod late;
 mod request;
+mod roots;
 
 pub(crate) use call::Transport;
 pub(crate) use request::{Answer, Pace, Request};

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use agora_db_node::service::HOLD_MAX;
 use agora_frontends::ledger_dump;
-use agora_process::ClusterFile;
+use agora_process::{ClusterFile, Role};
 use agora_proto::admin::snapshot_part::Part;
 use agora_proto::admin::{Drained, HoldRequest, SnapshotPart, Transfer};
 use agora_proto::snapshot::Records;
@@ -25,7 +25,7 @@ use tokio::time::timeout;
 use tonic::Streaming;
 
 use super::nodes::{Node, Nodes, PROBE_TIMEOUT, failed};
-use crate::prober::http;
+use crate::access::Access;
 
 const FIRST_HOLD: Duration = Duration::from_millis(200);
 /// The hold doubles after this many attempts have outlasted it: then the network is slow, and not just one attempt.
@@ -46,19 +46,20 @@ pub(super) struct Coordinator {
 }
 
 impl Coordinator {
-    pub(super) async fn attempt(&mut self, cluster: &ClusterFile) -> anyhow::Result<Cut> {
+    pub(super) async fn attempt(&mut self, cluster: &ClusterFile, access: &Access) -> anyhow::Result<Cut> {
         // Connect first: no client should wait for a handshake, or for a store that is down.
-        let (http, financial) = (http(), cluster.financial.address);
+        let (http, financial) = (access.http(Role::Financial), cluster.url(cluster.financial.address));
+        let [customer, product] = [Role::Customer, Role::Product].map(|role| access.dialer(role));
         let (customer, product, health) = tokio::join!(
-            Nodes::find(&cluster.cluster, &cluster.customer),
-            Nodes::find(&cluster.cluster, &cluster.product),
-            ask_ledger(http.get(format!("http://{financial}/healthz")).timeout(PROBE_TIMEOUT)),
+            Nodes::find(&customer, &cluster.cluster, &cluster.customer),
+            Nodes::find(&product, &cluster.cluster, &cluster.product),
+            ask_ledger(http.get(format!("{financial}/healthz")).timeout(PROBE_TIMEOUT)),
         );
         let customer = customer.context("the customer database is unavailable")?;
         let product = product.context("the product database is unavailable")?;
         // Reading the body returns the connection to the pool.
         health?.bytes().await.context("the financial service is unavailable")?;
-        let ledger = http.get(format!("http://{financial}{}", ledger_dump::PATH));
+        let ledger = http.get(format!("{financial}{}", ledger_dump::PATH));
 
         let (started, duration) = (Instant::now(), self.hold_duration());
         let holds = join_all(product.all().map(|node| hold(node, duration))).await;

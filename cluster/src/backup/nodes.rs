@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use agora_net::{Address, Dialer};
 use agora_process::{DATABASE_NODES_MAX, Endpoint};
 use agora_proto::admin::BarrierRequest;
 use agora_proto::admin::admin_client::AdminClient;
@@ -27,10 +28,10 @@ pub(super) struct Node {
 }
 
 impl Node {
-    async fn probe(cluster: &str, endpoint: &Endpoint) -> anyhow::Result<Node> {
-        let Endpoint { name, address } = endpoint;
+    async fn probe(dialer: &Dialer, cluster: &str, endpoint: &Endpoint) -> anyhow::Result<Node> {
+        let (name, address) = (&endpoint.name, Address(endpoint.address));
         let probe = async {
-            let channel = Channel::from_shared(format!("http://{address}"))?.connect().await;
+            let channel = dialer.connect(agora_net::endpoint(address)?).await;
             let channel =
                 channel.map_err(|error| anyhow!("{name} at {address}: {}", anyhow!(error).root_cause()))?;
             let node =
@@ -64,11 +65,9 @@ impl Node {
         let status = timeout(PROBE_TIMEOUT, client.status(StatusRequest::default())).await.ok()?.ok()?;
         let Group::Raft(raft) = status.into_inner().group? else { return None };
         let members = raft.members.into_iter().take(DATABASE_NODES_MAX);
-        Some(
-            members.filter_map(|member| {
-                Some(Endpoint { address: member.address.parse().ok()?, name: member.name })
-            }),
-        )
+        Some(members.filter_map(|member| {
+            Some(Endpoint { address: member.address.parse::<Address>().ok()?.0, name: member.name })
+        }))
     }
 }
 
@@ -87,23 +86,23 @@ pub(super) struct Nodes {
 }
 
 impl Nodes {
-    pub(super) async fn find(cluster: &str, listed: &[Endpoint]) -> anyhow::Result<Nodes> {
-        let mut nodes = Nodes::probe(cluster, listed).await?;
+    pub(super) async fn find(dialer: &Dialer, cluster: &str, listed: &[Endpoint]) -> anyhow::Result<Nodes> {
+        let mut nodes = Nodes::probe(dialer, cluster, listed).await?;
         // A member added since the cluster file was written takes commands too, and so has to be held.
         let members = nodes.fastest.members().await.into_iter().flatten();
         let added: Vec<_> =
             members.filter(|member| listed.iter().all(|node| node.name != member.name)).collect();
-        if let Ok(added) = Nodes::probe(cluster, &added).await {
+        if let Ok(added) = Nodes::probe(dialer, cluster, &added).await {
             nodes.others.push(added.fastest);
             nodes.others.extend(added.others);
         }
         Ok(nodes)
     }
 
-    async fn probe(cluster: &str, endpoints: &[Endpoint]) -> anyhow::Result<Nodes> {
+    async fn probe(dialer: &Dialer, cluster: &str, endpoints: &[Endpoint]) -> anyhow::Result<Nodes> {
         let started = Instant::now();
         let mut probes: FuturesUnordered<_> =
-            endpoints.iter().map(|node| Node::probe(cluster, node)).collect();
+            endpoints.iter().map(|node| Node::probe(dialer, cluster, node)).collect();
         let mut failures = Vec::new();
         let fastest = loop {
             match probes.next().await {

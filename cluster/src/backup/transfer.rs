@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use super::Progress;
 use super::archive::{Section, Writer, encode_batch};
 use super::cut::{Coordinator, Cut};
+use crate::access::Access;
 
 const TRANSFERS_MAX: usize = 4;
 const STALL_MAX: Duration = Duration::from_secs(15);
@@ -53,11 +54,12 @@ pub(super) async fn transfer(
 }
 
 async fn take_cut(cluster: &ClusterFile, timeout: Duration) -> anyhow::Result<Cut> {
+    let access = Access::of(cluster)?;
     let backoff = ExponentialBuilder::new().with_min_delay(BACKOFF_MIN).with_max_delay(BACKOFF_MAX);
     let mut pauses = backoff.with_jitter().without_max_times().build();
     let (started, mut coordinator) = (Instant::now(), Coordinator::default());
     loop {
-        match coordinator.attempt(cluster).await {
+        match coordinator.attempt(cluster, &access).await {
             Err(error) if started.elapsed() < timeout => tracing::debug!("retrying the cut: {error:#}"),
             outcome => {
                 let timeout = humantime::format_duration(timeout);

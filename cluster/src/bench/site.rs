@@ -10,7 +10,6 @@ use tempfile::TempDir;
 use crate::bench::rtt::Rtt;
 use crate::cluster::Cluster;
 use crate::control::{Request, Response, call};
-use crate::endpoints::Endpoints;
 use crate::network::Network;
 use crate::options::StartOptions;
 use crate::plan::Ports;
@@ -136,10 +135,6 @@ impl Site {
             }
             Hold::Distant => bail!("killing a process needs its launcher: use --data"),
         }
-    }
-
-    pub fn endpoints(&self) -> Endpoints {
-        Endpoints::of(&self.file)
     }
 
     /// Stops it and clears it away, if it is this program's own.

@@ -4,17 +4,22 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use agora_process::{ClusterFile, Endpoint};
+use agora_net::{Address, AddressError, CertRole};
+use agora_process::{ClusterFile, Endpoint, Tls};
 use clap::Args;
 
+use crate::certificates::{Authority, DEFAULT_DAYS, hosts_of};
 use crate::cli::out;
 use crate::plan::{HIGHEST_BASE, STANDARD_BASE, standard};
 
+/// With TLS, plain HTTP ports for metrics start this far above the base.
+const METRICS_OFFSET: u16 = 301;
+
 #[derive(Debug, Args)]
 pub struct InitArgs {
-    /// IP address of a machine; repeat for each. Processes are assigned round-robin, so with three or more
+    /// Name or IP address of a machine; repeat for each. Processes are assigned round-robin, so with three or more
     /// machines each database survives the loss of one [default: 127.0.0.1]
-    #[arg(long, value_name = "IP")]
+    #[arg(long, value_parser = host)]
     host: Vec<IpAddr>,
     /// Base for all port numbers.
     #[arg(long, value_name = "PORT", default_value_t = STANDARD_BASE, value_parser = clap::value_parser!(u16).range(1..=HIGHEST_BASE.into()))]
@@ -22,16 +27,40 @@ pub struct InitArgs {
     /// Where the processes keep their data.
     #[arg(long, value_name = "DIR", default_value = "data")]
     data: PathBuf,
+    /// Turn TLS on: write a CA, a certificate for each process and one for operators into this directory.
+    /// Repeating the command renews the certificates and keeps the CA.
+    #[arg(long, value_name = "DIR")]
+    tls: Option<PathBuf>,
+}
+
+fn host(text: &str) -> Result<IpAddr, AddressError> {
+    Address::new(text, 1).map(|address| address.0.ip())
 }
 
 pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
     let mut file = standard(args.base_port, args.data.clone())?;
     deal_out(&mut file, &args.host);
     file.validate()?;
+    if let Some(directory) = &args.tls {
+        file.tls = Some(issue_all(&file, Tls::in_directory(directory))?);
+        let ports = (args.base_port + METRICS_OFFSET..).map(|port| Address(([127, 0, 0, 1], port).into()));
+        file.metrics = file.processes().map(|(_, name, _)| name.to_owned()).zip(ports).collect();
+    }
+    out::warning(file.plaintext_warning());
     out::line("# Use the same file on every machine. `agora up --config FILE` starts the processes whose");
     out::line("# addresses belong to that machine.");
     out::line(&file.to_toml()?);
     Ok(ExitCode::SUCCESS)
+}
+
+fn issue_all(file: &ClusterFile, tls: Tls) -> anyhow::Result<Tls> {
+    let authority = Authority::open_or_create(&tls.ca)?;
+    let servers =
+        file.processes().map(|(role, name, address)| (name, role.into(), hosts_of(Address(address))));
+    for (name, role, hosts) in servers.chain([(Tls::ADMIN, CertRole::Admin, Vec::new())]) {
+        authority.issue(&tls.files(name), name, role, hosts, DEFAULT_DAYS)?;
+    }
+    Ok(tls)
 }
 
 fn deal_out(file: &mut ClusterFile, hosts: &[IpAddr]) {

@@ -3,9 +3,14 @@
 mod audit;
 mod backup;
 mod bench;
+mod cert;
 mod demo;
+mod events;
 mod export;
+mod health;
 mod init;
+mod logs;
+mod members;
 pub(crate) mod out;
 mod recover;
 mod restore;
@@ -13,19 +18,21 @@ mod serve;
 mod source;
 mod status;
 mod steer;
+mod table;
+mod target;
 mod up;
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use agora_net::Address;
 use agora_process::{Role, Shutdown};
 use anyhow::Context;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use tracing_subscriber::EnvFilter;
 
 use crate::control::{self, Request};
+use target::DataArgs;
 
 /// As shells have it for a program that was ended by Ctrl-C.
 const INTERRUPTED: u8 = 130;
@@ -51,6 +58,10 @@ enum Command {
     /// Show each process of the running cluster: role, state, leader or sequencer, term or epoch, log
     /// position, disk use.
     Status(status::StatusArgs),
+    /// Exit with 0 if all is ready, 1 if degraded but serving, 2 if a quorum or a whole tier is lost.
+    Health(health::HealthArgs),
+    /// Print the logs of a launcher's processes.
+    Logs(logs::LogsArgs),
     /// Crash a process (SIGKILL).
     Kill(NameArgs),
     /// Freeze a process (SIGSTOP): its connections stay open, but it does not respond.
@@ -99,8 +110,8 @@ enum Command {
     Audit(audit::AuditArgs),
     /// Write the running cluster's items, accounts, purchases or charges to standard output.
     Export(export::ExportArgs),
-    /// Stop the running cluster and its launcher, and wait for them to exit.
-    Stop(DataArgs),
+    /// Gracefully stop one process, or the whole cluster and its launcher, and wait for the exit.
+    Stop(StopArgs),
     /// Start a temporary cluster, shop while processes are killed, and check every guarantee.
     Demo(demo::DemoArgs),
     /// Benchmark a temporary or running cluster.
@@ -108,15 +119,18 @@ enum Command {
     Bench(bench::BenchCommand),
     /// Print a starter cluster file for one or more machines.
     Init(init::InitArgs),
+    /// Issue or renew one certificate from the cluster's CA.
+    Cert(cert::CertArgs),
     /// Run one server process of a cluster file in the foreground.
     Serve(serve::ServeArgs),
 }
 
 #[derive(Debug, Args)]
-struct DataArgs {
-    /// The data directory of the cluster.
-    #[arg(long, value_name = "DIR", default_value = up::STANDARD_DATA)]
-    data: PathBuf,
+struct StopArgs {
+    /// A process or its current role, as for `kill`; `restart` brings it back [default: everything]
+    name: Option<String>,
+    #[command(flatten)]
+    data: DataArgs,
 }
 
 #[derive(Debug, Args)]
@@ -152,8 +166,8 @@ struct ReplaceNodeArgs {
     /// `product-leader`, `product-follower`, `customer-sequencer`.
     name: String,
     /// The node's new address, like 10.0.0.7:7102 [default: unchanged]
-    #[arg(long, value_name = "IP:PORT")]
-    address: Option<SocketAddr>,
+    #[arg(long, value_name = "HOST:PORT")]
+    address: Option<Address>,
     #[command(flatten)]
     data: DataArgs,
 }
@@ -165,6 +179,9 @@ struct AddNodeArgs {
     /// Name of the new node [default: the next number, as in `product-6`]
     #[arg(long)]
     name: Option<String>,
+    /// Its address, without a launcher [default: that of --name in the cluster file]
+    #[arg(long, value_name = "HOST:PORT")]
+    address: Option<Address>,
     #[command(flatten)]
     data: DataArgs,
 }
@@ -261,36 +278,52 @@ async fn execute(command: Command) -> anyhow::Result<ExitCode> {
         Command::Up(args) => up::up(args).await,
         Command::Status(args) => status::status(args).await,
         Command::Kill(NameArgs { name, data }) => {
-            steer::steer(&data.data, Request::Kill { name }, "killed").await
+            steer::steer(&data.launcher().await?, Request::Kill { name }, "killed").await
         }
         Command::Pause(NameArgs { name, data }) => {
-            steer::steer(&data.data, Request::Pause { name }, "paused").await
+            steer::steer(&data.launcher().await?, Request::Pause { name }, "paused").await
         }
         Command::Resume(StoppedArgs { name, data }) => {
-            steer::steer(&data.data, Request::Resume { name }, "resumed").await
+            steer::steer(&data.launcher().await?, Request::Resume { name }, "resumed").await
         }
         Command::Restart(StoppedArgs { name, data }) => {
-            steer::steer(&data.data, Request::Restart { name }, "restarted").await
+            steer::steer(&data.launcher().await?, Request::Restart { name }, "restarted").await
         }
         Command::ReplaceNode(ReplaceNodeArgs { name, address, data }) => {
+            if let Some(mut members) = data.without_launcher().await? {
+                return members.replace(&name, address).await.map(|()| ExitCode::SUCCESS);
+            }
             let request = Request::ReplaceNode { name, address };
-            steer::steer_and_tell(&data.data, request, "replaced and rejoined").await
+            steer::steer_and_tell(&data.launcher().await?, request, "replaced and rejoined").await
         }
-        Command::AddNode(AddNodeArgs { database, name, data }) => {
+        Command::AddNode(AddNodeArgs { database, name, address, data }) => {
+            if let Some(mut members) = data.without_launcher().await? {
+                return members.add(database.into(), name, address).await.map(|()| ExitCode::SUCCESS);
+            }
+            anyhow::ensure!(address.is_none(), "--address needs --config and no launcher");
             let request = Request::AddNode { database: database.into(), name };
-            steer::steer_and_tell(&data.data, request, "added as a voter").await
+            steer::steer_and_tell(&data.launcher().await?, request, "added as a voter").await
         }
         Command::RemoveNode(NodeArgs { name, data }) => {
+            if let Some(mut members) = data.without_launcher().await? {
+                return members.remove(&name).await.map(|()| ExitCode::SUCCESS);
+            }
             let removed = "removed and stopped; its data is set aside";
-            steer::steer_and_tell(&data.data, Request::RemoveNode { name }, removed).await
+            steer::steer_and_tell(&data.launcher().await?, Request::RemoveNode { name }, removed).await
         }
         Command::Recover(args) => recover::recover(args).await,
         Command::Backup(args) => backup::backup(args).await,
         Command::Restore(args) => restore::restore(args).await,
         Command::Audit(args) => audit::audit(args).await,
         Command::Export(args) => export::export(args).await,
-        Command::Stop(data) => {
-            let name = control::stop(&data.data).await?;
+        Command::Health(args) => health::health(args).await,
+        Command::Logs(args) => logs::logs(args).await,
+        Command::Cert(args) => cert::cert(args),
+        Command::Stop(StopArgs { name: Some(name), data }) => {
+            steer::steer(&data.launcher().await?, Request::Terminate { name }, "stopped").await
+        }
+        Command::Stop(StopArgs { name: None, data }) => {
+            let name = control::stop(&data.launcher().await?).await?;
             out::line(&format!("{name}: stopped"));
             Ok(ExitCode::SUCCESS)
         }

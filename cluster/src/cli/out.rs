@@ -20,6 +20,26 @@ pub(crate) fn error(text: &str) {
     note(&format!("error: {text}"));
 }
 
+/// A warning on standard error, if there is one.
+pub(crate) fn warning(text: Option<String>) {
+    text.into_iter().for_each(|text| note(&format!("warning: {text}")));
+}
+
+/// The width of `status` and `health`.
+pub(crate) const COLUMNS: usize = 80;
+
+/// Breaks a line to fit [`COLUMNS`], preferably between clauses, and indents what follows.
+pub(crate) fn wrap(text: &str) -> String {
+    let (mut wrapped, mut rest, mut width) = (String::new(), text, COLUMNS);
+    while let Some((end, _)) = rest.char_indices().nth(width) {
+        let fits = &rest[..end];
+        let at = fits.rfind("; ").map(|at| at + 1).or_else(|| fits.rfind(' ')).unwrap_or(end);
+        wrapped.extend([&rest[..at], "\n  "]);
+        (rest, width) = (rest[at..].trim_start(), COLUMNS - 2);
+    }
+    wrapped + rest
+}
+
 /// An empty table in the style of this program: lines above, below and under the header.
 pub(crate) fn table() -> Table {
     let mut table = Table::new();

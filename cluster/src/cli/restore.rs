@@ -47,7 +47,7 @@ pub async fn restore(args: RestoreArgs) -> anyhow::Result<ExitCode> {
             out::line(&format!(
                 "  First copy {} to the data directory on {}.",
                 quoted(&target.data_of(name)),
-                address.ip()
+                agora_net::Address(address).host()
             ));
         }
     }

@@ -1,22 +1,24 @@
 //! `status`: a table of the running cluster's processes.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::io::{IsTerminal, Write};
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use agora_process::{ClusterFile, Role};
 use anyhow::bail;
 use clap::Args;
-use comfy_table::{CellAlignment, Table};
 use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::asked::ask;
+use crate::cli::table::table;
 use crate::cli::{DataArgs, out};
 use crate::control::{Request, Response, call};
+use crate::health::Health;
 use crate::prober::Checksums;
-use crate::status::{ClusterStatus, Condition, ProcessStatus};
+use crate::status::ClusterStatus;
 use crate::verify::{Verdict, compare};
 
 /// Replicas that are on the move are asked again for so long, and once at least.
@@ -24,6 +26,8 @@ const COMPARE_WITHIN: Duration = Duration::from_secs(10);
 /// They are asked for where they will be so much later; each time that they miss it, for twice as much later, up to what nodes wait.
 const AHEAD: Duration = Duration::from_millis(200);
 const AHEAD_MAX: Duration = Duration::from_millis(1600);
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
 #[derive(Debug, Args)]
 pub struct StatusArgs {
@@ -34,51 +38,77 @@ pub struct StatusArgs {
     /// they differ or can't be compared. Unresponsive nodes are listed and skipped.
     #[arg(long)]
     verify: bool,
-    /// Query the processes of this cluster file directly, without a launcher.
-    #[arg(long, value_name = "FILE", conflicts_with = "data")]
-    config: Option<PathBuf>,
+    /// Refresh every second until interrupted.
+    #[arg(long, conflicts_with = "verify")]
+    watch: bool,
     #[command(flatten)]
     data: DataArgs,
 }
 
 /// Who knows how the cluster is.
-enum Source<'a> {
+pub(super) enum Source<'a> {
     /// The launcher that runs on this data directory.
     Launcher(&'a Path),
     /// The processes themselves.
-    Processes(&'a ClusterFile),
+    Processes(Box<ClusterFile>),
+}
+
+impl<'a> Source<'a> {
+    pub fn of(args: &'a DataArgs) -> anyhow::Result<Self> {
+        let file = args.config.as_deref().map(ClusterFile::read).transpose()?;
+        Ok(file.map(Box::new).map_or(Source::Launcher(&args.data), Source::Processes))
+    }
 }
 
 pub async fn status(args: StatusArgs) -> anyhow::Result<ExitCode> {
-    let file = args.config.as_deref().map(ClusterFile::read).transpose()?;
-    let source = file.as_ref().map_or(Source::Launcher(&args.data.data), Source::Processes);
+    let source = Source::of(&args.data)?;
+    if args.watch {
+        return watch(&source, &args).await;
+    }
     let (status, verdicts) = if args.verify {
         compared(&source).await?
     } else {
         (fetch(&source, Checksums::Skip).await?, Vec::new())
     };
-    if args.json {
-        out::line(&serde_json::to_string(&Told::new(&status, &verdicts))?);
-    } else {
-        out::line(&table(&status).to_string());
-        let databases =
-            [Role::Customer, Role::Product].into_iter().filter_map(|role| database(&status, role));
-        groups(&status)
-            .into_iter()
-            .chain(databases)
-            .chain(clock_skew(&status))
-            .for_each(|line| out::line(&line));
-    }
+    out::line(&render(&status, &verdicts, &args)?);
     let mut code = ExitCode::SUCCESS;
     for (role, verdict) in verdicts {
         if !matches!(verdict, Verdict::Agree { .. }) {
             code = ExitCode::FAILURE;
         }
         if !args.json {
+            // Not wrapped: scripts match these lines.
             out::line(&format!("{role} replicas: {}", describe(&verdict)));
         }
     }
     Ok(code)
+}
+
+fn render(status: &ClusterStatus, verdicts: &[(Role, Verdict)], args: &StatusArgs) -> anyhow::Result<String> {
+    if args.json {
+        return Ok(serde_json::to_string(&Told::new(status, verdicts))?);
+    }
+    let mut lines = groups(status);
+    lines.extend([Role::Customer, Role::Product].into_iter().filter_map(|role| database(status, role)));
+    lines.extend(clock_skew(status));
+    lines.push(String::new());
+    lines.extend(Health::of(status).lines().map(String::from));
+    Ok(lines.iter().fold(table(status), |text, line| text + "\n" + &out::wrap(line)))
+}
+
+/// Outlasts a restart of the launcher, and ends when nobody reads.
+async fn watch(source: &Source<'_>, args: &StatusArgs) -> anyhow::Result<ExitCode> {
+    let clear = if std::io::stdout().is_terminal() && !args.json { CLEAR_SCREEN } else { "" };
+    let mut frame = render(&fetch(source, Checksums::Skip).await?, &[], args)?;
+    while writeln!(std::io::stdout(), "{clear}{frame}").is_ok() {
+        tokio::time::sleep(WATCH_INTERVAL).await;
+        frame = match fetch(source, Checksums::Skip).await {
+            Ok(status) => render(&status, &[], args)?,
+            Err(error) if args.json => serde_json::to_string(&Health::unknown(error))?,
+            Err(error) => out::wrap(&format!("{error:#}")),
+        };
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 /// As JSON: the status, and what comparing the replicas showed, if they were compared.
@@ -86,6 +116,8 @@ pub async fn status(args: StatusArgs) -> anyhow::Result<ExitCode> {
 struct Told<'a> {
     #[serde(flatten)]
     status: &'a ClusterStatus,
+    #[serde(flatten)]
+    health: Health,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     replicas: BTreeMap<String, &'a Verdict>,
 }
@@ -93,15 +125,15 @@ struct Told<'a> {
 impl<'a> Told<'a> {
     fn new(status: &'a ClusterStatus, verdicts: &'a [(Role, Verdict)]) -> Self {
         let replicas = verdicts.iter().map(|(role, verdict)| (role.to_string(), verdict)).collect();
-        Told { status, replicas }
+        Told { status, health: Health::of(status), replicas }
     }
 }
 
-async fn fetch(source: &Source<'_>, checksums: Checksums) -> anyhow::Result<ClusterStatus> {
+pub(super) async fn fetch(source: &Source<'_>, checksums: Checksums) -> anyhow::Result<ClusterStatus> {
     let data = match source {
         Source::Launcher(data) => data,
         Source::Processes(file) => {
-            return Ok(ask((*file).clone(), checksums).await);
+            return Ok(ask((**file).clone(), checksums).await?);
         }
     };
     match call(data, &Request::status(checksums)).await? {
@@ -161,45 +193,6 @@ pub(crate) fn describe(verdict: &Verdict) -> String {
     }
 }
 
-fn table(status: &ClusterStatus) -> Table {
-    let mut table = out::table();
-    table.set_header([
-        "process",
-        "role",
-        "state",
-        "pid",
-        "address",
-        "group role",
-        "term/epoch",
-        "applied",
-        "disk",
-    ]);
-    for process in &status.processes {
-        table.add_row(row(process));
-    }
-    for column in [3, 6, 7, 8] {
-        if let Some(column) = table.column_mut(column) {
-            column.set_cell_alignment(CellAlignment::Right);
-        }
-    }
-    table
-}
-
-fn row(process: &ProcessStatus) -> [String; 9] {
-    let number = |value: Option<u64>| value.map(|value| value.to_string()).unwrap_or_default();
-    [
-        process.name.clone(),
-        process.role.to_string(),
-        state(process),
-        process.pid.map(|pid| pid.to_string()).unwrap_or_default(),
-        process.address.to_string(),
-        part(process),
-        number(process.term.or(process.epoch)),
-        number(process.applied),
-        process.disk_bytes.map(out::bytes).unwrap_or_default(),
-    ]
-}
-
 /// A line on each database group, as those of its nodes see it that are the furthest.
 fn groups(status: &ClusterStatus) -> Vec<String> {
     let latest = |role| {
@@ -222,8 +215,8 @@ fn groups(status: &ClusterStatus) -> Vec<String> {
         )
     });
     let product = latest(Role::Product).map(|node| {
-        let leader = node.leader.as_deref().unwrap_or("nobody");
-        format!("product group: term {}, led by {leader}", node.epoch_or_term())
+        let leader = node.leader.as_ref().map_or("no leader".into(), |name| format!("led by {name}"));
+        format!("product group: term {}, {leader}", node.epoch_or_term())
     });
     customer.into_iter().chain(product).collect()
 }
@@ -252,40 +245,10 @@ fn clock_skew(status: &ClusterStatus) -> Option<String> {
     Some(format!("clock skew against this machine: {skew}"))
 }
 
-fn state(process: &ProcessStatus) -> String {
-    match (&process.not_ready_because, process.condition) {
-        (_, Condition::Up | Condition::Elsewhere) if process.ready => process.condition.to_string(),
-        (Some(why), Condition::Up | Condition::Elsewhere | Condition::Silent | Condition::Dead) => {
-            format!("{}, {why}", process.condition)
-        }
-        (_, condition) => condition.to_string(),
-    }
-}
-
-fn part(process: &ProcessStatus) -> String {
-    if let Some(why) = &process.outside_because {
-        return format!("not in roster: {why}");
-    }
-    if let Some(roster) = &process.roster {
-        let next = process.next_owner.as_deref().unwrap_or("nobody");
-        let turns = match roster.len() {
-            _ if !roster.contains(&process.name) => "not in roster".to_owned(),
-            members => format!("in roster of {members}"),
-        };
-        return if next == process.name { format!("{turns}, sequencer") } else { turns };
-    }
-    let leader =
-        || process.leader.as_ref().map_or("no leader".to_owned(), |leader| format!("leader is {leader}"));
-    match process.raft_role.as_deref() {
-        Some("leader") => "LEADER".into(),
-        Some(role) => format!("{role}, {}", leader()),
-        None => String::new(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::status::{Condition, ProcessStatus};
 
     #[test]
     fn the_customer_groups_epoch_is_told_with_its_reason_and_who_takes_no_turns_with_theirs() {
@@ -304,7 +267,7 @@ mod tests {
             ClusterStatus { cluster: "x".into(), data: "d".into(), processes: vec![one, two, three] };
         let told = "customer group: epoch 7, started by customer-2, because customer-3 is silent; roster: customer-1, customer-2";
         assert_eq!(groups(&status), [told]);
-        assert!(table(&status).to_string().contains("not in roster: it catches up"));
+        assert!(table(&status).contains("not in roster: it catches up"));
     }
 
     #[test]
@@ -346,7 +309,7 @@ mod tests {
         dead.not_ready_because = Some("exited: SIGKILL".into());
         let processes = vec![leader, dead];
         let status = ClusterStatus { cluster: "x".into(), data: "d".into(), processes };
-        let text = table(&status).to_string();
+        let text = table(&status);
         assert!(text.contains("LEADER") && text.contains("dead, exited: SIGKILL"), "{text}");
     }
 }

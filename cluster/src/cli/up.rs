@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use agora_net::Address;
 use agora_process::ClusterFile;
 use backon::{BackoffBuilder, ExponentialBuilder};
 use clap::Args;
@@ -13,13 +14,13 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::cli::steer::tell;
-use crate::cli::{INTERRUPTED, interrupted, listen, out, time};
+use crate::cli::{INTERRUPTED, events, interrupted, listen, out, time};
 use crate::cluster::Cluster;
 use crate::control;
 use crate::endpoints::Endpoints;
 use crate::error::ClusterError;
 use crate::options::{READY_WITHIN, StartOptions};
-use crate::plan::{HIGHEST_BASE, STANDARD_BASE, standard};
+use crate::plan::{HIGHEST_BASE, STANDARD_BASE, belongs_here, standard};
 use crate::prober::Checksums;
 use crate::process::{Life, Wanted};
 use crate::status::{Condition, ProcessStatus};
@@ -35,6 +36,7 @@ const DOWN_FOR: Duration = Duration::from_secs(1);
 const DOWN_FOR_AT_MOST: Duration = Duration::from_secs(60);
 /// Who has run for so long has not given up again and again.
 const RUNS_WELL_AFTER: Duration = Duration::from_secs(120);
+const RESOLVE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 pub struct UpArgs {
@@ -67,6 +69,11 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
     let mut options = StartOptions::from_file(cluster_file(&args)?);
     options.shutdown = shutdown.clone();
     control::check_path(&options.file.data)?;
+    out::warning(options.file.plaintext_warning());
+    let names = wait_for_names(&options.file, args.ready_within.unwrap_or(ENOUGH_READY_WITHIN));
+    if stop.run_until_cancelled(names).await.is_none() {
+        return Ok(interrupted());
+    }
     let started = std::time::Instant::now();
     let cluster = Cluster::begin(&options).await?;
     let mut was_ready = false;
@@ -82,9 +89,10 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
         };
         was_ready = true;
         look_after(&cluster);
+        let databases = cluster.status_of_databases().await;
         announce(&cluster, &missing, started.elapsed(), args.json).await?;
         missing.iter().for_each(|why| out::note(&why.to_string()));
-        stop.cancelled().await;
+        stop.run_until_cancelled(events::follow(&cluster, databases)).await;
         anyhow::Ok(())
     };
     let served = served.await;
@@ -101,6 +109,26 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
         return Ok(interrupted());
     }
     Ok(if shutdown.hurry.is_cancelled() { ExitCode::from(INTERRUPTED) } else { ExitCode::SUCCESS })
+}
+
+/// While no process is known to belong here, waits for the host names that do not resolve.
+async fn wait_for_names(file: &ClusterFile, within: Duration) {
+    let (deadline, mut warned) = (Instant::now() + within, BTreeSet::new());
+    loop {
+        let lookups = futures::future::join_all(file.processes().map(|(.., at)| Address(at).resolve())).await;
+        let failures: Vec<_> =
+            lookups.into_iter().filter_map(|found| Some(found.err()?.to_string())).collect();
+        let is_settled =
+            failures.is_empty() || file.processes().any(|(_, name, at)| belongs_here(file, name, at));
+        let then = if is_settled { "taking it for another machine" } else { "retrying" };
+        for failure in failures {
+            out::warning(warned.insert(failure.clone()).then(|| format!("{failure}; {then}")));
+        }
+        if is_settled || Instant::now() >= deadline {
+            return;
+        }
+        sleep(RESOLVE_INTERVAL).await;
+    }
 }
 
 /// When it takes long, tells for ever what it waits for.
@@ -140,6 +168,7 @@ struct Started {
     name: String,
     role: String,
     pid: u32,
+    metrics: String,
 }
 
 async fn announce(
@@ -152,7 +181,12 @@ async fn announce(
     let Endpoints { buyer, seller, customer_db, product_db, financial } = cluster.endpoints();
     if json {
         let started = |process: &ProcessStatus| {
-            Some(Started { name: process.name.clone(), role: process.role.to_string(), pid: process.pid? })
+            Some(Started {
+                name: process.name.clone(),
+                role: process.role.to_string(),
+                pid: process.pid?,
+                metrics: cluster.file().metrics_url(&process.name, process.address),
+            })
         };
         let processes = status.processes.iter().filter_map(started).collect();
         let ready = Ready { ready: true, buyer, seller, customer_db, product_db, financial, processes };
@@ -188,12 +222,15 @@ async fn announce(
              AGORA_BUYER_SERVERS={buyer}\n  export AGORA_SELLER_SERVERS={seller}"
         ));
     }
+    if let Some(tls) = &cluster.file().tls {
+        out::line(&format!("\nThe clients need the CA:\n  export AGORA_CA_CERT={}", tls.ca.display()));
+    }
     let data = &cluster.file().data;
     let is_usual = std::path::absolute(STANDARD_DATA).is_ok_and(|usual| *data == usual);
     let of_this = if is_usual { String::new() } else { format!(" --data {}", data.display()) };
     out::line(&format!(
         "\nCtrl-C stops everything. From another terminal, run `agora status{of_this}`, or likewise \
-         kill, pause,\nresume, restart, replace-node, add-node or remove-node."
+         health, logs,\nstop, kill, pause, resume, restart, replace-node, add-node or remove-node."
     ));
     Ok(())
 }
@@ -259,13 +296,19 @@ async fn keep_up(cluster: Cluster, name: String, mut life: watch::Receiver<Life>
     let growing = growing.without_max_times();
     let (mut pauses, mut started) = (growing.build(), Instant::now());
     while life.changed().await.is_ok() {
-        let Life::Down { how, wanted: Wanted::No } = life.borrow_and_update().clone() else { continue };
-        let ended = format!("{name} exited unexpectedly ({how}); its log is {}", log.display());
-        if !how.is_failure() {
-            out::note(&ended);
+        let Life::Down { how, wanted } = life.borrow_and_update().clone() else { continue };
+        if wanted == Wanted::Yes {
+            if !cluster.is_stopping() {
+                events::print(&format!("{name} exited on request ({how})"));
+            }
             continue;
         }
-        out::note(&format!("{ended}; restarting it"));
+        let ended = format!("{name} exited unexpectedly ({how}); its log is {}", log.display());
+        if !how.is_failure() {
+            events::print(&ended);
+            continue;
+        }
+        events::print(&format!("{ended}; restarting it"));
         if started.elapsed() >= RUNS_WELL_AFTER {
             pauses = growing.build();
         }
@@ -339,7 +382,12 @@ mod tests {
             customer_db: vec!["127.0.0.1:7101".into()],
             product_db: vec!["127.0.0.1:7201".into()],
             financial: "http://127.0.0.1:8000".into(),
-            processes: vec![Started { name: "buyer-1".into(), role: "buyer".into(), pid: 7 }],
+            processes: vec![Started {
+                name: "buyer-1".into(),
+                role: "buyer".into(),
+                pid: 7,
+                metrics: "http://m/metrics".into(),
+            }],
         };
         assert_eq!(
             serde_json::to_value(ready).unwrap(),
@@ -347,7 +395,7 @@ mod tests {
                 "ready": true, "buyer": ["http://127.0.0.1:8201"], "seller": ["http://127.0.0.1:8101"],
                 "customer_db": ["127.0.0.1:7101"], "product_db": ["127.0.0.1:7201"],
                 "financial": "http://127.0.0.1:8000",
-                "processes": [{"name": "buyer-1", "role": "buyer", "pid": 7}]
+                "processes": [{"name": "buyer-1", "role": "buyer", "pid": 7, "metrics": "http://m/metrics"}]
             })
         );
     }

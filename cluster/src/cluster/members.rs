@@ -11,17 +11,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_net::Address;
 use agora_process::{ClusterFile, ClusterFileError, DATABASE_NODES_MAX, Endpoint, Role};
-use agora_proto::database::change_seat_reply::Outcome;
-use agora_proto::database::status_reply::Group;
-use agora_proto::database::{ChangeSeatRequest, RaftMember, StatusReply};
-use futures::future::join_all;
+use agora_proto::database::{ChangeSeatRequest, RaftMember};
 use tokio::time::{Instant, sleep};
 
 use super::ready::died_at_start;
 use super::replace::set_aside;
 use super::{Cluster, GRACE, run_directory};
 use crate::error::ClusterError;
+use crate::membership::{self, DECIDES_WITHIN};
 use crate::plan;
 use crate::process::{Life, Place, Process, Spec};
 
@@ -29,8 +28,6 @@ use crate::process::{Life, Place, Process, Spec};
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 /// How long a new process may take to listen.
 const LISTENS_WITHIN: Duration = Duration::from_secs(30);
-/// How long the group may take to decide.
-const DECIDES_WITHIN: Duration = Duration::from_secs(60);
 /// How long it may take to take back what was asked for, when something goes wrong.
 const WITHDRAWN_WITHIN: Duration = Duration::from_secs(10);
 /// So many ports above the last node's are tried.
@@ -82,6 +79,7 @@ impl Cluster {
         let New { name, seat, file: with_it } = new_node(&file, &known, name, address);
         with_it.validate()?;
         plan::check_free([(name.as_str(), address)].into_iter()).await?;
+        crate::certificates::provide(&with_it, &name, None)?;
         let first_config = run_directory(&file.data).join(format!("{name}.joining.toml"));
         write_file(&with_it, &first_config)?;
         // After an attempt that was cut short the group may need that disk for its majority.
@@ -148,7 +146,7 @@ impl Cluster {
         };
         let request =
             ChangeSeatRequest { seat: seat as u64, name: name.clone(), address: String::new(), remove: true };
-        self.ask_group(&name, "removed from", request, DECIDES_WITHIN).await?;
+        self.ask_group(request, DECIDES_WITHIN).await?;
         let mut left = file.without_product_node(&name);
         left.seats.next = left.seats.next.max(seat + 1);
         self.write(left)?;
@@ -173,13 +171,13 @@ impl Cluster {
     /// Has the group take a new node in. If the group does not say that it has, and may have, that is taken back.
     async fn ask_to_add(&self, process: &Process, seat: usize) -> Result<(), ClusterError> {
         let Spec { name, address, .. } = &process.spec;
-        let (seat, address) = (seat as u64, address.to_string());
+        let (seat, address) = (seat as u64, Address(*address).to_string());
         let request = ChangeSeatRequest { seat, name: name.clone(), address, remove: false };
-        let asked = self.ask_group(name, "added to", request.clone(), DECIDES_WITHIN).await;
+        let asked = self.ask_group(request.clone(), DECIDES_WITHIN).await;
         // What was refused has not happened: whoever has the seat is somebody else.
         if let Err(ClusterError::Undecided { .. }) = &asked {
             let request = ChangeSeatRequest { remove: true, ..request };
-            if let Err(error) = self.ask_group(name, "removed from", request, WITHDRAWN_WITHIN).await {
+            if let Err(error) = self.ask_group(request, WITHDRAWN_WITHIN).await {
                 tracing::warn!(%error, "a node that was not added may be left in the group as a learner");
             }
         }
@@ -201,14 +199,7 @@ impl Cluster {
 
     /// Who has a seat in the product group, by what any of its nodes says: others may have changed that, with other files.
     pub(super) async fn known_members(&self) -> Vec<RaftMember> {
-        let nodes = self.processes().into_iter().filter(|node| node.spec.role == Role::Product);
-        let statuses =
-            join_all(nodes.map(async |node| self.inner.prober.node_status(node.spec.address).await));
-        let members = |status: StatusReply| match status.group {
-            Some(Group::Raft(raft)) => raft.members,
-            _ => Vec::new(),
-        };
-        statuses.await.into_iter().flatten().flat_map(members).collect()
+        membership::known_members(&self.inner.prober, &self.file().product).await
     }
 
     fn spec_of_new(
@@ -237,7 +228,7 @@ impl Cluster {
         let until = Instant::now() + LISTENS_WITHIN;
         loop {
             let Spec { name, address, .. } = &process.spec;
-            let Err(why) = self.inner.prober.node_status(*address).await else {
+            let Err(why) = self.inner.prober.node_status(Role::Product, *address).await else {
                 return Ok(());
             };
             if matches!(process.life(), Life::Down { .. }) {
@@ -252,53 +243,16 @@ impl Cluster {
     }
 
     /// Asks one node of the product group after the other, until one tells what the group has decided.
-    async fn ask_group(
-        &self,
-        name: &str,
-        what: &'static str,
-        request: ChangeSeatRequest,
-        within: Duration,
-    ) -> Result<(), ClusterError> {
-        let until = Instant::now() + within;
-        let mut last = "none of its nodes is running".to_owned();
-        loop {
-            for node in self.processes() {
-                let runs = matches!(node.life(), Life::Up { .. }) || node.spec.place == Place::Elsewhere;
-                if node.spec.role != Role::Product || node.spec.name == name || !runs {
-                    continue;
-                }
-                let reply = match self.inner.prober.change_seat(node.spec.address, request.clone()).await {
-                    Ok(reply) => reply,
-                    Err(why) => {
-                        last = format!("{}: {why}", node.spec.name);
-                        continue;
-                    }
-                };
-                match reply.outcome() {
-                    Outcome::Done | Outcome::Learning => return Ok(()),
-                    Outcome::Refused => {
-                        return Err(ClusterError::GroupRefuses {
-                            name: name.to_owned(),
-                            what,
-                            why: reply.why,
-                        });
-                    }
-                    Outcome::NotNow | Outcome::Unspecified => last = reply.why,
-                }
-                if Instant::now() >= until {
-                    break;
-                }
-            }
-            if Instant::now() >= until {
-                return Err(ClusterError::Undecided {
-                    name: name.to_owned(),
-                    what,
-                    waited: within,
-                    why: last,
-                });
-            }
-            sleep(ASK_AGAIN).await;
-        }
+    async fn ask_group(&self, request: ChangeSeatRequest, within: Duration) -> Result<(), ClusterError> {
+        let running = || {
+            let runs = |node: &Process| {
+                matches!(node.life(), Life::Up { .. }) || node.spec.place == Place::Elsewhere
+            };
+            let nodes =
+                self.processes().into_iter().filter(|node| node.spec.role == Role::Product && runs(node));
+            nodes.map(|node| Endpoint { name: node.spec.name.clone(), address: node.spec.address }).collect()
+        };
+        membership::propose(&self.inner.prober, running, request, within).await
     }
 
     /// From now on the cluster is this one, also if it is started again from its data.
@@ -379,7 +333,9 @@ pub(crate) fn with_remembered_changes(given: ClusterFile) -> Result<ClusterFile,
     };
     let node = |node: &Endpoint| Endpoint { name: node.name.clone(), address: address(node) };
     let product = own.product.iter().map(node).collect();
-    Ok(ClusterFile { product, seats: own.seats, ..given })
+    let mut file = ClusterFile { product, seats: own.seats, ..given };
+    file.prune_listeners();
+    Ok(file)
 }
 
 fn with_remembered_moves(given: ClusterFile, own: &ClusterFile) -> ClusterFile {
@@ -394,21 +350,27 @@ fn with_remembered_moves(given: ClusterFile, own: &ClusterFile) -> ClusterFile {
 }
 
 /// A node that is to be added.
-struct New {
-    name: String,
-    seat: usize,
+pub(crate) struct New {
+    pub name: String,
+    pub seat: usize,
     /// The cluster's file with it.
-    file: ClusterFile,
+    pub file: ClusterFile,
 }
 
 /// What a new node at this address is called, and its seat: above all that this file and the group's nodes know of. If the
 /// group has a member at this address, where nobody listens, an earlier attempt was cut short after the group had agreed:
 /// that one is gone on with.
-fn new_node(file: &ClusterFile, known: &[RaftMember], name: Option<String>, address: SocketAddr) -> New {
+pub(crate) fn new_node(
+    file: &ClusterFile,
+    known: &[RaftMember],
+    name: Option<String>,
+    address: SocketAddr,
+) -> New {
     let seat_of = |member: &RaftMember| usize::try_from(member.seat).unwrap_or_default();
     let free = known.iter().map(|member| seat_of(member).saturating_add(1)).max().unwrap_or_default();
     let begun = known.iter().find(|member| {
-        member.address == address.to_string() && name.as_ref().is_none_or(|name| member.name == *name)
+        member.address == Address(address).to_string()
+            && name.as_ref().is_none_or(|name| member.name == *name)
     });
     let mut from = file.clone();
     from.seats.next = from.seats.next.max(begun.map_or(free, seat_of));
@@ -434,7 +396,7 @@ fn next_address(file: &ClusterFile) -> Result<SocketAddr, ClusterError> {
     let candidates = (1..=PORTS_TRIED).filter_map(|more| last.port().checked_add(more));
     candidates
         .map(|port| SocketAddr::new(last.ip(), port))
-        .find(|address| !taken(*address) && std::net::TcpListener::bind(*address).is_ok())
+        .find(|address| !taken(*address) && plan::try_bind(*address).is_ok())
         .ok_or(ClusterError::NoPortAbove { address: last, tried: PORTS_TRIED })
 }
 

@@ -14,6 +14,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_net::Address;
 use agora_process::{Role, can_be_found_at};
 use agora_proto::database::MovedMember;
 
@@ -62,9 +63,9 @@ pub enum Moved {
 impl fmt::Display for Moved {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Moved::Here { name, address } => write!(f, "{name}: moved to {address} and rejoined"),
+            Moved::Here { name, address } => write!(f, "{name}: moved to {} and rejoined", Address(*address)),
             Moved::ToBeStarted { name, address, file } => {
-                let file = file.display();
+                let (address, file) = (Address(*address), file.display());
                 write!(
                     f,
                     "{name}: stopped here and assigned to {address} in {file}. Copy this file to that \
@@ -73,6 +74,7 @@ impl fmt::Display for Moved {
                 )
             }
             Moved::Anew { old, new, address, left_to_do } => {
+                let address = Address(*address);
                 write!(f, "{new}: added as a voter at {address}, replacing {old}, which was removed")?;
                 left_to_do.iter().try_for_each(|left| write!(f, "; {left}"))
             }
@@ -140,6 +142,9 @@ impl Cluster {
         if old.spec.place == Place::Elsewhere || self.moved_to(&name).is_some() {
             self.check_gone(&old).await?;
         }
+        if place == Place::Here {
+            crate::certificates::provide(&with_it, &name, Some(old.spec.address))?;
+        }
         let nobody_starts_it = self.inner.setting_aside.lock().await;
         let why = if place == Place::Here { "replaced" } else { "moved" };
         self.end_and_set_aside(&old, (place == Place::Here).then_some(address), why).await?;
@@ -186,7 +191,7 @@ impl Cluster {
     async fn check_gone(&self, old: &Process) -> Result<(), ClusterError> {
         let (name, address) = (&old.spec.name, self.address_of(old));
         for _ in 0..ASKED_WHETHER_GONE {
-            match self.inner.prober.node_status(address).await {
+            match self.inner.prober.node_status(old.spec.role, address).await {
                 Ok(status) if status.node == *name => {
                     return Err(ClusterError::StillRuns { name: name.clone(), address });
                 }
@@ -217,7 +222,7 @@ impl Cluster {
         for MovedMember { name, address, moves } in moved {
             let is_known = file.customer.iter().any(|node| node.name == *name);
             let is_news = *moves > heard.get(name).map_or(0, |(moves, _)| *moves);
-            if let (true, true, Ok(address)) = (is_known, is_news, address.parse()) {
+            if let (true, true, Ok(Address(address))) = (is_known, is_news, address.parse()) {
                 heard.insert(name.clone(), (*moves, address));
             }
         }

@@ -7,6 +7,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use agora_net::Address;
 use agora_process::Role;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
@@ -44,7 +45,12 @@ impl Cluster {
             return Err(ClusterError::Elsewhere { name, address });
         }
         let nobody_starts_it = self.inner.setting_aside.lock().await;
-        self.end_and_set_aside(&process, Some(process.spec.address), "replaced").await?;
+        self.end_and_set_aside(
+            &process,
+            Some(self.file().listen_address(&name, process.spec.address).0),
+            "replaced",
+        )
+        .await?;
         process.start().await?;
         drop(nobody_starts_it);
         self.wait_ready_of(&[&name], within).await?;
@@ -110,15 +116,15 @@ impl Cluster {
         }
         let known =
             self.known_members().await.into_iter().filter(|member| unlisted.remove(member.name.as_str()));
-        let addresses: Vec<SocketAddr> = known.filter_map(|member| member.address.parse().ok()).collect();
-        let told = join_all(addresses.into_iter().map(|address| self.inner.prober.ready(role, address)));
+        let addresses: Vec<Address> = known.filter_map(|member| member.address.parse().ok()).collect();
+        let told = join_all(addresses.into_iter().map(|address| self.inner.prober.ready(role, address.0)));
         told.await.iter().flatten().count()
     }
 }
 
 /// Renames a directory to what it was, why it is set aside, and the lowest number that is free. Of a link it is the target that is
 /// renamed, and made anew: the node stays on its disk.
-pub(super) fn set_aside(directory: &Path, why: &str) -> Result<(), ClusterError> {
+pub(crate) fn set_aside(directory: &Path, why: &str) -> Result<(), ClusterError> {
     if !directory.exists() {
         // A link leads nowhere if an earlier attempt ended between its two steps.
         let Ok(leads_to) = directory.read_link() else { return Ok(()) };

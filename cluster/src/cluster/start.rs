@@ -59,16 +59,21 @@ impl Cluster {
         file.data = std::path::absolute(&file.data).map_err(ClusterError::io("find", &file.data))?;
         file = members::with_remembered_changes(file)?;
         file.validate()?;
+        if let Some(tls) = &mut file.tls {
+            tls.make_absolute().map_err(ClusterError::io("find", &tls.ca))?;
+        }
+        let prober = Prober::of(&file)?;
         let data = file.data.clone();
         if data.join(crate::backup::STAGING).exists() {
             let why =
                 "a restore into it has not finished; if it was killed, empty the directory and restore again";
             return Err(ClusterError::io("use", &data)(std::io::Error::other(why)));
         }
-        let here = || file.processes().filter(|(_, _, address)| plan::is_local(*address));
+        let here = || file.processes().filter(|(_, name, address)| plan::belongs_here(&file, name, *address));
         if !data.exists() {
             // Nobody runs on this data, so whoever has the ports is a stranger: leave nothing behind for that.
-            plan::check_free(here().map(|(_, name, address)| (name, address))).await?;
+            plan::check_free(here().flat_map(|(_, name, address)| plan::listeners(&file, name, address)))
+                .await?;
         }
         let logs = data.join("logs");
         for directory in [&data, &logs, &run_directory(&data)] {
@@ -95,7 +100,7 @@ impl Cluster {
             first_config: None,
             log: log(name),
             cores: options.cores.clone(),
-            place: if plan::is_local(address) { Place::Here } else { Place::Elsewhere },
+            place: if plan::belongs_here(&file, name, address) { Place::Here } else { Place::Elsewhere },
         };
         let closed = CancellationToken::new();
         let process = |spec| Arc::new(Process::new(spec, closed.clone()));
@@ -104,7 +109,7 @@ impl Cluster {
         if own().next().is_none() {
             return Err(ClusterError::NothingLocal);
         }
-        let addresses = own().map(|spec| (spec.name.as_str(), spec.address));
+        let addresses = own().flat_map(|spec| plan::listeners(&file, &spec.name, spec.address));
         match control::was_left_behind(&data) {
             // What the last launcher had started is about to end.
             true => plan::check_free_within(ORPHANS_END_WITHIN + Duration::from_secs(1), addresses).await?,
@@ -123,7 +128,7 @@ impl Cluster {
             changes: watch::Sender::new(()),
             changing: tokio::sync::Mutex::default(),
             setting_aside: tokio::sync::Mutex::default(),
-            prober: Prober::default(),
+            prober,
             heard: Mutex::default(),
             closed,
             stop: options.shutdown.stop.clone(),

@@ -25,6 +25,14 @@ impl Cluster {
         ClusterStatus { cluster: file.cluster.clone(), data: file.data.clone(), processes: told }
     }
 
+    /// The same for the database nodes alone, which costs the cluster no reads.
+    pub(crate) async fn status_of_databases(&self) -> ClusterStatus {
+        let (file, mut nodes) = (self.file(), self.processes());
+        nodes.retain(|process| matches!(process.spec.role, Role::Customer | Role::Product));
+        let processes = self.statuses_of(&nodes, Checksums::Skip).await;
+        ClusterStatus { cluster: file.cluster.clone(), data: file.data.clone(), processes }
+    }
+
     async fn statuses_of(&self, processes: &[Arc<Process>], checksums: Checksums) -> Vec<ProcessStatus> {
         join_all(processes.iter().map(|process| self.status_of(process, checksums))).await
     }

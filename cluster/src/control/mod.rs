@@ -79,7 +79,7 @@ pub enum Request {
         name: String,
         /// Where it is to be from then on, if that is another place.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        address: Option<std::net::SocketAddr>,
+        address: Option<agora_net::Address>,
     },
     /// Add a node to a database, and wait until it has caught up and votes.
     #[serde(rename = "add-node")]
@@ -201,7 +201,7 @@ mod tests {
         assert_eq!(status, Request::Status { checksums: false, at: None });
         let line = r#"{"do":"replace-node","name":"customer-2","address":"10.0.0.9:7102"}"#;
         let request: Request = serde_json::from_str(line).unwrap();
-        let address = Some(([10, 0, 0, 9], 7102).into());
+        let address = "10.0.0.9:7102".parse().ok();
         assert_eq!(request, Request::ReplaceNode { name: "customer-2".into(), address });
         assert_eq!(serde_json::to_string(&request).unwrap(), line);
         assert!(serde_json::from_str::<Request>(r#"{"do":"dance"}"#).is_err());

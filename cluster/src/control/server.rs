@@ -121,7 +121,7 @@ async fn carry_out(cluster: &Cluster, request: Request) -> Response {
         Request::Restart { name } => return restart(cluster, &name).await.unwrap_or_else(refusal),
         Request::ReplaceNode { name, address: None } => cluster.replace_node(&name, REPLACE_WITHIN).await,
         Request::ReplaceNode { name, address: Some(address) } => {
-            let moved = cluster.move_node(&name, address, REPLACE_WITHIN).await;
+            let moved = cluster.move_node(&name, address.0, REPLACE_WITHIN).await;
             return moved.map_or_else(refusal, |moved| Response::Told(moved.to_string()));
         }
         Request::AddNode { database, name } => cluster.add_node(database, name, ADD_WITHIN).await,

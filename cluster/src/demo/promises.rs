@@ -13,8 +13,9 @@ use tokio::time::Instant;
 use super::books::Books;
 use super::cast::Cast;
 use super::narrator::Narrator;
+use crate::access::Access;
 use crate::cluster::Cluster;
-use crate::prober::{Checksums, http};
+use crate::prober::Checksums;
 use crate::verify::{Verdict, compare};
 
 const QUERY_WITHIN: Duration = Duration::from_secs(30);
@@ -113,7 +114,8 @@ struct Charged {
 
 async fn charges(cluster: &Cluster, books: &Books) -> anyhow::Result<agora_clients::Cents> {
     let url = format!("{}/ledger", cluster.endpoints().financial);
-    let ledger: Ledger = http().get(url).send().await?.error_for_status()?.json().await?;
+    let ledger: Ledger =
+        Access::default().http(Role::Financial).get(url).send().await?.error_for_status()?.json().await?;
     let Charged { count, cents } = ledger.charged;
     ensure!(
         count == books.purchases.len(),

@@ -53,7 +53,8 @@ impl Proxy {
     async fn carry(mut self, caller: TcpStream) -> io::Result<()> {
         // A handshake needs both directions, and its refusal takes a round trip.
         let rtt = passable(&mut self.there).await? + passable(&mut self.back).await?;
-        let callee = delay_error(TcpStream::connect(self.target).await, rtt).await?;
+        let target = agora_net::Address(self.target).resolve().await?;
+        let callee = delay_error(TcpStream::connect(&*target).await, rtt).await?;
         caller.set_nodelay(true)?;
         callee.set_nodelay(true)?;
         let ((from_caller, to_caller), (from_callee, to_callee)) = (caller.into_split(), callee.into_split());

@@ -66,7 +66,11 @@ impl Launcher {
 
     /// Starts it with these arguments and waits for its ready line.
     pub fn start(arguments: &[&str]) -> Launcher {
-        let mut command = Command::new(PROGRAM);
+        Launcher::start_with(&mut Command::new(PROGRAM), arguments)
+    }
+
+    /// The same with the environment and standard error of this command.
+    pub fn start_with(command: &mut Command, arguments: &[&str]) -> Launcher {
         command.args(["up", "--json"]).args(READY_WITHIN).args(arguments);
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
         let mut line = String::new();
@@ -242,4 +246,31 @@ pub fn gone_within(pids: &[u32], patience: Duration) -> bool {
         std::thread::sleep(Duration::from_millis(20));
     }
     true
+}
+
+/// The program with these words as its arguments, in this directory.
+pub fn command_in(directory: &Path, words: &str) -> Command {
+    let mut command = Command::new(PROGRAM);
+    command.args(words.split(' ')).current_dir(directory).stdin(Stdio::null());
+    command
+}
+
+/// The exit code of that, and all that it printed.
+pub fn run_in(directory: &Path, words: &str) -> (i32, String) {
+    let output = command_in(directory, words).output().unwrap();
+    (output.status.code().unwrap(), text(&output.stdout) + &text(&output.stderr))
+}
+
+/// A process that is killed when the test ends.
+pub struct Background(pub Child);
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        self.0.kill().ok();
+        self.0.wait().ok();
+    }
+}
+
+pub fn until_file_has(path: &Path, wanted: &str) {
+    until(wanted, || std::fs::read_to_string(path).is_ok_and(|text| text.contains(wanted)));
 }

@@ -7,12 +7,14 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use agora_net::Dialer;
 use agora_proto::SessionPool;
 use agora_proto::common::Code;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{StatusReply, StatusRequest, call};
 use agora_proto::limits::COMMAND_BYTES;
 use agora_proto::system::Header;
+use agora_telemetry::Span;
 use bytes::Bytes;
 use prost::Message;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
@@ -22,7 +24,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::attempts::{Attempts, Elsewhere, Kind, Late, OnOverload};
 use crate::detector;
 use crate::error::CallError;
-use crate::keeper;
+use crate::keeper::{self, Connector};
 use crate::leader::{self, Leader};
 use crate::moved;
 use crate::node::{Health, Node};
@@ -72,6 +74,11 @@ impl<S: Schema> Database<S> {
     /// product group it learns who was added and who was removed, and of the customer group who has moved, unless it is to ask one
     /// node only.
     pub fn connect(nodes: Vec<(String, SocketAddr)>, options: Options) -> Self {
+        Self::connect_with(nodes, options, Dialer::default())
+    }
+
+    /// [`Database::connect`] through a dialer, for TLS.
+    pub fn connect_with(nodes: Vec<(String, SocketAddr)>, options: Options, dialer: Dialer) -> Self {
         let nodes =
             nodes.into_iter().map(|(name, address)| Arc::new(Node::new(name, address))).collect::<Vec<_>>();
         let group = Group {
@@ -80,6 +87,7 @@ impl<S: Schema> Database<S> {
             is_remembered: schema::is_remembered::<S>,
             nodes: Arc::new(Nodes::new(nodes, options.moves.clone())),
             calls: Semaphore::new(options.calls_max.min(Semaphore::MAX_PERMITS)),
+            connector: Connector { dialer, timeout: options.connect_timeout },
             options,
             leader: Arc::new(Leader::unknown()),
             turn: AtomicUsize::new(rand::random_range(0..1024 * IN_A_ROW)),
@@ -203,6 +211,7 @@ struct Group {
     is_remembered: fn(&Bytes) -> bool,
     nodes: Arc<Nodes>,
     options: Options,
+    connector: Connector,
     /// A permit for each call under way.
     calls: Semaphore,
     leader: Arc<Leader>,
@@ -226,11 +235,16 @@ impl Group {
         let _permit = self.place(attempts).await?;
         self.start();
         let (late, kind) = (Late::default(), attempts.kind);
+        let span = Span::client(|| format!("{} {kind:?}", self.database));
+        let body = match span.traceparent() {
+            Some(parent) => agora_proto::traceparent::prepend(parent, &body),
+            None => body,
+        };
         let counts = |response: &Bytes| kind == Kind::Query || (self.is_remembered)(response);
         tokio::select! {
             biased;
             response = late.response(counts) => Ok(response),
-            outcome = self.try_nodes(body, attempts, &late) => outcome,
+            outcome = self.try_nodes(body, attempts, &late) => outcome.inspect_err(|error| span.fail(error)),
         }
     }
 
@@ -405,7 +419,7 @@ impl Group {
         let Some(node) = self.nodes.get(index) else {
             return Err(CallError::Unavailable(format!("the {} group has no node {index}", self.database)));
         };
-        let channel = node.channel(self.options.connect_timeout).map_err(CallError::Unavailable)?;
+        let channel = node.channel(&self.connector).map_err(CallError::Unavailable)?;
         let patience = self.options.status_timeout * if request.checksum { 30 } else { 1 };
         let mut client = DatabaseClient::new(channel);
         match tokio::time::timeout(patience, client.status(request)).await {
@@ -420,11 +434,11 @@ impl Group {
         self.started.get_or_init(|| {
             let stop = CancellationToken::new();
             let (came_up, kept_until) = (Arc::clone(&self.came_up), stop.clone());
-            let Options { connect_timeout, attempt_timeout, .. } = self.options;
+            let (connector, attempt_timeout) = (self.connector.clone(), self.options.attempt_timeout);
             let keep = move |node: Arc<Node>| {
                 tokio::spawn(keeper::keep(
                     node,
-                    connect_timeout,
+                    connector.clone(),
                     attempt_timeout,
                     Arc::clone(&came_up),
                     kept_until.clone(),
@@ -441,10 +455,10 @@ impl Group {
                 _ if self.options.only_node.is_some() => {}
                 Commands::ToTheLeader => {
                     let leader = Arc::clone(&self.leader);
-                    tokio::spawn(leader::watch(leader, nodes, connect_timeout, keep, stop.clone()));
+                    tokio::spawn(leader::watch(leader, nodes, self.connector.clone(), keep, stop.clone()));
                 }
                 Commands::ToAnyNode => {
-                    tokio::spawn(moved::watch(nodes, connect_timeout, keep, stop.clone()));
+                    tokio::spawn(moved::watch(nodes, self.connector.clone(), keep, stop.clone()));
                 }
             }
             stop.drop_guard()

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use agora_net::{Address, Dialer};
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{Call, Reply};
 use backon::{BackoffBuilder, ExponentialBuilder};
@@ -28,9 +29,16 @@ const WINDOW_BYTES: u32 = 4 << 20;
 /// A node makes a system call for each frame: replies that are ready together are to fit into one.
 const FRAME_BYTES: u32 = 256 << 10;
 
+/// How connections to a group's nodes are opened.
+#[derive(Clone)]
+pub(crate) struct Connector {
+    pub dialer: Dialer,
+    pub timeout: Duration,
+}
+
 /// Where a node is reached, without connecting yet.
 pub(crate) fn endpoint(node: &Node, connect_timeout: Duration) -> Result<Endpoint, tonic::transport::Error> {
-    let endpoint = Endpoint::from_shared(format!("http://{}", node.address))?;
+    let endpoint = agora_net::endpoint(Address(node.address))?;
     Ok(endpoint
         .connect_timeout(connect_timeout)
         .initial_stream_window_size(WINDOW_BYTES)
@@ -44,7 +52,7 @@ pub(crate) fn endpoint(node: &Node, connect_timeout: Duration) -> Result<Endpoin
 /// Runs until told to stop, or until the node is no more one of the group. `came_up` is notified whenever a stream is open.
 pub(crate) async fn keep(
     node: Arc<Node>,
-    connect_timeout: Duration,
+    connector: Connector,
     attempt_timeout: Duration,
     came_up: Arc<Notify>,
     stop: CancellationToken,
@@ -57,12 +65,12 @@ pub(crate) async fn keep(
     let kept = async {
         loop {
             for pause in backoff.build() {
-                match tokio::time::timeout(connect_timeout, open(&node, connect_timeout)).await {
+                match tokio::time::timeout(connector.timeout, open(&node, &connector)).await {
                     Ok(Ok(stream)) => {
                         serve(&node, stream, attempt_timeout, &came_up).await;
                         break;
                     }
-                    Ok(Err(error)) => tracing::debug!(node = node.name, %error, "can't connect"),
+                    Ok(Err(error)) => tracing::debug!(node = node.name, ?error, "can't connect"),
                     Err(_) => tracing::debug!(node = node.name, "connecting takes too long"),
                 }
                 tokio::time::sleep(pause).await;
@@ -97,13 +105,12 @@ enum OpenError {
     Refused(#[from] tonic::Status),
 }
 
-async fn open(node: &Node, connect_timeout: Duration) -> Result<Stream, OpenError> {
+async fn open(node: &Node, connector: &Connector) -> Result<Stream, OpenError> {
+    let channel: Channel = connector.dialer.connect(endpoint(node, connector.timeout)?).await?;
     let began = Instant::now();
-    let channel: Channel = endpoint(node, connect_timeout)?.connect().await?;
     let (pipeline, to_write) = Pipeline::new();
     let replies = DatabaseClient::new(channel).pipeline(Together::new(to_write)).await?;
-    // One round trip for TCP and one for the stream.
-    let rtt = began.elapsed() / 2;
+    let rtt = began.elapsed();
     Ok(Stream { pipeline: Arc::new(pipeline), replies: replies.into_inner(), rtt })
 }
 
@@ -138,7 +145,7 @@ impl tokio_stream::Stream for Together {
 
 async fn serve(node: &Node, stream: Stream, attempt_timeout: Duration, came_up: &Notify) {
     let Stream { pipeline, mut replies, rtt } = stream;
-    tracing::debug!(node = node.name, address = %node.address, "connected");
+    tracing::debug!(node = node.name, address = %Address(node.address), "connected");
     node.connected(Arc::clone(&pipeline));
     came_up.notify_waiters();
     let monitor = detector::monitor(Arc::clone(&pipeline), attempt_timeout, rtt);

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
+use crate::keeper::Connector;
 use crate::node::{Health, Node};
 use crate::nodes::Nodes;
 
@@ -111,7 +112,7 @@ impl Followed {
 pub(crate) async fn watch(
     leader: Arc<Leader>,
     nodes: Arc<Nodes>,
-    connect_timeout: Duration,
+    connector: Connector,
     came: impl Fn(Arc<Node>),
     stop: CancellationToken,
 ) {
@@ -122,7 +123,7 @@ pub(crate) async fn watch(
             let present: Vec<_> = all.iter().enumerate().filter(|(_, node)| !node.was_let_go()).collect();
             let mut pause = ASK_SOON;
             if let Some(&(asked, node)) = present.get(turn % present.len().max(1)) {
-                let told = match node.channel(connect_timeout) {
+                let told = match node.channel(&connector) {
                     Ok(channel) if !is_silent(node) => ask(channel).await,
                     _ => None,
                 };

@@ -7,6 +7,7 @@ use agora_proto::database::status_reply::Group;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use crate::keeper::Connector;
 use crate::leader::ask_for_group;
 use crate::node::{Health, Node};
 use crate::nodes::Nodes;
@@ -18,7 +19,7 @@ const ASK_SOON: Duration = Duration::from_millis(500);
 /// Asks one node after the other who has moved, until told to stop. `came` is told of nodes at new addresses.
 pub(crate) async fn watch(
     nodes: Arc<Nodes>,
-    connect_timeout: Duration,
+    connector: Connector,
     came: impl Fn(Arc<Node>),
     stop: CancellationToken,
 ) {
@@ -32,7 +33,7 @@ pub(crate) async fn watch(
                 continue;
             }
             asked = now;
-            let channel = all.get(turn % all.len().max(1)).map(|node| node.channel(connect_timeout));
+            let channel = all.get(turn % all.len().max(1)).map(|node| node.channel(&connector));
             let Some(Ok(channel)) = channel else { continue };
             if let Some(Group::Broadcast(group)) = ask_for_group(channel).await {
                 nodes.follow(&group.moved).into_iter().for_each(&came);

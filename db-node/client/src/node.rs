@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
-use crate::keeper;
+use crate::keeper::{self, Connector};
 use crate::pipeline::Pipeline;
 
 /// How long a node is passed over after it failed for the first time; doubles up to the most.
@@ -55,8 +55,10 @@ impl Node {
     }
 
     /// A channel to ask it how it is.
-    pub(crate) fn channel(&self, connect_timeout: Duration) -> Result<Channel, String> {
-        let connect = || keeper::endpoint(self, connect_timeout).map(|endpoint| endpoint.connect_lazy());
+    pub(crate) fn channel(&self, connector: &Connector) -> Result<Channel, String> {
+        let connect = || {
+            keeper::endpoint(self, connector.timeout).map(|endpoint| connector.dialer.connect_lazy(&endpoint))
+        };
         self.channel.get_or_init(|| connect().map_err(|error| error.to_string())).clone()
     }
 

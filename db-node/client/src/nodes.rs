@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use agora_net::Address;
 use agora_proto::database::{MovedMember, RaftMember};
 use parking_lot::{Mutex, RwLock};
 
@@ -61,9 +62,9 @@ impl Nodes {
         let mut new = Vec::new();
         for member in voters() {
             let known = all.iter().any(|node| node.name == member.name && !node.was_let_go());
-            if let (false, Ok(address)) = (known, member.address.parse()) {
+            if let (false, Ok(address)) = (known, member.address.parse::<Address>()) {
                 tracing::info!(node = member.name, %address, "a node was added to the group");
-                new.push(Arc::new(Node::new(member.name.clone(), address)));
+                new.push(Arc::new(Node::new(member.name.clone(), address.0)));
             }
         }
         for node in all.iter().filter(|node| voters().all(|member| member.name != node.name)) {
@@ -89,18 +90,18 @@ impl Nodes {
         let mut new = Vec::new();
         for MovedMember { name, address, moves } in moved {
             let present = all.iter_mut().find(|node| node.name == *name && !node.was_let_go());
-            let (Some(node), Ok(address)) = (present, address.parse()) else { continue };
+            let (Some(node), Ok(address)) = (present, address.parse::<Address>()) else { continue };
             // Only nodes that are known are counted here: there are no more of them than there are nodes.
             if *moves <= known_moves.get(name).copied().unwrap_or_default() {
                 continue;
             }
             known_moves.insert(name.clone(), *moves);
-            if node.address == address {
+            if node.address == address.0 {
                 continue;
             }
-            tracing::info!(node = name, from = %node.address, to = %address, "a node has moved");
+            tracing::info!(node = name, from = %Address(node.address), to = %address, "a node has moved");
             node.let_go();
-            *node = Arc::new(Node::new(name.clone(), address));
+            *node = Arc::new(Node::new(name.clone(), address.0));
             new.push(Arc::clone(node));
         }
         if !new.is_empty() {

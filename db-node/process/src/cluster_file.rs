@@ -1,11 +1,16 @@
 //! The cluster file: all that a process needs to know of the cluster that it belongs to.
 
+mod network;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use agora_net::{Address, serde_address};
 use serde::{Deserialize, Serialize};
+
+pub use network::{Http, Network, Tls};
 
 /// Directories beside those of the processes, which belong to the launcher: its lock and socket, and what the processes print.
 const LAUNCHERS_OWN: [&str; 2] = ["run", "logs"];
@@ -47,6 +52,18 @@ pub struct ClusterFile {
     /// Which product node has which seat, once nodes were added or removed.
     #[serde(default, skip_serializing_if = "Seats::are_unchanged")]
     pub seats: Seats,
+    /// Turns TLS on for every connection.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls: Option<Tls>,
+    /// Proxies and the access log of the frontends.
+    #[serde(default, skip_serializing_if = "Http::is_default")]
+    pub http: Http,
+    /// By process name: what it binds instead of its address.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub listen: BTreeMap<String, Address>,
+    /// By process name: a separate, plain HTTP address for its metrics and probes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub metrics: BTreeMap<String, Address>,
 }
 
 /// The seats of the product nodes: by them the group knows its members. As long as none was added or removed, a node's seat
@@ -77,7 +94,8 @@ pub const DATABASE_NODES_MAX: usize = 9;
 pub struct Endpoint {
     /// Unique in the cluster: `customer-1`, `buyer-2`.
     pub name: String,
-    /// Where it listens, and where others find it.
+    /// Where others find it. It may stand for a host name: print and dial it as an [`Address`].
+    #[serde(with = "serde_address")]
     pub address: SocketAddr,
 }
 
@@ -87,7 +105,8 @@ pub struct Endpoint {
 pub struct Financial {
     /// Its name.
     pub name: String,
-    /// Where it listens.
+    /// Where others find it. It may stand for a host name: print and dial it as an [`Address`].
+    #[serde(with = "serde_address")]
     pub address: SocketAddr,
     /// The share of payments that it approves, 0 to 1.
     #[serde(default = "default_approval_rate")]
@@ -355,9 +374,10 @@ impl ClusterFile {
             if names.insert(name, role).is_some() {
                 return invalid(format!("two processes are called \"{name}\""));
             }
-            if !can_be_found_at(address) {
+            let address = Address(address);
+            if !can_be_found_at(address.0) {
                 return invalid(format!(
-                    "\"{name}\" has the address {address}, which peers can't connect to: give the IP address of one machine and a port"
+                    "\"{name}\" has the address {address}, which peers can't connect to: give the name or IP address of one machine and a port"
                 ));
             }
             if let Some(other) = addresses.insert(address, name) {
@@ -380,6 +400,7 @@ impl ClusterFile {
         if self.log.keep_slots == 0 || !(1..=4096).contains(&self.log.keep_mebibytes) {
             return invalid("`log.keep_slots` must be at least 1, and `log.keep_mebibytes` 1 to 4096".into());
         }
+        self.validate_network().map_err(ClusterFileError::Invalid)?;
         self.validate_seats().map_err(ClusterFileError::Invalid)?;
         let is_customer = |name: &String| self.customer.iter().any(|node| node.name == *name);
         if let Some((name, moves)) =
@@ -433,6 +454,7 @@ impl ClusterFile {
         let mut file = self.with_seats();
         file.seats.product.remove(name);
         file.product.retain(|node| node.name != name);
+        file.prune_listeners();
         file
     }
 
@@ -441,6 +463,7 @@ impl ClusterFile {
         let mut file = self.clone();
         file.customer.iter_mut().filter(|node| node.name == name).for_each(|node| node.address = address);
         file.moves.insert(name.to_owned(), moves);
+        file.move_listeners(name, address);
         file
     }
 
@@ -474,6 +497,7 @@ impl ClusterFile {
         self.seats.product.retain(|name, _| left.contains(name.as_str()));
         let left: BTreeSet<&str> = self.customer.iter().map(|node| node.name.as_str()).collect();
         self.moves.retain(|name, _| left.contains(name.as_str()));
+        self.prune_listeners();
     }
 
     /// All processes: role, name and address, in the order in which they are best started.
@@ -546,6 +570,10 @@ pub fn standard_cluster(data: PathBuf, mut address: impl FnMut() -> SocketAddr) 
         log: Log::default(),
         moves: BTreeMap::new(),
         seats: Seats::default(),
+        tls: None,
+        http: Http::default(),
+        listen: BTreeMap::new(),
+        metrics: BTreeMap::new(),
     }
 }
 

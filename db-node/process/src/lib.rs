@@ -11,13 +11,14 @@ mod open_files;
 mod priority;
 mod program;
 mod runtime;
+mod server;
 mod shutdown;
 mod timing;
 
 pub use allocator::allocator_setting;
 pub use cluster_file::{
-    Admission, ClusterFile, ClusterFileError, DATABASE_NODES_MAX, Endpoint, Financial, Links, Log, LogStore,
-    Role, Seats, can_be_found_at, standard_cluster,
+    Admission, ClusterFile, ClusterFileError, DATABASE_NODES_MAX, Endpoint, Financial, Http, Links, Log,
+    LogStore, Network, Role, Seats, Tls, can_be_found_at, standard_cluster,
 };
 pub use free_ports::FreePorts;
 pub use lifeline::{LIFELINE_VARIABLE, ORPHANS_END_WITHIN, is_launched, watch_lifeline};
@@ -26,5 +27,6 @@ pub use open_files::{connections_possible, raise_open_files};
 pub use priority::{Turn, let_others_go_first};
 pub use program::run_program;
 pub use runtime::{colocated_runtime, crowd_runtime, runtime};
+pub use server::Server;
 pub use shutdown::{Shutdown, shutdown_signal};
 pub use timing::Timing;

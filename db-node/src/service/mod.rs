@@ -5,6 +5,7 @@
 
 mod admin;
 mod gate;
+mod meter;
 mod pipeline;
 mod replies;
 mod room;
@@ -25,6 +26,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 pub use admin::HOLD_MAX;
 use gate::Gate;
+use meter::Meter;
 use pipeline::Pipeline;
 use room::Room;
 
@@ -72,6 +74,7 @@ struct Shared {
     options: ServiceOptions,
     room: Arc<Room>,
     gate: Gate,
+    meter: Meter,
     stream_calls_max: usize,
     stop: CancellationToken,
     streams: TaskTracker,
@@ -83,6 +86,7 @@ impl Service {
         let shared = Shared {
             room: Room::new(options.calls_max, options.call_bytes_max),
             gate: Gate::default(),
+            meter: Meter::new(),
             stream_calls_max: options.calls_max.div_ceil(STREAM_SHARE),
             stop: CancellationToken::new(),
             streams: TaskTracker::new(),

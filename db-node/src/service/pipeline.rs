@@ -7,10 +7,12 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Instant;
 
 use agora_group::{Answer, Failure};
 use agora_proto::database::{Call, Reply, call};
 use agora_proto::limits::COMMAND_BYTES;
+use agora_telemetry::Span;
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either};
 use futures::stream::FuturesUnordered;
@@ -21,6 +23,7 @@ use tonic::{Status, Streaming};
 
 use super::Shared;
 use super::gate::Pass;
+use super::meter::Measurement;
 use super::replies::reply;
 use super::room::Place;
 
@@ -106,8 +109,9 @@ impl Stream for Pipeline {
             if let Some(reply) = this.ready.pop_front() {
                 return Poll::Ready(Some(Ok(reply)));
             }
-            if let Poll::Ready(Some(reply)) = this.under_way.poll_next_unpin(cx) {
-                return Poll::Ready(Some(Ok(reply)));
+            if let Poll::Ready(Some((id, measurement, outcome))) = this.under_way.poll_next_unpin(cx) {
+                this.shared.meter.record(&measurement, &outcome);
+                return Poll::Ready(Some(Ok(reply(id, outcome))));
             }
             if this.stops && this.under_way.is_empty() {
                 return Poll::Ready(None);
@@ -130,30 +134,37 @@ struct UnderWay {
     id: u64,
     /// Right: a command that a hold delays.
     answer: Either<Answer, BoxFuture<'static, Result<Bytes, Failure>>>,
+    measurement: Measurement,
     _pass: Option<Pass>,
     _place: Place,
 }
 
 impl Future for UnderWay {
-    type Output = Reply;
+    type Output = (u64, Measurement, Result<Bytes, Failure>);
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Reply> {
-        self.answer.poll_unpin(cx).map(|outcome| reply(self.id, outcome))
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        self.answer.poll_unpin(cx).map(|outcome| (self.id, std::mem::take(&mut self.measurement), outcome))
     }
 }
 
 /// Starts a call; or tells why not, when it is malformed or a bound is reached.
 fn take(shared: &Arc<Shared>, call: Call, free: usize) -> Result<UnderWay, Failure> {
-    let (is_command, bytes) = match call.body {
+    let (is_command, mut bytes) = match call.body {
         Some(call::Body::Command(command)) => (true, command),
         Some(call::Body::Query(query)) => (false, query),
         None => return Err(Failure::Malformed("a call without a command or a query".into())),
     };
+    let name = || if is_command { "commit" } else { "read" }.to_owned();
+    let span = agora_proto::traceparent::strip(&mut bytes).map(|parent| Span::server(name, Some(&parent)));
+    let measurement = Measurement { received: is_command.then(Instant::now), span: span.unwrap_or_default() };
     if bytes.len() > COMMAND_BYTES {
         return Err(Failure::Malformed(format!("{} bytes, but the limit is {COMMAND_BYTES}", bytes.len())));
     }
     let place = if free > 0 { shared.room.place(bytes.len()) } else { None };
-    let place = place.ok_or(Failure::overloaded())?;
+    let Some(place) = place else {
+        shared.meter.record(&measurement, &Err(Failure::overloaded()));
+        return Err(Failure::overloaded());
+    };
     let (answer, pass) = if !is_command {
         (Either::Left(shared.group.query(bytes)), None)
     } else if let Some(pass) = shared.gate.try_pass() {
@@ -161,7 +172,7 @@ fn take(shared: &Arc<Shared>, call: Call, free: usize) -> Result<UnderWay, Failu
     } else {
         (Either::Right(execute_after_hold(Arc::clone(shared), bytes).boxed()), None)
     };
-    Ok(UnderWay { id: call.id, answer, _pass: pass, _place: place })
+    Ok(UnderWay { id: call.id, answer, measurement, _pass: pass, _place: place })
 }
 
 async fn execute_after_hold(shared: Arc<Shared>, command: Bytes) -> Result<Bytes, Failure> {

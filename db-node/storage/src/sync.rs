@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 static SYNCS: AtomicU64 = AtomicU64::new(0);
 
@@ -13,12 +14,18 @@ pub fn syncs() -> u64 {
 
 /// fdatasync.
 pub(crate) fn sync_data(file: &File) -> io::Result<()> {
-    SYNCS.fetch_add(1, Ordering::Relaxed);
-    file.sync_data()
+    measured(|| file.sync_data())
 }
 
 /// fsync.
 pub(crate) fn sync_all(file: &File) -> io::Result<()> {
+    measured(|| file.sync_all())
+}
+
+fn measured(sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
     SYNCS.fetch_add(1, Ordering::Relaxed);
-    file.sync_all()
+    let started = Instant::now();
+    let synced = sync();
+    metrics::histogram!("agora_fsync_seconds").record(started.elapsed());
+    synced
 }

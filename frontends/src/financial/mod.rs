@@ -17,7 +17,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use agora_process::{ClusterFile, Role, connections_possible, run_program, shutdown_signal};
+use agora_net::{Acceptor, Address};
+use agora_process::{ClusterFile, Role, Server, connections_possible, run_program, shutdown_signal};
 use anyhow::Context;
 use clap::Parser;
 use tokio::net::TcpListener;
@@ -78,9 +79,11 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let runtime = agora_process::runtime().context("can't start a runtime")?;
     runtime.block_on(async {
         let stop = shutdown_signal().context("can't listen for signals")?;
-        let listener = TcpListener::bind(address).await.with_context(|| format!("can't listen on {address}"))?;
-        tracing::info!(name = arguments.name, %address, approval_rate = decisions.approval_rate, "financial service");
-        serve(listener, file.data_of(&arguments.name), decisions, stop).await
+        let bound = stop.run_until_cancelled(Server::bind(&file, Role::Financial, &arguments.name)).await;
+        let Some(server) = bound.transpose()? else { return Ok(()) };
+        let (address, approval_rate) = (Address(address), decisions.approval_rate);
+        tracing::info!(name = arguments.name, %address, approval_rate, "financial service");
+        serve_on(server, file.data_of(&arguments.name), decisions, stop).await
     })
 }
 
@@ -94,8 +97,23 @@ pub async fn serve(
     decisions: Decisions,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
+    let server =
+        Server { listener, acceptor: Acceptor::Plain, credentials: None, metrics: None, exporter: None };
+    serve_on(server, data, decisions, stop).await
+}
+
+async fn serve_on(
+    server: Server,
+    data: PathBuf,
+    decisions: Decisions,
+    stop: CancellationToken,
+) -> anyhow::Result<()> {
     let (clerk, thread) = tokio::task::spawn_blocking(move || Clerk::start(&data, decisions)).await??;
-    let connections = Connections::new(listener, connections_possible(CONNECTIONS), PATIENCE);
+    let connections = Connections::new(server.listener, connections_possible(CONNECTIONS), PATIENCE)
+        .secured(server.acceptor);
+    if let Some(listener) = server.metrics {
+        tokio::spawn(agora_telemetry::serve(listener, service::probes().with_state(clerk.clone())));
+    }
     let patience = async {
         stop.cancelled().await;
         tokio::time::sleep(STOP_TIME_MAX).await;

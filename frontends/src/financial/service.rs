@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
+use agora_net::{Caller, CertRole};
+use agora_telemetry::{Span, TRACEPARENT};
 use axum::body::Bytes;
 use axum::extract::rejection::BytesRejection;
-use axum::extract::{DefaultBodyLimit, RawQuery, State};
+use axum::extract::{DefaultBodyLimit, RawQuery, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
+use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::timeout::TimeoutLayer;
 
@@ -32,10 +35,10 @@ const HINT: &str = "This is a SOAP 1.1 service: POST envelopes to /. Its descrip
 pub(crate) fn router(clerk: Clerk) -> Router {
     Router::new()
         .route("/", get(describe).post(call))
-        .route("/healthz", get(health))
-        .route("/metrics", get(metrics))
         .route("/ledger", get(books))
         .route(dump::PATH, snapshots::route())
+        .route_layer(from_fn(authorize))
+        .merge(probes())
         .fallback(async || (StatusCode::NOT_FOUND, "There is nothing here. SOAP 1.1 envelopes go to /\n"))
         .method_not_allowed_fallback(async || (StatusCode::METHOD_NOT_ALLOWED, HINT))
         .layer(DefaultBodyLimit::max(MESSAGE_BYTES_MAX))
@@ -44,25 +47,48 @@ pub(crate) fn router(clerk: Clerk) -> Router {
         .with_state(clerk)
 }
 
-async fn describe(RawQuery(query): RawQuery, headers: HeaderMap) -> Response {
+/// What needs no role.
+pub(crate) fn probes() -> Router<Clerk> {
+    Router::new().route("/healthz", get(health)).route("/readyz", get(health)).route("/metrics", get(metrics))
+}
+
+/// Frontends pay; only operators read the ledger.
+async fn authorize(Extension(caller): Extension<Caller>, request: Request, next: Next) -> Response {
+    let allowed: &[_] =
+        if request.uri().path() == "/" { &[CertRole::Frontend, CertRole::Admin] } else { &[CertRole::Admin] };
+    match caller.require(allowed) {
+        Ok(()) => next.run(request).await,
+        Err(why) => (StatusCode::FORBIDDEN, why).into_response(),
+    }
+}
+
+async fn describe(
+    Extension(caller): Extension<Caller>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Response {
     if !query.is_some_and(|query| query.eq_ignore_ascii_case("wsdl")) {
         return (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "POST")], HINT).into_response();
     }
     // Callers are told the name under which they found the service; whatever else is in the header is ignored.
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).filter(|host| is_host(host));
-    let description = wsdl(&format!("http://{}/", host.unwrap_or("localhost")));
+    let scheme = if caller == Caller::Unauthenticated { "http" } else { "https" };
+    let description = wsdl(&format!("{scheme}://{}/", host.unwrap_or("localhost")));
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], description).into_response()
 }
 
 /// In Prometheus' text format.
 async fn metrics(State(clerk): State<Clerk>) -> String {
     format!(
-        "# TYPE agora_financial_syncs_total counter\nagora_financial_syncs_total {}\n\
+        "# HELP agora_financial_syncs_total Group commits of the ledger\n\
+         # TYPE agora_financial_syncs_total counter\nagora_financial_syncs_total {}\n\
+         # HELP agora_financial_transactions Transactions in the ledger\n\
          # TYPE agora_financial_transactions gauge\nagora_financial_transactions {}\n\
+         # HELP agora_financial_transactions_limit Capacity of the ledger\n\
          # TYPE agora_financial_transactions_limit gauge\nagora_financial_transactions_limit {TRANSACTIONS_MAX}\n",
         clerk.syncs(),
         clerk.totals().transactions()
-    )
+    ) + &agora_telemetry::render()
 }
 
 fn is_host(host: &str) -> bool {
@@ -70,7 +96,13 @@ fn is_host(host: &str) -> bool {
     !host.is_empty() && host.len() <= HOST_BYTES_MAX && host.bytes().all(plain)
 }
 
-async fn call(State(clerk): State<Clerk>, message: Result<Bytes, BytesRejection>) -> Response {
+async fn call(
+    State(clerk): State<Clerk>,
+    headers: HeaderMap,
+    message: Result<Bytes, BytesRejection>,
+) -> Response {
+    let parent = headers.get(TRACEPARENT).and_then(|value| value.to_str().ok());
+    let _span = Span::server(|| "payment".to_owned(), parent);
     let message = match message {
         Ok(message) => message,
         Err(error) => {

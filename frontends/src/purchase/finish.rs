@@ -94,6 +94,7 @@ impl Finisher {
         // Looking is a read: only what is found costs a write.
         let question = customer::query::Body::GetUnfinished(GetUnfinished {});
         let unfinished = expected!(customer::Unfinished, databases.ask_customer(deadline, question).await?)?;
+        metrics::gauge!("agora_purchases_unfinished").set(unfinished.purchases as f64);
         let due = if voids { unfinished.voids_due } else { unfinished.due };
         if !due {
             return Ok(false);
@@ -125,6 +126,7 @@ impl Finisher {
         let reason = Refusal::new(Code::Unavailable, detail);
         match steps.turn_back(reason, Charge::Possible, Instant::now() + TIME_TO_END).await {
             Ok(ended) => {
+                super::tally::count(Some(&ended));
                 tracing::info!(purchase = steps.id_text(), state = ?ended.state(), "finished a purchase");
                 if !is_settled(&ended) {
                     self.void_meanwhile(steps);

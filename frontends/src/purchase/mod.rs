@@ -27,6 +27,7 @@ pub mod finish;
 mod run;
 mod sold;
 mod steps;
+pub mod tally;
 
 use agora_proto::Cents;
 use agora_proto::common::Code;

@@ -43,17 +43,18 @@ pub async fn run(
         Way::On(sold) => steps.complete(sold, deadline).await,
         Way::Back(reason, charge) => steps.turn_back(reason, charge, deadline).await,
     };
+    super::tally::count(ended.as_ref().ok());
     let ended = ended.map_err(|failure| {
         tracing::error!(purchase = steps.id_text(), %failure, "a purchase was left unfinished");
         Problem::outcome_unknown()
     })?;
     if !is_settled(&ended) {
         // The buyer need not wait for that. If it does not succeed here, a finisher sees to it.
-        context.purchases.spawn(async move {
+        context.purchases.spawn(agora_telemetry::in_current_trace(async move {
             if let Err(stuck) = steps.settle(deadline).await {
                 tracing::warn!(purchase = steps.id_text(), %stuck, "a payment is still to be voided");
             }
-        });
+        }));
     }
     Ok(ended)
 }

@@ -269,7 +269,7 @@ mod tests {
     async fn no_payment_is_asked_for_after_the_deadline() {
         let financial = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = financial.local_addr().unwrap();
-        let app = App::new(Role::Buyer, &standard_cluster("unused".into(), || address)).unwrap();
+        let app = App::new(Role::Buyer, &standard_cluster("unused".into(), || address), None).unwrap();
         let steps = Steps::new(&app, &Bytes::from_static(&[7; 16]));
         let card = Card {
             name: "Ada".into(),

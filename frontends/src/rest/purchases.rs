@@ -169,11 +169,11 @@ pub async fn make(
     };
     let order = Order { caller, key, card, expired, expected_total };
     // A task of its own: a client that hangs up must not leave a purchase half done, nor its place before it is done.
-    let purchase = context.purchases.clone().spawn(async move {
+    let purchase = context.purchases.clone().spawn(agora_telemetry::in_current_trace(async move {
         let made = purchase::make(context, order).await;
         drop(till);
         made
-    });
+    }));
     let purchase = purchase.await.map_err(|error| {
         tracing::error!(%error, "a purchase task failed");
         Problem::outcome_unknown()

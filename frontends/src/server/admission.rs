@@ -109,7 +109,9 @@ where
         if OWN.contains(&request.uri().path()) {
             return Either::Right(self.inside.call(request).boxed());
         }
-        let away = |why: &Refusal| Either::Left(ready(Ok(observe::sent_away(&request, why.response()))));
+        let away = |why: &Refusal| {
+            Either::Left(ready(Ok(observe::sent_away(self.app.access_log, &request, why.response()))))
+        };
         let (address, session) = (Peer::client(request.extensions()), session(&request));
         let known = session.as_ref().is_some_and(|session| self.app.sessions.knows(session));
         let payer = match &session {
@@ -209,7 +211,7 @@ mod tests {
     fn app(admission: Admission) -> Arc<App> {
         let mut cluster = standard_cluster("nowhere".into(), || ([127, 0, 0, 1], 1).into());
         cluster.admission = admission;
-        App::new(Role::Buyer, &cluster).unwrap()
+        App::new(Role::Buyer, &cluster, None).unwrap()
     }
 
     /// What is behind the door of a test: it answers when it may, and counts who came in.

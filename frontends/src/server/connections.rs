@@ -16,6 +16,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use agora_net::{Acceptor, Caller, Io, Stream};
+use agora_process::Network;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::Extensions;
@@ -34,9 +36,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::{Service, ServiceExt};
 
-use super::bare_errors;
 use super::places::{Place, Places};
 use super::rates::Client;
+use super::{bare_errors, forwarded};
 
 /// Longest head of a request: its first line and its headers.
 const HEAD_BYTES_MAX: usize = 16 << 10;
@@ -47,6 +49,8 @@ pub struct Connections {
     places: Arc<Semaphore>,
     shares: Arc<Places>,
     patience: Patience,
+    acceptor: Acceptor,
+    proxies: Arc<[Network]>,
 }
 
 /// How long a connection is kept open.
@@ -62,7 +66,24 @@ impl Connections {
     /// At most so many at a time, each with this patience.
     pub fn new(listener: TcpListener, most: usize, patience: Patience) -> Self {
         let shares = Places::new(most - most / 5);
-        Connections { listener, places: Arc::new(Semaphore::new(most)), shares, patience }
+        Connections {
+            listener,
+            places: Arc::new(Semaphore::new(most)),
+            shares,
+            patience,
+            acceptor: Acceptor::Plain,
+            proxies: Arc::default(),
+        }
+    }
+
+    /// With TLS, if the acceptor has it.
+    pub fn secured(self, acceptor: Acceptor) -> Self {
+        Connections { acceptor, ..self }
+    }
+
+    /// Takes the client's address from these proxies.
+    pub fn behind(self, proxies: &[Network]) -> Self {
+        Connections { proxies: proxies.into(), ..self }
     }
 
     /// Answers the requests that come on them, until told to stop; then only those that are under way.
@@ -75,16 +96,23 @@ impl Connections {
         http.max_buf_size(HEAD_BYTES_MAX);
         let open = TaskTracker::new();
         while let Some((connection, address)) = stop.run_until_cancelled(self.accept()).await {
-            let from_there = move |request: hyper::Request<Incoming>| {
-                let mut request = request.map(Body::new);
-                request.extensions_mut().insert(Peer(address));
-                request
-            };
-            let service = TowerToHyperService::new(service.clone().map_request(from_there));
-            let serving = http.serve_connection(TokioIo::new(connection), service);
-            let stop = stop.clone();
+            let (http, service, stop) = (http.clone(), service.clone(), stop.clone());
+            let (acceptor, proxies) = (self.acceptor.clone(), Arc::clone(&self.proxies));
             open.spawn(async move {
-                let mut serving = pin!(serving);
+                let Some(Some((connection, caller))) =
+                    stop.run_until_cancelled(connection.secure(&acceptor)).await
+                else {
+                    return;
+                };
+                let from_there = move |request: hyper::Request<Incoming>| {
+                    let mut request = request.map(Body::new);
+                    let client = forwarded::client(address.ip(), request.headers(), &proxies);
+                    request.extensions_mut().insert(Peer(SocketAddr::new(client, address.port())));
+                    request.extensions_mut().insert(caller);
+                    request
+                };
+                let service = TowerToHyperService::new(service.map_request(from_there));
+                let mut serving = pin!(http.serve_connection(TokioIo::new(connection), service));
                 // How a connection ends is its client's business.
                 if stop.run_until_cancelled(serving.as_mut()).await.is_none() {
                     serving.as_mut().graceful_shutdown();
@@ -136,8 +164,8 @@ impl Peer {
 }
 
 /// A connection with a place of its own.
-pub struct Connection {
-    stream: TcpStream,
+pub struct Connection<S = TcpStream> {
+    stream: S,
     patience: Patience,
     /// When patience ends.
     ends: Pin<Box<Sleep>>,
@@ -149,6 +177,14 @@ pub struct Connection {
 }
 
 impl Connection {
+    async fn secure(self, acceptor: &Acceptor) -> Option<(Connection<Stream>, Caller)> {
+        let Connection { stream, patience, ends, in_request, instead, _places } = self;
+        let (stream, caller) = acceptor.accept(stream).await?;
+        Some((Connection { stream, patience, ends, in_request, instead, _places }, caller))
+    }
+}
+
+impl<S: Io> Connection<S> {
     /// Notes that a request has begun, or is being answered.
     fn turn(&mut self, in_request: bool) {
         if self.in_request != in_request {
@@ -195,7 +231,7 @@ impl Connection {
     }
 }
 
-impl AsyncRead for Connection {
+impl<S: Io> AsyncRead for Connection<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -212,7 +248,7 @@ impl AsyncRead for Connection {
     }
 }
 
-impl AsyncWrite for Connection {
+impl<S: Io> AsyncWrite for Connection<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.turn(false);
         let written = match self.poll_instead(cx, bytes) {
@@ -223,11 +259,14 @@ impl AsyncWrite for Connection {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+        // TLS buffers, so this too can wait for the client.
+        let done = Pin::new(&mut self.stream).poll_flush(cx);
+        self.unless_given_up(cx, done.map_ok(|()| 0)).map_ok(drop)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
+        let done = Pin::new(&mut self.stream).poll_shutdown(cx);
+        self.unless_given_up(cx, done.map_ok(|()| 0)).map_ok(drop)
     }
 
     fn poll_write_vectored(

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::middleware::from_fn;
+use axum::middleware::from_fn_with_state;
 use axum::routing::get;
 
 use crate::app::App;
@@ -13,9 +13,9 @@ use crate::rest;
 mod admission;
 mod bare_errors;
 pub(crate) mod connections;
+mod forwarded;
 pub mod health;
-mod metrics;
-mod observe;
+pub mod observe;
 pub mod places;
 mod process;
 pub mod rates;
@@ -26,25 +26,29 @@ pub use process::run;
 /// All paths of a frontend, with everything around them.
 ///
 /// # Errors
-/// The description of the interface can't be written as JSON, or metrics can't be collected.
-pub fn router(app: Arc<App>) -> anyhow::Result<Router> {
+/// The description of the interface can't be written as JSON.
+pub fn router(app: Arc<App>, probes: Router<Arc<App>>) -> anyhow::Result<Router> {
     let (operations, description) = rest::router(app.role).split_for_parts();
     let description: bytes::Bytes = rest::describe(app.role, description).to_json()?.into();
-    let metrics = metrics::collect()?;
     let operations = operations
         .method_not_allowed_fallback(async || Problem::method_not_allowed())
         .fallback(async || Problem::not_found());
-    let own = Router::new()
+    let own = probes
         .route("/openapi.json", get(async move || json(description)))
-        .route("/healthz", get(health::alive))
-        .route("/readyz", get(health::ready))
-        .route("/metrics", get(async move || metrics.render()))
         .method_not_allowed_fallback(async || Problem::method_not_allowed());
     Ok(operations
         .merge(own)
         // One layer for all that is around a request: each costs as much as a small operation.
-        .layer(from_fn(observe::observe))
+        .layer(from_fn_with_state(app.access_log, observe::observe))
         .with_state(app))
+}
+
+fn probes() -> Router<Arc<App>> {
+    Router::new().route("/healthz", get(health::alive)).route("/readyz", get(health::ready))
+}
+
+fn probes_and_metrics() -> Router<Arc<App>> {
+    probes().route("/metrics", get(async || agora_telemetry::render()))
 }
 
 fn json(text: bytes::Bytes) -> impl axum::response::IntoResponse {

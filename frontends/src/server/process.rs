@@ -6,11 +6,13 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_process::{ClusterFile, Role as ProcessRole, connections_possible, run_program, shutdown_signal};
+use agora_net::Address;
+use agora_process::{
+    ClusterFile, Role as ProcessRole, Server, connections_possible, run_program, shutdown_signal,
+};
 use agora_proto::common::Role;
 use anyhow::Context;
 use clap::Parser;
-use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 
 use crate::app::App;
@@ -64,15 +66,31 @@ async fn serve(
     let process = if role == Role::Buyer { ProcessRole::Buyer } else { ProcessRole::Seller };
     let (_, address) = cluster.find(process, &arguments.name)?;
     let stop = shutdown_signal().context("can't listen for signals")?;
-    let listener = TcpListener::bind(address).await.with_context(|| format!("can't listen on {address}"))?;
-    let connections = Connections::new(listener, connections_possible(CONNECTIONS), PATIENCE);
-    let app = App::new(role, cluster)?;
+    let Some(server) = stop.run_until_cancelled(Server::bind(cluster, process, &arguments.name)).await else {
+        return Ok(());
+    };
+    let server = server?;
+    let connections = Connections::new(server.listener, connections_possible(CONNECTIONS), PATIENCE)
+        .secured(server.acceptor)
+        .behind(&cluster.http.trusted_proxies);
+    let app = App::new(role, cluster, server.credentials.as_ref())?;
     // Here, and not where the first request happens to be served: what the databases answer is everybody's.
     app.databases.customer.start();
     app.databases.product.start();
-    let router = super::router(app.clone())?;
+    let public = match server.metrics {
+        Some(private) => {
+            tokio::spawn(agora_telemetry::serve(
+                private,
+                super::probes_and_metrics().with_state(app.clone()),
+            ));
+            super::probes()
+        }
+        None => super::probes_and_metrics(),
+    };
+    let router = super::router(app.clone(), public)?;
+    purchase::tally::register();
     tokio::spawn(purchase::finish::run(app.clone(), stop.clone()));
-    tracing::info!(name = arguments.name, %address, "serving");
+    tracing::info!(name = arguments.name, address = %Address(address), "serving");
     let service = Door::new(Arc::clone(&app), router, crowd.clone());
     let drained = async {
         stop.cancelled().await;

@@ -17,6 +17,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use uuid::Uuid;
 
 use super::{Miss, Next, Ways};
+use crate::access::Access;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 /// A session ends when it is not used for minutes; a frontend would note its use now and then, and so do these clients.
@@ -48,7 +49,9 @@ pub(crate) async fn prepare(
 ) -> anyhow::Result<Vec<CustomerClient>> {
     let nodes: Vec<_> = file.customer.iter().map(|node| (node.name.clone(), node.address)).collect();
     let options = Options { only_node: ways.only_node, ..Options::default() };
-    let connect = |_| Database::<Customer>::connect(nodes.clone(), options.clone()).patient();
+    let dialer = Access::of(file)?.dialer(agora_process::Role::Customer);
+    let connect =
+        |_| Database::<Customer>::connect_with(nodes.clone(), options.clone(), dialer.clone()).patient();
     let databases: Arc<[_]> = (0..ways.connections).map(connect).collect();
     let prepared = stream::iter(0..clients).map(|index| {
         let databases = Arc::clone(&databases);

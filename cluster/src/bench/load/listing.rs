@@ -2,12 +2,14 @@
 
 use agora_clients::model::{Condition, NewAccount, NewItem, Page};
 use agora_clients::{Cents, ClientOptions, ItemId, SellerClient, Start};
+use agora_process::ClusterFile;
 use anyhow::Context;
 use futures::{StreamExt, TryStreamExt, stream};
 use rand::Rng;
 use uuid::Uuid;
 
 use super::{Miss, Next, Wares};
+use crate::access::client;
 use crate::endpoints::Endpoints;
 
 /// Each account costs the frontends a password hash.
@@ -23,14 +25,15 @@ pub(crate) struct ListingClient {
 }
 
 pub(super) async fn prepare(
-    endpoints: &Endpoints,
+    file: &ClusterFile,
     clients: usize,
     wares: Wares,
 ) -> anyhow::Result<Vec<ListingClient>> {
+    let endpoints = Endpoints::of(file);
     // One client of the library for each frontend; the others are its siblings and share its connections.
     let first = |server| {
         let options = ClientOptions { start: Start::At(server), ..ClientOptions::default() };
-        SellerClient::new(endpoints.seller.clone(), options)
+        client::<agora_clients::Seller>(file, endpoints.seller.clone(), options)
     };
     let firsts = (0..endpoints.seller.len()).map(first).collect::<Result<Vec<_>, _>>()?;
     let prepared = stream::iter(0..clients).map(|index| {

@@ -41,7 +41,7 @@ impl Market {
         ways: &Ways,
         listed: impl Fn() + Sync,
     ) -> anyhow::Result<Market> {
-        let database = connect(file, ways);
+        let database = connect(file, ways)?;
         let seller_id = rand::rng().random_range(1..u64::MAX / 2);
         let (database, listed) = (&database, &listed);
         let registered = stream::iter(0..items).map(|_| async move {

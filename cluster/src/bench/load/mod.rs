@@ -270,12 +270,10 @@ pub(crate) async fn prepare(
             .map(Client::Product)
             .collect(),
         Target::Rest if op == Op::Listing => {
-            let clients = listing::prepare(&site.endpoints(), clients, wares).await?;
+            let clients = listing::prepare(&site.file, clients, wares).await?;
             clients.into_iter().map(Client::Listing).collect()
         }
-        Target::Rest => {
-            rest::prepare(&site.endpoints(), clients).await?.into_iter().map(Client::Rest).collect()
-        }
+        Target::Rest => rest::prepare(&site.file, clients).await?.into_iter().map(Client::Rest).collect(),
     })
 }
 

@@ -17,6 +17,7 @@ use rand::seq::IndexedRandom;
 
 use super::found::Found;
 use super::{Market, Miss, Next, Wares, Ways};
+use crate::access::Access;
 
 pub(super) const DEADLINE: Duration = Duration::from_secs(10);
 const PREPARED_AT_A_TIME: usize = 64;
@@ -45,10 +46,11 @@ impl std::fmt::Debug for ProductClient {
 }
 
 /// A connection to each of the nodes that are to be called.
-pub(super) fn connect(file: &ClusterFile, ways: &Ways) -> Database<Product> {
+pub(super) fn connect(file: &ClusterFile, ways: &Ways) -> anyhow::Result<Database<Product>> {
     let nodes = file.product.iter().map(|node| (node.name.clone(), node.address)).collect();
     let options = Options { only_node: ways.only_node, ..Options::default() };
-    Database::<Product>::connect(nodes, options).patient()
+    let dialer = Access::of(file)?.dialer(agora_process::Role::Product);
+    Ok(Database::<Product>::connect_with(nodes, options, dialer).patient())
 }
 
 pub(crate) async fn prepare(
@@ -57,7 +59,7 @@ pub(crate) async fn prepare(
     wares: Wares,
     ways: &Ways,
 ) -> anyhow::Result<Vec<ProductClient>> {
-    let databases: Arc<[_]> = (0..ways.connections).map(|_| connect(file, ways)).collect();
+    let databases: Arc<[_]> = (0..ways.connections).map(|_| connect(file, ways)).collect::<Result<_, _>>()?;
     let prepared = stream::iter(0..clients).map(|index| {
         let (databases, wares) = (Arc::clone(&databases), wares.clone());
         async move {

@@ -1,13 +1,15 @@
 //! Load on the frontends by buyers: they change their carts, look around, search, and buy.
 
 use agora_clients::model::{Card, Condition, NewAccount, NewItem, Search};
-use agora_clients::{BuyerClient, Cents, ClientOptions, ItemId, SellerClient, Start};
+use agora_clients::{BuyerClient, Cents, ClientOptions, ItemId, Start};
+use agora_process::ClusterFile;
 use anyhow::Context;
 use futures::{StreamExt, TryStreamExt, stream};
 use rand::Rng;
 use uuid::Uuid;
 
 use super::{Miss, Next};
+use crate::access::client;
 use crate::endpoints::Endpoints;
 
 /// Each account costs the frontends a password hash.
@@ -35,12 +37,13 @@ enum Step {
     Buy,
 }
 
-pub(crate) async fn prepare(endpoints: &Endpoints, clients: usize) -> anyhow::Result<Vec<RestClient>> {
-    let (seller_id, items) = stock_a_shop(endpoints).await?;
+pub(crate) async fn prepare(file: &ClusterFile, clients: usize) -> anyhow::Result<Vec<RestClient>> {
+    let endpoints = Endpoints::of(file);
+    let (seller_id, items) = stock_a_shop(file).await?;
     // One client of the library for each frontend; the others are its siblings and share its connections.
     let first = |server| {
         let options = ClientOptions { start: Start::At(server), ..ClientOptions::default() };
-        BuyerClient::new(endpoints.buyer.clone(), options)
+        client::<agora_clients::Buyer>(file, endpoints.buyer.clone(), options)
     };
     let firsts = (0..endpoints.buyer.len()).map(first).collect::<Result<Vec<_>, _>>()?;
     let prepared = stream::iter(0..clients).map(|index| {
@@ -58,8 +61,9 @@ pub(crate) async fn prepare(endpoints: &Endpoints, clients: usize) -> anyhow::Re
     prepared.buffer_unordered(PREPARED_AT_A_TIME).try_collect().await
 }
 
-async fn stock_a_shop(endpoints: &Endpoints) -> anyhow::Result<(u64, Vec<ItemId>)> {
-    let seller = SellerClient::new(endpoints.seller.clone(), ClientOptions::default())?;
+async fn stock_a_shop(file: &ClusterFile) -> anyhow::Result<(u64, Vec<ItemId>)> {
+    let endpoints = Endpoints::of(file);
+    let seller = client::<agora_clients::Seller>(file, endpoints.seller.clone(), ClientOptions::default())?;
     let username = Uuid::new_v4().simple().to_string();
     let seller_id = seller.create_account(&NewAccount::new(&username, "password", "load")).await?;
     seller.login(&username, "password").await?;

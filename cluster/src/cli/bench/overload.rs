@@ -107,8 +107,12 @@ async fn measure(
     placement: &Placement,
     stop: &CancellationToken,
 ) -> anyhow::Result<Curve> {
-    let addresses: Vec<_> = site.file.buyer.iter().map(|frontend| frontend.address).collect();
-    let clients = prepare_rest(&site.endpoints(), SESSIONS).await.context("the clients can't be prepared")?;
+    anyhow::ensure!(site.file.tls.is_none(), "`bench overload` needs a cluster without TLS");
+    let mut addresses = Vec::new();
+    for frontend in &site.file.buyer {
+        addresses.extend(agora_net::Address(frontend.address).resolve().await?.into_iter().take(1));
+    }
+    let clients = prepare_rest(&site.file, SESSIONS).await.context("the clients can't be prepared")?;
     let requests = Requests::new(&clients, args.op)?.into();
     let callers = Callers::start(&addresses, placement.callers())?;
     let length = Duration::from_secs(args.seconds);

@@ -1,0 +1,166 @@
+# Each series is healthy for 30 minutes, and then not.
+rule_files: [alerts.yaml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="agora"}', values: '1x30 0x30'}
+    alert_rule_test:
+      - {alertname: AgoraProcessDown, eval_time: 30m}
+      - alertname: AgoraProcessDown
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: agora}
+            exp_annotations: {summary: "The process does not answer. Run `agora status`."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_ready{database="product",instance="a"}', values: '1x61'}
+      - {series: 'agora_ready{database="product",instance="b"}', values: '1x30 stale'}
+      - {series: 'agora_voters{database="product"}', values: '3x61'}
+    alert_rule_test:
+      - {alertname: AgoraQuorumLost, eval_time: 30m}
+      - alertname: AgoraQuorumLost
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: critical, database: product}
+            exp_annotations: {summary: "No majority is ready. `agora status` says what to restart."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_ready', values: '1x30 0x30'}
+    alert_rule_test:
+      - {alertname: AgoraNodeNotReady, eval_time: 30m}
+      - alertname: AgoraNodeNotReady
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "The node runs but does not serve."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_leader_changes_total', values: '0x30 0+1x30'}
+    alert_rule_test:
+      - {alertname: AgoraFrequentLeaderChanges, eval_time: 30m}
+      - alertname: AgoraFrequentLeaderChanges
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "Check the network and fsync latency."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_epoch_changes_total', values: '0x30 0+2x30'}
+    alert_rule_test:
+      - {alertname: AgoraFrequentEpochChanges, eval_time: 30m}
+      - alertname: AgoraFrequentEpochChanges
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "`agora status` gives the reason for the last one."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_applied_position', values: '0+9x30 270x30'}
+      - {series: 'agora_committed_position', values: '0+9x61'}
+    alert_rule_test:
+      - {alertname: AgoraReplicaLagging, eval_time: 30m}
+      - alertname: AgoraReplicaLagging
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "The node is more than a minute behind its group."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_commit_seconds_bucket{le="0.25"}', values: '0+9x30 270x30'}
+      - {series: 'agora_commit_seconds_bucket{le="1"}', values: '0+9x61'}
+      - {series: 'agora_commit_seconds_bucket{le="+Inf"}', values: '0+9x61'}
+    alert_rule_test:
+      - {alertname: AgoraSlowCommits, eval_time: 30m}
+      - alertname: AgoraSlowCommits
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "The p99 commit latency is above 0.25 s."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_fsync_seconds_bucket{le="0.1"}', values: '0+9x30 270x30'}
+      - {series: 'agora_fsync_seconds_bucket{le="1"}', values: '0+9x61'}
+      - {series: 'agora_fsync_seconds_bucket{le="+Inf"}', values: '0+9x61'}
+    alert_rule_test:
+      - {alertname: AgoraSlowFsync, eval_time: 30m}
+      - alertname: AgoraSlowFsync
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "The p99 fsync latency is above 0.1 s."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_peer_rtt_seconds_bucket{le="0.25"}', values: '0+9x30 270x30'}
+      - {series: 'agora_peer_rtt_seconds_bucket{le="1"}', values: '0+9x61'}
+      - {series: 'agora_peer_rtt_seconds_bucket{le="+Inf"}', values: '0+9x61'}
+    alert_rule_test:
+      - {alertname: AgoraSlowPeer, eval_time: 30m}
+      - alertname: AgoraSlowPeer
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "The p99 round-trip time is above 0.25 s."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_disk_available_bytes', values: '9e9x30 3e9x30'}
+      - {series: 'agora_disk_bytes', values: '4e9x61'}
+    alert_rule_test:
+      - {alertname: AgoraDiskFilling, eval_time: 30m}
+      - alertname: AgoraDiskFilling
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations: {summary: "Compaction needs room for a second copy of the data."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_dedup_bytes', values: '1x30 8x30'}
+      - {series: 'agora_dedup_budget_bytes', values: '10x61'}
+    alert_rule_test:
+      - {alertname: AgoraDeduplicationTableFilling, eval_time: 30m}
+      - alertname: AgoraDeduplicationTableFilling
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "Raise `admission.dedup_mebibytes` before callers get 429."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_financial_transactions', values: '1x30 9x30'}
+      - {series: 'agora_financial_transactions_limit', values: '10x61'}
+    alert_rule_test:
+      - {alertname: AgoraLedgerFilling, eval_time: 30m}
+      - alertname: AgoraLedgerFilling
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "Payments stop when the ledger is full."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_purchases_unfinished', values: '9x30 900x30'}
+    alert_rule_test:
+      - {alertname: AgoraPurchasesStuck, eval_time: 30m}
+      - alertname: AgoraPurchasesStuck
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "Unfinished purchases pile up. Check the financial service."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_frontend_requests_total{status="200"}', values: '0+9x61'}
+      - {series: 'agora_frontend_requests_total{status="503"}', values: '0x30 0+1x30'}
+    alert_rule_test:
+      - {alertname: AgoraServerErrors, eval_time: 30m}
+      - alertname: AgoraServerErrors
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations: {summary: "More than 5% of requests fail."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_certificate_expiry_timestamp_seconds', values: '1212000x61'}
+    alert_rule_test:
+      - {alertname: AgoraCertificateExpiring, eval_time: 30m}
+      - alertname: AgoraCertificateExpiring
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "The certificate expires within 14 days."}

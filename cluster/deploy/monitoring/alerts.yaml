@@ -1,0 +1,79 @@
+# Give each cluster one Prometheus job with "agora" in its name.
+groups:
+  - name: agora
+    rules:
+      - alert: AgoraProcessDown
+        expr: up{job=~".*agora.*"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "The process does not answer. Run `agora status`."}
+      - alert: AgoraQuorumLost
+        expr: sum by (job, database) (agora_ready) <= max by (job, database) (agora_voters) / 2
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "No majority is ready. `agora status` says what to restart."}
+      - alert: AgoraNodeNotReady
+        expr: agora_ready == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "The node runs but does not serve."}
+      - alert: AgoraFrequentLeaderChanges
+        expr: increase(agora_leader_changes_total[15m]) > 5
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Check the network and fsync latency."}
+      - alert: AgoraFrequentEpochChanges
+        expr: increase(agora_epoch_changes_total[15m]) > 15
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "`agora status` gives the reason for the last one."}
+      - alert: AgoraReplicaLagging
+        expr: agora_applied_position < on (job, database) group_left max by (job, database) (agora_committed_position offset 1m)
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The node is more than a minute behind its group."}
+      - alert: AgoraSlowCommits
+        expr: histogram_quantile(0.99, rate(agora_commit_seconds_bucket[5m])) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "The p99 commit latency is above 0.25 s."}
+      - alert: AgoraSlowFsync
+        expr: histogram_quantile(0.99, rate(agora_fsync_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "The p99 fsync latency is above 0.1 s."}
+      - alert: AgoraSlowPeer
+        expr: histogram_quantile(0.99, rate(agora_peer_rtt_seconds_bucket[5m])) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "The p99 round-trip time is above 0.25 s."}
+      - alert: AgoraDiskFilling
+        expr: agora_disk_available_bytes < 2^30 or agora_disk_available_bytes < agora_disk_bytes
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "Compaction needs room for a second copy of the data."}
+      - alert: AgoraDeduplicationTableFilling
+        expr: agora_dedup_bytes / agora_dedup_budget_bytes > 0.7
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Raise `admission.dedup_mebibytes` before callers get 429."}
+      - alert: AgoraLedgerFilling
+        expr: agora_financial_transactions / agora_financial_transactions_limit > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Payments stop when the ledger is full."}
+      - alert: AgoraPurchasesStuck
+        expr: min by (job) (agora_purchases_unfinished) > 500
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "Unfinished purchases pile up. Check the financial service."}
+      - alert: AgoraServerErrors
+        expr: sum by (job) (rate(agora_frontend_requests_total{status=~"5.."}[5m])) / sum by (job) (rate(agora_frontend_requests_total[5m])) > 0.05
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "More than 5% of requests fail."}
+      - alert: AgoraCertificateExpiring
+        expr: agora_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The certificate expires within 14 days."}

@@ -1,0 +1,50 @@
+//! What `up` prints while it runs: leader and epoch changes, and quorums lost and regained.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use agora_process::Role;
+
+use crate::cli::out;
+use crate::cluster::Cluster;
+use crate::health::lost_quorum;
+use crate::status::ClusterStatus;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Prints an event on standard error, with the time.
+pub(super) fn print(event: &str) {
+    out::note(&format!("{} {event}", humantime::format_rfc3339_seconds(SystemTime::now())));
+}
+
+/// Prints changes since this status, forever.
+pub(super) async fn follow(cluster: &Cluster, mut status: ClusterStatus) {
+    let mut last = BTreeMap::new();
+    loop {
+        for role in [Role::Customer, Role::Product] {
+            let Some(now) = state(&status, role) else { continue };
+            match (last.insert(role, now.clone()), &now) {
+                (Some(before), _) if before == now => {}
+                (None, Ok(_)) => {}
+                (Some(Err(_)), Ok(state)) => print(&format!("{role} database: quorum regained; {state}")),
+                (Some(Ok(_)), Ok(state)) => print(&format!("{role} database: {state}")),
+                (_, Err(lost)) => print(lost),
+            }
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        status = cluster.status_of_databases().await;
+    }
+}
+
+/// Who orders the writes, or why nobody can. `None` during an election.
+fn state(status: &ClusterStatus, role: Role) -> Option<Result<String, String>> {
+    if let Some(lost) = lost_quorum(status, role) {
+        return Some(Err(lost));
+    }
+    let ready = status.processes.iter().filter(|node| node.role == role && node.ready);
+    let node = ready.max_by_key(|node| node.epoch_or_term())?;
+    Some(Ok(match &node.roster {
+        Some(roster) => format!("epoch {}, roster {}", node.epoch?, roster.join(", ")),
+        None => format!("{} is the leader in term {}", node.leader.as_ref()?, node.term?),
+    }))
+}

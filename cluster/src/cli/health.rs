@@ -1,0 +1,45 @@
+//! `health`: the cluster's state as an exit status.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+
+use crate::cli::status::{Source, fetch};
+use crate::cli::{DataArgs, out};
+use crate::health::{Health, Level};
+use crate::prober::Checksums;
+
+/// An election or an epoch change should not fail a check, so a bad result is confirmed after this long.
+const CONFIRM_AFTER: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Args)]
+pub struct HealthArgs {
+    /// Print one line of JSON, with `health` and `problems`.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    data: DataArgs,
+}
+
+pub async fn health(args: HealthArgs) -> anyhow::Result<ExitCode> {
+    let health = check(&args.data).await.unwrap_or_else(Health::unknown);
+    if args.json {
+        out::line(&serde_json::to_string(&health)?);
+    } else {
+        health.lines().for_each(|line| out::line(&out::wrap(line)));
+    }
+    Ok(ExitCode::from(health.level as u8))
+}
+
+async fn check(args: &DataArgs) -> anyhow::Result<Health> {
+    let source = Source::of(args)?;
+    let mut status = fetch(&source, Checksums::Skip).await?;
+    if Health::of(&status).level != Level::Healthy {
+        tokio::time::sleep(CONFIRM_AFTER).await;
+        status = fetch(&source, Checksums::Skip).await?;
+    }
+    let mut health = Health::of(&status);
+    health.problems.extend(super::table::reasons(&status));
+    Ok(health)
+}

@@ -1,0 +1,115 @@
+//! What a status means: whether the cluster serves, and what to do if not.
+
+use agora_process::Role;
+use serde::Serialize;
+
+use crate::status::{ClusterStatus, Condition, ProcessStatus};
+
+/// Its value is the exit status of `health`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Level {
+    Healthy = 0,
+    Degraded = 1,
+    Unavailable = 2,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Health {
+    #[serde(rename = "health")]
+    pub level: Level,
+    /// Causes only, the worst first.
+    pub problems: Vec<String>,
+}
+
+impl Health {
+    pub fn of(status: &ClusterStatus) -> Self {
+        let databases = [Role::Customer, Role::Product].map(|role| database(status, role));
+        let tiers = [Role::Financial, Role::Seller, Role::Buyer].map(|role| tier(status, role));
+        let mut found: Vec<_> = databases.into_iter().chain(tiers).flatten().collect();
+        found.sort_by_key(|(level, _)| std::cmp::Reverse(*level));
+        let level = found.first().map_or(Level::Healthy, |(level, _)| *level);
+        Health { level, problems: found.into_iter().map(|(_, problem)| problem).collect() }
+    }
+
+    /// Nobody could be asked. `Degraded` would claim that the cluster serves.
+    pub fn unknown(error: anyhow::Error) -> Self {
+        Health { level: Level::Unavailable, problems: vec![format!("{error:#}")] }
+    }
+
+    pub fn lines(&self) -> impl Iterator<Item = &str> {
+        let verdict = match self.level {
+            Level::Healthy => "healthy: all processes are ready",
+            Level::Degraded => "DEGRADED, but serving",
+            Level::Unavailable => "UNAVAILABLE",
+        };
+        std::iter::once(verdict).chain(self.problems.iter().map(String::as_str))
+    }
+}
+
+/// Why a database can't serve, if too few of its voters answer. A voter that the file does not list counts as up.
+pub(crate) fn lost_quorum(status: &ClusterStatus, role: Role) -> Option<String> {
+    let voters =
+        status.furthest(role).and_then(|node| node.voters.as_ref()).filter(|voters| !voters.is_empty());
+    let votes = |node: &&ProcessStatus| voters.is_none_or(|voters| voters.contains(&node.name));
+    let all = voters.map_or_else(|| of_role(status, role).count(), Vec::len);
+    let down: Vec<_> = of_role(status, role).filter(votes).filter(|node| node.applied.is_none()).collect();
+    let (up, needed) = (all.saturating_sub(down.len()), all / 2 + 1);
+    (up < needed && all > 0).then(|| {
+        let verb = if down.iter().any(|node| node.condition == Condition::Paused) {
+            "resume or restart"
+        } else {
+            "restart"
+        };
+        let (more, names) = (needed - up, names(&down));
+        format!(
+            "{role} database: quorum lost, {up} of {all} nodes answer and it needs {needed}; \
+             {verb} at least {more} of {names}"
+        )
+    })
+}
+
+/// Whether a frontend runs, and is not ready only because a database is not.
+pub(crate) fn waits_for_database(status: &ClusterStatus, process: &ProcessStatus) -> bool {
+    let is_out = |role| matches!(database(status, role), Some((Level::Unavailable, _)));
+    matches!(process.role, Role::Buyer | Role::Seller)
+        && matches!(process.condition, Condition::Up | Condition::Elsewhere)
+        && !process.ready
+        && (is_out(Role::Customer) || is_out(Role::Product))
+}
+
+fn database(status: &ClusterStatus, role: Role) -> Option<(Level, String)> {
+    lost_quorum(status, role).map(|why| (Level::Unavailable, why)).or_else(|| tier(status, role))
+}
+
+fn tier(status: &ClusterStatus, role: Role) -> Option<(Level, String)> {
+    let (well, unwell): (Vec<_>, Vec<_>) =
+        of_role(status, role).partition(|process| process.ready || waits_for_database(status, process));
+    let what = match role {
+        Role::Customer | Role::Product => "database",
+        Role::Buyer | Role::Seller => "frontends",
+        Role::Financial => "service",
+    };
+    let remedy = |process: &ProcessStatus| match process.condition {
+        Condition::Dead => "restart",
+        Condition::Paused => "resume",
+        Condition::Up | Condition::Elsewhere | Condition::Silent => "check",
+    };
+    let mut problem = format!("{role} {what}: {} of {} ready", well.len(), well.len() + unwell.len());
+    for verb in ["restart", "resume", "check"] {
+        let concerned: Vec<_> = unwell.iter().copied().filter(|process| remedy(process) == verb).collect();
+        if !concerned.is_empty() {
+            problem += &format!("; {verb} {}", names(&concerned));
+        }
+    }
+    let level = if well.is_empty() { Level::Unavailable } else { Level::Degraded };
+    (!unwell.is_empty()).then_some((level, problem))
+}
+
+fn of_role(status: &ClusterStatus, role: Role) -> impl Iterator<Item = &ProcessStatus> {
+    status.processes.iter().filter(move |process| process.role == role)
+}
+
+fn names(processes: &[&ProcessStatus]) -> String {
+    processes.iter().map(|process| process.name.as_str()).collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,56 @@
+//! What an operator sees when things go wrong.
+
+use std::fs::File;
+use std::process::Command;
+
+use crate::common::*;
+
+#[test]
+fn a_lost_quorum_is_named_by_status_health_and_the_launcher() {
+    let home = tempfile::tempdir().unwrap();
+    let (home, data) = (home.path(), &home.path().join("data"));
+    let config = write(&small_cluster_of(1, 5, data), home);
+    let health_is = |code| until(&format!("health {code}"), || run_in(home, "health").0 == code);
+    assert_eq!(run_in(home, "health").0, 2);
+    let output = |name| File::create(home.join(name)).unwrap();
+    let _launcher = Launcher::start_with(
+        Command::new(PROGRAM).stderr(output("events")),
+        &["--config", config.to_str().unwrap()],
+    );
+    let _followers = [("status --watch", "watch"), ("logs -f -n 0", "follow")]
+        .map(|(words, name)| Background(command_in(home, words).stdout(output(name)).spawn().unwrap()));
+    health_is(0);
+    until_file_has(&home.join("watch"), "healthy");
+
+    let leader = done(&["stop", "product-leader"], data).replace(": stopped\n", "");
+    until_file_has(&home.join("events"), &format!("{leader} exited on request (exit code 0)"));
+    until_file_has(&home.join("events"), "is the leader in term");
+    until_file_has(&home.join("follow"), &format!("{leader}  | "));
+    assert!(done(&["logs", &leader], data).contains("stopped"));
+    assert!(refused(&["logs", "product-9"], data).contains("expected one of buyer-1"));
+    health_is(1);
+
+    let mut dead = vec![leader.clone()];
+    dead.extend([(); 2].map(|()| done(&["kill", "product-follower"], data).replace(": killed\n", "")));
+    dead.sort();
+    for source in ["--data data", "--config small.toml"] {
+        until("status names the cause and blames no frontend", || {
+            let (code, status) = run_in(home, &format!("status {source}"));
+            println!("{status}");
+            assert!(code == 0 && status.lines().all(|line| line.chars().count() <= 80));
+            status.contains("product database: quorum lost, 2 of 5")
+                && status.contains(&format!("restart at least 1 of {}", dead.join(", ")))
+                && status.matches("buyer-1").count() == 1
+        });
+        assert_eq!(run_in(home, &format!("health {source}")).0, 2);
+    }
+    until_file_has(&home.join("events"), "product database: quorum lost");
+    until_file_has(&home.join("watch"), "quorum lost");
+    restart(&leader, data);
+    until_file_has(&home.join("events"), "product database: quorum regained");
+    health_is(1);
+
+    assert_eq!(run_in(home, "stop seller-1 --config small.toml").0, 0);
+    let (code, health) = run_in(home, "health --json");
+    assert!(code == 2 && health.contains("seller frontends: 0 of 1 ready; restart seller-1"), "{health}");
+}

@@ -1,0 +1,296 @@
+//! Clusters with host names and TLS: what works, and what is refused.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use agora_clients::model::NewAccount;
+use agora_clients::{BuyerClient, Cents, Client, ClientOptions, SellerClient};
+use agora_frontends::payment::{Card, Payment, PaymentClient, PaymentTimeouts};
+use agora_net::{Address, CertRole, Credentials, Dialer, PemFiles};
+use agora_process::{ClusterFile, Endpoint, FreePorts, Tls};
+use agora_proto::database::database_client::DatabaseClient;
+use agora_proto::database::{Call, call};
+use agora_proto::{common, customer};
+use prost::Message;
+use tempfile::TempDir;
+use tonic::codegen::{Service, http};
+use tonic::transport::Channel;
+
+use crate::common::*;
+use crate::market::{PASSWORD, card, lamp};
+
+/// A cluster file, `small.toml`, at `localhost` with the certificates of `init`.
+struct Site {
+    home: TempDir,
+    file: ClusterFile,
+}
+
+impl Site {
+    fn new(nodes: usize) -> Site {
+        let home = tempfile::tempdir().unwrap();
+        let printed =
+            run_in(home.path(), &format!("init --host localhost --tls {}/tls", home.path().display())).1;
+        let mut file = small_cluster_of(nodes, nodes, &home.path().join("data"));
+        (file.tls, file.financial.approval_rate) =
+            (toml::from_str::<ClusterFile>(&printed).unwrap().tls, 1.0);
+        let file = toml::from_str(&file.to_toml().unwrap().replace("127.0.0.1", "localhost")).unwrap();
+        write(&file, home.path());
+        Site { home, file }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.home.path().join(name)
+    }
+
+    #[track_caller]
+    fn run(&self, words: &str) -> String {
+        let (code, output) = run_in(self.home.path(), words);
+        assert_eq!(code, 0, "{words}: {output}");
+        output
+    }
+
+    fn spawn(&self, words: &str) -> Background {
+        Background(command_in(self.home.path(), &format!("{words} --config small.toml")).spawn().unwrap())
+    }
+
+    fn until_healthy(&self) {
+        until("healthy", || run_in(self.home.path(), "health --config small.toml").0 == 0);
+    }
+
+    /// Presents `holder`, a path without its extension.
+    fn dialer(&self, holder: &str, server: CertRole) -> Dialer {
+        let files =
+            PemFiles { ca: self.path("tls/ca.pem"), ..Tls::in_directory(self.home.path()).files(holder) };
+        Dialer::new(Some(&Credentials::load(files).unwrap()), server)
+    }
+
+    async fn connect(&self, holder: &str, node: &Endpoint) -> anyhow::Result<Channel> {
+        let role = node.name.split('-').next().unwrap().parse().unwrap();
+        Ok(self.dialer(holder, role).connect(agora_net::endpoint(Address(node.address))?).await?)
+    }
+
+    /// Writes straight to the customer database.
+    async fn create_account(&self, holder: &str) -> anyhow::Result<()> {
+        let [username, display_name, password_hash] = [holder; 3].map(|text| text.replace('/', ""));
+        let account = customer::CreateAccount {
+            role: common::Role::Buyer.into(),
+            username,
+            display_name,
+            password_hash,
+        };
+        let command = customer::Command {
+            idempotency: Some(common::Idempotency::new(holder, b"key", &[])),
+            body: Some(customer::command::Body::CreateAccount(account)),
+            ..customer::Command::default()
+        };
+        let call = Call { id: 1, body: Some(call::Body::Command(command.encode_to_vec().into())) };
+        let mut client = DatabaseClient::new(self.connect(holder, &self.file.customer[0]).await?);
+        client.pipeline(futures::stream::iter([call])).await?.into_inner().message().await?;
+        Ok(())
+    }
+
+    async fn sign_up<R: agora_clients::Role>(
+        &self,
+        frontend: &Endpoint,
+        ca: Option<&Path>,
+    ) -> anyhow::Result<Client<R>> {
+        let client =
+            Client::with_ca_cert(vec![self.file.url(frontend.address)], ClientOptions::default(), ca)?;
+        client.create_account(&NewAccount::new("user", PASSWORD, "user")).await?;
+        client.login("user", PASSWORD).await?;
+        Ok(client)
+    }
+}
+
+#[track_caller]
+fn assert_refused<T>(outcome: Result<T, impl Into<anyhow::Error>>, cause: &str) {
+    let why = format!("{:#}", outcome.err().expect(cause).into());
+    assert!(why.contains(cause), "{why}");
+}
+
+/// Certificates expire, and are reloaded, within a second.
+fn wait_a_second() {
+    std::thread::sleep(Duration::from_millis(1100));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bad_client_certificates_are_refused_with_their_cause_and_change_nothing() {
+    let site = Site::new(1);
+    site.run("cert expired --role admin --tls tls --days 0");
+    site.run("cert admin --role admin --tls foreign");
+    let _launcher = Launcher::up(&site.path("small.toml"));
+    wait_a_second();
+    let bank = site.file.url(site.file.financial.address);
+    let agora_clients::model::Card { name, number, expiry, security_code } = card();
+    let payment = Payment {
+        transaction_id: "t",
+        card: &Card { name, number, expiry, security_code },
+        amount: Cents(1),
+    };
+    for (holder, cause) in [
+        ("foreign/admin", "UnknownCA"),
+        ("tls/expired", "CertificateExpired"),
+        ("tls/product-1", "has the role product"),
+    ] {
+        assert_refused(site.create_account(holder).await, cause);
+        let client = PaymentClient::with_dialer(
+            &bank,
+            PaymentTimeouts::default(),
+            &site.dialer(holder, CertRole::Financial),
+        );
+        assert_refused(client.unwrap().authorize(&payment).await, cause);
+    }
+    for (name, address) in
+        [("customer-1", site.file.customer[0].address), ("financial", site.file.financial.address)]
+    {
+        assert_refused(connect_without_certificate(&site, Address(address)), "CertificateRequired");
+        until_file_has(&site.path(&format!("data/logs/{name}.log")), "UnknownIssuer");
+        assert!(
+            Dialer::default()
+                .http()
+                .build()
+                .unwrap()
+                .get(format!("http://{}/metrics", Address(address)))
+                .send()
+                .await
+                .is_err()
+        );
+    }
+
+    let frontend = site.dialer("tls/buyer-1", CertRole::Financial).http().build().unwrap();
+    assert_eq!(frontend.get(format!("{bank}/ledger/snapshot")).send().await.unwrap().status(), 403);
+    let metrics = frontend.get(format!("{bank}/metrics")).send().await.unwrap().text().await.unwrap();
+    assert!(metrics.contains("agora_tls_refusals_total{stage=\"role\"} 2"), "{metrics}");
+    assert_eq!(metrics.matches("agora_certificate_expiry_timestamp_seconds{").count(), 2);
+    for (node, holder, method, required) in [
+        (&site.file.product[0], "tls/buyer-1", "peer.Peer/Link", "product"),
+        (&site.file.product[0], "tls/customer-1", "peer.Peer/Link", "product"),
+        (&site.file.customer[0], "tls/buyer-1", "peer.Peer/Link", "customer"),
+        (&site.file.product[0], "tls/buyer-1", "database.Database/ChangeSeat", "admin"),
+        (&site.file.product[0], "tls/buyer-1", "admin.Admin/Hold", "admin"),
+        (&site.file.customer[0], "tls/buyer-1", "admin.Admin/Snapshot", "admin"),
+    ] {
+        let mut channel = site.connect(holder, node).await.unwrap();
+        std::future::poll_fn(|context| channel.poll_ready(context)).await.unwrap();
+        let request = http::Request::post(format!("/agora.v1.{method}")).body(tonic::body::Body::empty());
+        let status =
+            tonic::Status::from_header_map(channel.call(request.unwrap()).await.unwrap().headers()).unwrap();
+        assert_eq!(status.code(), tonic::Code::PermissionDenied);
+        assert!(status.message().ends_with(&format!("but {required} is required")), "{status}");
+    }
+    fs::write(site.path("frontend.toml"), site.file.to_toml().unwrap().replace("{name}", "buyer-1")).unwrap();
+    let (code, why) = run_in(site.home.path(), "backup stolen.bak --timeout 0s --config frontend.toml");
+    assert!(code == 1 && why.contains("has the role frontend") && !site.path("stolen.bak").exists(), "{why}");
+
+    let audit = site.run("audit");
+    assert!(audit.contains("accounts: 0,") && audit.contains("charges: 0,"), "{audit}");
+    site.create_account("tls/buyer-1").await.unwrap();
+    assert!(site.run("audit").contains("accounts: 1,"));
+}
+
+#[allow(deprecated, reason = "ring is the only provider in this build")]
+fn connect_without_certificate(site: &Site, address: Address) -> anyhow::Result<usize> {
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(rustls::pki_types::pem::PemObject::from_pem_file(site.path("tls/ca.pem"))?)?;
+    let config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let tls = rustls::ClientConnection::new(config.into(), address.host().try_into()?)?;
+    let mut stream = rustls::StreamOwned::new(tls, std::net::TcpStream::connect(address.to_string())?);
+    Ok(std::io::Read::read(&mut stream, &mut [0])?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn server_certificates_are_verified_and_reloaded() {
+    let site = Site::new(1);
+    assert_eq!(site.path("tls/ca.key").metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    let launcher = Launcher::up(&site.path("small.toml"));
+    let ca = site.path("tls/ca.pem");
+    let sign_up = async |ca| site.sign_up::<agora_clients::Buyer>(&site.file.buyer[0], ca).await;
+    assert_refused(sign_up(None).await, "UnknownIssuer");
+    for (flaw, cause) in
+        [("--host elsewhere", "not valid for name"), ("--host localhost --days 0", "expired")]
+    {
+        site.run(&format!("cert customer-1 --tls tls --role customer {flaw}"));
+        site.run(&format!("cert buyer-1 --tls tls --role frontend {flaw}"));
+        wait_a_second();
+        assert_refused(site.create_account("tls/admin").await, cause);
+        assert_refused(sign_up(Some(&ca)).await, cause);
+    }
+    site.run("cert customer-1 --tls tls --role frontend --host localhost");
+    until("the role is refused", || {
+        site.run("status --json --config small.toml").contains("server's certificate has the role frontend")
+    });
+
+    // A new CA and new keys throughout, and then a half-written file.
+    fs::remove_dir_all(site.path("tls")).unwrap();
+    site.run("init --host localhost --tls tls");
+    site.until_healthy();
+    fs::write(site.path("tls/buyer-1.pem"), "-----BEGIN").unwrap();
+    until_file_has(&site.path("data/logs/buyer-1.log"), "holds no valid PEM certificate");
+    assert!(site.run("audit").contains("accounts: 0,"));
+    sign_up(Some(&ca)).await.unwrap();
+    assert_eq!(alive(&launcher.pids()), launcher.pids());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_frontend_presents_its_public_certificate_for_its_public_name() {
+    let mut site = Site::new(1);
+    site.run("cert shop --tls public --role frontend --host shop.example");
+    let (public, tls) =
+        (Tls::in_directory(&site.path("public")).files("shop"), site.file.tls.as_mut().unwrap());
+    (tls.public_cert, tls.public_key) = (Some(public.cert), Some(public.key));
+    let _launcher = Launcher::up(&write(&site.file, site.home.path()));
+    let port = site.file.buyer[0].address.port();
+    let http = Dialer::default().http().resolve("shop.example", ([127, 0, 0, 1], port).into());
+    let http =
+        http.add_root_certificate(reqwest::Certificate::from_pem(&fs::read(public.ca).unwrap()).unwrap());
+    assert_eq!(
+        http.build()
+            .unwrap()
+            .get(format!("https://shop.example:{port}/healthz"))
+            .send()
+            .await
+            .unwrap()
+            .status(),
+        200
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_is_operated_by_name_over_tls_without_a_launcher() {
+    let (site, mut ports) = (Site::new(3), FreePorts::claim(2).unwrap());
+    let serve = |name: &str| site.spawn(&format!("serve {name}"));
+    let mut servers: std::collections::BTreeMap<_, _> =
+        site.file.processes().map(|(_, name, _)| (name, serve(name))).collect();
+    site.until_healthy();
+    let ca = site.path("tls/ca.pem");
+    let seller: SellerClient = site.sign_up(&site.file.seller[0], Some(&ca)).await.unwrap();
+    let buyer: BuyerClient = site.sign_up(&site.file.buyer[0], Some(&ca)).await.unwrap();
+    buyer.add_to_cart(seller.register_item(&lamp("Lamp", 1)).await.unwrap().item_id, 1).await.unwrap();
+
+    let [added, moved] = [(); 2].map(|()| format!("localhost:{}", ports.next().unwrap().port()));
+    let mut adding = site.spawn(&format!("add-node product --name spare --address {added}"));
+    until_file_has(&site.path("tls/spare.pem"), "CERTIFICATE");
+    servers.insert("spare", serve("spare"));
+    assert!(adding.0.wait().unwrap().success());
+    let succeeds = |words: &str| until(words, || run_in(site.home.path(), words).0 == 0);
+    succeeds("remove-node product-1 --config small.toml");
+    servers.remove("product-1");
+
+    let replace = format!("replace-node customer-2 --address {moved} --config small.toml");
+    assert_eq!(run_in(site.home.path(), &replace).0, 1, "it still runs");
+    servers.remove("customer-2");
+    succeeds(&replace);
+    servers.insert("customer-2", serve("customer-2"));
+    site.until_healthy();
+    until("a stale file learns the name from the peers", || {
+        site.run("status --json --config small.toml.old").contains(&moved)
+    });
+
+    // From here on, each quorum needs the new member.
+    servers.retain(|name, _| !["customer-1", "product-2"].contains(name));
+    buyer.purchase(&card()).await.unwrap();
+    site.run("backup shop.bak --config small.toml");
+    assert!(site.run("audit --config small.toml").contains("purchases: 1 "));
+}

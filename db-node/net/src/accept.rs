@@ -1,0 +1,168 @@
+//! Incoming connections.
+
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use rustls::ServerConfig;
+use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+use tokio::io::{AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsAcceptor;
+
+use crate::credentials::PROVIDER;
+use crate::{Address, CertRole, Credentials, READ_BUFFER_BYTES, Stream, certificate};
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+const LINGER: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const WARNING_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Binds an address. For a host name, waits until it resolves to this machine.
+///
+/// # Errors
+/// The port is taken or forbidden, or the IP address is not local.
+pub async fn listen(address: Address) -> io::Result<TcpListener> {
+    loop {
+        let error = match bind(address).await {
+            Ok(listener) => return Ok(listener),
+            Err(error) => error,
+        };
+        if address.name().is_none()
+            || matches!(error.kind(), ErrorKind::AddrInUse | ErrorKind::PermissionDenied)
+        {
+            return Err(io::Error::new(error.kind(), format!("can't listen on {address}: {error}")));
+        }
+        tracing::warn!(%address, %error, "waiting for the name to resolve to this machine");
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+async fn bind(address: Address) -> io::Result<TcpListener> {
+    for candidate in address.resolve().await? {
+        match TcpListener::bind(candidate).await {
+            Err(error) if error.kind() == ErrorKind::AddrNotAvailable => {}
+            bound => return bound,
+        }
+    }
+    Err(ErrorKind::AddrNotAvailable.into())
+}
+
+/// Who opened a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Caller {
+    /// Anybody: TLS is off, and everything is allowed.
+    Unauthenticated,
+    /// A TLS client, with the role of its verified certificate, if any.
+    Tls(Option<CertRole>),
+}
+
+impl Caller {
+    /// Checks that the caller has one of these roles.
+    ///
+    /// # Errors
+    /// What to tell the caller.
+    pub fn require(self, allowed: &[CertRole]) -> Result<(), String> {
+        let Caller::Tls(role) = self else { return Ok(()) };
+        certificate::require(role, allowed).map_err(|why| {
+            metrics::counter!("agora_tls_refusals_total", "stage" => "role").increment(1);
+            format!("permission denied: the client's {why}")
+        })
+    }
+}
+
+/// The server side of TLS.
+#[derive(Clone, Debug, Default)]
+pub enum Acceptor {
+    /// No TLS.
+    #[default]
+    Plain,
+    /// Mutual TLS for gRPC.
+    Grpc(Credentials),
+    /// Mutual TLS for HTTP/1.1.
+    MutualHttps(Credentials),
+    /// HTTPS without client certificates.
+    Https {
+        /// From the cluster's CA.
+        internal: Credentials,
+        /// Presented instead to clients that ask for one of its names.
+        public: Option<Credentials>,
+    },
+}
+
+impl Acceptor {
+    /// Does the handshake. `None`: it failed or timed out; a refusal is logged and counted.
+    pub async fn accept(&self, tcp: TcpStream) -> Option<(Stream, Caller)> {
+        let (clients, protocol, buffer_bytes): (_, &[u8], _) = match self {
+            Acceptor::Plain => return Some((Box::new(tcp), Caller::Unauthenticated)),
+            Acceptor::Grpc(own) => (Some(own), b"h2", READ_BUFFER_BYTES),
+            Acceptor::MutualHttps(own) => (Some(own), b"http/1.1", 0),
+            Acceptor::Https { .. } => (None, b"http/1.1", 0),
+        };
+        let (peer, config) = (tcp.peer_addr().ok()?, self.config(clients, protocol).ok()?);
+        let handshake = TlsAcceptor::from(config).accept(BufReader::with_capacity(buffer_bytes, tcp));
+        match timeout(HANDSHAKE_TIMEOUT, Box::pin(handshake.into_fallible())).await.ok()? {
+            Ok(tls) => {
+                let leaf = tls.get_ref().1.peer_certificates().and_then(<[_]>::first);
+                let caller = Caller::Tls(leaf.and_then(|leaf| CertRole::of(leaf)));
+                Some((Box::new(tls), caller))
+            }
+            Err((error, mut tcp)) => {
+                report(peer, &error);
+                // Closing with unread input sends a reset, which can destroy the alert that names the cause.
+                tcp.shutdown().await.ok()?;
+                let _ = timeout(LINGER, tokio::io::copy(&mut tcp, &mut tokio::io::sink())).await;
+                None
+            }
+        }
+    }
+
+    fn config(
+        &self,
+        clients: Option<&Credentials>,
+        protocol: &[u8],
+    ) -> Result<Arc<ServerConfig>, rustls::Error> {
+        let builder =
+            ServerConfig::builder_with_provider(PROVIDER.clone()).with_safe_default_protocol_versions()?;
+        let builder = match clients {
+            Some(trusted) => builder.with_client_cert_verifier(trusted.current().clients.clone()),
+            None => builder.with_no_client_auth(),
+        };
+        let mut config = builder.with_cert_resolver(Arc::new(self.clone()));
+        config.alpn_protocols = vec![protocol.to_vec()];
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+        Ok(config.into())
+    }
+}
+
+impl ResolvesServerCert for Acceptor {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let is_wanted =
+            |public: &&Credentials| hello.server_name().is_some_and(|name| public.is_valid_for(name));
+        let own = match self {
+            Acceptor::Plain => return None,
+            Acceptor::Grpc(own) | Acceptor::MutualHttps(own) => own,
+            Acceptor::Https { internal, public } => public.as_ref().filter(is_wanted).unwrap_or(internal),
+        };
+        Some(Arc::clone(&own.current().key))
+    }
+}
+
+fn report(peer: SocketAddr, error: &io::Error) {
+    static WARNED: Mutex<Option<Instant>> = Mutex::new(None);
+    // Other kinds are hang-ups, as from a load balancer's TCP check.
+    if error.kind() != ErrorKind::InvalidData {
+        return;
+    }
+    metrics::counter!("agora_tls_refusals_total", "stage" => "handshake").increment(1);
+    let mut warned = WARNED.lock();
+    if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+        *warned = Some(Instant::now());
+        tracing::warn!(%peer, %error, "TLS handshake failed");
+    }
+}

@@ -1,0 +1,185 @@
+//! A certificate, its key and the trusted CAs, from PEM files that are reloaded when they change.
+
+use std::fmt::{self, Display};
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use rustls::RootCertStore;
+use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::sign::CertifiedKey;
+
+use crate::certificate::{self, CertRole};
+
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+#[allow(deprecated, reason = "ring lacks post-quantum key exchange, but builds far faster than aws-lc")]
+pub(crate) static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| ring::default_provider().into());
+
+/// Where credentials are stored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PemFiles {
+    /// One or more trusted CA certificates.
+    pub ca: PathBuf,
+    /// The certificate, followed by any intermediates.
+    pub cert: PathBuf,
+    /// Its unencrypted private key.
+    pub key: PathBuf,
+}
+
+/// Why a PEM file can't be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("can't use {path} for TLS: {why}")]
+pub struct TlsError {
+    path: PathBuf,
+    why: String,
+}
+
+fn unusable(path: &Path, why: impl Display) -> TlsError {
+    TlsError { path: path.to_owned(), why: why.to_string() }
+}
+
+/// The TLS identity of a process. Cheap to clone.
+#[derive(Clone)]
+pub struct Credentials {
+    files: Arc<PemFiles>,
+    state: Arc<Mutex<State>>,
+}
+
+struct State {
+    checked: Instant,
+    contents: Result<[Vec<u8>; 3], TlsError>,
+    loaded: Arc<Loaded>,
+}
+
+pub(crate) struct Loaded {
+    pub key: Arc<CertifiedKey>,
+    pub servers: Arc<WebPkiServerVerifier>,
+    pub clients: Arc<dyn ClientCertVerifier>,
+}
+
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.files, f)
+    }
+}
+
+impl Credentials {
+    /// Reads the files.
+    ///
+    /// # Errors
+    /// One is unreadable or malformed, or the key is not the certificate's.
+    pub fn load(files: PemFiles) -> Result<Self, TlsError> {
+        let contents = files.read()?;
+        let loaded = files.parse(&contents)?.into();
+        let state = State { checked: Instant::now(), contents: Ok(contents), loaded };
+        Ok(Credentials { files: files.into(), state: Arc::new(state.into()) })
+    }
+
+    /// Checks the certificate's role.
+    ///
+    /// # Errors
+    /// It has another one.
+    pub fn require(&self, role: CertRole) -> Result<(), TlsError> {
+        let found = self.current().key.cert.first().and_then(|leaf| CertRole::of(leaf));
+        certificate::require(found, &[role]).map_err(|why| unusable(&self.files.cert, format!("the {why}")))
+    }
+
+    /// Whether the certificate names this host.
+    pub fn is_valid_for(&self, host: &str) -> bool {
+        let current = self.current();
+        let leaf = current.key.end_entity_cert().and_then(ParsedCertificate::try_from);
+        matches!((leaf, ServerName::try_from(host)), (Ok(leaf), Ok(name)) if verify_server_name(&leaf, &name).is_ok())
+    }
+
+    /// Keeps reloading while there are no handshakes, so that the expiry metric follows a renewal.
+    pub async fn watch(self) {
+        loop {
+            tokio::time::sleep(2 * RELOAD_INTERVAL).await;
+            self.current();
+        }
+    }
+
+    /// The last usable contents of the files. A renewal writes them one by one, so a bad set is skipped.
+    pub(crate) fn current(&self) -> Arc<Loaded> {
+        let mut state = self.state.lock();
+        if state.checked.elapsed() >= RELOAD_INTERVAL {
+            state.checked = Instant::now();
+            let contents = self.files.read();
+            if contents != state.contents {
+                state.contents = contents.clone();
+                match contents.and_then(|contents| self.files.parse(&contents)) {
+                    Ok(loaded) => {
+                        state.loaded = loaded.into();
+                        tracing::info!(cert = %self.files.cert.display(), "reloaded the TLS files");
+                    }
+                    Err(error) => tracing::warn!(%error, "keeping the previous TLS files"),
+                }
+            }
+        }
+        Arc::clone(&state.loaded)
+    }
+}
+
+impl PemFiles {
+    fn read(&self) -> Result<[Vec<u8>; 3], TlsError> {
+        Ok([read(&self.ca)?, read(&self.cert)?, read(&self.key)?])
+    }
+
+    fn parse(&self, [ca, cert, key]: &[Vec<u8>; 3]) -> Result<Loaded, TlsError> {
+        let (authorities, chain) = (certificates(&self.ca, ca)?, certificates(&self.cert, cert)?);
+        let mut roots = RootCertStore::empty();
+        for authority in &authorities {
+            roots.add(authority.clone()).map_err(|error| unusable(&self.ca, error))?;
+        }
+        let key = PrivateKeyDer::from_pem_slice(key)
+            .map_err(|_| unusable(&self.key, "it holds no unencrypted PEM private key"))?;
+        let key = CertifiedKey::from_der(chain, key, &PROVIDER).map_err(|error| match error {
+            rustls::Error::InconsistentKeys(_) => {
+                unusable(&self.key, format!("it is not the key of {}", self.cert.display()))
+            }
+            rustls::Error::InvalidCertificate(error) => unusable(&self.cert, error),
+            error => unusable(&self.key, error),
+        })?;
+        let (roots, bad_ca) = (Arc::new(roots), |error| unusable(&self.ca, error));
+        let servers = WebPkiServerVerifier::builder_with_provider(roots.clone(), PROVIDER.clone()).build();
+        let clients = WebPkiClientVerifier::builder_with_provider(roots, PROVIDER.clone()).build();
+        let (servers, clients) = (servers.map_err(bad_ca)?, clients.map_err(bad_ca)?);
+        publish_expiry(&self.ca, &authorities);
+        publish_expiry(&self.cert, &key.cert);
+        Ok(Loaded { key: key.into(), servers, clients })
+    }
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| unusable(path, error))? as u64 > FILE_BYTES_MAX {
+        return Err(unusable(path, format!("it is larger than {FILE_BYTES_MAX} bytes")));
+    }
+    Ok(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).to_vec())
+}
+
+fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    found
+        .ok()
+        .filter(|found| !found.is_empty())
+        .ok_or_else(|| unusable(path, "it holds no valid PEM certificate"))
+}
+
+fn publish_expiry(path: &Path, certificates: &[CertificateDer<'_>]) {
+    if let Some(expiry) = certificates.iter().filter_map(|der| certificate::expiry(der)).min() {
+        let file = path.display().to_string();
+        metrics::gauge!("agora_certificate_expiry_timestamp_seconds", "file" => file).set(expiry);
+    }
+}

@@ -1,0 +1,97 @@
+//! Outgoing connections.
+
+use std::io;
+use std::time::Duration;
+
+use hyper_util::rt::TokioIo;
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tonic::transport::{self, Channel, Endpoint, Uri};
+use tower::util::BoxService;
+
+use crate::verifier::Verifier;
+use crate::{Address, CertRole, Credentials, READ_BUFFER_BYTES, Stream};
+
+/// How long one IP address of a name may take before the next is tried.
+const FALLBACK_AFTER: Duration = Duration::from_millis(300);
+
+/// A gRPC endpoint to tune and then pass to a [`Dialer`].
+///
+/// # Errors
+/// The address makes no URI.
+pub fn endpoint(address: Address) -> Result<Endpoint, transport::Error> {
+    Endpoint::from_shared(format!("http://{address}"))
+}
+
+/// Connects to servers of one role. The default uses no TLS.
+#[derive(Clone, Debug, Default)]
+pub struct Dialer(Option<Verifier>);
+
+impl Dialer {
+    /// With credentials, it uses mutual TLS and accepts only servers of this role.
+    pub fn new(credentials: Option<&Credentials>, server: CertRole) -> Self {
+        Dialer(credentials.map(|credentials| Verifier { credentials: credentials.clone(), server }))
+    }
+
+    /// Opens a gRPC channel.
+    ///
+    /// # Errors
+    /// The name does not resolve, nobody accepts, or either side refuses the other's certificate.
+    pub async fn connect(&self, endpoint: Endpoint) -> Result<Channel, transport::Error> {
+        endpoint.connect_with_connector(self.connector()).await
+    }
+
+    /// A gRPC channel that connects at its first call.
+    pub fn connect_lazy(&self, endpoint: &Endpoint) -> Channel {
+        endpoint.connect_with_connector_lazy(self.connector())
+    }
+
+    /// An HTTP/1.1 client that ignores the environment's proxy and follows certificate reloads.
+    pub fn http(&self) -> reqwest::ClientBuilder {
+        let builder = reqwest::Client::builder().no_proxy();
+        match self.0.as_ref().and_then(|verifier| verifier.config(b"http/1.1").ok()) {
+            Some(config) => builder.use_preconfigured_tls(config),
+            None => builder,
+        }
+    }
+
+    fn connector(&self) -> BoxService<Uri, TokioIo<Stream>, io::Error> {
+        let dialer = self.clone();
+        BoxService::new(tower::service_fn(move |uri| dialer.clone().dial(uri)))
+    }
+
+    async fn dial(self, uri: Uri) -> io::Result<TokioIo<Stream>> {
+        let authority = uri.authority().map_or("", |authority| authority.as_str());
+        let address: Address = authority.parse().map_err(io::Error::other)?;
+        let tcp = connect(address).await?;
+        tcp.set_nodelay(true)?;
+        let Some(verifier) = self.0 else { return Ok(TokioIo::new(Box::new(tcp))) };
+        let config = std::sync::Arc::new(verifier.config(b"h2").map_err(io::Error::other)?);
+        let name = ServerName::try_from(address.host()).map_err(io::Error::other)?;
+        let tcp = BufReader::with_capacity(READ_BUFFER_BYTES, tcp);
+        let failed =
+            |error: io::Error| io::Error::new(error.kind(), format!("TLS handshake failed: {error}"));
+        let mut tls = TlsConnector::from(config).connect(name, tcp).await.map_err(failed)?;
+        // In TLS 1.3 the server judges our certificate after our side of the handshake. Wait for its HTTP/2
+        // settings or its alert, which hyper would reduce to "connection closed".
+        tls.fill_buf().await.map_err(failed)?;
+        Ok(TokioIo::new(Box::new(tls)))
+    }
+}
+
+async fn connect(address: Address) -> io::Result<TcpStream> {
+    let found = address.resolve().await?;
+    let (last, others) = found.split_last().ok_or(io::ErrorKind::AddrNotAvailable)?;
+    let mut first_error = None;
+    for candidate in others {
+        match timeout(FALLBACK_AFTER, TcpStream::connect(candidate)).await {
+            Ok(Ok(stream)) => return Ok(stream),
+            Ok(Err(error)) => first_error = first_error.or(Some(error)),
+            Err(_) => {}
+        }
+    }
+    TcpStream::connect(last).await.map_err(|error| first_error.unwrap_or(error))
+}

@@ -1,0 +1,31 @@
+//! How the processes of a cluster reach each other: host names, dialing, listening and TLS.
+//!
+//! It knows neither the cluster file nor what is said on a connection. It is apart from `agora-process` so
+//! that a library can dial without imposing that crate's allocator.
+
+mod accept;
+mod address;
+mod certificate;
+mod credentials;
+mod dial;
+mod resolve;
+mod verifier;
+
+use tokio::io::{AsyncRead, AsyncWrite};
+
+pub use accept::{Acceptor, Caller, listen};
+pub use address::{Address, AddressError, serde_address};
+pub use certificate::CertRole;
+pub use credentials::{Credentials, PemFiles, TlsError};
+pub use dial::{Dialer, endpoint};
+
+/// A connection, with or without TLS.
+pub type Stream = Box<dyn Io>;
+
+/// What a [`Stream`] does.
+pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
+
+/// rustls reads 4 KiB at a time, which would take several system calls for one batch.
+const READ_BUFFER_BYTES: usize = 64 << 10;

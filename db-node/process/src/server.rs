@@ -1,0 +1,94 @@
+//! What every server sets up before it serves: telemetry, credentials and its listeners.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use agora_net::{Acceptor, Credentials, listen};
+use agora_telemetry::Exporter;
+use tokio::net::TcpListener;
+
+use crate::{ClusterFile, Role};
+
+const DISK_SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The network side of one process of a cluster file.
+#[derive(Debug)]
+pub struct Server {
+    /// Its main port.
+    pub listener: TcpListener,
+    /// TLS for that port.
+    pub acceptor: Acceptor,
+    /// For its own calls.
+    pub credentials: Option<Credentials>,
+    /// Its port from `[metrics]`.
+    pub metrics: Option<TcpListener>,
+    /// To be kept until the process stops.
+    pub exporter: Option<Exporter>,
+}
+
+impl Server {
+    /// Waits for as long as the process's host name does not resolve to this machine.
+    ///
+    /// # Errors
+    /// There is no such process, its certificate is unusable, or a port is taken.
+    pub async fn bind(file: &ClusterFile, role: Role, name: &str) -> anyhow::Result<Server> {
+        let (_, address) = file.find(role, name)?;
+        let database = role.to_string();
+        let is_node = matches!(role, Role::Customer | Role::Product);
+        agora_telemetry::install(is_node.then_some(("database", database.as_str())).as_slice())?;
+        let exporter = Exporter::from_env(format!("agora-{role}"), name.to_owned()).unwrap_or_else(|error| {
+            tracing::warn!("traces are not exported: {error:#}");
+            None
+        });
+        if let Some(warning) = file.plaintext_warning() {
+            tracing::warn!("{warning}");
+        }
+        if is_node || role == Role::Financial {
+            tokio::spawn(sample_free_space(file.data_of(name)));
+        }
+        let credentials = file.credentials(name)?;
+        let acceptor = match &credentials {
+            Some(own) => acceptor(file, role, name, own.clone())?,
+            None => Acceptor::Plain,
+        };
+        let listener = listen(file.listen_address(name, address)).await?;
+        let metrics = match file.metrics.get(name) {
+            Some(address) => Some(listen(*address).await?),
+            None => None,
+        };
+        Ok(Server { listener, acceptor, credentials, metrics, exporter })
+    }
+}
+
+fn acceptor(file: &ClusterFile, role: Role, name: &str, own: Credentials) -> anyhow::Result<Acceptor> {
+    own.require(role.into())?;
+    tokio::spawn(own.clone().watch());
+    for stage in ["handshake", "role"] {
+        metrics::counter!("agora_tls_refusals_total", "stage" => stage).increment(0);
+    }
+    Ok(match role {
+        Role::Customer | Role::Product => Acceptor::Grpc(own),
+        Role::Financial => Acceptor::MutualHttps(own),
+        Role::Buyer | Role::Seller => {
+            let files = file.tls.as_ref().and_then(|tls| tls.public_files(name));
+            let public = files.map(Credentials::load).transpose()?;
+            if let Some(public) = &public {
+                tokio::spawn(public.clone().watch());
+            }
+            Acceptor::Https { internal: own, public }
+        }
+    })
+}
+
+async fn sample_free_space(directory: PathBuf) {
+    loop {
+        let directory = directory.clone();
+        // At the first start, the directory does not exist yet.
+        let look = move || directory.ancestors().find_map(|path| nix::sys::statvfs::statvfs(path).ok());
+        if let Ok(Some(disk)) = tokio::task::spawn_blocking(look).await {
+            let bytes = disk.blocks_available() as f64 * disk.fragment_size() as f64;
+            metrics::gauge!("agora_disk_available_bytes").set(bytes);
+        }
+        tokio::time::sleep(DISK_SAMPLE_INTERVAL).await;
+    }
+}

@@ -1,0 +1,33 @@
+//! Authorization: which certificate role may call which gRPC method.
+
+use agora_net::{Caller, CertRole};
+use axum::extract::{Request, State};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::Response;
+use tonic::Status;
+use tonic::service::Routes;
+
+/// Guards all routes of a node whose peers have this role.
+pub(crate) fn guard(routes: axum::Router, peers: CertRole) -> Routes {
+    routes.layer(from_fn_with_state(peers, check)).into()
+}
+
+async fn check(State(peers): State<CertRole>, request: Request, next: Next) -> Response {
+    let caller = request.extensions().get().copied().unwrap_or(Caller::Tls(None));
+    match authorize(caller, request.uri().path(), peers) {
+        Ok(()) => next.run(request).await,
+        Err(why) => Status::permission_denied(why).into_http(),
+    }
+}
+
+fn authorize(caller: Caller, path: &str, peers: CertRole) -> Result<(), String> {
+    match path {
+        "/agora.v1.database.Database/Status" | "/metrics" | "/healthz" | "/readyz" => Ok(()),
+        _ if path.starts_with("/grpc.health.") || path.starts_with("/grpc.reflection.") => Ok(()),
+        "/agora.v1.database.Database/Pipeline" => caller.require(&[CertRole::Frontend, CertRole::Admin]),
+        "/agora.v1.database.Database/ChangeSeat" => caller.require(&[CertRole::Admin]),
+        _ if path.starts_with("/agora.v1.admin.") => caller.require(&[CertRole::Admin]),
+        // Whatever is not listed is replication.
+        _ => caller.require(&[peers]),
+    }
+}
