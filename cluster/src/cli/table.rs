@@ -18,7 +18,12 @@ pub(super) fn table(status: &ClusterStatus) -> String {
         table = without(status, Some("address"));
         table.set_content_arrangement(ContentArrangement::Dynamic).set_width(out::COLUMNS as u16);
     }
-    let outside = grouped(status, |node| Some(format!("not in roster: {}", node.outside_because.as_ref()?)));
+    let outside = grouped(status, |node| {
+        Some(format!(
+            "not in roster: {}",
+            node.outside_because.as_ref().filter(|_| node.not_ready_because.is_none())?
+        ))
+    });
     let remarks = reasons(status).into_iter().chain(outside);
     remarks.fold(table.trim_fmt(), |text, remark| text + "\n" + &out::wrap(&remark))
 }

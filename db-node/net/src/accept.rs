@@ -18,6 +18,8 @@ use crate::credentials::PROVIDER;
 use crate::{Address, CertRole, Credentials, READ_BUFFER_BYTES, Stream, certificate};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Reads bypass a buffer this small. HTTP/1.1 has many connections and small requests.
+const UNBUFFERED: usize = 1;
 const LINGER: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(1);
@@ -100,8 +102,8 @@ impl Acceptor {
         let (clients, protocol, buffer_bytes): (_, &[u8], _) = match self {
             Acceptor::Plain => return Some((Box::new(tcp), Caller::Unauthenticated)),
             Acceptor::Grpc(own) => (Some(own), b"h2", READ_BUFFER_BYTES),
-            Acceptor::MutualHttps(own) => (Some(own), b"http/1.1", 0),
-            Acceptor::Https { .. } => (None, b"http/1.1", 0),
+            Acceptor::MutualHttps(own) => (Some(own), b"http/1.1", UNBUFFERED),
+            Acceptor::Https { .. } => (None, b"http/1.1", UNBUFFERED),
         };
         let (peer, config) = (tcp.peer_addr().ok()?, self.config(clients, protocol).ok()?);
         let handshake = TlsAcceptor::from(config).accept(BufReader::with_capacity(buffer_bytes, tcp));

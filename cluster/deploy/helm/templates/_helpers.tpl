@@ -1,0 +1,57 @@
+{{/* Templates with a list take the root context and a component. */}}
+
+{{- define "agora.labels" -}}
+app.kubernetes.io/name: agora
+app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
+app.kubernetes.io/component: {{ last . }}
+{{- end }}
+
+{{- define "agora.pod" -}}
+{{- $root := first . -}}
+automountServiceAccountToken: false
+enableServiceLinks: false
+imagePullSecrets: {{ toJson $root.Values.imagePullSecrets }}
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+volumes:
+  - name: config
+    configMap: {name: {{ $root.Release.Name }}}
+  - name: tls
+    secret: {secretName: {{ $root.Release.Name }}-{{ last . }}-tls, defaultMode: 0440}
+  - name: tmp
+    emptyDir: {}
+{{- end }}
+
+{{- define "agora.container" -}}
+name: agora
+image: {{ .Values.image | quote }}
+workingDir: /etc/agora/config
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+env:
+  - name: POD_NAME
+    valueFrom: {fieldRef: {fieldPath: metadata.name}}
+  {{- range $name, $value := .Values.env }}
+  - {name: {{ quote $name }}, value: {{ quote $value }}}
+  {{- end }}
+volumeMounts:
+  - {name: config, mountPath: /etc/agora/config, readOnly: true}
+  - {name: tls, mountPath: /etc/agora/tls, readOnly: true}
+  - {name: tmp, mountPath: /tmp}
+{{- end }}
+
+{{/* Takes the root context and a size. */}}
+{{- define "agora.claim" -}}
+accessModes: [ReadWriteOnce]
+resources: {requests: {storage: {{ last . }}}}
+{{- with (first .).Values.storageClassName }}
+storageClassName: {{ quote . }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,38 @@
+{{- if .Values.backup.enabled }}
+{{- $labels := include "agora.labels" (list . "backup") | fromYaml | toJson }}
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: {{ .Release.Name }}-backups
+  labels: {{ $labels }}
+  annotations: {helm.sh/resource-policy: keep}
+spec: {{- include "agora.claim" (list . .Values.backup.storage) | nindent 2 }}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: {{ .Release.Name }}-backup
+  labels: {{ $labels }}
+spec:
+  schedule: {{ quote .Values.backup.schedule }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 3
+      template:
+        metadata: {labels: {{ $labels }}}
+        spec:
+          {{- include "agora.pod" (list . "admin") | nindent 10 }}
+            - name: backups
+              persistentVolumeClaim: {claimName: {{ .Release.Name }}-backups}
+          restartPolicy: Never
+          containers:
+            - command:
+                - sh
+                - -ec
+                - |
+                  agora backup /backups/$(POD_NAME).bak --config cluster.toml
+                  find /backups -maxdepth 1 -name '*.bak' -mtime +{{ int .Values.backup.keepDays }} -delete
+              {{- include "agora.container" . | nindent 14 }}
+                - {name: backups, mountPath: /backups}
+{{- end }}

@@ -1,0 +1,53 @@
+# Build cluster/deploy/Dockerfile and push it to your registry.
+image: agora:0.1.0
+imagePullSecrets: []
+clusterDomain: cluster.local
+# Empty: the default class.
+storageClassName: ""
+
+# Each component reads ca.crt, tls.crt and tls.key from the Secret RELEASE-COMPONENT-tls, and the admin pod and
+# the backups from RELEASE-admin-tls. secrets.sh prints them all.
+components:
+  customer:
+    # Fixed once installed.
+    replicas: 5
+    storage: 20Gi
+    resources: {requests: {cpu: 500m, memory: 1Gi}}
+  product:
+    # Run `agora add-node` after raising this, and `agora remove-node` before lowering it.
+    replicas: 5
+    storage: 20Gi
+    resources: {requests: {cpu: 500m, memory: 1Gi}}
+  financial:
+    replicas: 1
+    storage: 10Gi
+    resources: {requests: {cpu: 100m, memory: 256Mi}}
+  seller:
+    replicas: 4
+    serviceType: ClusterIP
+    resources: {requests: {cpu: 250m, memory: 256Mi}}
+  buyer:
+    replicas: 4
+    serviceType: ClusterIP
+    resources: {requests: {cpu: 250m, memory: 256Mi}}
+
+antiAffinity:
+  # False lets a database's replicas share a machine, as in a test cluster.
+  required: true
+  topologyKey: kubernetes.io/hostname
+
+# A Secret with tls.crt and tls.key for the frontends' public names.
+publicTlsSecret: ""
+trustedProxies: []
+accessLog: false
+approvalRate: 0.9
+# TOML tables to append to the cluster file, such as [admission].
+extraConfig: ""
+# For every server, such as OTEL_EXPORTER_OTLP_ENDPOINT.
+env: {}
+
+backup:
+  enabled: true
+  schedule: "0 3 * * *"
+  keepDays: 14
+  storage: 50Gi
