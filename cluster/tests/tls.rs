@@ -73,7 +73,8 @@ impl Site {
 
     /// Writes straight to the customer database.
     async fn create_account(&self, holder: &str) -> anyhow::Result<()> {
-        let [username, display_name, password_hash] = [holder; 3].map(|text| text.replace('/', ""));
+        let [username, display_name, password_hash] =
+            [holder, holder, "$hash"].map(|text| text.replace('/', ""));
         let account = customer::CreateAccount {
             role: common::Role::Buyer.into(),
             username,

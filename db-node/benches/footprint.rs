@@ -118,9 +118,9 @@ fn random_bytes(count: usize) -> Bytes {
 }
 
 async fn create_account(database: &Database<Customer>, n: u64) {
-    // The hash is as long as a PHC string of argon2id.
+    // The hash is as long as a frontend's.
     let (username, display_name, password_hash) =
-        (format!("user{n:08}"), format!("Buyer {n:08}"), format!("{n:097}"));
+        (format!("user{n:08}"), format!("Buyer {n:08}"), format!("${n:0102}"));
     change(
         database,
         Body::CreateAccount(CreateAccount {

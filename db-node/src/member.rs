@@ -9,6 +9,7 @@ use agora_group::broadcast::{self, Bounds, BroadcastOptions, LinkFaults};
 use agora_group::raft::{self, RaftOptions, Roster};
 use agora_group::{GroupHandle, MachineKind, PeerOptions, Reporter, Timing};
 use agora_machine::CLUSTER_VERSION;
+use agora_net::Dialer;
 use agora_process::{ClusterFile, Endpoint};
 use agora_product::ProductDb;
 use agora_storage::Directory;
@@ -28,6 +29,7 @@ pub(crate) async fn start(
     file: &ClusterFile,
     me: usize,
     directory: Directory,
+    dialer: Dialer,
     routes: &mut RoutesBuilder,
 ) -> anyhow::Result<(GroupHandle, Running)> {
     let (cluster, calls_max) = (file.cluster.clone(), file.admission.node_calls);
@@ -37,7 +39,7 @@ pub(crate) async fn start(
         max_version: file.log.max_cluster_version.map_or(CLUSTER_VERSION, |max| max.min(CLUSTER_VERSION)),
         dedup_budget_bytes: u64::from(file.admission.dedup_mebibytes) << 20,
     };
-    let peers = PeerOptions { timing: timing(file) };
+    let peers = PeerOptions { timing: timing(file), dialer };
     let (group, running) = match kind {
         Kind::Customer => {
             let (faults, bounds, members) = (faults(file), bounds(file), members.into_values().collect());

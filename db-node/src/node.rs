@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_net::{Acceptor, Address};
+use agora_net::{Acceptor, Address, Dialer};
 use agora_process::{ClusterFile, LogStore};
 use agora_proto::{customer, product};
 use agora_storage::{Directory, Identity, Medium, StorageError};
@@ -74,7 +74,8 @@ async fn live(
     let directory = open(kind, name, file).await?;
     let mut routes = Routes::builder();
     let disk = directory.clone();
-    let (group, running) = member::start(kind, file, me, directory, &mut routes).await?;
+    let dialer = Dialer::new(server.credentials.as_ref(), kind.role().into());
+    let (group, running) = member::start(kind, file, me, directory, dialer, &mut routes).await?;
     probes.mount(group.clone(), &mut routes).await?;
     tokio::spawn(stop.clone().run_until_cancelled_owned(monitor::run(group.clone(), disk.clone())));
     let options = ServiceOptions {

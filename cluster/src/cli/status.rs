@@ -77,8 +77,9 @@ pub async fn status(args: StatusArgs) -> anyhow::Result<ExitCode> {
             code = ExitCode::FAILURE;
         }
         if !args.json {
-            // Not wrapped: scripts match these lines.
-            out::line(&format!("{role} replicas: {}", describe(&verdict)));
+            let line = format!("{role} replicas: {}", describe(&verdict));
+            // A difference stays on one line, for grep.
+            out::line(&if matches!(verdict, Verdict::Differ { .. }) { line } else { out::wrap(&line) });
         }
     }
     Ok(code)

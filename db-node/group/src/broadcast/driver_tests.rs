@@ -51,7 +51,7 @@ impl Alone {
         let stop = CancellationToken::new();
         let (events_in, events) = mpsc::channel(16);
         let timing = peer::Timing { failure_timeout: Some(first_contact), ..peer::Timing::default() };
-        let links = Links::new(handshake, Arc::new(Tcp), timing, stop.clone());
+        let links = Links::new(handshake, Arc::new(Tcp(Default::default())), timing, stop.clone());
         let (commands_in, commands) = mpsc::channel(64);
         let (queries_in, queries) = mpsc::channel(64);
         let root = tempfile::tempdir().unwrap();

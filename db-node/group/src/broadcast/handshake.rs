@@ -3,6 +3,7 @@
 //! The old instance of a member that was moved is refused, and learns where it went.
 
 use agora_broadcast::MemberId;
+use agora_net::Address;
 use agora_proto::broadcast as pb;
 use bytes::Bytes;
 use prost::Message;
@@ -45,6 +46,7 @@ impl Hooks for Members {
         let told =
             from_pb(address_book.unwrap_or_default(), self.names.len()).map_err(|error| error.to_string())?;
         for (member, Place { address, moves }) in self.whereabouts.learn(&told) {
+            let address = Address(address);
             tracing::info!(member = self.name(member.0.into()), %address, moves, from = name, "a member has moved");
         }
         let peer_moved = self.whereabouts.of(member_id(peer)).filter(|place| place.moves > moves);
@@ -53,7 +55,7 @@ impl Hooks for Members {
             (None, Some(place)) => (self.name(self.me), place),
             (None, None) => return Ok(()),
         };
-        Err(format!("{name} was moved to {}; its old instance is no longer a member", place.address))
+        Err(format!("{name} was moved to {}; its old instance is no longer a member", Address(place.address)))
     }
 
     fn disconnected(&self, member: usize) {

@@ -225,7 +225,7 @@ pub fn start_with(
         me: NodeId::new(options.me, disk.0),
         hooks: Box::new(hooks),
     };
-    let links = Links::new(handshake, Arc::new(Tcp), peers.timing, stop.clone());
+    let links = Links::new(handshake, Arc::new(Tcp(peers.dialer)), peers.timing, stop.clone());
     let outbox = Outbox::new(links.clone(), options.me, members.into(), &options.faults);
     let (publisher, status_out) = Publisher::new(links.clone(), path);
     let status = StatusReport::new(names, whereabouts.clone(), publisher);

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use agora_broadcast::{
     CatchUp, Epoch, Health, Means, Member, MemberId, MemberList, Outside, Reason, Slot, Standing, Status,
 };
+use agora_net::Address;
 
 use super::whereabouts::Whereabouts;
 use crate::status::{GroupStatus, MovedMember, Protocol, Publisher, Quorum};
@@ -162,7 +163,7 @@ impl StatusReport {
     fn group_status(&self, status: &Status, applied: Slot) -> GroupStatus {
         let outside_because = status.outside.map(because);
         let moved_away = self.whereabouts.moved_away().map(|place| {
-            format!("it was moved to {}: this old instance is no longer a member", place.address)
+            format!("it was moved to {}: this old instance is no longer a member", Address(place.address))
         });
         let not_ready_because = match (status.standing, &outside_because) {
             _ if moved_away.is_some() => moved_away,

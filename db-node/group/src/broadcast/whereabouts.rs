@@ -14,13 +14,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use agora_broadcast::MemberId;
+use agora_net::Address;
 use agora_proto::broadcast as pb;
 use tokio::sync::watch;
 
 use crate::peer::Links;
 
 /// No address is longer.
-const ADDRESS_BYTES: usize = 64;
+const ADDRESS_BYTES: usize = Address::TEXT_BYTES_MAX;
 
 /// Where a member is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +58,7 @@ pub(super) enum Nowhere {
     LongAddress { member: u32, bytes: usize },
     #[error("{address:?} is not a usable address for member {member}")]
     NoAddress { member: u32, address: String },
-    #[error("member {member} is listed at {address}, which another member uses")]
+    #[error("member {member} is listed at {}, which another member uses", Address(*address))]
     SameAddress { member: u32, address: SocketAddr },
 }
 
@@ -127,7 +128,7 @@ impl Whereabouts {
 pub(super) fn to_pb(moved: &[(MemberId, Place)]) -> pb::Whereabouts {
     let entry = |(member, Place { address, moves }): &(MemberId, Place)| pb::whereabouts::Moved {
         member: member.0.into(),
-        address: address.to_string(),
+        address: Address(*address).to_string(),
         moves: *moves,
     };
     pb::Whereabouts { moved: moved.iter().map(entry).collect() }
@@ -151,7 +152,7 @@ pub(super) fn from_pb(told: pb::Whereabouts, members: usize) -> Result<Moved, No
         if address.len() > ADDRESS_BYTES {
             return Err(Nowhere::LongAddress { member, bytes: address.len() });
         }
-        let parsed = address.parse().ok().filter(can_be_found_at);
+        let parsed = address.parse::<Address>().ok().map(SocketAddr::from).filter(can_be_found_at);
         let address = parsed.ok_or(Nowhere::NoAddress { member, address })?;
         if !at.insert(address) {
             return Err(Nowhere::SameAddress { member, address });

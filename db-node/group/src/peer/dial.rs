@@ -2,11 +2,11 @@
 
 use std::net::SocketAddr;
 
+use agora_net::{Address, Dialer};
 use agora_proto::peer::Packet;
 use agora_proto::peer::peer_client::PeerClient;
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
-use tonic::transport::Endpoint;
 use tonic::{Code, Status};
 
 /// Far above what the protocols put into one packet.
@@ -35,8 +35,8 @@ pub(crate) trait Dial: Send + Sync {
     ) -> BoxFuture<'static, Result<Replies, String>>;
 }
 
-/// gRPC over TCP.
-pub(crate) struct Tcp;
+/// gRPC over TCP, with TLS if the dialer has it.
+pub(crate) struct Tcp(pub(crate) Dialer);
 
 impl Dial for Tcp {
     fn dial(
@@ -46,10 +46,10 @@ impl Dial for Tcp {
         _: Lane,
         packets: Packets,
     ) -> BoxFuture<'static, Result<Replies, String>> {
+        let dialer = self.0.clone();
         Box::pin(async move {
-            let endpoint =
-                Endpoint::from_shared(format!("http://{address}")).map_err(|error| error.to_string())?;
-            let channel = endpoint.tcp_nodelay(true).connect().await.map_err(|error| chain(&error))?;
+            let endpoint = agora_net::endpoint(Address(address)).map_err(|error| error.to_string())?;
+            let channel = dialer.connect(endpoint).await.map_err(|error| chain(&error))?;
             let mut client = PeerClient::new(channel).max_decoding_message_size(PACKET_BYTES_MAX);
             // Boxed, because rustc can't prove this future `Send` inside another.
             let opened = FutureExt::boxed(client.link(packets));

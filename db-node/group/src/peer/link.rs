@@ -7,6 +7,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_net::Address;
 use agora_proto::peer::packet::Body;
 use agora_proto::peer::{HelloReply, Packet};
 use futures::future::try_join;
@@ -95,7 +96,7 @@ impl Link {
 
     /// Connects, and reconnects until it is dropped.
     pub(super) async fn run(self: Arc<Self>) {
-        let (peer, address, mut backoff) = (self.member, self.address, BACKOFF_MIN);
+        let (peer, address, mut backoff) = (self.member, Address(self.address), BACKOFF_MIN);
         loop {
             let closed = self.connect_and_serve().await;
             self.local.handshake.hooks.disconnected(peer);
@@ -157,7 +158,7 @@ impl Link {
             state.connection = Some(Connection::new(control.peer, control_queue, bulk_queue));
             (state.last_peer, state.closed) = (Some(control.peer), None);
         }
-        tracing::info!(peer = self.member, address = %self.address, "connected to a peer");
+        tracing::info!(peer = self.member, address = %Address(self.address), "connected to a peer");
         self.local.changes.send_replace(());
         runtime::select! {
             closed = self.serve(Lane::Control, control) => closed,
@@ -188,6 +189,8 @@ impl Link {
                         return refused;
                     }
                     if let (Some(sent_at), Lane::Control) = (sent_at.take(), lane) {
+                        metrics::histogram!("agora_peer_rtt_seconds", "peer" => self.member.to_string())
+                            .record(sent_at.elapsed());
                         let mut state = self.state.lock();
                         state.samples.add(sent_at.elapsed());
                         state.timers = Some(state.samples.timers(self.local.timing));

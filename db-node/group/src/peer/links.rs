@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_net::Address;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
@@ -130,7 +131,7 @@ impl Links {
             .by_member
             .read()
             .values()
-            .filter_map(|(link, _)| Some((link.peer()?, link.address.to_string())))
+            .filter_map(|(link, _)| Some((link.peer()?, Address(link.address).to_string())))
             .collect()
     }
 

@@ -40,4 +40,6 @@ pub(crate) use timing::{Pacing, Timers};
 pub struct PeerOptions {
     /// Overrides of the timers.
     pub timing: Timing,
+    /// TLS for outgoing connections.
+    pub dialer: agora_net::Dialer,
 }

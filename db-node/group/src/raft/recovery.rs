@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use agora_machine::Timestamp;
+use agora_net::Address;
 use agora_proto::raft::AppliedPosition;
 use agora_storage::Directory;
 use openraft::EntryPayload;
@@ -75,8 +76,9 @@ async fn bootstrap_in_term(
 ) -> Result<(), RecoveryError> {
     let ids = members.keys().zip(directories);
     let ids = ids.map(|(seat, directory)| NodeId::new(*seat, directory.disk().as_u128()));
-    let about =
-        members.values().map(|(name, address)| Member { name: name.clone(), address: address.to_string() });
+    let about = members
+        .values()
+        .map(|(name, address)| Member { name: name.clone(), address: Address(*address).to_string() });
     let nodes: BTreeMap<NodeId, Member> = ids.zip(about).collect();
     let Some(founder) = nodes.keys().next().copied() else { return Ok(()) };
     let upto = LogId::new(LeaderId { term, node_id: founder }, seed.index);

@@ -320,7 +320,8 @@ pub async fn start_with(
     }
     let loaded = load(kind, directory).await?;
     let (handle, service, running) =
-        start_loaded(cluster, (me, members), loaded, Arc::new(Tcp), peers.timing, calls_max).await?;
+        start_loaded(cluster, (me, members), loaded, Arc::new(Tcp(peers.dialer)), peers.timing, calls_max)
+            .await?;
     Ok((handle, service.server(), running))
 }
 

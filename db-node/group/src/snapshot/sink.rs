@@ -86,6 +86,7 @@ impl Sink {
             return Err("a snapshot chunk does not match its checksum".into());
         }
         if chunk.last {
+            metrics::counter!("agora_snapshots_total", "direction" => "received").increment(1);
             return Ok(Some(partial.file));
         }
         partial.last_chunk_at = Instant::now();

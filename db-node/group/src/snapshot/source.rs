@@ -30,6 +30,9 @@ impl Source {
     pub(crate) async fn chunk(&mut self, number: u64) -> Option<Chunk> {
         if number == self.current.as_ref().map_or(0, |current| current.number + 1) {
             self.current = self.chunks.recv().await;
+            if self.current.as_ref().is_some_and(|chunk| chunk.last) {
+                metrics::counter!("agora_snapshots_total", "direction" => "sent").increment(1);
+            }
         }
         self.current.clone().filter(|current| current.number == number)
     }

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use agora_net::Address;
 use openraft::async_runtime::WatchReceiver;
 
 use crate::raft::types::{Membership, NodeId};
@@ -42,7 +43,10 @@ fn wanted(membership: &Membership, me: NodeId, file: &Seats) -> BTreeMap<usize, 
     let by_file = file.iter().filter(|_| !votes).map(|(seat, (_, address))| (*seat, *address));
     let by_membership = membership.nodes().filter_map(|(node, about)| {
         let seat = node.seat();
-        let address = file.get(&seat).map(|(_, address)| *address).or_else(|| about.address.parse().ok());
+        let address = file
+            .get(&seat)
+            .map(|(_, address)| *address)
+            .or_else(|| about.address.parse::<Address>().ok().map(SocketAddr::from));
         Some((seat, address?))
     });
     by_file.chain(by_membership).collect()

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use agora_net::Address;
 use agora_proto::raft as pb;
 use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
@@ -59,8 +60,10 @@ async fn all_if_empty(view: &View, members: &Seats) -> Option<BTreeMap<NodeId, M
         };
     }
     let seats = nodes.iter().map(|node| node.seat());
-    let about =
-        |(name, address): &(String, SocketAddr)| Member { name: name.clone(), address: address.to_string() };
+    let about = |(name, address): &(String, SocketAddr)| Member {
+        name: name.clone(),
+        address: Address(*address).to_string(),
+    };
     let nodes = members.values().zip(&nodes).map(|(member, node)| (*node, about(member)));
     seats.eq(members.keys().copied()).then(|| nodes.collect())
 }

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use agora_net::Address;
 use agora_proto::raft as pb;
 use agora_proto::raft::change_seat_reply::Outcome as PbOutcome;
 
@@ -58,7 +59,7 @@ impl SeatChange {
         // What is no seat here is none anywhere.
         let seat =
             u16::try_from(seat).map(usize::from).map_err(|_| format!("member id {seat} is out of range"))?;
-        let parsed = || address.parse().map_err(|_| format!("{address:?} is not a valid address"));
+        let parsed = || address.parse::<Address>().map(SocketAddr::from).map_err(|error| error.to_string());
         if !remove {
             return Ok(SeatChange::Add { seat, name, address: parsed()? });
         }
@@ -77,7 +78,7 @@ pub(crate) fn to_pb(change: &SeatChange) -> pb::ChangeSeat {
         SeatChange::Add { seat, name, address } => (seat, name, Some(address), false),
         SeatChange::Remove { seat, name, address } => (seat, name, address.as_ref(), true),
     };
-    let address = address.map(SocketAddr::to_string).unwrap_or_default();
+    let address = address.map(|address| Address(*address).to_string()).unwrap_or_default();
     pb::ChangeSeat { seat: *seat as u64, name: name.clone(), address, remove }
 }
 

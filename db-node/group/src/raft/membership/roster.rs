@@ -26,6 +26,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_net::Address;
 use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
 use futures::future::join_all;
@@ -210,7 +211,7 @@ impl Roster {
 
     async fn add(&self, seat: usize, name: &str, address: SocketAddr) -> Changed {
         let membership = self.membership();
-        let about = Member { name: name.to_owned(), address: address.to_string() };
+        let about = Member { name: name.to_owned(), address: Address(address).to_string() };
         match place_for(&membership, seat, &about) {
             Place::Free => {}
             Place::Taken(changed) => return changed,
@@ -218,6 +219,7 @@ impl Roster {
         let node = match self.view.links.who_is_at(seat, address).await {
             Ok(node) => node,
             Err(why) => {
+                let address = about.address;
                 return Changed::NotNow(format!("no node with member id {seat} answers at {address}: {why}"));
             }
         };
@@ -371,7 +373,7 @@ fn is_of_another(
     name: &str,
     address: Option<SocketAddr>,
 ) -> Option<String> {
-    let address = address.map(|address| address.to_string());
+    let address = address.map(|address| Address(address).to_string());
     let is_meant = |other: &Member| match &address {
         Some(address) => other.name == name && other.address == *address,
         None => other.name == name || other.name.is_empty(),
