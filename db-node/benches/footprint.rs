@@ -1,6 +1,7 @@
 //! What a million items, accounts and purchases add to one node's memory and disk.
 //!
-//! `cargo bench -p agora-db-node --bench footprint`. `AGORA_PROGRAM` names an `agora` to measure instead.
+//! `cargo bench -p agora-db-node --bench footprint`. `AGORA_PROGRAM` names an `agora` to measure instead, and
+//! `AGORA_DATABASE` only `customer` or `product`.
 
 #![allow(clippy::expect_used, reason = "a benchmark that can't go on stops")]
 
@@ -54,6 +55,9 @@ async fn fill<S: Schema, T>(
     jobs: impl Iterator<Item = T>,
     run: impl AsyncFn(&Database<S>, T),
 ) {
+    if std::env::var("AGORA_DATABASE").is_ok_and(|only| only != S::DATABASE) {
+        return;
+    }
     let options = Options { only_node: Some(0), ..Options::default() };
     let database = Database::connect(vec![(node.name.clone(), node.address)], options).patient();
     let program = std::env::var("AGORA_PROGRAM").unwrap_or_else(|_| env!("CARGO_BIN_EXE_db-node").into());

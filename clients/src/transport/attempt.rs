@@ -135,6 +135,9 @@ fn unreachable(frontend: &str, error: &reqwest::Error) -> Failed {
     let why = match error {
         error if error.is_connect() && error.is_timeout() => "does not accept the connection in time".into(),
         error if error.is_timeout() => "does not answer in time".into(),
+        error if innermost(error).contains("invalid HTTP version") => {
+            "does not speak plain HTTP; try https://".into()
+        }
         error => format!("can't be reached: {}", innermost(error)),
     };
     let fault = if why.contains(BAD_CERTIFICATE) { Fault::Certificate } else { Fault::Frontend };

@@ -45,12 +45,21 @@ pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
         file.tls = Some(issue_all(&file, Tls::in_directory(directory))?);
         let ports = (args.base_port + METRICS_OFFSET..).map(|port| Address(([127, 0, 0, 1], port).into()));
         file.metrics = file.processes().map(|(_, name, _)| name.to_owned()).zip(ports).collect();
+        file.listen = file
+            .processes()
+            .filter_map(|(_, name, at)| Some((name.to_owned(), wildcard(Address(at))?)))
+            .collect();
     }
     out::warning(file.plaintext_warning());
     out::line("# Use the same file on every machine. `agora up --config FILE` starts the processes whose");
     out::line("# addresses belong to that machine.");
     out::line(&file.to_toml()?);
     Ok(ExitCode::SUCCESS)
+}
+
+/// A machine's own name often resolves to 127.0.1.1 there, where no peer could reach it.
+fn wildcard(address: Address) -> Option<Address> {
+    (address.name().is_some() && !address.is_loopback()).then(|| Address(([0; 4], address.0.port()).into()))
 }
 
 fn issue_all(file: &ClusterFile, tls: Tls) -> anyhow::Result<Tls> {
