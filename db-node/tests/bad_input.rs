@@ -146,7 +146,7 @@ async fn nobody_has_moved(
         (vec![moved(3, "10.0.0.1:7101", 1)], "there is no member 3"),
         (vec![moved(1, "nowhere", 1)], "\"nowhere\" is not a usable address for member 1"),
         (vec![moved(1, "0.0.0.0:7101", 1)], "not a usable address"),
-        (vec![moved(1, &"x".repeat(100), 1)], "at most 64 bytes"),
+        (vec![moved(1, &"x".repeat(300), 1)], "at most 260 bytes"),
         (vec![moved(1, "10.0.0.1:7101", 0)], "move count is 0"),
         (vec![good.clone(), good.clone()], "moved twice"),
         (vec![good.clone(), moved(2, "10.0.0.1:7101", 1)], "which another member uses"),
