@@ -247,10 +247,11 @@ mod tests {
         assert!(refused(entry(u32::MAX, "10.0.0.1:1", 1)).contains("no member 4294967295"));
         assert!(refused(entry(0, "10.0.0.1:1", 1)).contains("moved twice"));
         assert!(refused(entry(1, "10.0.0.1:1", 0)).contains("move count is 0"));
+        let named = pb::Whereabouts { moved: vec![entry(1, "db2.example:7101", 1)] };
+        assert_eq!(to_pb(&from_pb(named.clone(), 3).unwrap()), named);
         assert!(refused(entry(1, &"x".repeat(261), 1)).contains("at most 260 bytes"));
         assert!(refused(entry(1, "10.0.0.1:7101", 1)).contains("which another member uses"));
-        for nowhere in
-            ["", "10.0.0.1", "localhost:7101", "0.0.0.0:7101", "10.0.0.1:0", "224.0.0.1:1", "[::]:1"]
+        for nowhere in ["", "10.0.0.1", "no host:7101", "0.0.0.0:7101", "10.0.0.1:0", "224.0.0.1:1", "[::]:1"]
         {
             assert!(refused(entry(1, nowhere, 1)).contains("not a usable address"), "{nowhere}");
         }
