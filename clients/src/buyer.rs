@@ -7,7 +7,7 @@ use crate::client::{Client, Role};
 use crate::error::Error;
 use crate::model::{
     AddToCart, Card, Cart, Feedback, GiveFeedback, Item, ItemPage, MakePurchase, Page, Purchase,
-    PurchasePage, SaveCart, SavedCart, Search, Vote,
+    PurchasePage, SaveCart, SavedCart, Search, TextSearch, Vote,
 };
 use crate::transport::{Pace, Request};
 use crate::{Cents, ItemId};
@@ -33,6 +33,14 @@ impl Client<Buyer> {
     /// # Errors
     /// See [`Error`].
     pub async fn search(&self, search: &Search) -> Result<ItemPage, Error> {
+        self.read(Request::get("/items", search.query())).await
+    }
+
+    /// Items on sale, by text, price and condition.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn search_text(&self, search: &TextSearch) -> Result<ItemPage, Error> {
         self.read(Request::get("/items", search.query())).await
     }
 

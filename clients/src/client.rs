@@ -10,6 +10,7 @@ use agora_proto::{Purpose, SessionPool};
 use parking_lot::Mutex;
 use reqwest::Method;
 use serde::de::DeserializeOwned;
+use serde_json::json;
 use tokio::time::Instant;
 
 use crate::error::Error;
@@ -26,12 +27,6 @@ pub trait Role: Clone + 'static {
     fn id(buyer: Option<u64>, seller: Option<u64>) -> Option<u64>;
 }
 
-/// What makes the next login of this user a quick one, at whatever frontend. Kept in memory alone.
-struct Ticket {
-    username: String,
-    text: String,
-}
-
 /// Lets a command line extend the keys that a client makes, and print the current one when interrupted.
 #[derive(Default)]
 pub(crate) struct KeyWatch {
@@ -44,7 +39,6 @@ pub(crate) struct KeyWatch {
 pub struct Client<R: Role> {
     transport: Transport,
     token: Arc<Mutex<Option<Arc<str>>>>,
-    ticket: Arc<Mutex<Option<Ticket>>>,
     key: Option<String>,
     sessions: SessionPool,
     watch: Option<Arc<KeyWatch>>,
@@ -90,17 +84,8 @@ impl<R: Role> Client<R> {
     fn over(transport: Transport) -> Self {
         // Shared, so that a program which makes a client for each call leaves no session behind with each.
         static SESSIONS: LazyLock<SessionPool> = LazyLock::new(SessionPool::default);
-        let ((token, ticket), sessions) = (Default::default(), SESSIONS.clone());
-        Client {
-            transport,
-            token,
-            ticket,
-            key: None,
-            sessions,
-            watch: None,
-            deadline: None,
-            role: PhantomData,
-        }
+        let (token, sessions) = (Default::default(), SESSIONS.clone());
+        Client { transport, token, key: None, sessions, watch: None, deadline: None, role: PhantomData }
     }
 
     /// The same one, whose next change goes under this idempotency key instead of a fresh one. Make one for each call.
@@ -154,7 +139,6 @@ impl<R: Role> Client<R> {
     pub async fn create_account(&self, account: &NewAccount) -> Result<u64, Error> {
         let request = Request::change(Method::POST, format!("/{}", R::PEOPLE)).json(account)?;
         let created: AccountCreated = self.change(request).await?;
-        self.keep_ticket(&account.username, created.ticket);
         Ok(created.user_id)
     }
 
@@ -163,15 +147,21 @@ impl<R: Role> Client<R> {
     /// # Errors
     /// `bad_credentials`, or see [`Error`].
     pub async fn login(&self, username: &str, password: &str) -> Result<Session, Error> {
-        let request = {
-            let kept = self.ticket.lock();
-            let ticket = kept.as_ref().filter(|ticket| ticket.username == username);
-            let ticket = ticket.map(|ticket| ticket.text.as_str());
-            Request::change(Method::POST, "/sessions").json(&Credentials { username, password, ticket })?
-        };
-        let OpenedSession { token, buyer_id, seller_id, idle_timeout_s, ticket } =
+        self.open_session(&Credentials { username, password, token_format: None }).await
+    }
+
+    /// [`login`](Self::login) with a signed JWT for a token.
+    ///
+    /// # Errors
+    /// `bad_credentials`, or see [`Error`].
+    pub async fn login_with_jwt(&self, username: &str, password: &str) -> Result<Session, Error> {
+        self.open_session(&Credentials { username, password, token_format: Some("jwt") }).await
+    }
+
+    async fn open_session(&self, credentials: &Credentials<'_>) -> Result<Session, Error> {
+        let request = Request::change(Method::POST, "/sessions").json(credentials)?;
+        let OpenedSession { token, buyer_id, seller_id, idle_timeout_s } =
             self.change(request.meant_as(Purpose::Login)).await?;
-        self.keep_ticket(username, ticket);
         // Frontends of both kinds open sessions; one of the other kind would be of no use here.
         let user_id = R::id(buyer_id, seller_id).ok_or_else(|| {
             Error::BadAnswer(format!("{} is not a frontend for {}", self.server(), R::PEOPLE))
@@ -180,10 +170,24 @@ impl<R: Role> Client<R> {
         Ok(Session { token, user_id, idle_timeout_s })
     }
 
-    fn keep_ticket(&self, username: &str, text: Option<String>) {
-        if let Some(text) = text {
-            *self.ticket.lock() = Some(Ticket { username: username.to_owned(), text });
-        }
+    /// Changes the password, and ends the user's other sessions.
+    ///
+    /// # Errors
+    /// `bad_credentials`, `invalid_field`, or see [`Error`].
+    pub async fn change_password(&self, current: &str, new: &str) -> Result<(), Error> {
+        let body = json!({ "current_password": current, "new_password": new });
+        self.change_answer(Request::change(Method::PUT, "/password").json(&body)?).await.map(drop)
+    }
+
+    /// Closes the account for good. A seller's items go off sale.
+    ///
+    /// # Errors
+    /// `bad_credentials`, or see [`Error`].
+    pub async fn close_account(&self, password: &str) -> Result<(), Error> {
+        let body = json!({ "password": password });
+        self.change_answer(Request::change(Method::POST, "/account/close").json(&body)?).await?;
+        self.set_token(None);
+        Ok(())
     }
 
     /// Ends the session, and drops the cart that it may have.

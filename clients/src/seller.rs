@@ -5,7 +5,8 @@ use reqwest::Method;
 use crate::client::{Client, Role, parse};
 use crate::error::Error;
 use crate::model::{
-    ChangePrice, Item, ItemPage, NewItem, Page, Rating, RegisteredItem, UnitsOnSale, UpdateUnits,
+    ChangePrice, Item, ItemEdit, ItemPage, NewItem, Page, Rating, RegisteredItem, SalePage, UnitsOnSale,
+    UpdateUnits,
 };
 use crate::transport::Request;
 use crate::{Cents, ItemId};
@@ -64,6 +65,22 @@ impl Client<Seller> {
         let request =
             Request::change(Method::PATCH, format!("/items/{item}")).json(&ChangePrice { price })?;
         self.change(request).await
+    }
+
+    /// Changes an item's name, keywords, condition or price, atomically.
+    ///
+    /// # Errors
+    /// `item_not_found`, `not_owner`, `invalid_field`, or see [`Error`].
+    pub async fn edit_item(&self, item: ItemId, edit: &ItemEdit) -> Result<Item, Error> {
+        self.change(Request::change(Method::PATCH, format!("/items/{item}")).json(edit)?).await
+    }
+
+    /// What the seller has sold, newest first.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn sales(&self, page: &Page) -> Result<SalePage, Error> {
+        self.read(Request::get("/sales", page.query())).await
     }
 
     /// Adds units, or takes units away.

@@ -44,6 +44,10 @@ fn main() -> ExitCode {
         println!("every call works by hand");
         let item = sells(&people).await;
         buys(&people, &item).await;
+        println!("a shop is imported, edited, searched and closed");
+        let shop = People { state: &directory.path().join("shop"), endpoints: cluster.endpoints() };
+        imports(&shop).await;
+        edits_and_closes(&shop, &people).await;
         println!("a session outlives all frontends but one of each kind, leaders and a sequencer");
         outlives(&cluster, &people, &item).await;
         println!("without any frontend the programs say so");
@@ -244,4 +248,47 @@ async fn says_so(cluster: &Cluster, people: &People<'_>) {
     cluster.kill("buyer-4").await.unwrap();
     let (code, json) = people.run("buyer", &["cart", "--timeout", "1"]).await;
     assert_eq!((code, &json["error"]["code"]), (3, &"unavailable".into()));
+}
+
+async fn imports(shop: &People<'_>) {
+    const ROWS: usize = 300;
+    shop.done("seller", &["create-account", "Cleo"]).await;
+    shop.done("seller", &["login", "cleo"]).await;
+    let file = shop.state.join("items.csv");
+    let import = ["import", file.to_str().unwrap()];
+    let items = async || shop.done("seller", &["items", "--all"]).await["items"].as_array().unwrap().clone();
+    let rows: String = (0..ROWS).map(|n| format!("Vase {n};9;4,50;2\n")).collect();
+    std::fs::write(&file, format!("Name;Category;Price;Quantity\n{rows}Urn;9;1,299;1")).unwrap();
+    assert_eq!(shop.run("seller", &import).await.1["error"]["problems"][0]["row"], ROWS + 2);
+    assert!(items().await.is_empty());
+
+    std::fs::write(&file, format!("Name;Category;Price;Quantity\n{rows}")).unwrap();
+    let mut interrupted = shop.command("seller", &import).spawn().unwrap();
+    while shop.done("seller", &["items"]).await["items"][0].is_null()
+        && interrupted.try_wait().unwrap().is_none()
+    {}
+    drop(interrupted);
+    shop.done("seller", &import).await;
+    shop.done("seller", &["remove", "9-1"]).await;
+    assert_eq!(shop.done("seller", &import).await["imported"], 1);
+    assert_eq!(items().await.iter().map(|item| item["quantity"].clone()).collect::<Vec<_>>(), [2; ROWS]);
+}
+
+async fn edits_and_closes(shop: &People<'_>, people: &People<'_>) {
+    let edit =
+        ["edit", "9-2", "--name", "Coffee mug", "-k", "red,mug", "--condition", "Used", "-p", "$1,299.00"];
+    let mug = shop.done("seller", &edit).await;
+    assert_eq!((&mug["keywords"][1], &mug["price"]), (&"mug".into(), &"1299.00".into()));
+    assert!(people.done("seller", &["sales"]).await["sales"][0]["buyer_name"].is_string());
+    shop.done("buyer", &["create-account", "cleo"]).await;
+    shop.done("buyer", &["login", "cleo"]).await;
+    assert_eq!(shop.done("buyer", &["search", "--text", "coff mugs"]).await["items"][0], mug);
+    assert!(shop.done("buyer", &["search", "coffee"]).await["items"][0].is_null());
+    let mut plain = Command::new(env!("CARGO_BIN_EXE_buyer"));
+    plain.args(["search", "coffee", "--server", &shop.endpoints.buyer[0]]).env("XDG_STATE_HOME", shop.state);
+    assert!(String::from_utf8(plain.output().await.unwrap().stdout).unwrap().contains("Coffee mug"));
+    shop.done("buyer", &["feedback", "9-2", "Up"]).await;
+    shop.done("seller", &["change-password", "--new-password", "other"]).await;
+    shop.done("seller", &["close-account", "--password", "other"]).await;
+    assert_eq!(shop.refused("seller", &["login", "cleo", "--password", "other"]).await, "bad_credentials");
 }

@@ -5,10 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::support::{Refusing, Seen, Server, Step};
-use agora_clients::model::{Card, Condition, NewAccount, NewItem, Page, Search, Vote};
+use agora_clients::model::{Card, Condition, NewItem, Page, Search, Vote};
 use agora_clients::{BuyerClient, Cents, ClientOptions, Error, SellerClient, Start};
 use agora_proto::Purpose;
-use serde_json::json;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 
@@ -409,30 +408,6 @@ async fn login_opens_a_session_that_later_calls_carry_to_any_frontend() {
     seller.items(&Page::default()).await.unwrap();
     assert_eq!(first.seen()[0].authorization, None);
     assert_eq!(second.seen()[0].authorization.as_deref(), Some("Bearer t-9"));
-}
-
-#[tokio::test]
-async fn what_one_frontend_gave_makes_the_next_login_a_quick_one_at_any_other() {
-    let created = Step::status(201, r#"{"seller_id":7,"ticket":"t-1"}"#);
-    let session = |ticket: &str| {
-        Step::status(
-            201,
-            &format!(r#"{{"token":"t","seller_id":7,"idle_timeout_s":300,"ticket":"{ticket}"}}"#),
-        )
-    };
-    let first = Server::playing([created, session("t-2"), Step::Close]).await;
-    let second = Server::playing([session("t-3"), session("t-4")]).await;
-    let seller = SellerClient::new(vec![first.url(), second.url()], options()).unwrap();
-    seller.create_account(&NewAccount::new("ada", "secret", "Ada")).await.unwrap();
-    for username in ["ada", "ada", "bob"] {
-        seller.login(username, "secret").await.unwrap();
-    }
-    let shown = |server: &Server| -> Vec<serde_json::Value> {
-        let bodies = server.seen().into_iter().map(|seen| serde_json::from_str(&seen.body).unwrap());
-        bodies.map(|body: serde_json::Value| body["ticket"].clone()).collect()
-    };
-    assert_eq!(shown(&first), [json!(null), json!("t-1"), json!("t-2")]);
-    assert_eq!(shown(&second), [json!("t-2"), json!(null)], "it is ada's");
 }
 
 #[tokio::test]

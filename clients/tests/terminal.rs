@@ -123,7 +123,9 @@ async fn the_shell_prompts_completes_and_remembers_no_secrets() {
         for (asked, answer) in [
             ("name on the card: ", "Ada Example"),
             ("card number: ", "4111111111111111"),
+            ("expiry (MM/YYYY): ", "13/99"),
             ("expiry (MM/YYYY): ", "12/2099"),
+            ("security code: ", "7"),
             ("security code: ", "737"),
         ] {
             shell.shows(asked);

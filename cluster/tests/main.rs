@@ -14,6 +14,7 @@ mod members;
 mod moving;
 mod observability;
 mod operator;
+mod protocols;
 mod signals;
 mod tls;
 #[path = "common/tool.rs"]

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::process::Command;
 
 use crate::common::*;
+use crate::market::{PASSWORD, lamp, sign_up, until_version};
 
 #[test]
 fn a_lost_quorum_is_named_by_status_health_and_the_launcher() {
@@ -53,4 +54,21 @@ fn a_lost_quorum_is_named_by_status_health_and_the_launcher() {
     assert_eq!(run_in(home, "stop seller-1 --config small.toml").0, 0);
     let (code, health) = run_in(home, "health --json");
     assert!(code == 2 && health.contains("seller frontends: 0 of 1 ready; restart seller-1"), "{health}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_disabled_account_is_locked_out_until_it_is_enabled() {
+    let home = tempfile::tempdir().unwrap();
+    let file = small_cluster_of(1, 1, &home.path().join("data"));
+    let _launcher = Launcher::up(&write(&file, home.path()));
+    until_version(&file, agora_machine::CLUSTER_VERSION);
+    let seller: agora_clients::SellerClient = sign_up(&file.seller, "bert").await;
+    seller.register_item(&lamp("Lamp", 1)).await.unwrap();
+    assert!(refused(&["disable-account", "buyer", "bert"], &file.data).contains("no open account"));
+    done(&["disable-account", "seller", "Bert", "--remove-items"], &file.data);
+    assert_eq!(seller.rating().await.unwrap_err().code(), Some("invalid_session"));
+    assert!(seller.login("bert", PASSWORD).await.unwrap_err().to_string().contains("disabled"));
+    done(&["enable-account", "seller", "bert"], &file.data);
+    seller.login_with_jwt("bert", PASSWORD).await.unwrap();
+    assert_eq!(seller.items(&Default::default()).await.unwrap().items, []);
 }

@@ -11,14 +11,16 @@ use agora_proto::common::{Code, Role};
 use agora_proto::customer::{self, GetSession, TouchSession, command, query, response};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
+use tokio::sync::OnceCell;
 use tokio_util::task::TaskTracker;
 
 use crate::databases::{Databases, Failure, Keyed, expected};
+use crate::jwt::Signer;
 use crate::passwords::Passwords;
 use crate::payment::{PaymentClient, PaymentTimeouts};
 use crate::problem::Problem;
 use crate::rest::key::Scope;
-use crate::rest::token::{Token, invalid_session};
+use crate::rest::token::{Token, bearer, credential, invalid_session};
 use crate::server::connections::Peer;
 use crate::server::health;
 use crate::server::observe::AccessLog;
@@ -44,6 +46,10 @@ pub struct App {
     pub databases: Databases,
     /// The hashing of passwords.
     pub passwords: Passwords,
+    /// The shortest new password, in characters.
+    pub min_password_length: usize,
+    /// The cluster's JWT key, fetched on first use.
+    pub signer: OnceCell<Signer>,
     /// The financial service. Only buyers pay, but any frontend finishes purchases that were left.
     pub payments: PaymentClient,
     /// For requests under way.
@@ -97,6 +103,8 @@ impl App {
                     dialer(CertRole::Product),
                 ),
             },
+            min_password_length: cluster.accounts.min_password_length,
+            signer: OnceCell::new(),
             passwords: Passwords::new(cluster.admission.password_hashes)?,
             payments: PaymentClient::with_dialer(bank, PAYMENT_TIMEOUTS, &dialer(CertRole::Financial))?,
             admission: Places::new(cluster.admission.frontend_requests),
@@ -146,6 +154,14 @@ impl Context {
     pub fn hurried(&self) -> Self {
         let now = Instant::now();
         Context { deadline: now + self.deadline.saturating_duration_since(now) / 2, ..self.clone() }
+    }
+
+    /// The cluster's JWT key.
+    ///
+    /// # Errors
+    /// It is not cached yet, and the customer database does not give it.
+    pub async fn signer(&self) -> Result<&Signer, Problem> {
+        self.signer.get_or_try_init(|| Signer::fetch(&self.databases, self.deadline)).await
     }
 
     /// The frontend, for what outlives the request.
@@ -337,6 +353,21 @@ pub struct Caller {
     pub token: Token,
     /// Who it is.
     pub user: User,
+}
+
+impl FromRequestParts<Arc<App>> for Token {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Problem> {
+        let token = bearer(&parts.headers)?;
+        if credential(&parts.headers)?.contains('.') {
+            let Ok(context) = Context::from_request_parts(parts, app).await;
+            if !Box::pin(context.signer()).await?.verifies(credential(&parts.headers)?) {
+                return Err(invalid_session());
+            }
+        }
+        Ok(token)
+    }
 }
 
 /// The session is looked up before anything else of the request is looked at.

@@ -1,6 +1,6 @@
 //! Calls to the two databases: a response of the expected kind, or why there is none.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use agora_db_client::{CallError, Customer, Database, Product, Schema};
 use agora_proto::common::{Idempotency, Refusal};
@@ -15,6 +15,9 @@ pub enum Failure {
     /// Its rules forbid it. Nothing happened.
     #[error(transparent)]
     Refused(#[from] Refusal),
+    /// The account had too many wrong passwords. Nothing happened.
+    #[error("too many wrong passwords")]
+    Throttled(Duration),
     /// It did not answer.
     #[error(transparent)]
     Call(#[from] CallError),
@@ -23,10 +26,21 @@ pub enum Failure {
     Unexpected(&'static str),
 }
 
+impl Failure {
+    /// For a command whose effect the caller did not ask for, so that its outcome may stay unknown.
+    pub fn harmless(self) -> Problem {
+        match self {
+            Failure::Call(CallError::OutcomeUnknown(why)) => CallError::Unavailable(why).into(),
+            other => other.into(),
+        }
+    }
+}
+
 impl From<Failure> for Problem {
     fn from(failure: Failure) -> Self {
         match failure {
             Failure::Refused(refusal) => refusal.into(),
+            Failure::Throttled(wait) => Problem::throttled(wait),
             Failure::Call(error) => error.into(),
             Failure::Unexpected(expected) => {
                 tracing::error!(expected, "unexpected response from a database");
@@ -156,6 +170,9 @@ impl Databases {
 fn customer_body(response: customer::Response) -> Result<customer::response::Body, Failure> {
     match response.body {
         Some(customer::response::Body::Refusal(refusal)) => Err(Failure::Refused(refusal)),
+        Some(customer::response::Body::Throttled(wait)) => {
+            Err(Failure::Throttled(Duration::from_millis(wait.retry_after_ms)))
+        }
         Some(body) => Ok(body),
         None => Err(Failure::Unexpected("a response of this version")),
     }

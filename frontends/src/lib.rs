@@ -12,6 +12,7 @@ mod app;
 mod crash;
 mod databases;
 pub mod financial;
+mod jwt;
 mod month;
 mod passwords;
 pub mod payment;
@@ -19,6 +20,8 @@ mod problem;
 mod purchase;
 mod rest;
 mod server;
+mod tcp;
+mod withdrawals;
 
 pub use financial::financial_main;
 pub use financial::ledger::dump as ledger_dump;

@@ -1,22 +1,21 @@
 //! Passwords: hashed with argon2id, away from the async workers, a few at a time and with a bounded queue.
 //!
-//! A run costs 7 MiB and some 15 ms on purpose, and there is one for each new account and each login, but for those who show what
-//! the last one gave them (see `ticket`). Whoever finds the queue full is told to come back at once: that is better than to make
+//! A run costs 7 MiB and some 15 ms on purpose, and there is one for each new account and each login.
+//! Whoever finds the queue full is told to come back at once: that is better than to make
 //! everybody wait. An unknown user costs a run too, so that the time an answer takes tells nobody whether there is such a user.
 //! Addresses take turns, so that whoever sends many passwords does not make others wait for all of them.
 //!
-//! What a run gives is shown to its owner alone, sealed, and kept on no disk: SHA-256 makes of it, under one name, the verifier
+//! What a run gives is kept on no disk: SHA-256 makes of it, under one name, the verifier
 //! that is kept, and under another, with the key of a login, the secret behind that login's token. Neither tells anything of the
 //! other, as long as SHA-256 can't be inverted: whoever reads the verifier on a disk and knows the key still has to guess the
-//! password, at a run for each guess, unless the owner's ticket is known, too.
-
-mod ticket;
+//! password, at a run for each guess.
 
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use agora_proto::credential::prepare_password;
 use agora_proto::key_hash;
 use argon2::password_hash::{
     Error as HashError, Ident, Output, ParamsString, PasswordHash, Salt, SaltString,
@@ -30,9 +29,7 @@ use uuid::Uuid;
 
 use crate::problem::Problem;
 use crate::server::places::{Place, Places};
-use crate::server::rates::{Client, Rates};
-
-pub use ticket::Ticket;
+use crate::server::rates::Client;
 
 /// 7 MiB, five passes, one lane. The OWASP cheat sheet has it among five settings that protect equally well, and it takes half as long as
 /// the one with 19 MiB and two passes: more of it is in a processor's cache.
@@ -46,11 +43,9 @@ const WAITING_PER_HASH: usize = 64;
 /// Whoever has waited for so long is told to come back. Callers who get no answer within some five seconds go elsewhere, and what is
 /// done for them then is in vain: a busy machine would hash for ever, and nobody would log in.
 const WAIT_MAX: Duration = Duration::from_secs(3);
-/// So many tickets a second are tried for an account, which is fewer than one thread makes runs; further logins take a run. Else the
-/// thief of a ticket would guess as fast as he can ask: what is not answered at once is wrong.
-const TICKETS_PER_S: u32 = 10;
 
 /// A password as its owner typed it. Never shown.
+#[derive(Clone)]
 pub struct Password(String);
 
 impl Password {
@@ -77,8 +72,6 @@ pub struct Passwords {
     /// Of each address no more wait for a core than could run; the others wait here.
     turns: Mutex<HashMap<Client, Weak<Semaphore>>>,
     admitted: Arc<Places>,
-    /// By account.
-    tickets_tried: Rates,
     /// What an unknown user's password is compared with.
     nobody: String,
 }
@@ -88,8 +81,6 @@ pub struct Passwords {
 pub struct Proven {
     /// What the new session's token is made of, the same for every repeat of the login.
     pub secret: [u8; 16],
-    /// With it the next login takes no run.
-    pub ticket: Ticket,
 }
 
 impl fmt::Debug for Proven {
@@ -127,28 +118,19 @@ impl Passwords {
             running: Arc::new(Semaphore::new(at_a_time)),
             turns: Mutex::default(),
             admitted: Places::new(at_a_time * (1 + WAITING_PER_HASH)),
-            tickets_tried: Rates::new(TICKETS_PER_S),
             nobody,
         })
     }
 
-    /// The PHC string of a password and the ticket that belongs to it, for whoever is at this address.
+    /// The PHC string of a password, for whoever is at this address.
     ///
     /// # Errors
     /// `unavailable`: too many wait already.
-    pub async fn hash(
-        &self,
-        address: Client,
-        password: Password,
-        salt: [u8; 16],
-    ) -> Result<(String, Ticket), Problem> {
+    pub async fn hash(&self, address: Client, password: Password, salt: [u8; 16]) -> Result<String, Problem> {
         let (argon2, rooms) = (self.argon2.clone(), self.rooms.clone());
         let hash = move || {
-            let password = password.0.as_bytes();
-            let stretched = Stretched::new(&argon2, &rooms, password, &salt)?;
-            let phc = stretched.phc(&argon2, &salt)?;
-            let ticket = Ticket::new(&phc, password, &stretched);
-            Ok((phc, ticket))
+            Stretched::new(&argon2, &rooms, prepare_password(&password.0).as_bytes(), &salt)?
+                .phc(&argon2, &salt)
         };
         self.run(address, hash).await
     }
@@ -161,28 +143,23 @@ impl Passwords {
         &self,
         address: Client,
         password: Password,
-        ticket: Option<Ticket>,
         expected: Option<String>,
         key: &[u8],
     ) -> Result<Option<Proven>, Problem> {
         let known = expected.is_some();
         let expected = expected.unwrap_or_else(|| self.nobody.clone());
-        if let Some(ticket) = ticket
-            && self.tickets_tried.pass(Client::of(&expected), Instant::now()).is_ok()
-            && let Some(stretched) = ticket.open(&expected, password.0.as_bytes())
-        {
-            return Ok(Some(Proven { secret: stretched.secret(key), ticket }));
-        }
         let (rooms, key) = (self.rooms.clone(), key.to_vec());
         let verify = move || {
-            let password = password.0.as_bytes();
-            let stretched = Stretched::as_in(&expected, &rooms, password)?;
-            let is_right = stretched.is_behind(&expected)? && known;
-            let proven = || Proven {
-                secret: stretched.secret(&key),
-                ticket: Ticket::new(&expected, password, &stretched),
-            };
-            Ok(is_right.then(proven))
+            let prepared = prepare_password(&password.0);
+            // Older accounts have the hash of the password as it was typed.
+            let typed = (password.0 != prepared).then_some(password.0);
+            for form in [prepared].into_iter().chain(typed) {
+                let stretched = Stretched::as_in(&expected, &rooms, form.as_bytes())?;
+                if stretched.is_behind(&expected)? && known {
+                    return Ok(Some(Proven { secret: stretched.secret(&key) }));
+                }
+            }
+            Ok(None)
         };
         self.run(address, verify).await
     }
@@ -323,16 +300,16 @@ mod tests {
     #[tokio::test]
     async fn a_password_is_known_again_and_another_is_not() {
         let passwords = Passwords::new(1).unwrap();
-        let (hash, _) = passwords.hash(here(), password("open sesame"), [7; 16]).await.unwrap();
+        let hash = passwords.hash(here(), password("open sesame"), [7; 16]).await.unwrap();
         assert!(hash.starts_with("$argon2id-sha256$v=19$m=7168,t=5,p=1$"), "{hash}");
         assert!(hash.len() <= agora_proto::limits::PASSWORD_HASH_BYTES);
         assert_eq!(
             hash,
-            passwords.hash(here(), password("open sesame"), [7; 16]).await.unwrap().0,
+            passwords.hash(here(), password("open sesame"), [7; 16]).await.unwrap(),
             "a repeat is the same"
         );
         let prove = async |text: &str, hash: Option<&String>| {
-            passwords.prove(here(), password(text), None, hash.cloned(), b"key").await.unwrap()
+            passwords.prove(here(), password(text), hash.cloned(), b"key").await.unwrap()
         };
         assert!(prove("open sesame", Some(&hash)).await.is_some());
         assert_eq!(prove("open barley", Some(&hash)).await, None);
@@ -343,8 +320,8 @@ mod tests {
     async fn a_secret_is_that_of_password_and_key_at_any_frontend() {
         let (one, other) = (Passwords::new(1).unwrap(), Passwords::new(1).unwrap());
         let secret = async |at: &Passwords, text: &str, salt, key: &[u8]| {
-            let (hash, _) = one.hash(here(), password(text), salt).await.unwrap();
-            at.prove(here(), password(text), None, Some(hash), key).await.unwrap().unwrap().secret
+            let hash = one.hash(here(), password(text), salt).await.unwrap();
+            at.prove(here(), password(text), Some(hash), key).await.unwrap().unwrap().secret
         };
         let ours = secret(&one, "open sesame", [7; 16], b"key").await;
         assert_eq!(secret(&other, "open sesame", [7; 16], b"key").await, ours, "a repeat is the same");
@@ -372,42 +349,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_shows_a_ticket_waits_for_nobody_at_any_frontend() {
-        let (one, other) = (Passwords::new(1).unwrap(), Passwords::new(1).unwrap());
-        let (hash, of_account) = one.hash(here(), password("open sesame"), [7; 16]).await.unwrap();
-        let login = async |at: &Passwords, text, ticket: Option<&Ticket>, hash: Option<&String>| {
-            let (ticket, hash) = (ticket.cloned(), hash.cloned());
-            at.prove(here(), password(text), ticket, hash, b"key").await.unwrap()
-        };
-        let first = login(&other, "open sesame", None, Some(&hash)).await.unwrap();
-        assert_eq!(first.ticket, of_account);
-        let hold = [&one, &other].map(|at| Arc::clone(&at.running).acquire_owned());
-        let hold = join_all(hold).await;
-        for at in [&one, &other] {
-            let now = |text, hash| poll_immediate(Box::pin(login(at, text, Some(&of_account), hash)));
-            assert_eq!(now("open sesame", Some(&hash)).await, Some(Some(first.clone())));
-            assert_eq!(now("open barley", Some(&hash)).await, None, "a guess costs a run");
-            assert_eq!(now("open sesame", None).await, None, "nobody has none");
+    async fn passwords_are_normalized_and_older_hashes_still_match() {
+        let (passwords, typed) = (Passwords::new(1).unwrap(), "cafe\u{301}\u{a0}noir");
+        let new = passwords.hash(here(), password(typed), [7; 16]).await.unwrap();
+        let old = Stretched::new(&passwords.argon2, &passwords.rooms, typed.as_bytes(), &[7; 16]).unwrap();
+        let old = old.phc(&passwords.argon2, &[7; 16]).unwrap();
+        for (text, hash) in [("café noir", &new), (typed, &new), (typed, &old)] {
+            assert!(
+                passwords.prove(here(), password(text), Some(hash.clone()), b"").await.unwrap().is_some()
+            );
         }
-        drop(hold);
-        // A ticket that is none of this account's is as good as none.
-        let (_, of_other) = one.hash(here(), password("open sesame"), [8; 16]).await.unwrap();
-        assert_eq!(login(&one, "open sesame", Some(&of_other), Some(&hash)).await, Some(first));
-    }
-
-    #[tokio::test]
-    async fn a_stolen_ticket_does_not_make_guessing_fast() {
-        let passwords = Passwords::new(1).unwrap();
-        let (hash, ticket) = passwords.hash(here(), password("open sesame"), [7; 16]).await.unwrap();
-        let _no_runs = Arc::clone(&passwords.running).acquire_owned().await;
-        let (begun, mut told_at_once) = (Instant::now(), 0);
-        for guess in ["open barley", "open sesame"].repeat(500) {
-            let login =
-                passwords.prove(here(), password(guess), Some(ticket.clone()), Some(hash.clone()), b"key");
-            told_at_once += u32::from(poll_immediate(Box::pin(login)).await.is_some());
-        }
-        let allowed = f64::from(TICKETS_PER_S) * (1.0 + begun.elapsed().as_secs_f64());
-        assert!(told_at_once > 0 && f64::from(told_at_once) <= allowed, "{told_at_once}");
     }
 
     #[tokio::test]
@@ -415,7 +366,7 @@ mod tests {
         let plain =
             "$argon2id$v=19$m=8,t=1,p=1$c2FsdHNhbHQ$c2FsdHNhbHRzYWx0c2FsdHNhbHRzYWx0c2FsdHNhbHQ".to_owned();
         let passwords = Passwords::new(1).unwrap();
-        let refused = passwords.prove(here(), password("p"), None, Some(plain), b"key").await.unwrap_err();
+        let refused = passwords.prove(here(), password("p"), Some(plain), b"key").await.unwrap_err();
         assert_eq!(refused.code(), "internal_error");
     }
 

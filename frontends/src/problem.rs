@@ -96,6 +96,12 @@ impl Problem {
         Problem { retry_after: Some(wait), ..Problem::new(Code::RateLimited, detail) }
     }
 
+    /// `rate_limited`: the password was not judged.
+    pub fn throttled(wait: Duration) -> Self {
+        let detail = "too many wrong passwords for this account; try again in a few seconds".into();
+        Problem { detail, ..Problem::rate_limited(wait) }
+    }
+
     /// `outcome_unknown`: it may have happened, or may yet.
     pub fn outcome_unknown() -> Self {
         Problem::new(
@@ -237,6 +243,12 @@ impl From<Refusal> for Problem {
 impl From<CallError> for Problem {
     fn from(error: CallError) -> Self {
         match error {
+            // How nodes of earlier builds word a call that they do not have.
+            CallError::Malformed(detail)
+                if detail.contains("of a later version") || detail.contains("that is known") =>
+            {
+                Refusal::upgrade_pending().into()
+            }
             CallError::Malformed(detail) => {
                 tracing::error!(detail, "a database does not understand this frontend");
                 Problem::internal()
@@ -269,6 +281,12 @@ fn title_of(code: &str) -> String {
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let (status, retry_after) = (self.status, self.retry_after);
+        // RFC 6750, section 3.
+        let challenge = match self.code() {
+            "invalid_session" => Some(r#"Bearer realm="agora", error="invalid_token""#),
+            "wrong_role" => Some(r#"Bearer realm="agora", error="insufficient_scope""#),
+            _ => (status == StatusCode::UNAUTHORIZED).then_some(r#"Bearer realm="agora""#),
+        };
         let mut response = (status, axum::Json(self.into_body())).into_response();
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(PROBLEM_JSON));
@@ -279,8 +297,8 @@ impl IntoResponse for Problem {
                 HeaderValue::from(after.as_millis().div_ceil(1000).max(1) as u64),
             );
         }
-        if status == StatusCode::UNAUTHORIZED {
-            headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+        if let Some(challenge) = challenge {
+            headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
         }
         response
     }

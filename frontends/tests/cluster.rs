@@ -343,5 +343,7 @@ fn cluster_file(shape: Shape, data: PathBuf, ports: &mut FreePorts) -> ClusterFi
         http: agora_process::Http::default(),
         listen: BTreeMap::new(),
         metrics: BTreeMap::new(),
+        accounts: agora_process::Accounts::default(),
+        tcp: BTreeMap::new(),
     }
 }

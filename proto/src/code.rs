@@ -23,6 +23,12 @@ impl Refusal {
         Refusal { code: code.into(), detail: detail.into(), field: String::new() }
     }
 
+    /// `unavailable`: the call is newer than the cluster version in force.
+    pub fn upgrade_pending() -> Self {
+        let detail = "this needs cluster version 4: finish upgrading the database nodes (see `agora status`)";
+        Refusal::new(Code::Unavailable, detail)
+    }
+
     /// `invalid_field`: the field, and what it must be.
     pub fn field(field: impl Into<String>, detail: impl Into<String>) -> Self {
         Refusal { code: Code::InvalidField.into(), detail: detail.into(), field: field.into() }

@@ -59,12 +59,14 @@ pub mod system {
 mod client_session;
 mod code;
 mod codec;
+pub mod credential;
 mod idempotency;
 mod item_id;
 pub mod keyword;
 pub mod limits;
 mod money;
 mod purpose;
+pub mod spreadsheet;
 pub mod text;
 pub mod traceparent;
 

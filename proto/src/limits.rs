@@ -8,6 +8,8 @@ pub const ITEM_NAME_CHARS: usize = 32;
 pub const KEYWORDS: usize = 5;
 /// Longest keyword.
 pub const KEYWORD_CHARS: usize = 8;
+/// Longest text of a search.
+pub const SEARCH_TEXT_CHARS: usize = 128;
 /// Longest username.
 pub const USERNAME_CHARS: usize = 32;
 /// Longest display name.

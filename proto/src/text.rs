@@ -5,8 +5,15 @@ pub fn is_blank(text: &str) -> bool {
     text.chars().all(is_invisible)
 }
 
+/// The characters of a [blank](is_blank) text, as the inside of a regular expression's character class.
+pub const INVISIBLE_CLASS: &str = concat!(
+    r"\x00-\x20\x7f-\xa0\xad\u034f\u061c\u115f\u1160\u1680\u17b4\u17b5\u180b-\u180f\u2000-\u200f\u2028-\u202f",
+    r"\u205f-\u206f\u2800\u3000\u3164\ufe00-\ufe0f\ufeff\uffa0\ufff0-\ufffb",
+    "\u{1d173}-\u{1d17a}\u{e0000}-\u{e0fff}",
+);
+
 /// White space, control characters, what Unicode calls default-ignorable, and the letters that are drawn as nothing.
-fn is_invisible(character: char) -> bool {
+pub fn is_invisible(character: char) -> bool {
     character.is_whitespace()
         || character.is_control()
         || matches!(

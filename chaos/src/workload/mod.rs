@@ -12,6 +12,7 @@ mod rivals;
 mod saver;
 mod seller;
 mod shopper;
+mod visitor;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,6 +81,7 @@ pub struct Workload {
     savers: Vec<saver::Saver>,
     rivals: rivals::Rivals,
     idlers: Vec<Idler>,
+    visitors: Vec<visitor::Visitor>,
     give_up: CancellationToken,
 }
 
@@ -102,6 +104,7 @@ impl Workload {
             savers: Vec::new(),
             rivals: rivals::Rivals::default(),
             idlers: Vec::new(),
+            visitors: Vec::new(),
             give_up: give_up.clone(),
         };
         for _ in 0..size.sellers {
@@ -120,6 +123,7 @@ impl Workload {
                 workload.idlers.push(Idler::seller(driver(), place, idles).await?);
             }
         }
+        workload.visitors.push(visitor::Visitor::set_up(driver(), place)?);
         Ok(workload)
     }
 
@@ -189,7 +193,10 @@ impl Workload {
                 idler
             });
         }
+        let visitors: JoinSet<_> =
+            self.visitors.into_iter().map(|visitor| visitor.run(stop.clone())).collect();
         Workload {
+            visitors: visitors.join_all().await,
             give_up: self.give_up,
             idlers: idlers.join_all().await,
             rivals: rivals::Rivals { all: rivals.join_all().await },

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use agora_checker::history::{Action, Answer, ItemSeen, LISTED_MAX, Offer};
-use agora_clients::model::{Condition, NewItem, Page};
+use agora_clients::model::{Condition, ItemEdit, ItemPage, NewItem, Page};
 use agora_clients::{Cents, ItemId, SellerClient};
 use rand::Rng;
 use rand::seq::IndexedRandom;
@@ -128,10 +128,27 @@ impl Seller {
         };
         if let Done::Ok(registered) = self.register(&item).await {
             let id = registered.item_id;
+            self.edit(id).await;
             let client = &self.client;
             let call = |key| async move { client.with_key(key).remove_item(id).await };
             self.driver.change(Action::RemoveItem, id.to_string(), call, |()| Answer::Nothing).await;
         }
+    }
+
+    /// Replaces the keywords twice, and reads them back.
+    async fn edit(&self, id: ItemId) {
+        let (client, register) = (&self.client, &format!("keywords:{id}"));
+        for keyword in ["dusty", "dusted"] {
+            let edit = &ItemEdit { keywords: Some(vec![keyword.into()]), ..ItemEdit::default() };
+            let call = |key| async move { client.with_key(key).edit_item(id, edit).await };
+            self.driver.change(Action::SetKeyword(keyword.into()), register, call, |_| Answer::Nothing).await;
+        }
+        let answer = |page: &ItemPage| {
+            let item = page.items.iter().find(|item| item.item_id == id);
+            item.map_or(Answer::Nothing, |item| Answer::Keywords(item.keywords.clone()))
+        };
+        let page = Page { limit: Some(LISTED_MAX), cursor: None };
+        self.driver.read(Action::GetKeyword, register, client.items(&page), answer).await;
     }
 
     async fn change_price(&mut self) {

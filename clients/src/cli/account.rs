@@ -16,6 +16,8 @@ pub(super) enum AccountCall {
     Create(NewAccount),
     Login { username: String, password: String },
     Logout { everywhere: bool },
+    ChangePassword { current: String, new: String },
+    Close { password: String },
     Whoami,
 }
 
@@ -31,6 +33,13 @@ impl Account {
                 AccountCall::Login { username, password: secret(password, "password")? }
             }
             Account::Logout { everywhere } => AccountCall::Logout { everywhere },
+            Account::ChangePassword { password, new_password } => AccountCall::ChangePassword {
+                current: secret(password, "current password")?,
+                new: new_secret(new_password, "new password")?,
+            },
+            Account::Close { password } => {
+                AccountCall::Close { password: secret(password, "password (to close the account for good)")? }
+            }
             Account::Whoami => AccountCall::Whoami,
         })
     }
@@ -88,6 +97,15 @@ pub(super) async fn run<P: Program>(
             };
             file.forget()?;
             Shown::new(human, &json!({ "username": username }))
+        }
+        AccountCall::ChangePassword { current, new } => {
+            client.change_password(&current, &new).await?;
+            Shown::new("The password is changed, and your other sessions have ended.", &json!({}))
+        }
+        AccountCall::Close { password } => {
+            client.close_account(&password).await?;
+            file.forget()?;
+            Shown::new("The account is closed.", &json!({}))
         }
         AccountCall::Whoami => {
             let session = file.current().ok_or(CliError::NotLoggedIn)?;

@@ -151,6 +151,22 @@ pub(super) enum Account {
         #[arg(long)]
         everywhere: bool,
     },
+    /// Change your password, and end your other sessions
+    ChangePassword {
+        /// The current password [default: prompt]
+        #[arg(long, env = "AGORA_PASSWORD", hide_env_values = true)]
+        password: Option<String>,
+        /// The new password [default: prompt]
+        #[arg(long, env = "AGORA_NEW_PASSWORD", hide_env_values = true)]
+        new_password: Option<String>,
+    },
+    /// Close your account for good; a seller's items go off sale
+    #[command(name = "close-account")]
+    Close {
+        /// The password, as confirmation; never taken from the environment [default: prompt]
+        #[arg(long)]
+        password: Option<String>,
+    },
     /// Show the user of the stored session, which may have expired
     Whoami,
 }

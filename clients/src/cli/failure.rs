@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use serde_json::json;
 
+use super::catalog::Problem;
 use super::hints::hint;
 use super::program::Texts;
 use super::shown::note;
@@ -29,6 +30,12 @@ pub(super) enum CliError {
     /// Something about this machine or these arguments; the text says what to do.
     #[error("{0}")]
     Local(String),
+    /// The first of a file's problems, and how many it has.
+    #[error("nothing was imported; problems in the file: {count}")]
+    BadFile { problems: Vec<Problem>, count: usize },
+    /// Some of an import's calls may have taken effect.
+    #[error("the import stopped: {0}")]
+    Unfinished(Error),
     /// The marketplace wants to know who calls, or the command itself does.
     #[error("not logged in")]
     NotLoggedIn,
@@ -44,10 +51,11 @@ impl CliError {
         match self {
             CliError::Call(error) if error.may_have_happened() => UNAVAILABLE,
             CliError::Call(Error::Refused { .. }) | CliError::NotLoggedIn => REFUSED,
-            CliError::Call(Error::Configuration(_)) | CliError::Local(_) => USAGE,
+            CliError::Call(Error::Configuration(_)) | CliError::Local(_) | CliError::BadFile { .. } => USAGE,
             CliError::Call(Error::Unavailable(_) | Error::OutcomeUnknown(_) | Error::BadAnswer(_)) => {
                 UNAVAILABLE
             }
+            CliError::Unfinished(_) => UNAVAILABLE,
             CliError::NotWritten(_) => NOT_WRITTEN,
             CliError::Interrupted { .. } => INTERRUPTED,
         }
@@ -88,9 +96,10 @@ impl CliError {
         error["code"] = match self {
             CliError::Call(Error::Refused { code, .. }) => code.as_str().into(),
             CliError::Call(Error::Unavailable(failure)) => failure.code.unwrap_or("unavailable").into(),
-            CliError::Call(Error::OutcomeUnknown(_)) => "outcome_unknown".into(),
+            CliError::Call(Error::OutcomeUnknown(_)) | CliError::Unfinished(_) => "outcome_unknown".into(),
             CliError::Call(Error::BadAnswer(_)) => "bad_answer".into(),
             CliError::Call(Error::Configuration(_)) | CliError::Local(_) => "usage".into(),
+            CliError::BadFile { .. } => "invalid_file".into(),
             CliError::NotLoggedIn => "missing_token".into(),
             CliError::NotWritten(_) => "not_written".into(),
             CliError::Interrupted { .. } => "interrupted".into(),
@@ -99,6 +108,9 @@ impl CliError {
             error["status"] = (*status).into();
             error["detail"] = detail.as_str().into();
             error["field"] = field.as_deref().into();
+        }
+        if let CliError::BadFile { problems, .. } = self {
+            error["problems"] = json!(problems);
         }
         if let Some(key) = self.key() {
             error["idempotency_key"] = key.into();

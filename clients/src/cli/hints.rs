@@ -9,6 +9,15 @@ use crate::error::BAD_CERTIFICATE;
 pub(super) fn hint(error: &CliError, texts: &Texts) -> Option<String> {
     let name = texts.name;
     match error {
+        CliError::BadFile { problems, count } => {
+            let more = (*count > problems.len()).then(|| format!("and {} more", count - problems.len()));
+            let lines = problems.iter().map(|problem| super::table::printable(&problem.to_string()));
+            Some(lines.chain(more).collect::<Vec<_>>().join("\n  "))
+        }
+        CliError::Call(Error::Unavailable(failure)) if failure.code == Some("rate_limited") => {
+            Some("Nothing was done. Try again later.".to_owned())
+        }
+        CliError::Unfinished(_) => Some("Run it again to import the rest; no stock is doubled.".to_owned()),
         CliError::NotLoggedIn => refusal("missing_token", None, name),
         CliError::Call(Error::Refused { code, field, .. }) => {
             let first_attempt =

@@ -4,10 +4,19 @@ use serde_json::json;
 
 use super::failure::CliError;
 use super::key_values::key_values;
-use super::paging::more;
+use super::paging::{Paging, more};
 use super::shown::Shown;
 use super::table::{Column, table};
-use crate::model::{Condition, Item, Rating};
+use crate::model::{Item, Rating};
+use crate::{Error, SellerClient};
+
+/// A seller's own items, and the cursor of the rest.
+pub(super) async fn own(
+    client: &SellerClient,
+    paging: &Paging,
+) -> Result<(Vec<Item>, Option<String>), Error> {
+    paging.fetch(async |page| client.items(&page).await.map(|page| (page.items, page.next_cursor))).await
+}
 
 pub(super) fn items(items: &[Item], next: Option<&str>) -> Result<Shown, CliError> {
     use Column::{Left, Right};
@@ -26,7 +35,7 @@ pub(super) fn items(items: &[Item], next: Option<&str>) -> Result<Shown, CliErro
             item.item_id.to_string(),
             item.name.clone(),
             item.keywords.join(" "),
-            condition(item.condition).to_owned(),
+            item.condition.as_str().to_owned(),
             item.price.to_string(),
             item.quantity.to_string(),
             thumbs(item.thumbs_up, item.thumbs_down),
@@ -43,7 +52,7 @@ pub(super) fn item(item: &Item) -> Result<Shown, CliError> {
         ("name", item.name.clone()),
         ("category", item.category.to_string()),
         ("keywords", item.keywords.join(" ")),
-        ("condition", condition(item.condition).to_owned()),
+        ("condition", item.condition.as_str().to_owned()),
         ("price", item.price.to_string()),
         ("units", item.quantity.to_string()),
         ("feedback", thumbs(item.thumbs_up, item.thumbs_down)),
@@ -64,11 +73,4 @@ pub(super) fn rating(rating: &Rating) -> Result<Shown, CliError> {
 
 pub(super) fn thumbs(up: u64, down: u64) -> String {
     format!("+{up} -{down}")
-}
-
-fn condition(condition: Condition) -> &'static str {
-    match condition {
-        Condition::New => "new",
-        Condition::Used => "used",
-    }
 }

@@ -4,8 +4,10 @@
 mod account;
 mod arguments;
 mod buyer;
+mod catalog;
 mod failure;
 mod hints;
+mod import;
 mod items;
 mod key_values;
 mod last_call;
@@ -20,6 +22,7 @@ mod session_file;
 mod shell;
 mod shown;
 mod table;
+mod typed;
 mod usage;
 
 use std::ffi::OsString;

@@ -8,7 +8,7 @@ use crate::model::Page;
 /// Entries of a page when all pages are fetched.
 const PAGE_OF_ALL: u32 = 100;
 
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone, Debug, Default)]
 pub(super) struct Paging {
     /// Page size (1 to 100)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100))]
@@ -22,6 +22,15 @@ pub(super) struct Paging {
 }
 
 impl Paging {
+    /// As with `--all`.
+    pub fn whole(self) -> Self {
+        Paging { all: true, ..self }
+    }
+
+    pub fn is_continued(&self) -> bool {
+        self.cursor.is_some()
+    }
+
     /// Fetches one page, or all from here on; gives the entries and the cursor of what is left.
     pub async fn fetch<T>(
         &self,

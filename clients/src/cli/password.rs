@@ -10,6 +10,7 @@ use rustyline::history::DefaultHistory;
 use rustyline::{Completer, Editor, Helper, Hinter, Validator};
 
 use super::failure::CliError;
+use super::shown::note;
 
 /// The secret as given, else asked for, else (without a terminal) the next line of standard input.
 pub(super) fn secret(given: Option<String>, prompt: &str) -> Result<String, CliError> {
@@ -25,11 +26,31 @@ pub(super) fn new_secret(given: Option<String>, prompt: &str) -> Result<String, 
     if given.is_some() || !std::io::stdin().is_terminal() {
         return secret(given, prompt);
     }
-    let first = ask(prompt)?;
-    if ask(&format!("{prompt} again"))? == first {
-        Ok(first)
-    } else {
-        Err(CliError::Local("the two entries do not match. Try again.".into()))
+    loop {
+        let first = ask(prompt)?;
+        if ask(&format!("{prompt} again"))? == first {
+            return Ok(first);
+        }
+        note("The two entries do not match.");
+    }
+}
+
+/// Repeats a prompt until its answer passes. What was given or piped in is left to the server to judge.
+pub(super) fn until_valid(
+    given: Option<String>,
+    prompt: &str,
+    read: fn(Option<String>, &str) -> Result<String, CliError>,
+    check: impl Fn(&str) -> Result<(), String>,
+) -> Result<String, CliError> {
+    if given.is_some() || !std::io::stdin().is_terminal() {
+        return read(given, prompt);
+    }
+    loop {
+        let answer = read(None, prompt)?;
+        match check(&answer) {
+            Ok(()) => return Ok(answer),
+            Err(why) => note(&why),
+        }
     }
 }
 

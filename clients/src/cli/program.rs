@@ -49,6 +49,14 @@ pub(super) trait Program: Role {
     fn prepare(command: Self::Command) -> Result<Self::Command, CliError> {
         Ok(command)
     }
+    /// Tells the command that its output goes to a program.
+    fn for_json(_command: &mut Self::Command) {}
+
+    /// Whether it makes many calls, so that taking long is no sign of trouble.
+    fn is_bulk(_command: &Self::Command) -> bool {
+        false
+    }
+
     /// Whether it changes anything: then its outcome can be in doubt.
     fn changes(command: &Self::Command) -> bool;
     async fn run(client: &Client<Self>, command: Self::Command) -> Result<Shown, CliError>;

@@ -72,7 +72,11 @@ pub(super) enum Ask<C> {
 /// Where a call's idempotency key comes from.
 enum Key<'a> {
     Given(&'a str),
-    New { suffix: String },
+    New {
+        suffix: String,
+    },
+    /// The command makes many calls, under keys of its own.
+    Bulk,
 }
 
 impl Key<'_> {
@@ -146,6 +150,10 @@ impl<P: Program> Desk<P> {
                         Key::New { suffix: P::key_suffix(&command) }
                     }
                 };
+                if per_call.json {
+                    P::for_json(&mut command);
+                }
+                let key = if P::is_bulk(&command) { Key::Bulk } else { key };
                 let command = P::prepare(command)?;
                 let changes = P::changes(&command);
                 (self.call(async |client| P::run(&client, command).await, key, changes), changes)
@@ -200,7 +208,9 @@ impl<P: Program> Desk<P> {
         self.client.set_token(self.file.current().map(|session| session.token));
         let last_call = LastCall::beside(&self.file, &P::TEXTS);
         let sessions = changes.then(|| last_call.take()).flatten().unwrap_or_default();
+        let is_bulk = matches!(key, Key::Bulk);
         let (client, watch) = match key {
+            Key::Bulk => (self.client.clone(), KeyWatch::default()),
             Key::Given(key) => (
                 self.client.with_key(key),
                 KeyWatch { current: Some(key.to_owned()).into(), ..KeyWatch::default() },
@@ -216,7 +226,7 @@ impl<P: Program> Desk<P> {
                 biased;
                 _ = tokio::signal::ctrl_c() => Err(CliError::Interrupted { key: watch.current.lock().take().filter(|_| changes) }),
                 outcome = call(client) => outcome,
-                never = tell_that_it_takes_long() => match never {},
+                never = tell_that_it_takes_long(), if !is_bulk => match never {},
             }
         });
         last_call.save(&sessions);

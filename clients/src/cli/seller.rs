@@ -4,11 +4,13 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::failure::CliError;
-use super::items;
-use super::paging::Paging;
+use super::import::ImportArguments;
+use super::paging::{Paging, more};
 use super::program::{Program, Texts};
 use super::shown::Shown;
-use crate::model::{Condition, NewItem};
+use super::table::{Column, table};
+use super::{catalog, items, typed};
+use crate::model::{Condition, ItemEdit, NewItem};
 use crate::{Cents, ItemId, Seller, SellerClient};
 
 #[derive(Subcommand)]
@@ -19,12 +21,33 @@ pub(super) enum SellerCommand {
     #[command(visible_alias = "register")]
     Sell(SellArguments),
     /// Show your items, including sold-out ones
-    Items(Paging),
+    Items {
+        /// Write all of them as CSV, for a spreadsheet or for `import`
+        #[arg(long, conflicts_with = "json")]
+        csv: bool,
+        #[command(flatten)]
+        paging: Paging,
+    },
+    /// Put the items of a CSV file on sale
+    ///
+    /// The columns are name, category, keywords, condition, price and quantity, in any order. Nothing is imported if
+    /// any row has a problem. Items that you already sell are left as they are, so an import can be repeated.
+    Import(ImportArguments),
+    /// Show what you sold and to whom, newest first
+    Sales(Paging),
+    /// Change an item's name, keywords, condition or price
+    Edit {
+        /// The item's id, as in 3-17
+        item_id: ItemId,
+        #[command(flatten)]
+        edit: EditArguments,
+    },
     /// Change the unit price
     Price {
         /// The item's id, as in 3-17
         item_id: ItemId,
         /// In dollars, as in 12.34
+        #[arg(value_parser = typed::price)]
         price: Cents,
     },
     /// Add units, or take units away
@@ -54,18 +77,35 @@ pub(super) struct SellArguments {
     /// Any number from 0
     #[arg(long, short, value_name = "N")]
     category: u32,
-    /// Search keywords: at most five, of at most eight characters each; may be given several times
+    /// Search keywords: at most five, of at most eight characters each; comma-separated or repeated
     #[arg(long = "keyword", short, value_name = "WORD")]
     keywords: Vec<String>,
     /// New or used
-    #[arg(long, default_value = "new")]
+    #[arg(long, default_value = "new", ignore_case = true)]
     condition: Condition,
     /// The unit price, in dollars, as in 12.34
-    #[arg(long, short, value_name = "DOLLARS")]
+    #[arg(long, short, value_name = "DOLLARS", value_parser = typed::price)]
     price: Cents,
     /// How many units
     #[arg(long, short, value_name = "N", default_value_t = 1)]
     quantity: u64,
+}
+
+#[derive(Args)]
+#[group(required = true)]
+pub(super) struct EditArguments {
+    /// The new name
+    #[arg(long, short)]
+    name: Option<String>,
+    /// Replace all keywords: comma-separated or repeated; "" for none
+    #[arg(long = "keyword", short, value_name = "WORD")]
+    keywords: Option<Vec<String>>,
+    /// The new condition
+    #[arg(long, ignore_case = true)]
+    condition: Option<Condition>,
+    /// The new unit price
+    #[arg(long, short, value_name = "DOLLARS", value_parser = typed::price)]
+    price: Option<Cents>,
 }
 
 fn delta(text: &str) -> Result<i64, String> {
@@ -95,13 +135,41 @@ impl Program for Seller {
     };
 
     fn changes(command: &SellerCommand) -> bool {
-        !matches!(command, SellerCommand::Items(_) | SellerCommand::Rating { .. })
+        !matches!(
+            command,
+            SellerCommand::Items { .. } | SellerCommand::Sales(_) | SellerCommand::Rating { .. }
+        )
+    }
+
+    fn is_bulk(command: &SellerCommand) -> bool {
+        matches!(command, SellerCommand::Import(_) | SellerCommand::Items { csv: true, .. })
+    }
+
+    fn prepare(command: SellerCommand) -> Result<SellerCommand, CliError> {
+        match command {
+            SellerCommand::Import(import) => import.checked().map(SellerCommand::Import),
+            command => Ok(command),
+        }
     }
 
     async fn run(client: &SellerClient, command: SellerCommand) -> Result<Shown, CliError> {
         match command {
             SellerCommand::Sell(item) => sell(client, item).await,
-            SellerCommand::Items(paging) => list(client, &paging).await,
+            SellerCommand::Items { csv: false, paging } => {
+                let (found, next) = items::own(client, &paging).await?;
+                items::items(&found, next.as_deref())
+            }
+            SellerCommand::Items { csv: true, paging } => {
+                let csv = catalog::write(&items::own(client, &paging.whole()).await?.0);
+                Shown::new(&csv, &json!({ "csv": csv }))
+            }
+            SellerCommand::Import(import) => import.run(client).await,
+            SellerCommand::Sales(paging) => sales(client, &paging).await,
+            SellerCommand::Edit { item_id, edit: EditArguments { name, keywords, condition, price } } => {
+                let edit =
+                    ItemEdit { name, keywords: keywords.as_deref().map(typed::keywords), condition, price };
+                items::item(&client.edit_item(item_id, &edit).await?)
+            }
             SellerCommand::Price { item_id, price } => {
                 items::item(&client.change_price(item_id, price).await?)
             }
@@ -121,7 +189,7 @@ impl Program for Seller {
 
 async fn sell(client: &SellerClient, item: SellArguments) -> Result<Shown, CliError> {
     let SellArguments { name, category, keywords, condition, price, quantity } = item;
-    let item = NewItem { name, category, keywords, condition, price, quantity };
+    let item = NewItem { name, category, keywords: typed::keywords(&keywords), condition, price, quantity };
     let registered = client.register_item(&item).await?;
     let what = if registered.merged { "Added to your identical item" } else { "On sale as" };
     Shown::new(
@@ -130,11 +198,21 @@ async fn sell(client: &SellerClient, item: SellArguments) -> Result<Shown, CliEr
     )
 }
 
-async fn list(client: &SellerClient, paging: &Paging) -> Result<Shown, CliError> {
-    let fetch = async |page| {
-        let page = client.items(&page).await?;
-        Ok((page.items, page.next_cursor))
-    };
-    let (found, next) = paging.fetch(fetch).await?;
-    items::items(&found, next.as_deref())
+async fn sales(client: &SellerClient, paging: &Paging) -> Result<Shown, CliError> {
+    use Column::{Left, Right};
+    let fetch = async |page| client.sales(&page).await.map(|page| (page.sales, page.next_cursor));
+    let (sales, next) = paging.fetch(fetch).await?;
+    let columns = [Left("at"), Left("item"), Left("name"), Right("price"), Right("quantity"), Left("buyer")];
+    let rows = sales.iter().map(|sale| {
+        vec![
+            sale.at.clone(),
+            sale.item_id.to_string(),
+            sale.name.clone(),
+            sale.price.to_string(),
+            sale.quantity.to_string(),
+            format!("{} ({})", sale.buyer_name, sale.buyer_id),
+        ]
+    });
+    let human = if sales.is_empty() { "No sales yet.".to_owned() } else { table(&columns, rows) };
+    Shown::new(human + &more(next.as_deref()), &json!({ "sales": sales, "next_cursor": next }))
 }

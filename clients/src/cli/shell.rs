@@ -24,7 +24,8 @@ use completion::{Assistant, ItemIds, Words};
 
 const HISTORY_LINES: usize = 1_000;
 /// Options whose values are nobody's business, also not the history's.
-const SECRETS: [&str; 5] = ["--password", "--card-name", "--card-number", "--security-code", "--expiry"];
+const SECRETS: [&str; 6] =
+    ["--password", "--new-password", "--card-name", "--card-number", "--security-code", "--expiry"];
 
 /// Runs until `exit`, Ctrl-D or the end of the input. People have seen how each command ended; for programs, which write the
 /// commands into a pipe, the exit code is that of the first that failed.

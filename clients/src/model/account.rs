@@ -40,16 +40,14 @@ impl fmt::Debug for NewAccount {
 pub(crate) struct Credentials<'a> {
     pub username: &'a str,
     pub password: &'a str,
-    /// Of an earlier login.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub ticket: Option<&'a str>,
+    pub token_format: Option<&'a str>,
 }
 
 #[derive(Deserialize)]
 pub(crate) struct AccountCreated {
     #[serde(alias = "buyer_id", alias = "seller_id")]
     pub user_id: u64,
-    pub ticket: Option<String>,
 }
 
 /// A session as a frontend of either kind gives it.
@@ -59,7 +57,6 @@ pub(crate) struct OpenedSession {
     pub buyer_id: Option<u64>,
     pub seller_id: Option<u64>,
     pub idle_timeout_s: u64,
-    pub ticket: Option<String>,
 }
 
 /// A session that was opened.

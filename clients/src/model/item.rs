@@ -16,6 +16,32 @@ pub enum Condition {
     Used,
 }
 
+impl Condition {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Condition::New => "new",
+            Condition::Used => "used",
+        }
+    }
+}
+
+/// Changes to an item. What is `None` stays as it is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct ItemEdit {
+    /// At most 32 characters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// Replaces all keywords.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keywords: Option<Vec<String>>,
+    /// New or used.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub condition: Option<Condition>,
+    /// The price of a unit.
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "text::serialize_some")]
+    pub price: Option<Cents>,
+}
+
 /// An item as the marketplace shows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Item {

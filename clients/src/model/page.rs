@@ -1,5 +1,9 @@
 //! Asking for listings page by page.
 
+use agora_proto::Cents;
+
+use super::Condition;
+
 /// Which page of a listing is wanted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Page {
@@ -44,5 +48,37 @@ impl Search {
         let category = self.category.map(|category| ("category", category.to_string()));
         let keywords = self.keywords.iter().map(|keyword| ("keyword", keyword.clone()));
         category.into_iter().chain(keywords).chain(self.page.query()).collect()
+    }
+}
+
+/// A search in names and keywords, best match first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TextSearch {
+    /// Words or word prefixes, all of which an item must have. Empty: any item.
+    pub text: String,
+    /// The lowest price.
+    pub min_price: Option<Cents>,
+    /// The highest price.
+    pub max_price: Option<Cents>,
+    /// Only in this condition.
+    pub condition: Option<Condition>,
+    /// The page, and a category and keywords to filter by.
+    pub within: Search,
+}
+
+impl TextSearch {
+    /// By text alone.
+    pub fn new(text: impl Into<String>) -> Self {
+        TextSearch { text: text.into(), ..TextSearch::default() }
+    }
+
+    pub(crate) fn query(&self) -> Vec<(&'static str, String)> {
+        let own = [
+            (!self.text.is_empty()).then(|| ("q", self.text.clone())),
+            self.min_price.map(|price| ("min_price", price.to_string())),
+            self.max_price.map(|price| ("max_price", price.to_string())),
+            self.condition.map(|condition| ("condition", condition.as_str().to_owned())),
+        ];
+        own.into_iter().flatten().chain(self.within.query()).collect()
     }
 }

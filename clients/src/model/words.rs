@@ -11,10 +11,7 @@ impl ValueEnum for Condition {
     }
 
     fn to_possible_value(&self) -> Option<PossibleValue> {
-        Some(PossibleValue::new(match self {
-            Condition::New => "new",
-            Condition::Used => "used",
-        }))
+        Some(PossibleValue::new(self.as_str()))
     }
 }
 

@@ -4,6 +4,7 @@ imagePullSecrets: []
 clusterDomain: cluster.local
 # Empty: the default class.
 storageClassName: ""
+minPasswordLength: 8
 
 # Each component reads ca.crt, tls.crt and tls.key from the Secret RELEASE-COMPONENT-tls, and the admin pod and
 # the backups from RELEASE-admin-tls. secrets.sh prints them all.

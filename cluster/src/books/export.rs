@@ -164,23 +164,10 @@ fn cell(column: &str, value: Value, format: Format) -> String {
         other => other.to_string(),
     };
     let text = match format {
-        // Some locales split at semicolons, also inside these quotes.
-        Format::Csv => text.split(';').map(escape).collect::<Vec<_>>().join(";"),
+        Format::Csv => agora_proto::spreadsheet::escape(&text),
         Format::RawCsv | Format::Jsonl => text,
     };
     format!("\"{}\"", text.replace('"', "\"\""))
-}
-
-/// Keeps a spreadsheet from taking text for a formula or a number. A leading apostrophe is escaped too.
-fn escape(text: &str) -> String {
-    let bare = text.trim_start_matches(|c: char| c.is_whitespace() || c == '"');
-    let is_formula = bare.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
-    let is_number = bare.parse().is_ok_and(f64::is_finite);
-    if is_formula || is_number || text.starts_with(['\'', '\t', '\r', '\n']) {
-        format!("'{text}")
-    } else {
-        text.to_owned()
-    }
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ pub struct InitArgs {
     #[arg(long, value_name = "DIR", default_value = "data")]
     data: PathBuf,
     /// Turn TLS on: write a CA, a certificate for each process and one for operators into this directory.
-    /// Repeating the command renews the certificates and keeps the CA.
+    /// Repeating the command renews the certificates and keeps the CA. Passwords then need 8 characters.
     #[arg(long, value_name = "DIR")]
     tls: Option<PathBuf>,
 }
@@ -43,6 +43,7 @@ pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
     file.validate()?;
     if let Some(directory) = &args.tls {
         file.tls = Some(issue_all(&file, Tls::in_directory(directory))?);
+        file.accounts.min_password_length = 8;
         let ports = (args.base_port + METRICS_OFFSET..).map(|port| Address(([127, 0, 0, 1], port).into()));
         file.metrics = file.processes().map(|(_, name, _)| name.to_owned()).zip(ports).collect();
         file.listen = file

@@ -1,5 +1,6 @@
 //! The command line: what can be asked for, and who does it.
 
+mod account;
 mod audit;
 mod backup;
 mod bench;
@@ -110,6 +111,10 @@ enum Command {
     Audit(audit::AuditArgs),
     /// Write the running cluster's items, accounts, purchases or charges to standard output.
     Export(export::ExportArgs),
+    /// End an account's sessions and refuse its logins.
+    DisableAccount(account::DisableArgs),
+    /// Let a disabled account log in again.
+    EnableAccount(account::AccountArgs),
     /// Gracefully stop one process, or the whole cluster and its launcher, and wait for the exit.
     Stop(StopArgs),
     /// Start a temporary cluster, shop while processes are killed, and check every guarantee.
@@ -314,6 +319,8 @@ async fn execute(command: Command) -> anyhow::Result<ExitCode> {
         Command::Recover(args) => recover::recover(args).await,
         Command::Backup(args) => backup::backup(args).await,
         Command::Restore(args) => restore::restore(args).await,
+        Command::DisableAccount(args) => account::disable(args).await,
+        Command::EnableAccount(args) => account::enable(args).await,
         Command::Audit(args) => audit::audit(args).await,
         Command::Export(args) => export::export(args).await,
         Command::Health(args) => health::health(args).await,

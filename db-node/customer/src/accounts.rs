@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use agora_machine::{CorruptRecord, Record, Table, TableId};
 use agora_proto::common::{Code, Refusal};
+use agora_proto::credential::fold_username;
 use agora_proto::customer::{
     Account, AccountCreated, CreateAccount, Credentials, GetAccount, GetCredentials, response::Body,
 };
@@ -18,9 +19,10 @@ use crate::validate;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AccountRow {
-    username: String,
-    display_name: String,
-    password_hash: String,
+    pub username: String,
+    pub display_name: String,
+    /// Empty once the account is closed.
+    pub password_hash: String,
     items_purchased: u64,
 }
 
@@ -30,11 +32,18 @@ pub(crate) struct Accounts {
     pub(crate) rows: Table<UserKey, AccountRow>,
     buyers: HashMap<Arc<str>, u64>,
     sellers: HashMap<Arc<str>, u64>,
+    /// The oldest account by folded username, of those whose username is not already folded.
+    folded: HashMap<(Role, String), u64>,
 }
 
 impl Accounts {
     pub(crate) fn new(id: TableId) -> Self {
-        Accounts { rows: Table::new(id), buyers: HashMap::new(), sellers: HashMap::new() }
+        Accounts {
+            rows: Table::new(id),
+            buyers: HashMap::new(),
+            sellers: HashMap::new(),
+            folded: HashMap::new(),
+        }
     }
 
     fn usernames(&self, role: Role) -> &HashMap<Arc<str>, u64> {
@@ -66,15 +75,13 @@ impl Accounts {
 
     fn create(&mut self, role: Role, row: AccountRow, id_floor: u64) -> Result<u64, Refusal> {
         if self.usernames(role).contains_key(row.username.as_str()) {
-            return Err(Refusal::new(
-                Code::UsernameTaken,
-                "another account has that username: choose another one",
-            ));
+            return Err(username_taken());
         }
         if self.rows.len() >= ACCOUNTS_MAX {
             return Err(Refusal::new(Code::RateLimited, "no more accounts can be created"));
         }
         let id = self.last_id(role).max(id_floor).saturating_add(1);
+        self.index_folded(role, &row.username, id);
         self.usernames_mut(role).insert(row.username.as_str().into(), id);
         self.rows.insert(UserKey { role, id }, row);
         Ok(id)
@@ -97,6 +104,23 @@ impl Accounts {
         Some((id, self.rows.get(&UserKey { role, id })?))
     }
 
+    /// By any spelling. The exact one wins, so look-alikes from before cluster version 4 keep their logins.
+    pub(crate) fn resolve(&self, role: Role, username: &str) -> Option<UserKey> {
+        let names = self.usernames(role);
+        let id = names.get(username).or_else(|| {
+            let folded = fold_username(username);
+            names.get(folded.as_str()).or_else(|| self.folded.get(&(role, folded)))
+        });
+        Some(UserKey { role, id: *id? })
+    }
+
+    fn index_folded(&mut self, role: Role, username: &str, id: u64) {
+        let folded = fold_username(username);
+        if folded != username {
+            self.folded.entry((role, folded)).or_insert(id);
+        }
+    }
+
     /// Takes a record in, with its username.
     pub(crate) fn load(&mut self, record: &Record) -> Result<(), CorruptRecord> {
         self.rows.load(record)
@@ -110,6 +134,7 @@ impl Accounts {
             .map(|(user, row)| (user.role, Arc::<str>::from(row.username.as_str()), user.id))
             .collect();
         for (role, username, id) in names {
+            self.index_folded(role, &username, id);
             if let Some(other) = self.usernames_mut(role).insert(username, id) {
                 let why = format!("the {role:?}s {other} and {id} have the same username");
                 return Err(CorruptRecord { key: vec![self.rows.id().0], why });
@@ -119,12 +144,29 @@ impl Accounts {
     }
 }
 
+impl AccountRow {
+    pub(crate) fn is_open(&self) -> bool {
+        !self.password_hash.is_empty()
+    }
+}
+
+fn username_taken() -> Refusal {
+    Refusal::new(Code::UsernameTaken, "another account has that username: choose another one")
+}
+
+pub(crate) fn bad_credentials() -> Refusal {
+    Refusal::new(Code::BadCredentials, "wrong username or password")
+}
+
 impl CustomerDb {
     pub(crate) fn create_account(&mut self, command: CreateAccount) -> Result<Body, Refusal> {
         let role = validate::role(command.role)?;
         validate::name("username", &command.username, USERNAME_CHARS)?;
         validate::name("display_name", &command.display_name, DISPLAY_NAME_CHARS)?;
         validate::password_hash(&command.password_hash)?;
+        if self.system.has_edits() && self.accounts.resolve(role, &command.username).is_some() {
+            return Err(username_taken());
+        }
         let row = AccountRow {
             username: command.username,
             display_name: command.display_name,
@@ -154,11 +196,11 @@ impl CustomerDb {
 
     pub(crate) fn get_credentials(&self, query: &GetCredentials) -> Result<Body, Refusal> {
         let role = validate::role(query.role)?;
-        match self.accounts.find(role, &query.username) {
+        match self.accounts.find(role, &query.username).filter(|(_, row)| row.is_open()) {
             Some((user_id, row)) => {
                 Ok(Body::Credentials(Credentials { user_id, password_hash: row.password_hash.clone() }))
             }
-            None => Err(Refusal::new(Code::BadCredentials, "wrong username or password")),
+            None => Err(bad_credentials()),
         }
     }
 }

@@ -43,6 +43,19 @@ pub(crate) fn respond(outcome: Result<Body, Refusal>) -> Bytes {
     Response { body: Some(body) }.encode_to_vec().into()
 }
 
+fn needs_edits(change: &Change) -> bool {
+    matches!(
+        change,
+        Change::LogIn(_)
+            | Change::FailLogin(_)
+            | Change::ChangePassword(_)
+            | Change::CloseAccount(_)
+            | Change::SetDisabled(_)
+            | Change::FinishWithdrawals(_)
+            | Change::InitSigningKey(_)
+    )
+}
+
 impl CustomerDb {
     pub(crate) fn apply_command(&mut self, now: Timestamp, command: &[u8]) -> Bytes {
         let is_control = self.system.apply(now, command, || self.accounts.highest_id());
@@ -54,6 +67,13 @@ impl CustomerDb {
             Ok(parsed) => parsed,
             Err(Malformed(why)) => return respond(Err(Refusal::new(Code::MalformedRequest, why))),
         };
+        // Before deduplication: an older build cannot parse these, and so records nothing.
+        if needs_edits(&change) && !self.system.has_edits() {
+            return respond(Err(Refusal::upgrade_pending()));
+        }
+        if let Some(throttled) = self.throttled(now, &change) {
+            return respond(Ok(Body::Throttled(throttled)));
+        }
         if let Some(Err(ended)) = session.map(|session| self.sessions.active(&session, now)) {
             return respond(Err(ended));
         }
@@ -78,6 +98,13 @@ impl CustomerDb {
             Change::AbortPurchase(command) => self.abort_purchase(now, command),
             Change::SettlePurchase(command) => self.settle_purchase(&command),
             Change::ClaimPurchases(command) => self.claim_purchases(now, &command),
+            Change::LogIn(command) => self.log_in(now, command),
+            Change::FailLogin(attempt) => Err(self.fail_login(now, attempt)),
+            Change::ChangePassword(command) => self.change_password(now, command),
+            Change::CloseAccount(command) => self.close_account(now, command),
+            Change::SetDisabled(command) => self.set_disabled(&command),
+            Change::FinishWithdrawals(done) => Ok(self.finish_withdrawals(&done)),
+            Change::InitSigningKey(offered) => self.init_signing_key(offered),
             Change::Sweep(_) => Ok(self.sweep(now)),
             Change::ClaimKey(_) => Ok(Body::Done(Done {})),
         }

@@ -56,3 +56,24 @@ pub(crate) struct PurchaseKey(pub [u8; 16]);
 /// A claim of unfinished purchases, named by the frontend that makes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct ClaimKey(pub [u8; 16]);
+
+/// A line of a completed purchase, in the order of its seller's sales. Not stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SaleKey {
+    pub seller: u64,
+    pub time: u64,
+    /// Seven bytes of the purchase id, which is a hash, and the line's number. With `time` it fits a cursor.
+    pub tiebreak: u64,
+    pub purchase: PurchaseKey,
+}
+
+impl SaleKey {
+    pub(crate) fn new(seller: u64, time: u64, purchase: PurchaseKey, line: u8) -> Self {
+        let tiebreak = (u128::from_be_bytes(purchase.0) as u64) << 8 | u64::from(line);
+        SaleKey { seller, time, tiebreak, purchase }
+    }
+
+    pub(crate) fn line(&self) -> usize {
+        usize::from(self.tiebreak as u8)
+    }
+}

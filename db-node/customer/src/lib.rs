@@ -9,7 +9,7 @@
 //! - a purchase ends once: completed or aborted, never both; the completed ones of a buyer are numbered 1, 2, 3…;
 //! - a purchase is unfinished, and can be claimed by whoever finishes it, until it is completed, or aborted with nothing
 //!   owed;
-//! - a refused command changes nothing but the time, and the answer that is remembered under its key.
+//! - a refused command changes nothing but the time, the login throttle, and the answer that is remembered under its key.
 
 mod accounts;
 mod carts;
@@ -18,14 +18,18 @@ mod commands;
 mod finishing;
 mod keys;
 mod limits;
+mod login;
 mod once;
 mod purchase_records;
 mod purchases;
 mod queries;
+mod sales;
 mod scan;
+mod security;
 mod sessions;
 mod state;
 mod sweep;
+mod throttle;
 mod unfinished;
 mod validate;
 

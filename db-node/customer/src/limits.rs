@@ -9,8 +9,8 @@ use agora_proto::limits::{ANSWER_KEPT, SESSION_KNOWN, SESSION_TOUCH_AFTER};
 pub const ACCOUNTS_MAX: usize = 20_000_000;
 /// Most sessions at a time.
 pub const SESSIONS_MAX: usize = 2_000_000;
-/// Most sessions of one user at a time. The next login is refused: ending the oldest session instead would break the
-/// promise that no session ends within five minutes of its last call.
+/// Most sessions of one user at a time. The next login evicts the least recently used one; before cluster
+/// version 4 it is refused.
 pub const SESSIONS_PER_USER_MAX: usize = 1_000;
 /// Most purchases: the history, and those that are unfinished or were aborted lately.
 pub const PURCHASES_MAX: usize = 50_000_000;

@@ -110,6 +110,8 @@ impl CustomerDb {
             Change::SaveCart(command) => &command.token_hash,
             Change::ClearCart(command) => &command.token_hash,
             Change::BeginPurchase(command) => &command.token_hash,
+            Change::ChangePassword(command) => &command.token_hash,
+            Change::CloseAccount(command) => &command.token_hash,
             _ => return None,
         };
         let user = self.sessions.rows.get(&validate::token_hash(token).ok()?)?.user;
@@ -155,7 +157,14 @@ fn no_room() -> Bytes {
 /// All users share the memory, so one who fills it with changes of a cart, say, must not keep others from logging in and
 /// buying what they have in theirs. A purchase's other steps have no key, and need no room.
 fn may_take_the_last_room(change: &Change) -> bool {
-    matches!(change, Change::OpenSession(_) | Change::CloseSession(_) | Change::BeginPurchase(_))
+    matches!(
+        change,
+        Change::OpenSession(_)
+            | Change::LogIn(_)
+            | Change::ChangePassword(_)
+            | Change::CloseSession(_)
+            | Change::BeginPurchase(_)
+    )
 }
 
 /// Whether a refusal answers the command, and is not about the circumstances.

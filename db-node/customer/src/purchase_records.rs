@@ -9,7 +9,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use crate::carts::Line;
-use crate::keys::{ItemKey, PurchaseKey, TokenHash};
+use crate::keys::{ItemKey, PurchaseKey, SaleKey, TokenHash};
 use crate::limits::{PURCHASE_KEPT, ms};
 use crate::unfinished::{Left, Unfinished};
 
@@ -133,6 +133,8 @@ pub(crate) struct Purchases {
     pub(crate) dates: Table<PurchaseKey, u64>,
     /// The completed ones: buyer and number.
     history: OrdMap<(u64, u64), PurchaseKey>,
+    /// Their lines, by seller.
+    pub(crate) sales: OrdSet<SaleKey>,
     /// Those under way, by session.
     started: OrdSet<(TokenHash, PurchaseKey)>,
     /// Those that may be forgotten some time, by age: aborted, and nothing left to do.
@@ -147,6 +149,7 @@ impl Purchases {
             rows: Table::new(id),
             dates: Table::new(dates),
             history: OrdMap::new(),
+            sales: OrdSet::new(),
             started: OrdSet::new(),
             fleeting: OrdSet::new(),
             unfinished: Unfinished::new(unfinished),
@@ -222,7 +225,11 @@ impl Purchases {
                 self.started.insert((row.token, id));
                 None
             }
-            Outcome::Completed { number, .. } => self.history.insert((row.buyer_id, number), id),
+            Outcome::Completed { number, at_ms, ref lines, .. } => {
+                let sales = lines.iter().zip(0..=u8::MAX);
+                self.sales.extend(sales.map(|(line, at)| SaleKey::new(line.seller_id, at_ms, id, at)));
+                self.history.insert((row.buyer_id, number), id)
+            }
             Outcome::Aborted { at_ms, .. } => {
                 if !self.unfinished.contains(id) {
                     self.fleeting.insert((at_ms, id));

@@ -27,6 +27,9 @@ impl CustomerDb {
             Question::GetAccount(query) => self.get_account(query),
             Question::GetUnfinished(_) => Ok(self.get_unfinished()),
             Question::GetOver(query) => self.get_over(&query),
+            Question::GetChallenge(query) => self.get_challenge(local_now, &query),
+            Question::ListSales(query) => self.list_sales(&query),
+            Question::ListWithdrawals(_) => Ok(self.list_withdrawals(local_now)),
             Question::MatchKey(key) => self.match_key(&key),
         }))
     }

@@ -30,6 +30,7 @@ use agora_proto::limits::{SESSION_IDLE, SESSION_TOUCH_AFTER};
 use imbl::OrdSet;
 use serde::{Deserialize, Serialize};
 
+use crate::accounts::{AccountRow, bad_credentials};
 use crate::keys::{Role, TokenHash, UserKey};
 use crate::limits::{DROPPED_PER_ADDED, SESSIONS_MAX, SESSIONS_PER_USER_MAX, TOUCH_DUE_AFTER, ms};
 use crate::state::CustomerDb;
@@ -147,6 +148,12 @@ impl Sessions {
         self.by_user = self.rows.iter().map(|(token, row)| (row.user, *token)).collect();
     }
 
+    /// The least recently used session of a user who is at the cap.
+    fn to_evict(&self, user: UserKey) -> Option<TokenHash> {
+        self.of(user).nth(SESSIONS_PER_USER_MAX - 1)?;
+        self.of(user).min_by_key(|token| self.rows.get(token).map(|session| session.touched_ms))
+    }
+
     fn check_room(&self, user: UserKey) -> Result<(), Refusal> {
         if self.of(user).count() >= SESSIONS_PER_USER_MAX {
             let detail =
@@ -164,8 +171,11 @@ impl CustomerDb {
     pub(crate) fn open_session(&mut self, now: Timestamp, command: &OpenSession) -> Result<Body, Refusal> {
         let user = UserKey { role: validate::role(command.role)?, id: command.user_id };
         let token = validate::token_hash(&command.token_hash)?;
-        if !self.accounts.exists(user) {
-            return Err(Refusal::new(Code::BadCredentials, "wrong username or password"));
+        if !self.accounts.rows.get(&user).is_some_and(AccountRow::is_open) {
+            return Err(bad_credentials());
+        }
+        if self.security.disabled.contains_key(&user) {
+            return Err(Refusal::new(Code::BadCredentials, "an operator has disabled this account"));
         }
         match self.sessions.rows.get(&token) {
             // The same login again: the session is open, and its cart is its own by now.
@@ -174,6 +184,11 @@ impl CustomerDb {
                 return Err(Refusal::field("token_hash", "is in use by another user"));
             }
             _ => {
+                if self.system.has_edits()
+                    && let Some(oldest) = self.sessions.to_evict(user)
+                {
+                    self.end_session(&oldest);
+                }
                 self.sessions.check_room(user)?;
                 // An expired session of that token may wait for its sweep.
                 self.end_session(&token);
@@ -227,6 +242,11 @@ impl CustomerDb {
     pub(crate) fn end_session(&mut self, token: &TokenHash) {
         self.sessions.remove(token);
         self.carts.drop_active(token);
+    }
+
+    pub(crate) fn end_sessions_of(&mut self, user: UserKey, except: Option<TokenHash>) {
+        let ended: Vec<_> = self.sessions.of(user).filter(|token| Some(*token) != except).collect();
+        ended.iter().for_each(|token| self.end_session(token));
     }
 
     /// Ends at most so many expired sessions, and says how many.

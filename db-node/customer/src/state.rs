@@ -2,7 +2,7 @@
 
 use agora_machine::{
     ANSWERS_BYTES_MAX, Answers, AnswersLoader, Changes, CorruptRecord, Malformed, Record, StateMachine,
-    Summary, System, TableId, Timestamp,
+    Summary, System, Table, TableId, Timestamp,
 };
 use bytes::Bytes;
 
@@ -12,7 +12,9 @@ use crate::clock::Clock;
 use crate::commands;
 use crate::keys::Role;
 use crate::purchase_records::Purchases;
+use crate::security::Security;
 use crate::sessions::Sessions;
+use crate::throttle::Throttle;
 
 const CLOCK: TableId = TableId(1);
 const ANSWERS: TableId = TableId(2);
@@ -23,6 +25,11 @@ const SAVED_CARTS: TableId = TableId(6);
 const PURCHASES: TableId = TableId(7);
 const UNFINISHED: TableId = TableId(8);
 const PURCHASE_DATES: TableId = TableId(9);
+const THROTTLE: TableId = TableId(10);
+const SOURCES: TableId = TableId(11);
+const DISABLED: TableId = TableId(12);
+const WITHDRAWALS: TableId = TableId(13);
+const SIGNING_KEY: TableId = TableId(14);
 
 /// The customer database.
 #[derive(Clone, Debug)]
@@ -33,6 +40,7 @@ pub struct CustomerDb {
     pub(crate) sessions: Sessions,
     pub(crate) carts: Carts,
     pub(crate) purchases: Purchases,
+    pub(crate) security: Security,
     pub(crate) system: System,
 }
 
@@ -51,6 +59,13 @@ impl CustomerDb {
             sessions: Sessions::new(SESSIONS),
             carts: Carts::new(ACTIVE_CARTS, SAVED_CARTS),
             purchases: Purchases::new(PURCHASES, UNFINISHED, PURCHASE_DATES),
+            security: Security {
+                throttle: Throttle::new(THROTTLE),
+                sources: Table::new(SOURCES),
+                disabled: Table::new(DISABLED),
+                withdrawals: Table::new(WITHDRAWALS),
+                signing_key: Table::new(SIGNING_KEY),
+            },
             system: System::default(),
         }
     }
@@ -66,6 +81,11 @@ impl CustomerDb {
             PURCHASES => self.purchases.load(record),
             UNFINISHED => self.purchases.unfinished.load(record),
             PURCHASE_DATES => self.purchases.dates.load(record),
+            THROTTLE => self.security.throttle.rows.load(record),
+            SOURCES => self.security.sources.load(record),
+            DISABLED => self.security.disabled.load(record),
+            WITHDRAWALS => self.security.withdrawals.load(record),
+            SIGNING_KEY => self.security.signing_key.load(record),
             table if System::owns(table) => self.system.load(record),
             TableId(other) => {
                 Err(record.corrupt(format!("there is no table {other} in the customer database")))
@@ -134,6 +154,7 @@ impl StateMachine for CustomerDb {
         self.purchases.rows.take_changes(&mut changes);
         self.purchases.unfinished.rows.take_changes(&mut changes);
         self.purchases.dates.take_changes(&mut changes);
+        self.security.take_changes(&mut changes);
         self.system.take_changes(&mut changes);
         changes
     }
@@ -150,6 +171,7 @@ impl StateMachine for CustomerDb {
                 .chain(self.purchases.rows.records())
                 .chain(self.purchases.unfinished.rows.records())
                 .chain(self.purchases.dates.records())
+                .chain(self.security.records())
                 .chain(self.system.records()),
         )
     }
@@ -163,6 +185,7 @@ impl StateMachine for CustomerDb {
         state.answers = answers.finish()?;
         state.accounts.index()?;
         state.sessions.index();
+        state.security.throttle.index();
         state.system.index();
         state.purchases.index()?;
         state.check()?;

@@ -19,6 +19,7 @@ impl CustomerDb {
         left = left.saturating_sub(self.end_expired_sessions(now, left));
         left = left.saturating_sub(self.answers.forget_older(now, ms(ANSWER_KEPT), left));
         self.purchases.forget(now, left);
+        self.security.throttle.expire(now, SWEEP_MAX);
         self.system.sweep(now, SWEEP_MAX);
         Body::Done(Done {})
     }

@@ -1,6 +1,8 @@
 //! The cluster file: all that a process needs to know of the cluster that it belongs to.
 
+mod frontends;
 mod network;
+mod written;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,14 +12,16 @@ use std::path::{Path, PathBuf};
 use agora_net::{Address, serde_address};
 use serde::{Deserialize, Serialize};
 
+pub use frontends::Accounts;
 pub use network::{Http, Network, Tls};
+use written::Written;
 
 /// Directories beside those of the processes, which belong to the launcher: its lock and socket, and what the processes print.
 const LAUNCHERS_OWN: [&str; 2] = ["run", "logs"];
 
 /// A whole cluster: who its processes are, where they listen, and how they are tuned. The same file serves all of them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(from = "Written", into = "Written")]
 pub struct ClusterFile {
     /// Told apart from other clusters by this name: a node refuses peers of another cluster.
     pub cluster: String,
@@ -34,36 +38,30 @@ pub struct ClusterFile {
     /// The financial service.
     pub financial: Financial,
     /// What links between customer nodes do to messages, for experiments. By default nothing.
-    #[serde(default)]
     pub links: Links,
     /// How much is taken in at a time, before callers are told to come back.
-    #[serde(default)]
     pub admission: Admission,
     /// How the database nodes keep their logs.
-    #[serde(default)]
     pub log: Log,
     /// Overrides of the database nodes' timers.
-    #[serde(default, skip_serializing_if = "crate::Timing::is_default")]
     pub timing: crate::Timing,
     /// How often customer nodes were moved to another address, by their names; those that never were are left out. Of two files
     /// the one with the higher number knows better where a node is. `cluster replace-node --address` writes this.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub moves: BTreeMap<String, u32>,
     /// Which product node has which seat, once nodes were added or removed.
-    #[serde(default, skip_serializing_if = "Seats::are_unchanged")]
     pub seats: Seats,
     /// Turns TLS on for every connection.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<Tls>,
     /// Proxies and the access log of the frontends.
-    #[serde(default, skip_serializing_if = "Http::is_default")]
     pub http: Http,
     /// By process name: what it binds instead of its address.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub listen: BTreeMap<String, Address>,
     /// By process name: a separate, plain HTTP address for its metrics and probes.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub metrics: BTreeMap<String, Address>,
+    /// The password policy.
+    pub accounts: Accounts,
+    /// By frontend name: what its TCP API binds. In the file, `tcp` of that frontend.
+    pub tcp: BTreeMap<String, Address>,
 }
 
 /// The seats of the product nodes: by them the group knows its members. As long as none was added or removed, a node's seat
@@ -401,6 +399,7 @@ impl ClusterFile {
             return invalid("`log.keep_slots` must be at least 1, and `log.keep_mebibytes` 1 to 4096".into());
         }
         self.validate_network().map_err(ClusterFileError::Invalid)?;
+        self.validate_frontends().map_err(ClusterFileError::Invalid)?;
         self.validate_seats().map_err(ClusterFileError::Invalid)?;
         let is_customer = |name: &String| self.customer.iter().any(|node| node.name == *name);
         if let Some((name, moves)) =
@@ -574,6 +573,8 @@ pub fn standard_cluster(data: PathBuf, mut address: impl FnMut() -> SocketAddr) 
         http: Http::default(),
         listen: BTreeMap::new(),
         metrics: BTreeMap::new(),
+        accounts: Accounts::default(),
+        tcp: BTreeMap::new(),
     }
 }
 

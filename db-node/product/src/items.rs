@@ -6,7 +6,7 @@ use agora_proto::product as proto;
 use agora_proto::product::response::Body;
 use bytes::Bytes;
 
-use crate::bounds::{CATEGORIES_MAX, ITEMS_MAX};
+use crate::bounds::{CATEGORIES_MAX, ITEMS_MAX, SWEEP_MOST};
 use crate::item::{Item, ItemKey, Listing};
 use crate::same::Likeness;
 use crate::state::ProductDb;
@@ -89,6 +89,31 @@ impl ProductDb {
         changed.ok_or_else(|| not_found(key))
     }
 
+    /// Keeps the item's id, votes and age. Reservations and purchases keep the old name and price.
+    pub(crate) fn edit_item(&mut self, key: ItemKey, edit: &proto::EditItem) -> Result<Bytes, Refusal> {
+        let old = self.own(edit.seller_id, key)?.clone();
+        let new = edited(old.clone(), edit)?;
+        self.same.remove(&self.items, (Likeness::of(key.category, &old), old.price_cents, key));
+        self.same.insert(&self.items, (Likeness::of(key.category, &new), new.price_cents, key));
+        if old.is_shown() {
+            self.search.hide(key, &old);
+            self.search.show(key, &new);
+        }
+        self.showcase.note(key, &new);
+        let response = shown::item(key, &new);
+        // A delta holds no text, so the whole row is written.
+        self.items.insert(key, new);
+        Ok(response)
+    }
+
+    pub(crate) fn withdraw_items(&mut self, seller: u64) -> Result<Body, Refusal> {
+        let own: Vec<_> = self.by_seller.after(&self.items, seller, None).take(SWEEP_MOST + 1).collect();
+        for key in own.iter().take(SWEEP_MOST) {
+            self.remove_item(seller, *key)?;
+        }
+        Ok(Body::Withdrawn(proto::Withdrawn { more: own.len() > SWEEP_MOST }))
+    }
+
     pub(crate) fn update_units(&mut self, seller: u64, key: ItemKey, delta: i64) -> Result<Body, Refusal> {
         let on_sale = self.own(seller, key)?.quantity;
         let units = delta.unsigned_abs();
@@ -121,6 +146,20 @@ impl ProductDb {
         }
         Ok(Body::Done(proto::Done {}))
     }
+}
+
+fn edited(mut item: Item, edit: &proto::EditItem) -> Result<Item, Refusal> {
+    if let Some(name) = &edit.name {
+        validate::name(name)?;
+        item.name = name.as_str().into();
+    }
+    if let Some(keywords) = &edit.keywords {
+        item.keywords = validate::keywords(&keywords.words)?;
+    }
+    item.condition = edit.condition.map_or(Ok(item.condition), validate::condition)?;
+    item.price_cents = edit.price_cents.unwrap_or(item.price_cents);
+    validate::price(item.price_cents)?;
+    Ok(item)
 }
 
 fn new_item(wanted: &proto::RegisterItem) -> Result<Item, Refusal> {

@@ -1,12 +1,12 @@
 //! How items are looked up and listed. Removed items are never shown.
 
 use agora_proto::common::{ItemId, Refusal};
-use agora_proto::limits::PAGE_ITEMS_MAX;
+use agora_proto::limits::{PAGE_ITEMS_MAX, SEARCH_TEXT_CHARS};
 use agora_proto::product as proto;
 use bytes::Bytes;
 
 use crate::item::{Item, ItemKey};
-use crate::search::{Found, Match, Wanted};
+use crate::search::{Found, Match, TextQuery, Wanted};
 use crate::shown::Shown;
 use crate::state::ProductDb;
 use crate::{shown, validate};
@@ -38,6 +38,21 @@ impl ProductDb {
             shown::page(&page, next, None)
         };
         pages.into_iter().map(show).collect()
+    }
+
+    pub(crate) fn search_text(&self, query: proto::TextSearch) -> Result<Bytes, Refusal> {
+        if query.text.chars().count() > SEARCH_TEXT_CHARS {
+            return Err(Refusal::field("q", format!("at most {SEARCH_TEXT_CHARS} characters")));
+        }
+        let query = TextQuery {
+            wanted: wanted(&query.search.unwrap_or_default())?,
+            text: query.text,
+            price_cents: query.min_price_cents..=query.max_price_cents.unwrap_or(u64::MAX),
+            condition: query.condition.map(validate::condition).transpose()?,
+        };
+        let (keys, next) = self.search.find_text(&self.items, &query);
+        let next = next.map(|Match { matched, created }| proto::SearchCursor { matched, created });
+        Ok(shown::page(&self.offered_rows(&keys), next, None))
     }
 
     /// A seller's own items, with a quantity of 0 too, in the order of their ids.

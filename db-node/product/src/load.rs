@@ -1,6 +1,6 @@
 //! The state out of its records: tables as they were, everything derived built anew.
 //!
-//! A node can't answer before this is done. Two threads share what is derived: more would need their scratch memory all at the same time,
+//! A node can't answer before this is done. Three threads share what is derived: more would need their scratch memory all at the same time,
 //! and to touch memory for the first time takes up to a third of a start.
 
 use std::iter::from_fn;

@@ -66,6 +66,7 @@ impl StateMachine for ProductDb {
                     self.items_of_seller(list.seller_id, list.limit, list.after).unwrap_or_else(refused)
                 }
                 query::Body::GetSellerRating(get) => encode(self.seller_rating(get.seller_id)),
+                query::Body::TextSearch(search) => self.search_text(search).unwrap_or_else(refused),
                 query::Body::GetTotals(_) => encode(Body::Totals(self.books().to_proto())),
                 query::Body::ListSold(list) => {
                     self.list_sold(self.system.uptime(local_now), list.limit).map_or_else(refused, encode)
@@ -117,6 +118,10 @@ impl ProductDb {
         }
         let now = self.system.uptime(now);
         match command {
+            // Before deduplication: an older build cannot parse these, and so records nothing.
+            Ok((_, Request::Edit { .. } | Request::Withdraw { .. })) if !self.system.has_edits() => {
+                refused(Refusal::upgrade_pending())
+            }
             Ok((Some(Identity { key, fingerprint }), request)) => {
                 let header = System::header(bytes, || request.owner());
                 self.once(now, &Call { key, fingerprint, header }, &request)
@@ -165,6 +170,8 @@ impl ProductDb {
             Request::Commit { id, authorization_id } => self.commit_reservation(now, *id, authorization_id),
             Request::Release(id) => self.release_reservation(now, *id),
             Request::ForgetSold(ids) => self.forget_sold(now, ids),
+            Request::Edit { item, edit } => return self.edit_item(*item, edit),
+            Request::Withdraw { seller } => self.withdraw_items(*seller),
             Request::ClaimKey => Ok(Body::Done(Done {})),
             Request::Sweep => {
                 self.sweep(now);

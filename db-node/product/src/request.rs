@@ -5,7 +5,8 @@ use agora_machine::Malformed;
 use agora_proto::common::{Idempotency, ItemId, Role};
 use agora_proto::limits::COMMAND_BYTES;
 use agora_proto::product::{
-    ChangePrice, Command, GiveFeedback, Query, RegisterItem, ReserveLine, UpdateUnits, command, query,
+    ChangePrice, Command, EditItem, GiveFeedback, Query, RegisterItem, ReserveLine, UpdateUnits, command,
+    query,
 };
 use bytes::Buf;
 use prost::Message;
@@ -30,6 +31,8 @@ pub enum Request {
     Commit { id: PurchaseId, authorization_id: String },
     Release(PurchaseId),
     ForgetSold(Vec<PurchaseId>),
+    Edit { item: ItemKey, edit: Box<EditItem> },
+    Withdraw { seller: u64 },
     ClaimKey,
     Sweep,
 }
@@ -80,6 +83,8 @@ fn request(body: command::Body) -> Result<Request, Malformed> {
         command::Body::ForgetSold(forget) => Request::ForgetSold(
             forget.purchase_ids.iter().map(|id| purchase_id(id)).collect::<Result<_, _>>()?,
         ),
+        command::Body::EditItem(edit) => Request::Edit { item: some_item(edit.item)?, edit: edit.into() },
+        command::Body::WithdrawItems(withdraw) => Request::Withdraw { seller: withdraw.seller_id },
         command::Body::ClaimKey(_) => Request::ClaimKey,
         command::Body::Sweep(_) => Request::Sweep,
     })
@@ -94,6 +99,7 @@ impl Request {
             | Request::UpdateUnits { seller, .. }
             | Request::Remove { seller, .. } => Role::Seller.owner(*seller),
             Request::Feedback { buyer, .. } | Request::Reserve { buyer, .. } => Role::Buyer.owner(*buyer),
+            Request::Edit { edit, .. } => Role::Seller.owner(edit.seller_id),
             _ => 0,
         }
     }
@@ -117,6 +123,7 @@ impl Request {
                 | Request::Commit { .. }
                 | Request::Release(_)
                 | Request::ForgetSold(_)
+                | Request::Withdraw { .. }
                 | Request::Sweep
         )
     }

@@ -34,7 +34,7 @@ pub mod table {
 /// The product database.
 ///
 /// It clones in constant time: all that is large shares its parts with the clone until one of the two changes them, but for
-/// three indexes, which a clone builds anew should it need them.
+/// four indexes, which a clone builds anew should it need them.
 #[derive(Clone, Debug)]
 pub struct ProductDb {
     pub(crate) answers: Answers,
@@ -43,7 +43,7 @@ pub struct ProductDb {
     pub(crate) books: Table<(), Books>,
     /// The last number given in each category.
     pub(crate) categories: Table<u32, u64>,
-    /// A row is changed by [`ProductDb::update_item`] only.
+    /// A row is changed by [`ProductDb::update_item`] and [`ProductDb::edit_item`] only.
     pub(crate) items: DenseTable<ItemKey, Item>,
     /// Sellers with a vote or a sale.
     pub(crate) sellers: Table<u64, Rating>,

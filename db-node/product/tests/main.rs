@@ -10,3 +10,4 @@ mod model;
 mod once;
 mod reservations;
 mod search;
+mod text;

@@ -9,6 +9,8 @@ use super::xml::{self, Element, XmlError};
 
 /// The namespace of SOAP 1.1 envelopes.
 pub(crate) const ENVELOPE_NAMESPACE: &str = "http://schemas.xmlsoap.org/soap/envelope/";
+/// The actor that every recipient plays.
+const NEXT_ACTOR: &str = "http://schemas.xmlsoap.org/soap/actor/next";
 /// The namespace of the financial service's operations.
 pub(crate) const FINANCIAL_NAMESPACE: &str = "urn:agora:financial:v1";
 /// The content type of SOAP 1.1 messages.
@@ -97,7 +99,10 @@ fn check_headers(header: &Element) -> Result<(), Fault> {
         let insists = |(name, value): &(String, String)| {
             name.ends_with(":mustUnderstand") && matches!(value.trim_ascii(), "1" | "true")
         };
-        if entry.attributes.iter().any(insists) {
+        let is_for_another = |(name, actor): &(String, String)| {
+            name.ends_with(":actor") && !matches!(actor.trim_ascii(), "" | NEXT_ACTOR)
+        };
+        if entry.attributes.iter().any(insists) && !entry.attributes.iter().any(is_for_another) {
             let text = format!("the header {} is not understood", entry.name);
             return Err(Fault { code: FaultCode::MustUnderstand, text });
         }
@@ -145,10 +150,17 @@ pub(crate) fn write_message(name: &str, parameters: &[(&str, &str)]) -> String {
 /// An envelope around a fault.
 pub(crate) fn write_fault(fault: &Fault) -> String {
     let Fault { code, text } = fault;
+    let text = escape(text.as_str());
+    // Section 4.4: required if the body could not be processed, and forbidden for headers.
+    let detail = match code {
+        FaultCode::Client | FaultCode::Server => {
+            format!("<detail><fin:error xmlns:fin=\"{FINANCIAL_NAMESPACE}\">{text}</fin:error></detail>")
+        }
+        FaultCode::VersionMismatch | FaultCode::MustUnderstand => String::new(),
+    };
     // The names within a Fault have no namespace in SOAP 1.1.
     write_envelope(&format!(
-        "<soap:Fault><faultcode>soap:{code}</faultcode><faultstring>{}</faultstring></soap:Fault>",
-        escape(text.as_str())
+        "<soap:Fault><faultcode>soap:{code}</faultcode><faultstring>{text}</faultstring>{detail}</soap:Fault>"
     ))
 }
 
@@ -181,6 +193,31 @@ mod tests {
 
     fn fault(message: &str) -> Fault {
         read_body(message.as_bytes()).unwrap_err()
+    }
+
+    #[test]
+    fn utf_16_is_read_in_both_byte_orders_with_or_without_a_mark() {
+        let message = write_message("Ping", &[("name", "Zoë 𝄞")]);
+        for (mark, order) in ["", "\u{feff}"]
+            .into_iter()
+            .flat_map(|mark| [u16::to_le_bytes, u16::to_be_bytes].map(|order| (mark, order)))
+        {
+            let text = mark.to_owned() + &message.replace("utf-8", "UTF-16");
+            let bytes: Vec<_> = text.encode_utf16().flat_map(order).collect();
+            assert_eq!(read_body(&bytes).unwrap().children[0].text, "Zoë 𝄞");
+        }
+    }
+
+    #[test]
+    fn must_understand_binds_only_its_actor_and_only_body_faults_have_detail() {
+        let to = |actor: &str| {
+            let header =
+                format!("<soap:Header><h soap:mustUnderstand='1' soap:actor='{actor}'/></soap:Header>");
+            write_message("Ping", &[]).replace("<soap:Body>", &(header + "<soap:Body>"))
+        };
+        assert!(read_body(to("urn:gateway").as_bytes()).is_ok());
+        assert!(!write_fault(&fault(&to(NEXT_ACTOR))).contains("<detail>"));
+        assert!(write_fault(&Fault::client("wrong")).contains("<detail>"));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! Document types, and with them entities of their own, are refused before anything is expanded; so are processing
 //! instructions. Depth and number of elements are bounded, the length by whoever has read the text.
 
+use encoding_rs::{UTF_8, UTF_16BE, UTF_16LE};
 use quick_xml::escape::resolve_xml_entity;
 use quick_xml::events::{BytesRef, BytesStart, Event};
 use quick_xml::name::{PrefixDeclaration, ResolveResult};
@@ -56,8 +57,22 @@ impl Element {
 /// # Errors
 /// Says what is wrong with the document.
 pub(crate) fn parse(document: &[u8]) -> Result<Element, XmlError> {
-    let text = std::str::from_utf8(document).or_else(|_| refuse("the document is not UTF-8"))?;
-    let mut reader = NsReader::from_str(text.strip_prefix('\u{feff}').unwrap_or(text));
+    // XML 1.0, appendix F. A byte order mark overrides this.
+    let likely = match document {
+        [b'<', 0, ..] => UTF_16LE,
+        [0, b'<', ..] => UTF_16BE,
+        _ => UTF_8,
+    };
+    let (text, encoding, malformed) = likely.decode(document);
+    if malformed {
+        return refuse(format!("the document is not {}", encoding.name()));
+    }
+    let labels: &[&[u8]] = if encoding == UTF_8 {
+        &[b"utf-8", b"us-ascii"]
+    } else {
+        &[b"utf-16", encoding.name().as_bytes(), b"utf-8"]
+    };
+    let mut reader = NsReader::from_str(&text);
     let config = reader.config_mut();
     config.expand_empty_elements = true;
     config.check_comments = true;
@@ -77,9 +92,8 @@ pub(crate) fn parse(document: &[u8]) -> Result<Element, XmlError> {
             Event::Comment(_) => {}
             Event::Decl(declaration) => match declaration.encoding() {
                 None => {}
-                Some(Ok(name))
-                    if name.eq_ignore_ascii_case(b"utf-8") || name.eq_ignore_ascii_case(b"us-ascii") => {}
-                Some(_) => return refuse("the only supported encoding is UTF-8"),
+                Some(Ok(name)) if labels.iter().any(|label| name.eq_ignore_ascii_case(label)) => {}
+                Some(_) => return refuse("the encoding must be UTF-8 or UTF-16, and as declared"),
             },
             Event::DocType(_) => return refuse("a document type is not allowed in SOAP"),
             Event::PI(_) => return refuse("processing instructions are not allowed in SOAP"),

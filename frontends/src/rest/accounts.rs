@@ -2,7 +2,7 @@
 
 use agora_proto::common::Role;
 use agora_proto::customer::{CreateAccount, command};
-use agora_proto::limits::{DISPLAY_NAME_CHARS, PASSWORD_CHARS, USERNAME_CHARS};
+use agora_proto::limits::{DISPLAY_NAME_CHARS, USERNAME_CHARS};
 use axum::Json;
 use axum::http::StatusCode;
 use serde::Serialize;
@@ -10,15 +10,16 @@ use utoipa::ToSchema;
 
 use crate::app::Context;
 use crate::databases::expected;
-use crate::passwords::{Password, Ticket};
+use crate::passwords::Password;
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::Fields;
+use crate::rest::credentials::{TICKET, new_password};
 use crate::rest::key::{IdempotencyKey, Scope};
 
 /// An account to be created.
 #[derive(ToSchema)]
 pub struct NewAccount {
-    /// Unique among the buyers, or among the sellers.
+    /// Unique among the buyers, or among the sellers, whatever its case, width and spacing.
     #[schema(min_length = 1, max_length = 32)]
     username: String,
     /// Only a hash of it is kept, made by argon2id and SHA-256.
@@ -30,10 +31,10 @@ pub struct NewAccount {
 }
 
 impl NewAccount {
-    fn read(mut fields: Fields) -> Result<Self, Problem> {
+    fn read(context: &Context, mut fields: Fields) -> Result<Self, Problem> {
         let account = NewAccount {
             username: fields.name("username", USERNAME_CHARS)?,
-            password: Password::new(fields.text("password", PASSWORD_CHARS)?),
+            password: new_password(context, &mut fields, "password")?,
             display_name: fields.name("display_name", DISPLAY_NAME_CHARS)?,
         };
         fields.finish()?;
@@ -45,16 +46,16 @@ impl NewAccount {
 #[derive(Serialize, ToSchema)]
 pub struct BuyerCreated {
     buyer_id: u64,
-    /// With it the first login is quick: see `POST /v1/sessions`. A secret.
-    ticket: String,
+    /// Has no effect.
+    ticket: &'static str,
 }
 
 /// The new seller.
 #[derive(Serialize, ToSchema)]
 pub struct SellerCreated {
     seller_id: u64,
-    /// With it the first login is quick: see `POST /v1/sessions`. A secret.
-    ticket: String,
+    /// Has no effect.
+    ticket: &'static str,
 }
 
 /// Create a buyer's account.
@@ -67,8 +68,8 @@ pub async fn create_buyer(
     key: IdempotencyKey,
     fields: Fields,
 ) -> Result<(StatusCode, Json<BuyerCreated>), Problem> {
-    let (buyer_id, ticket) = create(&context, &key, NewAccount::read(fields)?).await?;
-    Ok((StatusCode::CREATED, Json(BuyerCreated { buyer_id, ticket: ticket.reveal() })))
+    let buyer_id = create(&context, &key, NewAccount::read(&context, fields)?).await?;
+    Ok((StatusCode::CREATED, Json(BuyerCreated { buyer_id, ticket: TICKET })))
 }
 
 /// Create a seller's account.
@@ -81,19 +82,15 @@ pub async fn create_seller(
     key: IdempotencyKey,
     fields: Fields,
 ) -> Result<(StatusCode, Json<SellerCreated>), Problem> {
-    let (seller_id, ticket) = create(&context, &key, NewAccount::read(fields)?).await?;
-    Ok((StatusCode::CREATED, Json(SellerCreated { seller_id, ticket: ticket.reveal() })))
+    let seller_id = create(&context, &key, NewAccount::read(&context, fields)?).await?;
+    Ok((StatusCode::CREATED, Json(SellerCreated { seller_id, ticket: TICKET })))
 }
 
-async fn create(
-    context: &Context,
-    key: &IdempotencyKey,
-    account: NewAccount,
-) -> Result<(u64, Ticket), Problem> {
+async fn create(context: &Context, key: &IdempotencyKey, account: NewAccount) -> Result<u64, Problem> {
     let scope = Scope::new_accounts(context.role, context.address);
     // The same for a repeat, so that its hash is the same too, and the repeat is known for one.
     let salt = key.derive(&scope, format!("salt:{}", account.username).as_bytes());
-    let (password_hash, ticket) = context.passwords.hash(context.address, account.password, salt).await?;
+    let password_hash = context.passwords.hash(context.address, account.password, salt).await?;
     let context = &context.afresh();
     let (username, display_name) = (account.username, account.display_name);
     let idempotency = key.idempotency(
@@ -107,5 +104,5 @@ async fn create(
     let user = expected!(customer::AccountCreated, created)?.user_id;
     // Only now there is somebody whose key it can be.
     context.claim_if_possible(key, user, &idempotency).await?;
-    Ok((user, ticket))
+    Ok(user)
 }

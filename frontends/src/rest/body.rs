@@ -131,6 +131,7 @@ impl Fields {
     /// `malformed_request`: they are no JSON object in UTF-8, it is nested too deeply, or names a field twice.
     pub fn parse(bytes: &[u8]) -> Result<Self, Problem> {
         let text = std::str::from_utf8(bytes).map_err(|_| Problem::malformed("the body is not UTF-8"))?;
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         if text.trim().is_empty() {
             return Err(Problem::malformed("the body is empty; it must be a JSON object"));
         }
@@ -317,6 +318,30 @@ impl Fields {
         match self.take(name)? {
             Value::Object(values) => Ok(Fields { path, values }),
             _ => Err(self.wrong(name, "must be an object")),
+        }
+    }
+
+    /// Reads a field that may be left out.
+    ///
+    /// # Errors
+    /// Those of `read`.
+    pub fn if_given<T>(
+        &mut self,
+        name: &str,
+        read: impl FnOnce(&mut Self, &str) -> Result<T, Problem>,
+    ) -> Result<Option<T>, Problem> {
+        self.values.contains_key(name).then(|| read(self, name)).transpose()
+    }
+
+    /// An object that may be left out, or be null, with its fields unchecked.
+    ///
+    /// # Errors
+    /// `invalid_field`: it is something else.
+    pub fn raw_object(&mut self, name: &str) -> Result<Map<String, Value>, Problem> {
+        match self.values.remove(name) {
+            None | Some(Value::Null) => Ok(Map::new()),
+            Some(Value::Object(values)) => Ok(values),
+            Some(_) => Err(self.wrong(name, "must be an object")),
         }
     }
 

@@ -21,6 +21,8 @@ pub enum Listing {
     OwnItems = 2,
     /// A buyer's purchases.
     Purchases = 3,
+    /// A seller's sales.
+    Sales = 4,
 }
 
 /// Where a listing goes on: two numbers, whose sense each listing knows.

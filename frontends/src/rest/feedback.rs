@@ -16,7 +16,7 @@ use crate::rest::token::Token;
 /// A vote.
 #[derive(ToSchema)]
 pub struct NewVote {
-    #[schema(value_type = String, pattern = "^(up|down)$")]
+    #[schema(value_type = String)]
     vote: Vote,
 }
 

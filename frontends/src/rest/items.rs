@@ -10,21 +10,22 @@ use agora_proto::limits::{
     CATEGORY_MAX, ITEM_NAME_CHARS, KEYWORD_CHARS, KEYWORDS, PRICE_MAX_CENTS, UNITS_MAX,
 };
 use agora_proto::product::{
-    ChangePrice, Condition, ListItemsOfSeller, RegisterItem, RemoveItem, UpdateUnits, command, query,
+    ChangePrice, Condition, EditItem, KeywordList, ListItemsOfSeller, RegisterItem, RemoveItem, UpdateUnits,
+    command, query,
 };
 use axum::Json;
 use axum::http::StatusCode;
 use utoipa::ToSchema;
 
-use crate::app::{Caller, Context};
-use crate::databases::expected;
+use crate::app::{Caller, Context, User};
+use crate::databases::{Keyed, expected};
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::{Fields, NoFields, arrived};
 use crate::rest::cursor::{self, Listing};
 use crate::rest::key::IdempotencyKey;
 use crate::rest::path::PathId;
 use crate::rest::query::{NoQuery, RawQuery};
-use crate::rest::shapes::{Item, ItemPage, ItemUnits, Keyword};
+use crate::rest::shapes::{CONDITIONS, Item, ItemPage, ItemUnits, Keyword};
 use crate::rest::token::Token;
 
 const MOST_UNITS: i64 = UNITS_MAX.cast_signed();
@@ -39,7 +40,7 @@ pub struct NewItem {
     /// Search keywords: at most five, of at most eight characters each. Neither case nor order tells items apart.
     #[schema(max_items = 5, value_type = Vec<Keyword>)]
     keywords: Vec<String>,
-    #[schema(value_type = String, pattern = "^(new|used)$")]
+    #[schema(value_type = String)]
     condition: Condition,
     /// The price of a unit in dollars, with at most two decimals.
     #[schema(value_type = String, example = "12.34")]
@@ -54,7 +55,7 @@ impl NewItem {
             name: fields.name("name", ITEM_NAME_CHARS)?,
             category: fields.count("category", 0, CATEGORY_MAX)?,
             keywords: fields.texts("keywords", KEYWORDS, 1..=KEYWORD_CHARS)?,
-            condition: fields.one_of("condition", &[("new", Condition::New), ("used", Condition::Used)])?,
+            condition: fields.one_of("condition", &CONDITIONS)?,
             price: fields.price("price", Cents(PRICE_MAX_CENTS))?,
             quantity: fields.integer("quantity", 0..=MOST_UNITS)?.unsigned_abs(),
         };
@@ -63,12 +64,64 @@ impl NewItem {
     }
 }
 
-/// A new price.
+/// The fields to change: at least one.
+// Generated clients know it, and its operation, by these names.
 #[derive(ToSchema)]
-pub struct NewPrice {
+#[schema(as = NewPrice)]
+pub struct ItemEdit {
     /// The price of a unit in dollars, with at most two decimals.
-    #[schema(value_type = String, example = "12.34")]
-    price: Cents,
+    #[schema(value_type = String, required = false, example = "12.34")]
+    price: Option<Cents>,
+    #[schema(nullable = false, min_length = 1, max_length = 32)]
+    name: Option<String>,
+    /// Replaces all keywords.
+    #[schema(value_type = Vec<Keyword>, required = false, max_items = 5)]
+    keywords: Option<Vec<String>>,
+    #[schema(value_type = String, required = false)]
+    condition: Option<Condition>,
+}
+
+impl ItemEdit {
+    fn read(mut fields: Fields) -> Result<Self, Problem> {
+        let edit = ItemEdit {
+            price: fields.if_given("price", |fields, name| fields.price(name, Cents(PRICE_MAX_CENTS)))?,
+            name: fields.if_given("name", |fields, name| fields.name(name, ITEM_NAME_CHARS))?,
+            keywords: fields
+                .if_given("keywords", |fields, name| fields.texts(name, KEYWORDS, 1..=KEYWORD_CHARS))?,
+            condition: fields.if_given("condition", |fields, name| fields.one_of(name, &CONDITIONS))?,
+        };
+        fields.finish()?;
+        Ok(edit)
+    }
+
+    fn command(
+        self,
+        key: &IdempotencyKey,
+        seller: &User,
+        item: ItemId,
+    ) -> Result<(Keyed, command::Body), Problem> {
+        let (id, item, seller_id) = (item.to_string(), Some(item), seller.id);
+        // A price alone has its own command, which is cheaper and works at any cluster version.
+        if let ItemEdit { price, name: None, keywords: None, condition: None } = self {
+            let missing =
+                || Problem::field("price", "give at least one of price, name, keywords and condition");
+            let Cents(price_cents) = price.ok_or_else(missing)?;
+            let keyed =
+                key.idempotency(&seller.scope, &[b"change price", id.as_bytes(), &price_cents.to_be_bytes()]);
+            return Ok((keyed, command::Body::ChangePrice(ChangePrice { seller_id, item, price_cents })));
+        }
+        let edit = command::Body::EditItem(EditItem {
+            seller_id,
+            item,
+            name: self.name,
+            keywords: self.keywords.map(|words| KeywordList { words }),
+            condition: self.condition.map(i32::from),
+            price_cents: self.price.map(|price| price.0),
+        });
+        let mut request = Vec::new();
+        edit.encode(&mut request);
+        Ok((key.idempotency(&seller.scope, &[b"edit item", &request]), edit))
+    }
 }
 
 /// A change of the number of units on sale.
@@ -146,14 +199,15 @@ fn item_of(text: &str) -> Result<ItemId, Problem> {
     Ok(ItemId { category, number })
 }
 
-/// Change the price of one of your items.
-#[utoipa::path(patch, path = "/v1/items/{item_id}", tag = "items", security(("session" = [])), request_body = NewPrice,
+/// Change the price, name, keywords or condition of one of your items.
+#[utoipa::path(patch, path = "/v1/items/{item_id}", tag = "items", security(("session" = [])),
+    operation_id = "change_price", request_body = ItemEdit,
     params(("item_id" = String, Path, example = "3-17")), responses(
-    (status = 200, description = "The item with its new price", body = Item),
+    (status = 200, description = "The changed item", body = Item),
     (status = 403, description = "`not_owner`", body = ProblemBody),
     (status = 404, description = "`item_not_found`", body = ProblemBody),
 ))]
-pub async fn change_price(
+pub async fn edit(
     context: Context,
     token: Token,
     path: PathId,
@@ -162,17 +216,8 @@ pub async fn change_price(
 ) -> Result<Json<Item>, Problem> {
     let fields = arrived(fields)?;
     let (context, user) = context.user_afresh(&token).await?;
-    let (key, mut fields, item) = (key?, fields?, path.item()?);
-    let wanted = NewPrice { price: fields.price("price", Cents(PRICE_MAX_CENTS))? };
-    fields.finish()?;
-    let text = item.to_string();
-    let request: [&[u8]; 3] = [b"change price", text.as_bytes(), &wanted.price.0.to_be_bytes()];
-    let idempotency = key.idempotency(&user.scope, &request);
-    let command = command::Body::ChangePrice(ChangePrice {
-        seller_id: user.id,
-        item: Some(item),
-        price_cents: wanted.price.0,
-    });
+    let (key, fields, item) = (key?, fields?, path.item()?);
+    let (idempotency, command) = ItemEdit::read(fields)?.command(&key, &user, item)?;
     let changed = context.databases.change_product(context.deadline, Some(idempotency), command).await?;
     Ok(Json(expected!(product::Item, changed)?.into()))
 }

@@ -90,7 +90,8 @@ fn read(headers: &HeaderMap) -> Result<IdempotencyKey, Problem> {
     let Some(value) = values.next() else {
         return Ok(IdempotencyKey { key: Uuid::new_v4().into_bytes().to_vec(), given: false });
     };
-    let key = value.as_bytes();
+    let unquoted = unquote(value.as_bytes());
+    let key = unquoted.as_deref().unwrap_or(value.as_bytes());
     let wrong = |must: &str| Err(Problem::field(HEADER, format!("{HEADER} {must}")));
     if values.next().is_some() {
         return wrong("may be given once");
@@ -101,6 +102,20 @@ fn read(headers: &HeaderMap) -> Result<IdempotencyKey, Problem> {
         return wrong(&format!("must have 1 to {IDEMPOTENCY_KEY_CHARS} characters"));
     }
     Ok(IdempotencyKey { key: key.to_vec(), given: true })
+}
+
+/// The content of a non-empty structured-field string (RFC 8941), which is how the IETF draft writes a key.
+fn unquote(value: &[u8]) -> Option<Vec<u8>> {
+    let mut bytes = value.strip_prefix(b"\"")?.strip_suffix(b"\"")?.iter();
+    let mut key = Vec::new();
+    while let Some(byte) = bytes.next() {
+        key.push(match byte {
+            b'"' => return None,
+            b'\\' => *bytes.next().filter(|escaped| matches!(escaped, b'"' | b'\\'))?,
+            plain => *plain,
+        });
+    }
+    (!key.is_empty()).then_some(key)
 }
 
 impl IdempotencyKey {

@@ -13,25 +13,30 @@ use utoipa_axum::routes;
 use crate::app::App;
 
 mod accounts;
-mod body;
+pub mod body;
 mod card;
 mod cart;
 mod claim;
+mod constraints;
+mod credentials;
 mod cursor;
 mod feedback;
 mod items;
 pub mod key;
 mod openapi;
+mod own_account;
 mod path;
 mod purchases;
 mod query;
 mod ratings;
+mod sales;
 mod saved_cart;
 mod search;
 mod sessions;
 mod shapes;
 pub mod token;
 
+pub use constraints::constrain;
 pub use openapi::describe;
 
 /// The operations for users of this role.
@@ -47,9 +52,12 @@ fn seller_router() -> OpenApiRouter<Arc<App>> {
         .routes(routes!(accounts::create_seller))
         .routes(routes!(sessions::open_seller_session, sessions::close_all_sessions))
         .routes(routes!(sessions::close_session))
+        .routes(routes!(own_account::change_password))
+        .routes(routes!(own_account::close_account))
         .routes(routes!(items::register, items::list))
-        .routes(routes!(items::change_price, items::remove))
+        .routes(routes!(items::edit, items::remove))
         .routes(routes!(items::update_units))
+        .routes(routes!(sales::list_sales))
         .routes(routes!(ratings::own))
         .routes(routes!(ratings::of_seller))
 }
@@ -59,6 +67,8 @@ fn buyer_router() -> OpenApiRouter<Arc<App>> {
         .routes(routes!(accounts::create_buyer))
         .routes(routes!(sessions::open_buyer_session, sessions::close_all_sessions))
         .routes(routes!(sessions::close_session))
+        .routes(routes!(own_account::change_password))
+        .routes(routes!(own_account::close_account))
         .routes(routes!(search::search))
         .routes(routes!(search::show))
         .routes(routes!(cart::show, cart::clear))

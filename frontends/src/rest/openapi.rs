@@ -29,7 +29,7 @@ pub fn describe(role: Role, operations: OpenApi) -> OpenApi {
             .into(),
     );
     if let Some(components) = &mut api.components {
-        let bearer = HttpBuilder::new().scheme(HttpAuthScheme::Bearer).bearer_format("UUID").build();
+        let bearer = HttpBuilder::new().scheme(HttpAuthScheme::Bearer).bearer_format("UUID or JWT").build();
         components.add_security_scheme("session", SecurityScheme::Http(bearer));
     }
     for item in api.paths.paths.values_mut() {
@@ -114,14 +114,16 @@ mod tests {
         assert_eq!(
             paths(Role::Seller),
             expected(
-                "post /sellers, post /sessions, delete /session, delete /sessions, get /rating, get /sellers/{id}/rating, post /items, \
+                "put /password, post /account/close, get /sales, \
+                 post /sellers, post /sessions, delete /session, delete /sessions, get /rating, get /sellers/{id}/rating, post /items, \
                  get /items, patch /items/{item_id}, post /items/{item_id}/units, delete /items/{item_id}"
             )
         );
         assert_eq!(
             paths(Role::Buyer),
             expected(
-                "post /buyers, post /sessions, delete /session, delete /sessions, get /items, get /items/{item_id}, get /cart, \
+                "put /password, post /account/close, \
+                 post /buyers, post /sessions, delete /session, delete /sessions, get /items, get /items/{item_id}, get /cart, \
                  post /cart/items, delete /cart/items/{item_id}, put /saved-cart, delete /cart, post /purchases, \
                  get /purchases, put /items/{item_id}/feedback, get /sellers/{id}/rating"
             )

@@ -111,6 +111,20 @@ impl Parameters {
         number.map(Some).ok_or_else(|| Problem::field(name, must()))
     }
 
+    /// What a parameter means.
+    ///
+    /// # Errors
+    /// `invalid_field`: it is not what is `expected`, or given twice.
+    pub fn parsed<T>(
+        &mut self,
+        name: &str,
+        parse: impl FnOnce(&str) -> Option<T>,
+        expected: &str,
+    ) -> Result<Option<T>, Problem> {
+        let wrong = || Problem::field(name, format!("{name} must be {expected}"));
+        self.one(name)?.map(|text| parse(&text).ok_or_else(wrong)).transpose()
+    }
+
     /// How many entries a page may have.
     ///
     /// # Errors

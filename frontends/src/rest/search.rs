@@ -1,9 +1,10 @@
-//! What a buyer finds: search by category and keywords, and one item by its id.
+//! What a buyer finds: search by text, category and keywords, and one item by its id.
 
+use agora_proto::Cents;
 use agora_proto::common::{Code, ItemId};
 use agora_proto::keyword::folded;
 use agora_proto::limits::{CATEGORY_MAX, KEYWORD_CHARS, KEYWORDS};
-use agora_proto::product::{self, GetItems, Search, SearchCursor, query};
+use agora_proto::product::{self, GetItems, Search, SearchCursor, TextSearch, query};
 use axum::Json;
 
 use crate::app::Context;
@@ -11,12 +12,22 @@ use crate::databases::expected;
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::cursor::{self, Listing};
 use crate::rest::path::PathId;
-use crate::rest::query::{NoQuery, RawQuery};
-use crate::rest::shapes::{Item, ItemPage, Keyword};
+use crate::rest::query::{NoQuery, Parameters, RawQuery};
+use crate::rest::shapes::{CONDITIONS, Item, ItemPage, Keyword};
 use crate::rest::token::Token;
 
+/// The database bounds the work of a text search. One that found nothing yet is continued this often.
+const SCANS_MAX: usize = 32;
+
 /// Search for items on sale: those of the category that have any of the keywords, those with the most first, then the newest.
+///
+/// With `q`, a price or a condition, keywords only filter, and the best text match comes first.
 #[utoipa::path(get, path = "/v1/items", operation_id = "search_items", tag = "search", security(("session" = [])), params(
+    ("q" = Option<String>, Query, max_length = 128,
+        description = "Words or word prefixes that must all occur in the name or the keywords"),
+    ("min_price" = Option<String>, Query, description = "In dollars, inclusive"),
+    ("max_price" = Option<String>, Query, description = "In dollars, inclusive; not below `min_price`"),
+    ("condition" = Option<String>, Query),
     ("category" = Option<u32>, Query, description = "Only in this category", maximum = 2_147_483_647),
     ("keyword" = Option<Vec<Keyword>>, Query, description = "Up to five, case-insensitive; if omitted, every item of the category matches",
         max_items = 5),
@@ -29,9 +40,22 @@ pub async fn search(context: Context, token: Token, query: RawQuery) -> Result<J
 }
 
 async fn find(context: &Context, query: &RawQuery) -> Result<ItemPage, Problem> {
-    let (search, asked_for) = read(query)?;
-    let page = context.databases.ask_product(context.deadline, query::Body::Search(search)).await?;
-    let page = expected!(product::ItemPage, page)?;
+    let (mut question, asked_for) = read(query)?;
+    let mut page = product::ItemPage::default();
+    for _ in 0..SCANS_MAX {
+        page = expected!(
+            product::ItemPage,
+            context.databases.ask_product(context.deadline, question.clone()).await?
+        )?;
+        match &mut question {
+            query::Body::TextSearch(TextSearch { search: Some(search), .. })
+                if page.items.is_empty() && page.next_search.is_some() =>
+            {
+                search.after = page.next_search
+            }
+            _ => break,
+        }
+    }
     let next = page
         .next_search
         .map(|at| cursor::encode(Listing::Search, &asked_for, (at.matched.into(), at.created)));
@@ -39,7 +63,7 @@ async fn find(context: &Context, query: &RawQuery) -> Result<ItemPage, Problem> 
 }
 
 /// The search, and what its pages have in common.
-fn read(query: &RawQuery) -> Result<(Search, Vec<u8>), Problem> {
+fn read(query: &RawQuery) -> Result<(query::Body, Vec<u8>), Problem> {
     let mut query = query.read()?;
     let category = query.number("category", 0..=CATEGORY_MAX)?;
     let keywords = query.all("keyword");
@@ -49,11 +73,37 @@ fn read(query: &RawQuery) -> Result<(Search, Vec<u8>), Problem> {
     if !keywords.iter().all(|keyword| (1..=KEYWORD_CHARS).contains(&keyword.chars().count())) {
         return Err(Problem::field("keyword", format!("a keyword has 1 to {KEYWORD_CHARS} characters")));
     }
-    let asked_for = asked_for(category, &keywords);
+    let (text, mut asked_for) = (read_text(&mut query)?, asked_for(category, &keywords));
+    if let Some(text) = &text {
+        query::Body::TextSearch(text.clone()).encode(&mut asked_for);
+    }
     let limit = query.limit()?;
     let after = query.one("cursor")?.map(|text| position(&asked_for, &text)).transpose()?;
     query.finish()?;
-    Ok((Search { category, keywords, limit, after }, asked_for))
+    let search = Search { category, keywords, limit, after };
+    let question = match text {
+        Some(text) => query::Body::TextSearch(TextSearch { search: Some(search), ..text }),
+        None => query::Body::Search(search),
+    };
+    Ok((question, asked_for))
+}
+
+/// What only a text search has, if any of it is given.
+fn read_text(query: &mut Parameters) -> Result<Option<TextSearch>, Problem> {
+    let price = |text: &str| text.parse().ok().map(|Cents(cents)| cents);
+    let condition =
+        |text: &str| CONDITIONS.iter().find(|(name, _)| *name == text).map(|(_, it)| i32::from(*it));
+    let search = TextSearch {
+        search: None,
+        text: query.one("q")?.unwrap_or_default(),
+        min_price_cents: query.parsed("min_price", price, "an amount like 12.34")?.unwrap_or(0),
+        max_price_cents: query.parsed("max_price", price, "an amount like 12.34")?,
+        condition: query.parsed("condition", condition, "new or used")?,
+    };
+    if search.max_price_cents.is_some_and(|most| most < search.min_price_cents) {
+        return Err(Problem::field("max_price", "max_price must not be below min_price"));
+    }
+    Ok((search != TextSearch::default()).then_some(search))
 }
 
 fn asked_for(category: Option<u32>, keywords: &[String]) -> Vec<u8> {

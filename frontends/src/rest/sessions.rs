@@ -2,24 +2,29 @@
 
 use std::time::Instant;
 
+use agora_db_client::CallError;
 use agora_proto::common::{Code, Role};
 use agora_proto::customer::{
-    CloseSession, Command, Credentials, GetCredentials, OpenSession, SessionOpened, command, query, response,
+    Challenge, CloseSession, Credentials, GetCredentials, LogIn, OpenSession, command, query, response,
 };
-use agora_proto::limits::{PASSWORD_CHARS, USERNAME_CHARS};
+use agora_proto::limits::{SESSION_IDLE, USERNAME_CHARS};
 use axum::Json;
-use axum::http::StatusCode;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::app::Context;
-use crate::databases::{Failure, Keyed, expected};
-use crate::passwords::{Password, Proven, Ticket};
+use crate::databases::{Failure, expected};
+use crate::passwords::{Password, Proven};
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::{Fields, NoFields, arrived};
+use crate::rest::credentials::{TICKET, challenge, change_session, password, prove};
 use crate::rest::key::{IdempotencyKey, Scope};
 use crate::rest::query::NoQuery;
 use crate::rest::token::Token;
+
+const IDLE_TIMEOUT_S: u32 = SESSION_IDLE.as_secs() as u32;
 
 /// Login credentials.
 #[derive(ToSchema)]
@@ -28,18 +33,29 @@ pub struct Login {
     username: String,
     #[schema(min_length = 1, max_length = 128, value_type = String, format = Password)]
     password: Password,
-    /// What the last login of this account gave, or its creation. With it this one takes no run of argon2id; without it, or with one of
-    /// another account, some 15 ms more.
-    #[schema(min_length = 43, max_length = 43, value_type = Option<String>)]
-    ticket: Option<Ticket>,
+    /// Has no effect.
+    #[schema(min_length = 43, max_length = 43, value_type = Option<String>, rename = "ticket")]
+    _ticket: Option<()>,
+    /// `jwt` for a signed token; its keys are at `/.well-known/jwks.json`.
+    #[schema(value_type = String, required = false)]
+    token_format: Option<TokenFormat>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum TokenFormat {
+    Opaque,
+    Jwt,
 }
 
 impl Login {
     fn read(mut fields: Fields) -> Result<Self, Problem> {
+        let ticket = |text: &str| (text.chars().count() == TICKET.len()).then_some(());
+        let formats = [("opaque", TokenFormat::Opaque), ("jwt", TokenFormat::Jwt)];
         let login = Login {
             username: fields.text("username", 1..=USERNAME_CHARS)?,
-            password: Password::new(fields.text("password", PASSWORD_CHARS)?),
-            ticket: fields.optional_text("ticket", Ticket::read, "must be the ticket of an earlier login")?,
+            password: password(&mut fields, "password")?,
+            token_format: fields.if_given("token_format", |fields, name| fields.one_of(name, &formats))?,
+            _ticket: fields.optional_text("ticket", ticket, "must be the ticket of an earlier login")?,
         };
         fields.finish()?;
         Ok(login)
@@ -55,8 +71,8 @@ pub struct BuyerSession {
     /// The session ends when it is not used for this long.
     #[schema(example = 300)]
     idle_timeout_s: u32,
-    /// With it the next login is quick. A secret, though it is worth nothing without the password.
-    ticket: String,
+    /// Has no effect.
+    ticket: &'static str,
 }
 
 /// A seller's new session.
@@ -68,8 +84,8 @@ pub struct SellerSession {
     /// The session ends when it is not used for this long.
     #[schema(example = 300)]
     idle_timeout_s: u32,
-    /// With it the next login is quick. A secret, though it is worth nothing without the password.
-    ticket: String,
+    /// Has no effect.
+    ticket: &'static str,
 }
 
 /// Log in as a buyer. The saved cart becomes the new session's cart.
@@ -81,10 +97,9 @@ pub async fn open_buyer_session(
     context: Context,
     key: IdempotencyKey,
     fields: Fields,
-) -> Result<(StatusCode, Json<BuyerSession>), Problem> {
-    let Opened { token, ticket, user_id: buyer_id, idle_timeout_s } =
-        open(&context, &key, Login::read(fields)?).await?;
-    Ok((StatusCode::CREATED, Json(BuyerSession { token, buyer_id, idle_timeout_s, ticket })))
+) -> Result<Response, Problem> {
+    let (buyer_id, token) = open(&context, &key, Login::read(fields)?).await?;
+    Ok(created(BuyerSession { token, buyer_id, idle_timeout_s: IDLE_TIMEOUT_S, ticket: TICKET }))
 }
 
 /// Log in as a seller.
@@ -96,44 +111,73 @@ pub async fn open_seller_session(
     context: Context,
     key: IdempotencyKey,
     fields: Fields,
-) -> Result<(StatusCode, Json<SellerSession>), Problem> {
-    let Opened { token, ticket, user_id: seller_id, idle_timeout_s } =
-        open(&context, &key, Login::read(fields)?).await?;
-    Ok((StatusCode::CREATED, Json(SellerSession { token, seller_id, idle_timeout_s, ticket })))
+) -> Result<Response, Problem> {
+    let (seller_id, token) = open(&context, &key, Login::read(fields)?).await?;
+    Ok(created(SellerSession { token, seller_id, idle_timeout_s: IDLE_TIMEOUT_S, ticket: TICKET }))
 }
 
-/// A new session, whoever's.
-struct Opened {
-    token: String,
-    ticket: String,
-    user_id: u64,
-    idle_timeout_s: u32,
+fn created(session: impl Serialize) -> Response {
+    (StatusCode::CREATED, [(header::CACHE_CONTROL, "no-store")], Json(session)).into_response()
 }
 
-async fn open(context: &Context, key: &IdempotencyKey, login: Login) -> Result<Opened, Problem> {
-    let credentials = credentials(&context.afresh(), &login.username).await?;
-    let expected = credentials.as_ref().map(|known| known.password_hash.clone());
-    let Login { password, ticket, .. } = login;
-    let proven = context.passwords.prove(context.address, password, ticket, expected, key.bytes()).await?;
-    let (Some(credentials), Some(Proven { secret, ticket })) = (credentials, proven) else {
+/// Returns the user's id and the token.
+async fn open(context: &Context, key: &IdempotencyKey, login: Login) -> Result<(u64, String), Problem> {
+    let fresh = context.afresh();
+    let signer =
+        if login.token_format == Some(TokenFormat::Jwt) { Some(fresh.signer().await?) } else { None };
+    let challenge = login_challenge(context, &login.username).await?;
+    let (proof, proven) = prove(context, key, &challenge, login.password).await?;
+    let context = &context.afresh();
+    let (Some(Credentials { user_id, .. }), Some(Proven { secret })) = (challenge.credentials, proven) else {
+        if let Some(failed) = challenge.attempt.map(command::Body::FailLogin) {
+            context
+                .databases
+                .change_customer(context.deadline, None, failed)
+                .await
+                .map_err(Failure::harmless)?;
+        }
         return Err(Problem::new(Code::BadCredentials, "wrong username or password"));
     };
-    let context = &context.afresh();
-    let token = Token::of(secret);
     // Neither the name, which is the scope's, nor the password: a wrong one does not get here.
-    let scope = Scope::logins(context.role, credentials.user_id);
-    let idempotency = key.idempotency(&scope, &[b"log in"]);
-    let claim = context.claim_along(key, credentials.user_id, &idempotency).await?;
-    let open = command::Body::OpenSession(OpenSession {
-        role: context.role.into(),
-        user_id: credentials.user_id,
-        token_hash: token.hash(),
-    });
-    let opened = change_session(context, idempotency, claim, open).await?;
+    let request: &[u8] = if signer.is_some() { b"log in for a JWT" } else { b"log in" };
+    let idempotency = key.idempotency(&Scope::logins(context.role, user_id), &[request]);
+    let claim = context.claim_along(key, user_id, &idempotency).await?;
+    let session = |token: Token| OpenSession { role: context.role.into(), user_id, token_hash: token.hash() };
+    let open = if challenge.attempt.is_some() {
+        let nonce = rand::random::<[u8; 16]>().to_vec();
+        let session = Some(session(Token::with_nonce(secret, &nonce)));
+        command::Body::LogIn(LogIn { session, proof: Some(proof), nonce: nonce.into() })
+    } else {
+        command::Body::OpenSession(session(Token::of(secret)))
+    };
+    let (token, at_ms) = token_of(change_session(context, idempotency, claim, open).await?, secret)?;
     // If this is a repeat, it was no recorded use.
     context.sessions.saw(&token, None, Instant::now());
-    let SessionOpened { user_id, idle_timeout_s, .. } = expected!(customer::SessionOpened, opened)?;
-    Ok(Opened { token: token.reveal(), ticket: ticket.reveal(), user_id, idle_timeout_s })
+    let jwt = signer.map(|signer| signer.sign(context.role, user_id, &token.reveal(), at_ms));
+    Ok((user_id, jwt.transpose()?.unwrap_or_else(|| token.reveal())))
+}
+
+/// The token and the date of the attempt that took effect, which may be from before cluster version 4.
+fn token_of(response: response::Body, secret: [u8; 16]) -> Result<(Token, u64), Problem> {
+    if let response::Body::SessionOpened(_) = response {
+        return Ok((Token::of(secret), 0));
+    }
+    let login = expected!(customer::LoggedIn, response)?;
+    let token = Token::with_nonce(secret, &login.nonce);
+    if token.hash() != login.token_hash {
+        return Err(Problem::new(Code::IdempotencyKeyReused, "the key was used with an earlier password"));
+    }
+    Ok((token, login.at_ms))
+}
+
+/// Before cluster version 4, it has no attempt.
+async fn login_challenge(context: &Context, username: &str) -> Result<Challenge, Problem> {
+    match challenge(context, username, 0).await {
+        Err(Failure::Refused(refusal)) if refusal.code() == Code::Unavailable => {}
+        Err(Failure::Call(CallError::Malformed(_))) => {}
+        answer => return Ok(answer?),
+    }
+    Ok(Challenge { attempt: None, credentials: credentials(&context.afresh(), username).await? })
 }
 
 async fn credentials(context: &Context, username: &str) -> Result<Option<Credentials>, Problem> {
@@ -211,14 +255,4 @@ async fn close(
         }
         Err(failure) => Err(failure.into()),
     }
-}
-
-async fn change_session(
-    context: &Context,
-    keyed: Keyed,
-    claim: Option<Keyed>,
-    body: command::Body,
-) -> Result<response::Body, Failure> {
-    let command = Command { claim: claim.map(|claim| claim.hashes), body: Some(body), ..Command::default() };
-    context.databases.command_customer(context.deadline, &keyed, command).await
 }

@@ -9,6 +9,9 @@ use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::{ObjectBuilder, Schema, Type};
 use utoipa::{PartialSchema, ToSchema};
 
+/// The conditions by name.
+pub const CONDITIONS: [(&str, Condition); 2] = [("new", Condition::New), ("used", Condition::Used)];
+
 /// What items are found by, as the description has it.
 pub struct Keyword;
 

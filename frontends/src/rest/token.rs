@@ -2,14 +2,15 @@
 
 use std::fmt;
 
-use axum::extract::FromRequestParts;
-use axum::http::{HeaderMap, header, request::Parts};
+use axum::http::{HeaderMap, header};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 use uuid::{Builder, Uuid};
 
 use agora_proto::common::Code;
+use agora_proto::key_hash;
 
+use crate::jwt;
 use crate::problem::Problem;
 
 /// What a caller shows to prove its session. Its debug form does not show it.
@@ -20,6 +21,12 @@ impl Token {
     /// The token behind which there is this secret of a password: see [`Passwords`](crate::passwords::Passwords).
     pub fn of(secret: [u8; 16]) -> Self {
         Token(Builder::from_custom_bytes(secret).into_uuid())
+    }
+
+    /// The token of one login. Password and key alone would give a revoked token again when the key is reused.
+    pub fn with_nonce(secret: [u8; 16], nonce: &[u8]) -> Self {
+        let digest = key_hash(&[b"login", &secret, nonce]);
+        Token::of(std::array::from_fn(|at| digest[at]))
     }
 
     /// What the databases know it by.
@@ -39,11 +46,24 @@ impl fmt::Debug for Token {
     }
 }
 
-/// `Authorization: Bearer TOKEN`.
+/// The session that `Authorization: Bearer TOKEN` names. A JWT's signature is not checked here.
 ///
 /// # Errors
 /// `missing_token`: there is none. `invalid_session`: it can't be a token of ours.
 pub fn bearer(headers: &HeaderMap) -> Result<Token, Problem> {
+    let text = credential(headers)?;
+    Uuid::try_parse(text)
+        .ok()
+        .or_else(|| jwt::unverified_session(text))
+        .map(Token)
+        .ok_or_else(invalid_session)
+}
+
+/// The bearer token as it was sent.
+///
+/// # Errors
+/// `missing_token`.
+pub fn credential(headers: &HeaderMap) -> Result<&str, Problem> {
     let missing =
         || Problem::new(Code::MissingToken, "log in, and send the header \"Authorization: Bearer TOKEN\"");
     let value = headers.get(header::AUTHORIZATION).ok_or_else(missing)?;
@@ -52,21 +72,12 @@ pub fn bearer(headers: &HeaderMap) -> Result<Token, Problem> {
     if !scheme.eq_ignore_ascii_case("bearer") || token.trim().is_empty() {
         return Err(missing());
     }
-    let token = Uuid::try_parse(token.trim()).map_err(|_| invalid_session())?;
-    Ok(Token(token))
+    Ok(token.trim())
 }
 
 /// The session is not, or no more.
 pub fn invalid_session() -> Problem {
     Problem::new(Code::InvalidSession, "the session is unknown, expired or logged out; log in again")
-}
-
-impl<S: Send + Sync> FromRequestParts<S> for Token {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
-        bearer(&parts.headers)
-    }
 }
 
 #[cfg(test)]

@@ -396,7 +396,7 @@ mod tests {
                 sessions.sessions.saw(&token, None, Instant::now());
             }
         });
-        let door = Door::new(app, inside, Handle::current());
+        let door = Door::new(Arc::clone(&app), inside.with_state(app), Handle::current());
         let ask = async |address, token| {
             let request = from(address, with_token(token, request("/v1/items")));
             door.clone().oneshot(request).await.unwrap().status()

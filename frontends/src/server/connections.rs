@@ -76,6 +76,13 @@ impl Connections {
         }
     }
 
+    /// Another listener under the same limits and with the same TLS.
+    pub fn also_on(&self, listener: TcpListener) -> Self {
+        let (places, shares) = (Arc::clone(&self.places), Arc::clone(&self.shares));
+        let (patience, acceptor) = (self.patience, self.acceptor.clone());
+        Connections { listener, places, shares, patience, acceptor, proxies: Arc::default() }
+    }
+
     /// With TLS, if the acceptor has it.
     pub fn secured(self, acceptor: Acceptor) -> Self {
         Connections { acceptor, ..self }
@@ -87,36 +94,48 @@ impl Connections {
     }
 
     /// Answers the requests that come on them, until told to stop; then only those that are under way.
-    pub async fn serve<S>(mut self, service: S, stop: &CancellationToken)
+    pub async fn serve<S>(self, service: S, stop: &CancellationToken)
     where
         S: Service<Request, Response = Response, Error = Infallible> + Clone + Send + 'static,
         S::Future: Send + 'static,
     {
         let mut http = http1::Builder::new();
-        http.max_buf_size(HEAD_BYTES_MAX);
+        http.max_buf_size(HEAD_BYTES_MAX).half_close(true);
+        let (proxies, stopping) = (Arc::clone(&self.proxies), stop.clone());
+        let speak = move |connection, Peer(address), caller: Caller| async move {
+            let from_there = move |request: hyper::Request<Incoming>| {
+                let mut request = request.map(Body::new);
+                let client = forwarded::client(address.ip(), request.headers(), &proxies);
+                request.extensions_mut().insert(Peer(SocketAddr::new(client, address.port())));
+                request.extensions_mut().insert(caller);
+                request
+            };
+            let service = TowerToHyperService::new(service.map_request(from_there));
+            let mut serving = pin!(http.serve_connection(TokioIo::new(connection), service));
+            // How a connection ends is its client's business.
+            if stopping.run_until_cancelled(serving.as_mut()).await.is_none() {
+                serving.as_mut().graceful_shutdown();
+                let _ = serving.await;
+            }
+        };
+        self.each(speak, stop).await;
+    }
+
+    /// Speaks a protocol on each connection, after the TLS handshake. Once told to stop, waits for the open ones.
+    pub async fn each<F>(
+        mut self,
+        speak: impl FnOnce(Connection<Stream>, Peer, Caller) -> F + Clone + Send + 'static,
+        stop: &CancellationToken,
+    ) where
+        F: Future<Output = ()> + Send,
+    {
         let open = TaskTracker::new();
         while let Some((connection, address)) = stop.run_until_cancelled(self.accept()).await {
-            let (http, service, stop) = (http.clone(), service.clone(), stop.clone());
-            let (acceptor, proxies) = (self.acceptor.clone(), Arc::clone(&self.proxies));
+            let (speak, acceptor, stop) = (speak.clone(), self.acceptor.clone(), stop.clone());
             open.spawn(async move {
-                let Some(Some((connection, caller))) =
-                    stop.run_until_cancelled(connection.secure(&acceptor)).await
-                else {
-                    return;
-                };
-                let from_there = move |request: hyper::Request<Incoming>| {
-                    let mut request = request.map(Body::new);
-                    let client = forwarded::client(address.ip(), request.headers(), &proxies);
-                    request.extensions_mut().insert(Peer(SocketAddr::new(client, address.port())));
-                    request.extensions_mut().insert(caller);
-                    request
-                };
-                let service = TowerToHyperService::new(service.map_request(from_there));
-                let mut serving = pin!(http.serve_connection(TokioIo::new(connection), service));
-                // How a connection ends is its client's business.
-                if stop.run_until_cancelled(serving.as_mut()).await.is_none() {
-                    serving.as_mut().graceful_shutdown();
-                    let _ = serving.await;
+                let secured = stop.run_until_cancelled(connection.secure(&acceptor)).await;
+                if let Some((connection, caller)) = secured.flatten() {
+                    speak(connection, Peer(address), caller).await;
                 }
             });
         }

@@ -6,13 +6,14 @@ use axum::Router;
 use axum::middleware::from_fn_with_state;
 use axum::routing::get;
 
-use crate::app::App;
+use crate::app::{App, Context};
 use crate::problem::Problem;
 use crate::rest;
 
 mod admission;
 mod bare_errors;
 pub(crate) mod connections;
+mod cors;
 mod forwarded;
 pub mod health;
 pub mod observe;
@@ -29,11 +30,13 @@ pub use process::run;
 /// The description of the interface can't be written as JSON.
 pub fn router(app: Arc<App>, probes: Router<Arc<App>>) -> anyhow::Result<Router> {
     let (operations, description) = rest::router(app.role).split_for_parts();
-    let description: bytes::Bytes = rest::describe(app.role, description).to_json()?.into();
+    let description = serde_json::to_value(rest::describe(app.role, description))?;
+    let description: bytes::Bytes = rest::constrain(description, app.min_password_length).to_string().into();
     let operations = operations
         .method_not_allowed_fallback(async || Problem::method_not_allowed())
         .fallback(async || Problem::not_found());
     let own = probes
+        .route("/.well-known/jwks.json", get(jwks))
         .route("/openapi.json", get(async move || json(description)))
         .method_not_allowed_fallback(async || Problem::method_not_allowed());
     Ok(operations
@@ -41,6 +44,10 @@ pub fn router(app: Arc<App>, probes: Router<Arc<App>>) -> anyhow::Result<Router>
         // One layer for all that is around a request: each costs as much as a small operation.
         .layer(from_fn_with_state(app.access_log, observe::observe))
         .with_state(app))
+}
+
+async fn jwks(context: Context) -> Result<axum::Json<serde_json::Value>, Problem> {
+    Ok(axum::Json(context.signer().await?.jwks.clone()))
 }
 
 fn probes() -> Router<Arc<App>> {

@@ -13,12 +13,15 @@ use agora_process::{
 use agora_proto::common::Role;
 use anyhow::Context;
 use clap::Parser;
+use futures::future::{OptionFuture, join};
 use tokio::runtime::Handle;
+use tower::Layer;
+use tower::util::option_layer;
 
 use crate::app::App;
-use crate::purchase;
 use crate::server::admission::Door;
 use crate::server::connections::{Connections, Patience};
+use crate::{purchase, tcp, withdrawals};
 
 /// Most connections at a time.
 const CONNECTIONS: usize = 8_192;
@@ -73,6 +76,10 @@ async fn serve(
     let connections = Connections::new(server.listener, connections_possible(CONNECTIONS), PATIENCE)
         .secured(server.acceptor)
         .behind(&cluster.http.trusted_proxies);
+    let framed = match cluster.tcp.get(&arguments.name) {
+        Some(address) => Some(connections.also_on(agora_net::listen(*address).await?)),
+        None => None,
+    };
     let app = App::new(role, cluster, server.credentials.as_ref())?;
     // Here, and not where the first request happens to be served: what the databases answer is everybody's.
     app.databases.customer.start();
@@ -90,14 +97,19 @@ async fn serve(
     let router = super::router(app.clone(), public)?;
     purchase::tally::register();
     tokio::spawn(purchase::finish::run(app.clone(), stop.clone()));
+    if role == Role::Seller {
+        tokio::spawn(withdrawals::run(app.databases.clone()));
+    }
     tracing::info!(name = arguments.name, address = %Address(address), "serving");
     let service = Door::new(Arc::clone(&app), router, crowd.clone());
+    let framed = OptionFuture::from(framed.map(|framed| tcp::serve(framed, role, service.clone(), &stop)));
+    let service = option_layer(super::cors::layer(&cluster.http.cors_origins)).layer(service);
     let drained = async {
         stop.cancelled().await;
         tokio::time::sleep(DRAIN).await;
     };
     tokio::select! {
-        () = connections.serve(service, &stop) => {}
+        _ = join(connections.serve(service, &stop), framed) => {}
         () = drained => tracing::warn!("stopping with requests still in flight"),
     }
     app.purchases.close();

@@ -125,7 +125,7 @@ async fn login_tells_how_long_a_session_may_rest() {
 }
 
 #[tokio::test]
-async fn a_ticket_serves_its_owner_at_every_frontend_and_nobody_without_the_password() {
+async fn a_ticket_is_returned_and_accepted_and_has_no_effect() {
     let cluster = shared();
     let account = json!({"username": unique("eva"), "password": "secret", "display_name": "Eva"});
     let ticket =

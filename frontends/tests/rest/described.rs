@@ -47,6 +47,12 @@ impl Described {
         answer.body
     }
 
+    async fn change_password_and_close(&mut self, user: &User) {
+        self.api = user.log_in().await.api;
+        self.call("PUT", "/password", json!({"current_password": "secret", "new_password": "p"}), 204).await;
+        self.call("POST", "/account/close", json!({"password": "p"}), 204).await;
+    }
+
     /// Of every operation every answer that means well must have been seen.
     fn finish(self) {
         for (path, operations) in self.description["paths"].as_object().unwrap() {
@@ -137,6 +143,7 @@ async fn every_answer_to_sellers_is_as_described() {
     let page = described.call("GET", "/items?limit=1", Value::Null, 200).await;
     assert!(page["next_cursor"].is_string());
     described.call("GET", "/items", Value::Null, 200).await;
+    described.call("GET", "/sales", Value::Null, 200).await;
     described.call("PATCH", &path, json!({"price": "9.90"}), 200).await;
     described.call("POST", &format!("{path}/units"), json!({"delta": 3}), 200).await;
     described.call("POST", &format!("{path}/units"), json!({"delta": -1000}), 409).await;
@@ -146,6 +153,7 @@ async fn every_answer_to_sellers_is_as_described() {
     described.api = seller.log_in().await.api;
     described.call("DELETE", "/sessions", Value::Null, 204).await;
     described.call("GET", "/rating", Value::Null, 401).await;
+    described.change_password_and_close(&seller).await;
     described.finish();
 }
 
@@ -181,5 +189,6 @@ async fn every_answer_to_buyers_is_as_described() {
     described.api = buyer.log_in().await.api;
     described.call("DELETE", "/sessions", Value::Null, 204).await;
     described.call("GET", "/cart", Value::Null, 401).await;
+    described.change_password_and_close(&buyer).await;
     described.finish();
 }

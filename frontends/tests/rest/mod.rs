@@ -9,4 +9,7 @@ mod items;
 mod keys;
 mod outages;
 mod overload;
+mod security;
 mod server;
+mod shop;
+mod standards;

@@ -6,6 +6,7 @@
 
 mod books;
 mod carts;
+mod edits;
 mod feedback;
 mod items;
 mod linear;
@@ -203,6 +204,7 @@ pub fn check_history(history: &[Event]) -> Vec<Check> {
         carts::check(history),
         sellers::check(history),
         sessions::check(history),
+        edits::check(history),
     ]
 }
 

@@ -43,6 +43,15 @@ pub enum Action {
     MakePurchase(Vec<Units>),
     GiveFeedback(Vote),
     ListPurchases,
+    /// An edit that makes this the item's only keyword.
+    SetKeyword(String),
+    GetKeyword,
+    /// Creates a short-lived account with this password.
+    OpenAccount(String),
+    ChangePassword(String),
+    /// A login that may well have the wrong password.
+    TryPassword(String),
+    CloseAccount,
 }
 
 /// An item as it was put on sale.
@@ -76,7 +85,13 @@ impl Action {
         use Action::{DisplayCart, GetItem, GetSellerRating, ListItems, ListPurchases, SearchItems};
         !matches!(
             self,
-            ListItems | GetSellerRating | SearchItems { .. } | GetItem | DisplayCart | ListPurchases
+            ListItems
+                | GetSellerRating
+                | SearchItems { .. }
+                | GetItem
+                | DisplayCart
+                | ListPurchases
+                | Action::GetKeyword
         )
     }
 }

@@ -43,6 +43,8 @@ pub enum Answer {
     Purchases(Vec<String>),
     /// The votes on an item.
     Feedback(Feedback),
+    /// The keywords of an item.
+    Keywords(Vec<String>),
     /// The marketplace said no.
     Refused {
         /// Its code.
@@ -129,7 +131,16 @@ impl Answer {
             MakePurchase(_) => read(told, Answer::Purchase),
             ListPurchases => read(told, Answer::Purchases),
             GiveFeedback(_) => read(told, Answer::Feedback),
-            LogoutSeller | LogoutBuyer | RemoveItem | ClearCart => read(told, |()| Answer::Nothing),
+            Action::GetKeyword => read(told, Answer::Keywords),
+            LogoutSeller
+            | LogoutBuyer
+            | RemoveItem
+            | ClearCart
+            | Action::SetKeyword(_)
+            | Action::OpenAccount(_)
+            | Action::ChangePassword(_)
+            | Action::TryPassword(_)
+            | Action::CloseAccount => read(told, |()| Answer::Nothing),
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::{Buyer, BuyerClient, ItemId};
 
 #[derive(Subcommand)]
 pub(in crate::cli) enum BuyerCommand {
-    /// Search items on sale, by category and keywords
+    /// Search items on sale, by keywords or text
     Search(search::SearchArguments),
     /// Show one item
     Item {
@@ -57,6 +57,7 @@ pub(in crate::cli) enum BuyerCommand {
         /// The item's id, as in 3-17
         item_id: ItemId,
         /// Up or down
+        #[arg(ignore_case = true)]
         vote: Vote,
     },
     /// Show a seller's feedback, and how many items they sold
@@ -113,6 +114,12 @@ impl Program for Buyer {
         match command {
             BuyerCommand::Buy(payment) => Ok(BuyerCommand::Buy(payment.asked()?)),
             command => Ok(command),
+        }
+    }
+
+    fn for_json(command: &mut BuyerCommand) {
+        if let BuyerCommand::Search(search) = command {
+            search.is_exact = true;
         }
     }
 

@@ -7,9 +7,10 @@ use serde_json::json;
 use crate::cli::failure::CliError;
 use crate::cli::items::thumbs;
 use crate::cli::paging::{Paging, more};
-use crate::cli::password::{ask_line, secret};
+use crate::cli::password::{ask_line, secret, until_valid};
 use crate::cli::shown::Shown;
 use crate::cli::table::{Column, table};
+use crate::cli::typed;
 use crate::model::{Card, Feedback, Purchase, PurchaseLine};
 use crate::{BuyerClient, Cents, ItemId};
 
@@ -33,23 +34,39 @@ pub(in crate::cli) struct PaymentArguments {
     #[arg(long, value_name = "DIGITS", env = "AGORA_CARD_SECURITY_CODE", hide_env_values = true)]
     security_code: Option<String>,
     /// Buy only if the total is this amount [default: the total shown before the card prompt]
-    #[arg(long, value_name = "DOLLARS")]
+    #[arg(long, value_name = "DOLLARS", value_parser = typed::price)]
     pub(super) expected_total: Option<Cents>,
+    /// A retry may name a card that has expired since.
+    #[arg(skip)]
+    is_retry: bool,
 }
 
 impl PaymentArguments {
     pub(super) fn is_complete(&self) -> bool {
-        let PaymentArguments { card_name, card_number, expiry, security_code, expected_total: _ } = self;
+        let PaymentArguments { card_name, card_number, expiry, security_code, .. } = self;
         [card_name, card_number, expiry, security_code].iter().all(|given| given.is_some())
     }
 
     pub(super) fn asked(self) -> Result<Self, CliError> {
+        let name = |name: &str| {
+            require((1..=64).contains(&name.trim().chars().count()), "Enter 1 to 64 characters.")
+        };
+        let number = |number: &str| digits(&number.replace([' ', '-'], ""), 13, 19);
+        let code = |code: &str| digits(code.trim(), 3, 4);
+        let expiry = |text: &str| {
+            let (year, month) = typed::expiry(text).ok_or("Enter a month and a year, as in 12/40.")?;
+            let now = time::OffsetDateTime::now_utc();
+            require(
+                self.is_retry || (i32::from(year), month) >= (now.year(), now.month().into()),
+                "That month is past.",
+            )
+        };
         Ok(PaymentArguments {
-            card_name: Some(ask_line(self.card_name, "name on the card")?),
-            card_number: Some(secret(self.card_number, "card number")?),
-            expiry: Some(ask_line(self.expiry, "expiry (MM/YYYY)")?),
-            security_code: Some(secret(self.security_code, "security code")?),
-            expected_total: self.expected_total,
+            card_name: Some(until_valid(self.card_name, "name on the card", ask_line, name)?),
+            card_number: Some(until_valid(self.card_number, "card number", secret, number)?),
+            expiry: Some(until_valid(self.expiry, "expiry (MM/YYYY)", ask_line, expiry)?),
+            security_code: Some(until_valid(self.security_code, "security code", secret, code)?),
+            ..self
         })
     }
 
@@ -60,6 +77,7 @@ impl PaymentArguments {
 
     /// Expects the total that this key tells, if it is one of ours.
     pub(super) fn repeat(&mut self, key: &str) {
+        self.is_retry = true;
         let is_ours =
             |key: &str| Sequence::of_key(key.as_bytes()).is_some() || uuid::Uuid::try_parse(key).is_ok();
         let told = key.split_once(FOR).filter(|(unique, _)| is_ours(unique));
@@ -69,14 +87,24 @@ impl PaymentArguments {
     pub(super) fn card(self) -> Result<Card, CliError> {
         let missing =
             || CliError::Local("the card details are incomplete; see `agora buyer buy --help`".into());
+        let expiry = self.expiry.ok_or_else(missing)?;
         Ok(Card {
             // Nobody sees a blank at an end, and a repeat has to name the same card.
             name: self.card_name.ok_or_else(missing)?.trim().to_owned(),
             number: self.card_number.ok_or_else(missing)?.replace([' ', '-'], ""),
-            expiry: self.expiry.ok_or_else(missing)?.trim().to_owned(),
+            expiry: typed::expiry(&expiry).map_or(expiry, |(year, month)| format!("{month:02}/{year:04}")),
             security_code: self.security_code.ok_or_else(missing)?.trim().to_owned(),
         })
     }
+}
+
+fn digits(text: &str, least: usize, most: usize) -> Result<(), String> {
+    let fits = (least..=most).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit());
+    require(fits, &format!("Enter {least} to {most} digits."))
+}
+
+fn require(holds: bool, otherwise: &str) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(otherwise.into()) }
 }
 
 pub(super) fn bought(purchase: &Purchase) -> Result<Shown, CliError> {

@@ -2,31 +2,81 @@
 
 use clap::Args;
 
-use crate::BuyerClient;
 use crate::cli::failure::CliError;
 use crate::cli::items::items;
 use crate::cli::paging::Paging;
 use crate::cli::shown::Shown;
-use crate::model::Search;
+use crate::cli::typed;
+use crate::model::{Condition, Item, Search, TextSearch};
+use crate::{BuyerClient, Cents, Error};
 
 #[derive(Args)]
 pub(in crate::cli) struct SearchArguments {
-    /// Match items with any of these keywords: at most 5, of at most 8 characters [default: every item of the
-    /// category]
+    /// Match items with any of these keywords: at most 5, of at most 8 characters. If none does, and the
+    /// output is a table, they are searched as text [default: every item of the category]
     keywords: Vec<String>,
     /// Only in this category
     #[arg(long, short, value_name = "N")]
     category: Option<u32>,
+    /// Search names and keywords for all of the words, or words that begin with them
+    #[arg(long, short)]
+    text: bool,
+    /// Only at this price or more
+    #[arg(long, value_name = "DOLLARS", value_parser = typed::price)]
+    min_price: Option<Cents>,
+    /// Only at this price or less
+    #[arg(long, value_name = "DOLLARS", value_parser = typed::price)]
+    max_price: Option<Cents>,
+    /// Only in this condition
+    #[arg(long, ignore_case = true)]
+    condition: Option<Condition>,
     #[command(flatten)]
     paging: Paging,
+    /// Never fall back to text.
+    #[arg(skip)]
+    pub(super) is_exact: bool,
 }
 
 pub(super) async fn search(client: &BuyerClient, arguments: &SearchArguments) -> Result<Shown, CliError> {
-    let fetch = async |page| {
-        let search = Search { category: arguments.category, keywords: arguments.keywords.clone(), page };
-        let page = client.search(&search).await?;
-        Ok((page.items, page.next_cursor))
+    let show = |(found, next): (Vec<Item>, Option<String>)| items(&found, next.as_deref());
+    let (text, keywords) = (arguments.keywords.join(" "), typed::keywords(&arguments.keywords));
+    if arguments.text {
+        return show(arguments.fetch(client, &text, &[]).await?);
+    }
+    let by_keyword = arguments.fetch(client, "", &keywords).await;
+    let is_miss = match &by_keyword {
+        Ok((found, _)) => found.is_empty() && !arguments.paging.is_continued(),
+        // Too long for keywords, or the cursor is that of an earlier fallback.
+        Err(error) => error.code() == Some("invalid_field"),
     };
-    let (found, next) = arguments.paging.fetch(fetch).await?;
-    items(&found, next.as_deref())
+    if !is_miss || arguments.is_exact || keywords.is_empty() {
+        return show(by_keyword?);
+    }
+    match arguments.fetch(client, &text, &[]).await {
+        Ok(page) if page.0.is_empty() => show(page),
+        Ok(page) => show(page).map(|shown| Shown {
+            human: format!("No keyword matches. Text matches:\n{}", shown.human),
+            ..shown
+        }),
+        // An older frontend has no text search.
+        Err(error) if error.code() == Some("invalid_field") => show(by_keyword?),
+        Err(error) => Err(error.into()),
+    }
+}
+
+impl SearchArguments {
+    async fn fetch(
+        &self,
+        client: &BuyerClient,
+        text: &str,
+        keywords: &[String],
+    ) -> Result<(Vec<Item>, Option<String>), Error> {
+        let SearchArguments { category, min_price, max_price, condition, .. } = *self;
+        let fetch = async |page| {
+            let within = Search { category, keywords: keywords.to_vec(), page };
+            let search = TextSearch { text: text.into(), min_price, max_price, condition, within };
+            client.search_text(&search).await.map(|page| (page.items, page.next_cursor))
+        };
+        self.paging.fetch(fetch).await
+    }
 }

@@ -8,6 +8,7 @@ data:
   cluster.toml: |
     cluster = "{{ .Release.Name }}"
     data = "/var/lib/agora"
+    accounts.min_password_length = {{ int .Values.minPasswordLength }}
     {{- range $component, $values := .Values.components }}
     {{- $most := get (dict "customer" 9 "product" 9 "financial" 1 "seller" 99 "buyer" 99) $component }}
     {{- if not $most }}{{ fail (printf "there is no component %s" $component) }}{{ end }}

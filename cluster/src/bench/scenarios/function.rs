@@ -58,7 +58,7 @@ impl Function {
         Function::GetSellerRatingByBuyer,
     ];
 
-    /// Whether a password may be hashed for it, which is slow on purpose: a login without a ticket takes that, too.
+    /// Whether a password may be hashed for it, which is slow on purpose.
     pub fn may_hash_password(self) -> bool {
         use Function::{CreateBuyer, CreateSeller, LoginBuyer, LoginSeller};
         matches!(self, CreateSeller | LoginSeller | CreateBuyer | LoginBuyer)

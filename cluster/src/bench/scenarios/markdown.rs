@@ -56,8 +56,7 @@ pub(super) const NOTES: [(&str, &str); 6] = [
     (
         "A client",
         "has one call in flight. It creates one account, logs in and out a few times, and otherwise runs \
-         a mix of all functions. Account creation hashes a password. Login skips the hash by presenting \
-         a ticket, as the client library does.",
+         a mix of all functions. Account creation and every login run Argon2.",
     ),
     (
         "Latency",

@@ -8,6 +8,7 @@ mod once;
 mod purchases;
 mod random;
 mod records;
+mod security;
 mod sessions;
 mod sweep;
 

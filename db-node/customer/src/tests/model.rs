@@ -199,6 +199,7 @@ impl Model {
                 });
                 Ok(Body::Done(Done {}))
             }
+            _ => unreachable!("not in cluster version 2"),
         }
     }
 
@@ -292,6 +293,7 @@ impl Model {
                     items_purchased: found.3,
                 }))
             }
+            _ => unreachable!("not in cluster version 2"),
         }
     }
 

@@ -140,6 +140,11 @@ impl System {
         self.cluster.version >= cluster::CLIENT_SESSIONS
     }
 
+    /// Whether the version in force has edits of items and accounts, and the login rules that came with them.
+    pub fn has_edits(&self) -> bool {
+        self.cluster.version >= cluster::EDITS
+    }
+
     /// Log time without its long gaps. Everything expires by this, and the methods below take it as `now`.
     pub fn uptime(&self, log_time: Timestamp) -> Timestamp {
         let latest = self.time.get(&()).map_or(u64::MAX, |last| last.saturating_add(GAP_MAX_MS));

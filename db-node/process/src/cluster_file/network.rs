@@ -73,6 +73,9 @@ pub struct Http {
     pub trusted_proxies: Vec<Network>,
     /// Whether each request is logged.
     pub access_log: bool,
+    /// The origins whose web pages may call the API, or `*`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub cors_origins: Vec<String>,
 }
 
 impl Http {
@@ -151,7 +154,10 @@ impl ClusterFile {
 
     /// A warning, if traffic leaves loopback without TLS.
     pub fn plaintext_warning(&self) -> Option<String> {
-        let mut all = self.processes().map(|(.., at)| Address(at)).chain(self.listen.values().copied());
+        let mut all = self
+            .processes()
+            .map(|(.., at)| Address(at))
+            .chain(self.listen.values().chain(self.tcp.values()).copied());
         let exposed = all.find(|address| self.tls.is_none() && !address.is_loopback())?;
         Some(format!(
             "TLS is off and {exposed} is not loopback: whoever reaches the cluster can read and change its \
@@ -164,6 +170,7 @@ impl ClusterFile {
         let names: BTreeSet<String> = self.processes().map(|(_, name, _)| name.to_owned()).collect();
         self.listen.retain(|name, _| names.contains(name));
         self.metrics.retain(|name, _| names.contains(name));
+        self.tcp.retain(|name, _| names.contains(name));
     }
 
     /// Keeps only what is valid on any machine.

@@ -85,7 +85,7 @@ impl Market {
         }
         let register = RegisterItem {
             seller_id: random.random_range(1..=SELLERS),
-            name: format!("An item of the market {at}"),
+            name: format!("{} {} {at}", self.word(random), self.word(random)),
             category: self.category(random),
             keywords,
             condition: Condition::New.into(),

@@ -8,6 +8,7 @@
 
 mod fill;
 mod queries;
+mod text;
 mod watch;
 
 use std::time::{Duration, Instant};
@@ -54,6 +55,7 @@ fn main() {
 
     load(&db);
     search(&db, &market, random);
+    text::compare(&mut db, &market, items + 300_001, random);
 }
 
 fn setting(name: &str, default: u64) -> u64 {

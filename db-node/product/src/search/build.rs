@@ -12,6 +12,7 @@ use hashbrown::HashTable;
 
 use super::SearchIndex;
 use super::posting::{Posting, Tag};
+use super::text::TextIndex;
 use super::vocabulary::{Keyword, Vocabulary};
 use crate::item::{Item, ItemKey};
 
@@ -23,8 +24,12 @@ const GATHERED: usize = 64;
 /// # Errors
 /// An item that has another one's place in the order of creation.
 pub fn build(items: &DenseMap<ItemKey, Item>) -> Result<SearchIndex, ItemKey> {
-    let index = by_age(items)?;
-    Ok(SearchIndex { keywords: by_keyword(items), ..index })
+    std::thread::scope(|scope| {
+        let text = scope.spawn(|| TextIndex::build(items));
+        let (index, keywords) = (by_age(items)?, by_keyword(items));
+        let text = text.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        Ok(SearchIndex { keywords, text, ..index })
+    })
 }
 
 /// An index without keywords.

@@ -63,7 +63,7 @@ impl<'a> Members<'a> {
     }
 }
 
-fn descend(words: &Words, before: Option<u16>, mut visit: impl FnMut(u16) -> bool) -> bool {
+pub fn descend(words: &Words, before: Option<u16>, mut visit: impl FnMut(u16) -> bool) -> bool {
     let (first, mask) = before.map_or((WORDS - 1, u64::MAX), |before| (word(before), bit(before) - 1));
     let mut rest = words[first] & mask;
     let mut at = first;

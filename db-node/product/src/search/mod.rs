@@ -19,6 +19,7 @@ mod sieve;
 mod tagged;
 #[cfg(test)]
 mod tests;
+mod text;
 mod vocabulary;
 
 use std::sync::Arc;
@@ -33,6 +34,8 @@ pub use build::build;
 use posting::{Posting, Tag};
 pub use ranked::Match;
 use scan::Scratch;
+use text::TextIndex;
+pub use text::TextQuery;
 use vocabulary::Vocabulary;
 
 /// Something for each keyword of a search.
@@ -44,6 +47,7 @@ pub struct SearchIndex {
     all: Posting,
     categories: imbl::HashMap<u32, Arc<Posting>>,
     keywords: Vocabulary,
+    text: TextIndex,
     /// Which item a creation number is.
     items: DenseMap<u64, ItemKey>,
 }
@@ -88,6 +92,7 @@ impl SearchIndex {
                 None => self.keywords.insert(keyword[..].into(), Posting::of(vec![(item.created, tag)])),
             }
         }
+        self.text.insert(item);
         self.items.insert(item.created, key);
     }
 
@@ -109,6 +114,7 @@ impl SearchIndex {
                 }
             }
         }
+        self.text.remove(item);
         self.items.remove(&item.created);
     }
 

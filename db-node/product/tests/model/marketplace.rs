@@ -131,6 +131,7 @@ impl Marketplace {
                 self.sweep();
                 Ok(Body::Done(Done {}))
             }
+            _ => unreachable!("not in cluster version 2"),
         }
     }
 
@@ -455,6 +456,7 @@ impl Marketplace {
                     reservations_held: held.count() as u64,
                 }))
             }
+            _ => unreachable!("not in cluster version 2"),
         }
     }
 

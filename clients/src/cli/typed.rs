@@ -1,0 +1,108 @@
+//! Values as people type them and spreadsheets save them. What has two readings is refused.
+
+use crate::Cents;
+
+/// Ignored: nothing is converted.
+const CURRENCIES: [&str; 10] = ["US$", "USD", "EUR", "GBP", "CHF", "$", "€", "£", "¥", "₹"];
+const GROUP_MARKS: [char; 8] = [',', '.', ' ', '\u{a0}', '\u{2009}', '\u{202f}', '\'', '’'];
+
+/// `24.90`, `$24.90`, `24,90 €`, `1,299.00`, `1.299,00`.
+pub(super) fn price(text: &str) -> Result<Cents, String> {
+    let text = text.trim().to_ascii_uppercase();
+    let bare = CURRENCIES.iter().find_map(|sign| text.strip_prefix(sign).or(text.strip_suffix(sign)));
+    let (whole, fraction) = decimal(bare.unwrap_or(&text), "an amount like 12.34")?;
+    if fraction.len() > 2 {
+        return Err("at most two decimals are allowed".into());
+    }
+    format!("{whole}.{fraction:0<2}").parse::<Cents>().map_err(|error| error.to_string())
+}
+
+/// `12`, `12.00`, `1 200`.
+pub(super) fn count(text: &str, most: u64) -> Result<u64, String> {
+    let expected = format!("a whole number from 0 to {most}");
+    let (whole, fraction) = decimal(text, &expected)?;
+    whole.parse().ok().filter(|count| *count <= most && fraction.is_empty()).ok_or(format!("not {expected}"))
+}
+
+/// The digits before the decimal mark, and those after it without trailing zeros.
+fn decimal(text: &str, expected: &str) -> Result<(String, String), String> {
+    let text = text.trim();
+    let text = text.strip_prefix('+').unwrap_or(text);
+    let mark = text.chars().rfind(|c| matches!(c, '.' | ',')).filter(|mark| text.matches(*mark).count() == 1);
+    let (whole, fraction) = mark.and_then(|mark| text.split_once(mark)).unwrap_or((text, ""));
+    let groups: Vec<_> =
+        whole.split(whole.chars().find(|c| GROUP_MARKS.contains(c)).unwrap_or(',')).collect();
+    let may_lead = |group: &str| (1..=3).contains(&group.len()) && !group.starts_with('0');
+    let is_grouped =
+        groups.len() == 1 || (may_lead(groups[0]) && groups[1..].iter().all(|group| group.len() == 3));
+    let digits = groups.concat() + fraction;
+    if digits.is_empty() || !is_grouped || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Err(format!("not {expected}"));
+    }
+    if fraction.len() == 3 && may_lead(whole) {
+        return Err(format!("ambiguous: write {digits} for thousands, or else at most two decimals"));
+    }
+    Ok((format!("0{}", groups.concat()), fraction.trim_end_matches('0').to_owned()))
+}
+
+/// Splits `red, mug` in two.
+pub(super) fn keywords(given: &[String]) -> Vec<String> {
+    let words = given.iter().flat_map(|list| list.split(',')).map(str::trim);
+    words.filter(|word| !word.is_empty()).map(str::to_owned).collect()
+}
+
+/// Year and month of `12/2040`, `12/40` or `1-2040`.
+pub(super) fn expiry(text: &str) -> Option<(u16, u8)> {
+    let (month, year) = text.split_once(['/', '-', '.'])?;
+    let month = month.trim().parse().ok().filter(|month| (1..=12).contains(month))?;
+    match (year.trim().len(), year.trim().parse().ok()?) {
+        (2, year) => Some((2000 + year, month)),
+        (4, year) => Some((year, month)),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn any_amount_is_read_in_any_locale() {
+        let mut random = StdRng::seed_from_u64(1);
+        for _ in 0..1_000 {
+            let [thousands, units, cents] =
+                [1..1000, 0..1000, 0..100].map(|range| random.random_range(range));
+            let (group, mark) = [(",", "."), (".", ","), ("\u{202f}", ","), ("'", "."), ("", ",")]
+                .choose(&mut random)
+                .unwrap();
+            let number = format!("{thousands}{group}{units:03}{mark}{cents:02}");
+            for text in [format!("${number}"), format!(" {number}\u{a0}€"), number] {
+                assert_eq!(price(&text), Ok(Cents(thousands * 100_000 + units * 100 + cents)), "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn nothing_is_guessed() {
+        for text in ["1,299", "$1.299", "24.900"] {
+            assert!(price(text).unwrap_err().contains("ambiguous"), "{text}");
+        }
+        for text in ["", "$", ".", "-1", "1,2,3", "12 50", "1,29.00", "0.125", "1e3", "1.000,000.00"] {
+            assert!(price(text).is_err(), "{text}");
+        }
+        assert_eq!(
+            ["12,00", "1,000", "1.5", "1 000"].map(|text| count(text, 1000).ok()),
+            [Some(12), None, None, Some(1000)]
+        );
+    }
+
+    #[test]
+    fn an_expiry_may_be_short() {
+        assert_eq!(
+            ["12/40", "1 / 2040", "13/40", "1/204"].map(expiry),
+            [Some((2040, 12)), Some((2040, 1)), None, None]
+        );
+    }
+}

@@ -1,0 +1,102 @@
+//! `disable-account` and `enable-account`.
+
+use std::process::ExitCode;
+use std::time::Instant;
+
+use agora_db_client::{Customer, Database, Options, Product, Schema};
+use agora_process::{ClusterFile, Role};
+use agora_proto::common::{self, Idempotency};
+use agora_proto::customer::{self, SetDisabled};
+use agora_proto::product::{self, WithdrawItems};
+use anyhow::{bail, ensure};
+use clap::{Args, ValueEnum};
+
+use crate::access::Access;
+use crate::cli::out;
+use crate::cli::source::SourceArgs;
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+enum UserRole {
+    Buyer,
+    Seller,
+}
+
+#[derive(Debug, Args)]
+pub struct AccountArgs {
+    /// The account's role.
+    #[arg(ignore_case = true)]
+    role: UserRole,
+    /// Its username.
+    username: String,
+    #[command(flatten)]
+    source: SourceArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct DisableArgs {
+    #[command(flatten)]
+    account: AccountArgs,
+    /// Also take the seller's items off sale, for good.
+    #[arg(long)]
+    remove_items: bool,
+}
+
+pub async fn disable(DisableArgs { account, remove_items }: DisableArgs) -> anyhow::Result<ExitCode> {
+    ensure!(!remove_items || account.role == UserRole::Seller, "only sellers have items to remove");
+    let disabled = account.send(SetDisabled { disabled: true, ..account.enabling() }).await?;
+    out::line(&format!("Disabled {:?} (id {}).", disabled.username, disabled.user_id));
+    if remove_items {
+        withdraw(&account.source, disabled.user_id).await?;
+        out::line("Its items are off sale.");
+    } else if account.role == UserRole::Seller {
+        out::line("Its items stay on sale; --remove-items takes them off.");
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+pub async fn enable(account: AccountArgs) -> anyhow::Result<ExitCode> {
+    let enabled = account.send(account.enabling()).await?;
+    out::line(&format!("Enabled {:?} (id {}).", enabled.username, enabled.user_id));
+    Ok(ExitCode::SUCCESS)
+}
+
+impl AccountArgs {
+    fn enabling(&self) -> SetDisabled {
+        let role = if self.role == UserRole::Buyer { common::Role::Buyer } else { common::Role::Seller };
+        SetDisabled { role: role.into(), username: self.username.clone(), disabled: false }
+    }
+
+    async fn send(&self, change: SetDisabled) -> anyhow::Result<customer::Account> {
+        let database = connect::<Customer>(&self.source.cluster_file().await?, Role::Customer)?;
+        let command = customer::Command {
+            idempotency: Some(Idempotency::new("operator", &rand::random::<[u8; 16]>(), &[])),
+            body: Some(customer::command::Body::SetDisabled(change)),
+            ..customer::Command::default()
+        };
+        match database.execute_once(&command, 0, Instant::now() + self.source.timeout).await?.body {
+            Some(customer::response::Body::Account(account)) => Ok(account),
+            Some(customer::response::Body::Refusal(refusal)) => bail!("{}", refusal.detail),
+            _ => bail!("unexpected response from the customer database"),
+        }
+    }
+}
+
+async fn withdraw(source: &SourceArgs, seller_id: u64) -> anyhow::Result<()> {
+    let database = connect::<Product>(&source.cluster_file().await?, Role::Product)?;
+    let body = Some(product::command::Body::WithdrawItems(WithdrawItems { seller_id }));
+    let command = product::Command { idempotency: None, body };
+    loop {
+        match database.execute(&command, Instant::now() + source.timeout).await?.body {
+            Some(product::response::Body::Withdrawn(batch)) if batch.more => {}
+            Some(product::response::Body::Withdrawn(_)) => return Ok(()),
+            Some(product::response::Body::Refusal(refusal)) => bail!("{}", refusal.detail),
+            _ => bail!("unexpected response from the product database"),
+        }
+    }
+}
+
+fn connect<S: Schema>(file: &ClusterFile, role: Role) -> anyhow::Result<Database<S>> {
+    let nodes = file.processes().filter(|(its, ..)| *its == role).map(|(_, name, at)| (name.to_owned(), at));
+    let options = Options { moves: file.moves.clone(), ..Options::default() };
+    Ok(Database::connect_with(nodes.collect(), options, Access::of(file)?.dialer(role)).patient())
+}

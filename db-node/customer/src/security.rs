@@ -1,0 +1,116 @@
+//! Account security: password changes, closed and disabled accounts, and the key that signs JWTs.
+
+use agora_machine::{Changes, Record, Table, Timestamp};
+use agora_proto::common::Refusal;
+use agora_proto::customer::{
+    ChangePassword, CloseAccount, Done, GetAccount, SetDisabled, SigningKey, Withdrawals, response::Body,
+};
+
+use crate::keys::{Role, UserKey};
+use crate::state::CustomerDb;
+use crate::throttle::Throttle;
+use crate::validate;
+
+/// Longer than a request takes, so that no item is listed after the last withdrawal.
+const WITHDRAWAL_DELAY_MS: u64 = 20_000;
+const WITHDRAWALS_LISTED: usize = 100;
+const SIGNING_KEY_BYTES: usize = 256;
+
+/// The tables of cluster version 4.
+#[derive(Clone, Debug)]
+pub(crate) struct Security {
+    pub throttle: Throttle,
+    /// Where each account has logged in from, newest first.
+    pub sources: Table<UserKey, Vec<u64>>,
+    pub disabled: Table<UserKey, ()>,
+    /// Closed sellers who may still have items on sale, and when to take those off.
+    pub withdrawals: Table<u64, u64>,
+    pub signing_key: Table<(), Vec<u8>>,
+}
+
+impl Security {
+    pub(crate) fn take_changes(&mut self, changes: &mut Changes) {
+        self.throttle.rows.take_changes(changes);
+        self.sources.take_changes(changes);
+        self.disabled.take_changes(changes);
+        self.withdrawals.take_changes(changes);
+        self.signing_key.take_changes(changes);
+    }
+
+    pub(crate) fn records(&self) -> impl Iterator<Item = Record> + '_ {
+        let logins =
+            self.throttle.rows.records().chain(self.sources.records()).chain(self.disabled.records());
+        logins.chain(self.withdrawals.records()).chain(self.signing_key.records())
+    }
+}
+
+impl CustomerDb {
+    pub(crate) fn change_password(
+        &mut self,
+        now: Timestamp,
+        command: ChangePassword,
+    ) -> Result<Body, Refusal> {
+        let token = validate::token_hash(&command.token_hash)?;
+        validate::password_hash(&command.new_password_hash)?;
+        let user = self.sessions.active(&token, now)?.user;
+        let attempt = self.verify(now, user, command.proof)?;
+        self.accounts.rows.update(&user, |row| row.password_hash = command.new_password_hash);
+        // Whoever stole the old password is a stranger again.
+        self.security.sources.insert(user, vec![attempt.source]);
+        self.end_sessions_of(user, Some(token));
+        Ok(Body::Done(Done {}))
+    }
+
+    pub(crate) fn close_account(&mut self, now: Timestamp, command: CloseAccount) -> Result<Body, Refusal> {
+        let user = self.sessions.active(&validate::token_hash(&command.token_hash)?, now)?.user;
+        self.verify(now, user, command.proof)?;
+        self.accounts.rows.update(&user, |row| row.password_hash.clear());
+        self.security.sources.remove(&user);
+        self.end_sessions_of(user, None);
+        if user.role == Role::Buyer {
+            self.carts.saved.remove(&user.id);
+        } else {
+            self.security.withdrawals.insert(user.id, now.0.saturating_add(WITHDRAWAL_DELAY_MS));
+        }
+        Ok(Body::Done(Done {}))
+    }
+
+    pub(crate) fn set_disabled(&mut self, command: &SetDisabled) -> Result<Body, Refusal> {
+        let user = self.accounts.resolve(validate::role(command.role)?, &command.username);
+        let user = user
+            .filter(|user| self.accounts.rows.get(user).is_some_and(|row| row.is_open()))
+            .ok_or_else(|| Refusal::field("username", "no open account has that role and username"))?;
+        if command.disabled {
+            self.security.disabled.insert(user, ());
+            self.end_sessions_of(user, None);
+        } else {
+            self.security.disabled.remove(&user);
+        }
+        self.get_account(GetAccount { role: command.role, user_id: user.id })
+    }
+
+    pub(crate) fn list_withdrawals(&self, local_now: Timestamp) -> Body {
+        let due = self.security.withdrawals.iter().filter(|(_, due_ms)| **due_ms <= local_now.0);
+        Body::Withdrawals(Withdrawals {
+            seller_ids: due.map(|(id, _)| *id).take(WITHDRAWALS_LISTED).collect(),
+        })
+    }
+
+    pub(crate) fn finish_withdrawals(&mut self, done: &Withdrawals) -> Body {
+        for seller in &done.seller_ids {
+            self.security.withdrawals.remove(seller);
+        }
+        Body::Done(Done {})
+    }
+
+    pub(crate) fn init_signing_key(&mut self, offered: SigningKey) -> Result<Body, Refusal> {
+        if let Some(key) = self.security.signing_key.get(&()) {
+            return Ok(Body::SigningKey(SigningKey { pkcs8: key.clone().into() }));
+        }
+        if !(1..=SIGNING_KEY_BYTES).contains(&offered.pkcs8.len()) {
+            return Err(Refusal::field("pkcs8", format!("must have 1 to {SIGNING_KEY_BYTES} bytes")));
+        }
+        self.security.signing_key.insert((), offered.pkcs8.to_vec());
+        Ok(Body::SigningKey(offered))
+    }
+}

@@ -1,0 +1,86 @@
+//! The cluster file's settings for the frontends' users: `[accounts]`, CORS origins and the TCP API.
+
+use std::collections::BTreeSet;
+
+use agora_net::Address;
+use serde::{Deserialize, Serialize};
+
+use super::ClusterFile;
+
+const ORIGINS_MAX: usize = 256;
+
+/// The password policy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Accounts {
+    /// In characters, for new passwords only.
+    pub min_password_length: usize,
+}
+
+impl Default for Accounts {
+    fn default() -> Self {
+        Accounts { min_password_length: 1 }
+    }
+}
+
+impl Accounts {
+    pub(super) fn is_default(&self) -> bool {
+        *self == Accounts::default()
+    }
+}
+
+impl ClusterFile {
+    pub(super) fn validate_frontends(&self) -> Result<(), String> {
+        if !(1..=128).contains(&self.accounts.min_password_length) {
+            return Err("`accounts.min_password_length` must be 1 to 128".into());
+        }
+        if self.http.cors_origins.len() > ORIGINS_MAX {
+            return Err(format!("`http.cors_origins` may have {ORIGINS_MAX} entries at most"));
+        }
+        if let Some(wrong) = self.http.cors_origins.iter().find(|origin| *origin != "*" && !is_origin(origin))
+        {
+            return Err(format!("`http.cors_origins`: {wrong:?} is neither * nor like https://shop.example"));
+        }
+        let mut taken: BTreeSet<_> = self.processes().map(|(.., address)| Address(address)).collect();
+        for (name, address) in &self.tcp {
+            // Frontends on different machines may all bind 0.0.0.0.
+            if address.0.port() == 0 || !(address.0.ip().is_unspecified() || taken.insert(*address)) {
+                return Err(format!("`tcp` of \"{name}\" needs a port of its own, not {address}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_origin(text: &str) -> bool {
+    let is_plain = |part: &str| {
+        !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:[]".contains(c))
+    };
+    text.trim_end_matches('/')
+        .split_once("://")
+        .is_some_and(|(scheme, host)| is_plain(scheme) && is_plain(host))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::standard_cluster;
+
+    #[test]
+    fn only_a_frontend_takes_a_tcp_address_and_only_a_free_one() {
+        let mut ports = 1..;
+        let file = standard_cluster("data".into(), || ([127, 0, 0, 1], ports.next().unwrap()).into());
+        let with = |name: &str, port: u16| {
+            let text = file.to_toml().unwrap().replace(name, &format!("{name}\"\ntcp = \"127.0.0.1:{port}"));
+            toml::from_str::<ClusterFile>(&text).ok().filter(|file| file.validate().is_ok())
+        };
+        assert_eq!(with("buyer-2", 99).unwrap().tcp["buyer-2"].0.port(), 99);
+        assert_eq!((with("buyer-2", 1), with("product-1", 99)), (None, None));
+    }
+
+    #[test]
+    fn an_origin_has_a_scheme_and_no_path() {
+        let origins = ["https://a.example/", "http://[::1]:80", "a.example", "https://a.example/b"];
+        assert_eq!(origins.map(is_origin), [true, true, false, false]);
+    }
+}

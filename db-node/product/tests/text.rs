@@ -1,0 +1,126 @@
+//! Text search, and the edits that it must follow.
+
+use agora_machine::{StateMachine, report_command};
+use agora_product::ProductDb;
+use agora_proto::common::Code;
+use agora_proto::product::response::Body;
+use agora_proto::product::*;
+use agora_proto::system::Report;
+use rand::prelude::*;
+
+use crate::common::{Shop, Store, id, plain, shoe};
+
+fn upgrade(shop: &mut Shop, version: u32) {
+    let report =
+        Report { members: vec![0], max_version: version, dedup_budget_bytes: 1 << 30, ..Report::default() };
+    shop.apply(&report_command(report));
+}
+
+fn named(name: &str, keyword: &str) -> RegisterItem {
+    RegisterItem { name: name.into(), keywords: vec![keyword.into()], ..shoe() }
+}
+
+fn rename(number: u64, name: &str) -> command::Body {
+    let (item, name) = (Some(id(7, number)), Some(name.into()));
+    command::Body::EditItem(EditItem { seller_id: 1, item, name, ..EditItem::default() })
+}
+
+/// Item numbers, over all pages.
+fn found(shop: &Shop, text: &str, min_price_cents: u64) -> Vec<u64> {
+    let (mut numbers, mut after) = (Vec::new(), None);
+    loop {
+        let search = Some(Search { limit: 97, after, ..Search::default() });
+        let search = TextSearch { search, text: text.into(), min_price_cents, ..TextSearch::default() };
+        let Body::ItemPage(page) = shop.query(query::Body::TextSearch(search)) else { panic!("{text}") };
+        numbers.extend(page.items.iter().map(|item| item.id.unwrap().number));
+        after = page.next_search;
+        if after.is_none() {
+            return numbers;
+        }
+    }
+}
+
+#[test]
+fn words_are_found_however_they_are_spelled() {
+    for (name, texts) in [
+        ("Desk lamp", "desk|lam|lamps|Desk lamp|LAMP, desk|ｄｅｓｋ|désk"),
+        ("Crème brûlée dishes", "creme|BRULEE|cre\u{300}me|dish"),
+        ("Søren’s Straße Łódź", "soren|soren's|strasse|lodz"),
+        ("Knife, batteries & USB-C box", "knives|battery|boxes|usb c|batteri"),
+        ("木製の机 Ёлка İzmir", "机|елка|izmir"),
+    ] {
+        let mut shop = Shop::default();
+        shop.register(named(name, "x"));
+        texts.split('|').for_each(|text| assert_eq!(found(&shop, text, 0), [1], "{text}"));
+        ["amp", "desk chair", "?!"]
+            .iter()
+            .for_each(|text| assert!(found(&shop, text, 0).is_empty(), "{text}"));
+    }
+}
+
+#[test]
+fn any_name_with_a_word_finds_itself() {
+    let (mut shop, mut random) = (Shop::default(), StdRng::seed_from_u64(1));
+    for _ in 0..1_000 {
+        let top = *['\u{3ff}', '\u{33ff}', '\u{1ffff}'].choose(&mut random).unwrap();
+        let name: String = (0..12).map(|_| random.random_range('\u{a0}'..top)).chain([' ', 'a']).collect();
+        let number = shop.register(named(&name, "x")).id.unwrap().number;
+        assert!(found(&shop, &name, 0).contains(&number), "{name:?}");
+    }
+}
+
+/// For lower-case words without plurals.
+fn rank(item: &Item, text: &str) -> Option<usize> {
+    let (name, asked): (Vec<_>, Vec<_>) = (item.name.split(' ').collect(), text.split(' ').collect());
+    let all = [&name[..], &[&item.keywords[0]]].concat();
+    let within = |words: &[&str]| asked.iter().all(|word| words.contains(word));
+    let prefixes = asked.iter().all(|prefix| all.iter().any(|word| word.starts_with(prefix)));
+    [prefixes, within(&all), within(&name), within(&name) && name.len() == asked.len()]
+        .iter()
+        .rposition(|is| *is)
+}
+
+/// Large enough for two chunks, every kind of list, an unindexed prefix and an exhausted row budget.
+#[test]
+fn the_index_agrees_with_a_scan_after_edits_and_a_restart() {
+    let (mut shop, mut store, random) = (Shop::default(), Store::default(), &mut StdRng::seed_from_u64(2));
+    let word = |random: &mut StdRng| format!("w{}", 2_f64.powf(random.random_range(0.0..20.0)) as u32);
+    let name = |random: &mut StdRng| {
+        (0..random.random_range(1..4)).map(|_| word(random)).collect::<Vec<_>>().join(" ")
+    };
+    upgrade(&mut shop, 4);
+    for price_cents in 1..68_000 {
+        shop.register(RegisterItem { price_cents, ..named(&name(random), &word(random)) });
+    }
+    for number in (1..67_000).step_by(37) {
+        shop.run(rename(number, &name(random)));
+        shop.run(command::Body::RemoveItem(RemoveItem { seller_id: 1, item: Some(id(7, number + 1)) }));
+    }
+    store.commit(&mut shop.db);
+    let loaded = Shop { db: ProductDb::load(store.records()).unwrap(), ..Shop::default() };
+    assert!(loaded.db.indexes().eq(shop.db.indexes()));
+    let items: Vec<_> = shop.db.scan_items().collect();
+    for (text, least) in [("w", 67_900), ("w9", 0), ("w77", 0), ("w3 w20", 0), ("w w500", 9), ("w4321", 0)] {
+        let priced = items.iter().filter(|item| item.price_cents >= least);
+        let mut ranked: Vec<_> =
+            priced.filter_map(|item| Some((rank(item, text)?, item.id?.number))).collect();
+        ranked.sort_unstable();
+        let expected: Vec<_> = ranked.iter().rev().map(|(_, number)| *number).collect();
+        assert!(!expected.is_empty(), "{text}");
+        assert!(found(&shop, text, least) == expected && found(&loaded, text, least) == expected, "{text}");
+    }
+}
+
+#[test]
+fn an_edit_needs_version_4_and_changes_what_merges() {
+    let mut shop = Shop::default();
+    upgrade(&mut shop, 3);
+    shop.register(shoe());
+    let before = shop.db.clone();
+    assert_eq!(shop.refused(rename(1, "Boot")), plain(Code::Unavailable));
+    assert!(shop.db.records().eq(before.records()), "an older build records nothing either");
+    upgrade(&mut shop, 4);
+    shop.run(rename(1, "Boot"));
+    assert!(shop.register(RegisterItem { name: "Boot".into(), ..shoe() }).merged);
+    assert!(!shop.register(shoe()).merged);
+}

@@ -1,0 +1,60 @@
+//! Checking a password against an account, under the customer database's throttle.
+
+use agora_proto::credential::prepare_password;
+use agora_proto::customer::{Challenge, Command, GetChallenge, Proof, command, query, response};
+use agora_proto::limits::PASSWORD_CHARS;
+
+use crate::app::Context;
+use crate::databases::{Failure, Keyed, expected};
+use crate::passwords::{Password, Proven};
+use crate::problem::Problem;
+use crate::rest::body::Fields;
+use crate::rest::key::IdempotencyKey;
+
+/// Older clients expect a `ticket` of this shape, and send it back.
+pub const TICKET: &str = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
+
+pub fn password(fields: &mut Fields, name: &str) -> Result<Password, Problem> {
+    fields.text(name, PASSWORD_CHARS).map(Password::new)
+}
+
+/// A password that the policy applies to.
+pub fn new_password(context: &Context, fields: &mut Fields, name: &str) -> Result<Password, Problem> {
+    let (text, least) = (fields.text(name, PASSWORD_CHARS)?, context.min_password_length);
+    if prepare_password(&text).chars().count() < least {
+        return Err(Problem::field(name, format!("{name} must have at least {least} characters")));
+    }
+    Ok(Password::new(text))
+}
+
+/// For the account of this username or, if that is empty, of this id.
+pub async fn challenge(context: &Context, username: &str, user_id: u64) -> Result<Challenge, Failure> {
+    let (role, source) = (context.role.into(), context.address.owner());
+    let question =
+        query::Body::GetChallenge(GetChallenge { role, username: username.into(), user_id, source });
+    expected!(customer::Challenge, context.databases.ask_customer(context.afresh().deadline, question).await?)
+}
+
+/// Runs Argon2. The caller must not reveal the result before the database has seen the proof.
+pub async fn prove(
+    context: &Context,
+    key: &IdempotencyKey,
+    challenge: &Challenge,
+    password: Password,
+) -> Result<(Proof, Option<Proven>), Problem> {
+    let stored = challenge.credentials.as_ref().map(|known| known.password_hash.clone());
+    let proven = context.passwords.prove(context.address, password, stored.clone(), key.bytes()).await?;
+    let password_hash = stored.filter(|_| proven.is_some()).unwrap_or_default();
+    Ok((Proof { attempt: challenge.attempt, password_hash }, proven))
+}
+
+/// Sends a command that opens or ends sessions, with the claim of its key.
+pub async fn change_session(
+    context: &Context,
+    keyed: Keyed,
+    claim: Option<Keyed>,
+    body: command::Body,
+) -> Result<response::Body, Failure> {
+    let command = Command { claim: claim.map(|claim| claim.hashes), body: Some(body), ..Command::default() };
+    context.databases.command_customer(context.deadline, &keyed, command).await
+}

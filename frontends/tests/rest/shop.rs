@@ -1,0 +1,61 @@
+//! Text search, item edits and sales.
+
+use serde_json::json;
+
+use crate::api::{User, card, category, lamp};
+use crate::cluster::shared;
+
+#[tokio::test]
+async fn text_search_ranks_filters_and_keeps_its_place() {
+    let (cluster, category) = (shared(), category());
+    let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
+    let offer = |name, price, condition| {
+        let mut item = lamp(category);
+        (item["name"], item["price"], item["condition"]) = (json!(name), json!(price), json!(condition));
+        seller.offers(item)
+    };
+    offer("Lamp", "5", "new").await;
+    offer("Desk lamp", "20", "used").await;
+    offer("Lampshade", "30", "new").await;
+    let get = async |query: &str| buyer.api.get(&format!("/items?category={category}&{query}")).await;
+    let names = async |query: &str| {
+        Vec::from_iter(
+            get(query).await.ok(200)["items"].as_array().unwrap().iter().map(|item| item["name"].clone()),
+        )
+    };
+    assert_eq!(names("q=lamp").await, ["Lamp", "Desk lamp", "Lampshade"]);
+    assert_eq!(names("q=lam&min_price=20&max_price=20.00").await, ["Desk lamp"]);
+    assert_eq!(names("keyword=desk&condition=used").await, ["Desk lamp"]);
+    assert!(names("keyword=lamp").await.is_empty());
+    let first = get("q=lamp&limit=1").await.ok(200);
+    let cursor = first["next_cursor"].as_str().unwrap();
+    offer("Lamps", "5", "new").await;
+    assert_eq!(names(&format!("q=lamp&cursor={cursor}")).await, ["Desk lamp", "Lampshade"]);
+    get(&format!("q=desk&cursor={cursor}")).await.at_fault("cursor");
+    get(&format!("q={}", "x".repeat(129))).await.at_fault("q");
+    get("min_price=2&max_price=1").await.at_fault("max_price");
+}
+
+#[tokio::test]
+async fn an_edit_applies_once_and_leaves_earlier_sales_as_they_were() {
+    let cluster = shared();
+    let (seller, other, buyer) =
+        tokio::join!(User::seller(&cluster), User::seller(&cluster), User::buyer(&cluster));
+    let item = seller.offers(lamp(category())).await;
+    buyer.wants(&item, 2).await;
+    buyer.wants(&other.offers(lamp(category())).await, 1).await;
+    buyer.api.post("/purchases", card()).await.ok(201);
+    let path = format!("/items/{item}");
+    let edit = |user: &User, key, body| user.api.call("PATCH", &path).key(key).json(body).send();
+    edit(&other, "a", json!({"name": "Mine"})).await.problem(403, "not_owner");
+    let first = edit(&seller, "a", json!({"name": "Torch"})).await.ok(200);
+    let second = edit(&seller, "b", json!({"name": "Lantern", "keywords": [], "price": "1"})).await.ok(200);
+    assert_eq!((&second["name"], &second["keywords"]), (&json!("Lantern"), &json!([])));
+    assert_eq!(edit(&seller, "a", json!({"name": "Torch"})).await.ok(200), first);
+    assert_eq!(buyer.api.get(&path).await.ok(200), second);
+
+    let purchase = &buyer.api.get("/purchases").await.ok(200)["purchases"][0];
+    let sale = json!({"purchase_id": purchase["purchase_id"], "at": purchase["at"], "item_id": item, "name": "Lamp",
+        "price": "12.50", "quantity": 2, "buyer_id": buyer.id, "buyer_name": "Somebody"});
+    assert_eq!(seller.api.get("/sales").await.ok(200), json!({"sales": [sale], "next_cursor": null}));
+}
