@@ -254,7 +254,8 @@ mod tests {
         let attributes: String = (0..=ATTRIBUTES_MAX).map(|n| format!(" a{n}=''")).collect();
         refused(&format!("<a{attributes}/>"), "attributes");
         assert_eq!(parse(b"<a>\xff</a>"), refuse("the document is not UTF-8"));
-        assert_eq!(parse(b"\xff\xfe<\0a\0/\0>\0"), refuse("the document is not UTF-8"));
+        assert_eq!(parse(b"<a>\xe9</a>"), refuse("the document is not UTF-8"));
+        assert_eq!(parse(b"\xff\xfe<\0a\0/\0>"), refuse("the document is not UTF-16LE"));
     }
 
     proptest::proptest! {

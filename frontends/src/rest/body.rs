@@ -23,6 +23,8 @@ use crate::rest::query::NoQuery;
 
 /// Largest body of a request.
 pub const BODY_BYTES: usize = 64 * 1024;
+/// The largest integer that every JSON parser reads exactly.
+pub const EXACT_MAX: i64 = (1 << 53) - 1;
 /// How much of a larger body is read and thrown away, so that its sender gets to see the answer instead of a reset.
 const DISCARDED_BYTES: usize = 1024 * 1024;
 /// How long a body may take to arrive.
@@ -397,7 +399,9 @@ impl<'de> Visitor<'de> for Anything {
     }
 
     fn visit_f64<E>(self, value: f64) -> Result<Value, E> {
-        Ok(value.into())
+        // In JSON Schema, `2.0` is an integer.
+        let is_integer = value.fract() == 0.0 && value.abs() <= EXACT_MAX as f64;
+        Ok(if is_integer { (value as i64).into() } else { value.into() })
     }
 
     fn visit_str<E>(self, value: &str) -> Result<Value, E> {
@@ -436,6 +440,11 @@ mod tests {
         let problem = result.unwrap_err();
         assert_eq!(problem.code(), "invalid_field");
         problem.at_fault().unwrap().to_owned()
+    }
+
+    #[test]
+    fn an_integer_may_have_a_zero_fraction() {
+        assert_eq!(Fields::parse(br#"{"n": -2.0}"#).unwrap().integer("n", -3..=3), Ok(-2));
     }
 
     #[test]
@@ -504,9 +513,19 @@ mod tests {
     #[test]
     fn numbers_are_whole_and_in_range() {
         assert_eq!(fields(r#"{"n":-3}"#).integer("n", -3..=3).unwrap(), -3);
-        for number in
-            ["4", "-4", "1.0", "1e300", "99999999999999999999999", "\"1\"", "true", "null", "[1]", "-0.5"]
-        {
+        for number in [
+            "4",
+            "-4",
+            "4.0",
+            "1.5",
+            "1e300",
+            "99999999999999999999999",
+            "\"1\"",
+            "true",
+            "null",
+            "[1]",
+            "-0.5",
+        ] {
             assert_eq!(
                 at_fault(fields(&format!("{{\"n\":{number}}}")).integer("n", -3..=3)),
                 "n",

@@ -5,6 +5,8 @@
 use agora_proto::text::INVISIBLE_CLASS;
 use serde_json::{Value, json};
 
+use crate::rest::body::EXACT_MAX;
+
 const REQUESTS: [&str; 12] = [
     "AccountClosure",
     "CartAddition",
@@ -78,7 +80,7 @@ fn constrain_field(name: &str, schema: &mut Value) {
         "item_id" => ("pattern", ITEM_ID.into()),
         "cursor" => ("pattern", "^[0-9a-f]{48}$".into()),
         "Idempotency-Key" => ("pattern", r"^[^\x00-\x20\x7f][^\x00-\x08\x0a-\x1f\x7f]*$".into()),
-        "id" | "expected_version" => ("maximum", i64::MAX.into()),
+        "id" | "expected_version" => ("maximum", EXACT_MAX.into()),
         "quantity" if schema["maximum"].is_null() => ("maximum", i32::MAX.into()),
         _ => return,
     };

@@ -12,6 +12,7 @@ use rand::rngs::StdRng;
 
 use crate::fill::{self, Market};
 
+const PAGE: u32 = 20;
 const DURATION: Duration = Duration::from_secs(10);
 const KINDS: [&str; 4] =
     ["keywords", "text", "text, last word cut to 3 letters", "text, a tenth of the prices"];
@@ -45,20 +46,17 @@ pub fn compare(db: &mut ProductDb, market: &Market, first_key: u64, random: &mut
 
 fn queries(market: &Market, random: &mut StdRng) -> [Vec<u8>; KINDS.len()] {
     let keywords: Vec<_> = (0..random.random_range(1..=3)).map(|_| market.word(random)).collect();
-    let (words, page) = (keywords.join(" "), Search { limit: 20, ..Search::default() });
-    let text = |text: &str, max_price_cents| {
-        let search = TextSearch {
-            search: Some(page.clone()),
-            text: text.into(),
-            max_price_cents,
-            ..TextSearch::default()
-        };
-        Query { body: Some(query::Body::TextSearch(search)) }.encode_to_vec()
-    };
+    let words = keywords.join(" ");
     [
-        fill::query(&Search { keywords, ..page.clone() }),
-        text(&words, None),
-        text(words.trim_end_matches(char::is_numeric), None),
-        text(&words, Some(10_000)),
+        fill::query(&Search { keywords, limit: PAGE, ..Search::default() }),
+        query(&words, None),
+        query(words.trim_end_matches(char::is_numeric), None),
+        query(&words, Some(10_000)),
     ]
+}
+
+pub fn query(text: &str, max_price_cents: Option<u64>) -> Vec<u8> {
+    let search = Some(Search { limit: PAGE, ..Search::default() });
+    let search = TextSearch { search, text: text.into(), max_price_cents, ..TextSearch::default() };
+    Query { body: Some(query::Body::TextSearch(search)) }.encode_to_vec()
 }

@@ -4,12 +4,15 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
 use std::sync::OnceLock;
 
-use agora_machine::DenseMap;
+use agora_machine::{DenseMap, prefetch};
 use foldhash::fast::RandomState;
 
 use super::list::List;
 use super::words::{Word, each_word};
 use crate::item::{Item, ItemKey};
+
+/// Rows lie in the order of their categories, so a build fetches this many ahead.
+const PREFETCHED: usize = 8;
 
 /// No command depends on it, so it is outside the state's checksum. A clone rebuilds it on first use.
 #[derive(Debug)]
@@ -88,7 +91,9 @@ impl Lists {
         shown.sort_unstable_by_key(|(created, _)| *created);
         let mut words: [HashMap<Word, List, RandomState>; 2] = Default::default();
         let mut lengths = BTreeMap::<_, List>::new();
-        for (created, item) in shown {
+        let mut ahead = shown.iter().skip(PREFETCHED);
+        for &(created, item) in &shown {
+            ahead.next().inspect(|(_, later)| prefetch(*later));
             let length = each_term(item, |field, word| {
                 words[field as usize].entry(word.into()).or_default().insert(created)
             });
