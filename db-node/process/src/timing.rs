@@ -26,7 +26,7 @@ impl Timing {
         for (key, value, min, max) in [
             ("rtt_ms", self.rtt_ms, 0, 500),
             ("heartbeat_ms", self.heartbeat_ms, 10, 1000),
-            ("failure_timeout_ms", self.failure_timeout_ms, three_heartbeats, 60_000),
+            ("failure_timeout_ms", self.failure_timeout_ms, three_heartbeats, 10_000),
         ] {
             if let Some(value) = value.filter(|value| !(min..=max).contains(value)) {
                 return Err(format!("`{key}` under [timing] is {value}, but must be from {min} to {max}"));
@@ -45,7 +45,7 @@ mod tests {
         let validate = |text| toml::from_str::<Timing>(text).unwrap().validate();
         assert_eq!(validate("rtt_ms = 0\nfailure_timeout_ms = 150"), Ok(()));
         for (text, why) in [
-            ("heartbeat_ms = 100\nfailure_timeout_ms = 299", "from 300 to 60000"),
+            ("heartbeat_ms = 100\nfailure_timeout_ms = 299", "from 300 to 10000"),
             ("heartbeat_ms = 0", "`heartbeat_ms`"),
             ("heartbeat_ms = 9223372036854775807", "`heartbeat_ms`"),
             ("rtt_ms = 501", "`rtt_ms`"),

@@ -2,15 +2,16 @@
 //! the clients whose commands these were. Snapshots are installed here, too. The driver applies little slots itself (`direct`):
 //! whoever changes the state holds the [`Turn`].
 
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use agora_broadcast::{Delivery, Epoch, Slot};
 use agora_machine::Timestamp;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::applied::Applied;
-use super::direct::Turn;
 use super::fatal::Fatal;
 use super::position;
 use super::waiting::{Answers, answer_all};
@@ -22,6 +23,9 @@ use crate::{Failure, Replica};
 const QUEUE: usize = 1024;
 /// A batch takes no more slots once it has this many commands.
 const BATCH_COMMANDS: usize = 4096;
+
+/// Whoever changes the state holds this meanwhile.
+pub(super) type Turn = Arc<Mutex<()>>;
 
 /// For some of a delivery's requests, by their index in it, the clients that wait for answers to their commands.
 pub(super) type Answered = Vec<(usize, Answers)>;

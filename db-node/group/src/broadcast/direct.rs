@@ -1,12 +1,9 @@
 //! What takes only microseconds, the driver does itself: a thread would take longer to wake up.
 
-use std::sync::Arc;
-
 use agora_broadcast::Delivery;
-use parking_lot::Mutex;
 
 use super::applied::Applied;
-use super::applier::{Answered, Batch};
+use super::applier::{Answered, Batch, Turn};
 use super::fatal::Fatal;
 use super::reader::ReadJob;
 use crate::Replica;
@@ -15,9 +12,6 @@ use crate::Replica;
 const FEW_QUERIES: usize = 2;
 /// So many commands are applied at once: to wake a thread would take as long.
 const FEW_COMMANDS: usize = 8;
-
-/// Whoever changes the state holds this meanwhile.
-pub(super) type Turn = Arc<Mutex<()>>;
 
 /// The state, for little things.
 pub(super) struct Direct {

@@ -42,6 +42,12 @@ impl Donor {
     /// The requested chunk, or else the first one of a new snapshot.
     pub(super) async fn chunk(&self, to: MemberId, fetch: FetchChunk) -> Result<FetchChunkReply, String> {
         let mut current = self.transfers.get(usize::from(to.0)).ok_or("no such member")?.lock().await;
+        if current
+            .as_ref()
+            .is_some_and(|transfer| transfer.slot.0 == fetch.slot && transfer.source.has_passed(fetch.number))
+        {
+            return Err("a late duplicate of a snapshot request".into());
+        }
         if let Some(transfer) = current.as_mut().filter(|transfer| transfer.slot.0 == fetch.slot)
             && let Some(reply) = transfer.chunk(fetch.number).await
         {

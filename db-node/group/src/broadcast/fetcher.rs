@@ -1,5 +1,7 @@
 //! Fetches a snapshot from a peer and installs it. The old state stays until the new one is complete.
 
+use std::time::Duration;
+
 use agora_broadcast::{MemberId, Slot};
 use agora_proto::broadcast::call::Body;
 use agora_proto::broadcast::{Call, FetchChunk, FetchChunkReply};
@@ -13,6 +15,8 @@ use super::{records, wire};
 use crate::peer::{Links, NodeId};
 use crate::snapshot::{self, RESUME_WITHIN, Sink, SnapshotFile};
 
+/// After this, the attempt fails, so that another donor can take over.
+const OUTAGE_MAX: Duration = Duration::from_secs(5);
 const STOPPING: &str = "this node is stopping";
 
 pub(super) struct Fetcher {
@@ -59,7 +63,7 @@ impl Fetcher {
         tracing::info!(peer = %donor, chunk = number, "fetching a snapshot");
         loop {
             let call = Call { body: Some(Body::FetchChunk(FetchChunk { slot, number })) };
-            let reply = snapshot::exchange(&self.links, donor, call.encode_to_vec().into()).await;
+            let reply = snapshot::exchange(&self.links, donor, call.encode_to_vec().into(), OUTAGE_MAX).await;
             let mut reply = FetchChunkReply::decode(reply.map_err(|error| error.to_string())?)
                 .map_err(|error| error.to_string())?;
             let chunk = reply.chunk.take().ok_or("a reply without a chunk")?;

@@ -64,8 +64,9 @@ pub use restore::RestoreError;
 pub use running::Running;
 
 use applied::Applied;
+use applier::Turn;
 use clock::Clock;
-use direct::{Direct, Turn};
+use direct::Direct;
 use donor::Donor;
 use driver::{Driver, Inputs, Outlets};
 use fatal::Fatal;

@@ -82,7 +82,12 @@ impl PeerService {
     pub(crate) fn accept(&self, packets: Packets) -> Packets {
         let ((replies, outgoing), service) = (mpsc::channel(QUEUED_REPLIES), self.clone());
         runtime::spawn(self.links.stop().run_until_cancelled_owned(async move {
-            if let Err(status) = service.serve(packets, &replies).await {
+            let served = runtime::select! {
+                served = service.serve(packets, &replies) => served,
+                // A blocked handler must not keep the streams that peers have given up.
+                () = replies.closed() => Ok(()),
+            };
+            if let Err(status) = served {
                 // The dialer logs it once; this side would log every retry.
                 tracing::debug!(%status, "a link from a peer ended");
                 let _ = replies.send(Err(status)).await;

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use agora_proto::peer::Packet;
 use agora_proto::peer::packet::Body;
 use bytes::Bytes;
-use futures::StreamExt;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::time::Instant;
+use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::dial::{Lane, Packets};
@@ -16,6 +18,8 @@ use super::node_id::NodeId;
 
 const QUEUE_PACKETS: usize = 4096;
 const QUEUE_BYTES: usize = 32 << 20;
+/// Older one-way messages are dropped: behind a slow link they would delay what the peer asks for by minutes.
+const MESSAGE_TTL: Duration = Duration::from_secs(1);
 
 /// Why there is no reply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -44,7 +48,7 @@ impl From<agora_machine::Malformed> for LinkError {
 }
 
 pub(super) struct SendQueue {
-    packets: mpsc::Sender<(Packet, OwnedSemaphorePermit)>,
+    packets: mpsc::Sender<(Packet, Instant, OwnedSemaphorePermit)>,
     bytes: Arc<Semaphore>,
 }
 
@@ -52,14 +56,17 @@ impl SendQueue {
     pub(super) fn new() -> (SendQueue, Packets) {
         let (packets, queued) = mpsc::channel(QUEUE_PACKETS);
         let queue = SendQueue { packets, bytes: Arc::new(Semaphore::new(QUEUE_BYTES)) };
-        (queue, ReceiverStream::new(queued).map(|(packet, _)| packet).boxed())
+        let fresh = ReceiverStream::new(queued).filter_map(|(packet, queued_at, _)| {
+            (packet.id != 0 || queued_at.elapsed() < MESSAGE_TTL).then_some(packet)
+        });
+        (queue, Box::pin(fresh))
     }
 
     fn push(&self, id: u64, payload: Bytes) -> Result<(), LinkError> {
         let bytes = u32::try_from(payload.len()).map_err(|_| LinkError::Down)?;
         let room = Arc::clone(&self.bytes).try_acquire_many_owned(bytes).map_err(|_| LinkError::Down)?;
         self.packets
-            .try_send((Packet { id, body: Some(Body::Payload(payload)) }, room))
+            .try_send((Packet { id, body: Some(Body::Payload(payload)) }, Instant::now(), room))
             .map_err(|_| LinkError::Down)
     }
 }
@@ -138,7 +145,15 @@ impl Connection {
 mod tests {
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
+    async fn a_request_does_not_wait_behind_stale_messages() {
+        let (queue, mut packets) = SendQueue::new();
+        [0, 0, 7].into_iter().for_each(|id| queue.push(id, Bytes::new()).unwrap());
+        tokio::time::advance(MESSAGE_TTL).await;
+        assert_eq!(packets.next().await.unwrap().id, 7);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_queue_is_bounded_in_packets_and_in_bytes() {
         for (bytes, fit) in [(1, QUEUE_PACKETS), (QUEUE_BYTES / 4, 4)] {
             let ((queue, mut packets), payload) = (SendQueue::new(), Bytes::from(vec![0; bytes]));

@@ -9,6 +9,10 @@ use crate::peer::Timers;
 /// CheckQuorum: a leader that no quorum has acknowledged for this many failure timeouts rejects writes and goes quiet. With fewer,
 /// late acknowledgements on an overloaded machine would depose one leader after another. Reads do not rely on the lease.
 const LEASE_TIMEOUTS: u32 = 5;
+/// openraft fixes the lease before any round trip is measured, and it has to span two of them.
+const LEASE_MIN: Duration = Duration::from_millis(1250);
+/// A leader stays quiet for two leases, even if no other node can win meanwhile.
+const LEASE_MAX: Duration = Duration::from_secs(3);
 /// Entries between two snapshots.
 const SNAPSHOT_ENTRIES: u64 = if cfg!(test) { 1100 } else { 5000 };
 /// Entries in one append, at most. The log reader bounds the bytes.
@@ -16,7 +20,8 @@ const APPEND_ENTRIES: u64 = 2048;
 
 pub(crate) fn openraft(cluster: &str, timers: Timers) -> Config {
     let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX / 2).max(1);
-    let lease_ms = ms(timers.failure_timeout * LEASE_TIMEOUTS);
+    let lease_ms =
+        ms((timers.failure_timeout * LEASE_TIMEOUTS).clamp(LEASE_MIN, LEASE_MAX).max(timers.failure_timeout));
     Config {
         cluster_name: cluster.into(),
         heartbeat_interval: ms(timers.heartbeat),

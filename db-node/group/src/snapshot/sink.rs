@@ -63,6 +63,12 @@ impl Sink {
 
     fn write_blocking(&self, chunk: &Chunk) -> Result<Option<SnapshotFile>, String> {
         let mut slot = self.partial.lock();
+        if slot.as_ref().is_some_and(|partial| {
+            partial.position == chunk.position && (1..partial.next - 1).contains(&chunk.number)
+        }) {
+            // A late duplicate from an abandoned connection.
+            return Ok(None);
+        }
         let mut partial = match slot.take() {
             _ if chunk.number == 0 => self.begin(chunk.position).map_err(|error| self.disk_error(&error))?,
             Some(partial)

@@ -26,6 +26,11 @@ impl Source {
         }
     }
 
+    /// Whether this chunk was acknowledged. Chunk 0 does not count, since asking for it starts a new transfer.
+    pub(crate) fn has_passed(&self, number: u64) -> bool {
+        self.current.as_ref().is_some_and(|current| (1..current.number).contains(&number))
+    }
+
     /// The next chunk, or the current one again. `None` for any other number.
     pub(crate) async fn chunk(&mut self, number: u64) -> Option<Chunk> {
         if number == self.current.as_ref().map_or(0, |current| current.number + 1) {

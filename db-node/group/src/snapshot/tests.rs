@@ -80,3 +80,14 @@ async fn an_abandoned_transfer_is_deleted() {
         assert_eq!(files(&scratch).len(), left);
     }
 }
+
+#[tokio::test]
+async fn a_late_duplicate_does_not_restart_the_transfer() {
+    let (mut source, sink, _scratch) = begun().await;
+    let (one, two) = (source.chunk(1).await.unwrap(), source.chunk(2).await.unwrap());
+    for chunk in [one.clone(), two, one] {
+        sink.write(chunk).await.unwrap();
+    }
+    assert_eq!(sink.resume_at(), Some((1, 3)));
+    assert_eq!([0, 1, 2].map(|number| source.has_passed(number)), [false, true, false]);
+}

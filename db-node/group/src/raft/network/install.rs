@@ -51,7 +51,13 @@ async fn upload(links: Links, target: NodeId, vote: Vote, mut source: Source) ->
         if is_last {
             return Ok(Uploaded::Complete(Box::new(request)));
         }
-        let reply = snapshot::exchange(&links, target, rpc::encode(Request::Snapshot(request))).await?;
+        let reply = snapshot::exchange(
+            &links,
+            target,
+            rpc::encode(Request::Snapshot(request)),
+            snapshot::RESUME_WITHIN,
+        )
+        .await?;
         if let Some(theirs) = vote_in(rpc::decode(reply)?)? {
             return Ok(Uploaded::Rejected(theirs));
         }
@@ -77,9 +83,9 @@ impl Installer {
     ) -> Result<Vote, LinkError> {
         let links = &peer.network.links;
         peer.follower.refuses_snapshots.store(false, Ordering::Relaxed);
-        if !links.is_up(peer.target) {
+        if !links.is_up(peer.target) && self.upload.is_none() {
             // The peer may be down for days. Neither keep a copy of the state meanwhile, nor make one for each retry.
-            drop((snapshot, self.upload.take()));
+            drop(snapshot);
             links.until_up(peer.target).await;
             return Err(LinkError::Down);
         }
