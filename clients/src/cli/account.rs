@@ -1,5 +1,7 @@
 //! Accounts and sessions: the same for buyers and sellers.
 
+use std::io::IsTerminal;
+
 use serde_json::json;
 
 use super::arguments::Account;
@@ -7,11 +9,12 @@ use super::failure::CliError;
 use super::password::{new_secret, secret};
 use super::program::Program;
 use super::session_file::{Remembered, SessionFile};
-use super::shown::Shown;
+use super::shown::{Shown, note};
 use crate::model::NewAccount;
 use crate::{Client, Error};
 
 /// The command with all that had to be asked for: from here on nobody is waited for but servers.
+#[derive(Clone)]
 pub(super) enum AccountCall {
     Create(NewAccount),
     Login { username: String, password: String },
@@ -22,6 +25,14 @@ pub(super) enum AccountCall {
 }
 
 impl Account {
+    pub fn prompts_for_new_password(&self) -> bool {
+        let lacks = matches!(
+            self,
+            Account::Create { password: None, .. } | Account::ChangePassword { new_password: None, .. }
+        );
+        lacks && std::io::stdin().is_terminal()
+    }
+
     pub fn asked(self) -> Result<AccountCall, CliError> {
         Ok(match self {
             Account::Create { username, display_name, password } => {
@@ -46,6 +57,21 @@ impl Account {
 }
 
 impl AccountCall {
+    /// Prompts again if the new password was refused: only the server knows the minimum length.
+    pub fn corrected(&mut self, error: &CliError) -> Result<bool, CliError> {
+        let CliError::Call(Error::Refused { field: Some(field), detail, .. }) = error else {
+            return Ok(false);
+        };
+        let password = match (self, field.as_str()) {
+            (AccountCall::Create(account), "password") => &mut account.password,
+            (AccountCall::ChangePassword { new, .. }, "new_password") => new,
+            _ => return Ok(false),
+        };
+        note(&detail.escape_debug().to_string());
+        *password = new_secret(None, &field.replace('_', " "))?;
+        Ok(true)
+    }
+
     pub fn changes(&self) -> bool {
         !matches!(self, AccountCall::Whoami)
     }

@@ -132,11 +132,16 @@ impl<P: Program> Desk<P> {
         let needs_session = matches!(ask, Ask::Call(_));
         let (shown, changes) = match ask {
             Ask::Account(account) => {
-                let call = account.asked()?;
+                let prompts = account.prompts_for_new_password();
+                let mut call = account.asked()?;
                 let changes = call.changes();
-                let key = given.map_or(Key::NEW, Key::Given);
-                let run = async |client| account::run(&client, call, &self.file).await;
-                (self.call(run, key, changes), changes)
+                loop {
+                    let run = async |client| account::run(&client, call.clone(), &self.file).await;
+                    match self.call(run, given.map_or(Key::NEW, Key::Given), changes) {
+                        Err(error) if prompts && call.corrected(&error)? => {}
+                        shown => break (shown, changes),
+                    }
+                }
             }
             Ask::Call(mut command) => {
                 let key = match given {

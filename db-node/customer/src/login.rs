@@ -32,7 +32,9 @@ impl CustomerDb {
         };
         let found = user.and_then(|user| Some((user, self.accounts.rows.get(&user)?)));
         let name = fold_username(found.map_or(&query.username, |(_, row)| &row.username));
-        let hash = key_hash(&[&[role as u8], name.as_bytes()]);
+        // Checks within a session have their own buckets, so that a stranger cannot block a password change.
+        let in_session = query.username.is_empty();
+        let hash = key_hash(&[&[role as u8, in_session.into()], name.as_bytes()]);
         let attempt = Attempt {
             account: hash.first_chunk().copied().map_or(0, u64::from_be_bytes),
             source: query.source,

@@ -47,6 +47,7 @@ fn words_are_found_however_they_are_spelled() {
         ("Crème brûlée dishes", "creme|BRULEE|cre\u{300}me|dish"),
         ("Søren’s Straße Łódź", "soren|soren's|strasse|lodz"),
         ("Knife, batteries & USB-C box", "knives|battery|boxes|usb c|batteri"),
+        ("T-shirt, Wi-Fi, iPhone13 64GB", "tshirts|t shirt|wifi|wi-fi|iphone 13|iphone13|64 gb"),
         ("木製の机 Ёлка İzmir", "机|елка|izmir"),
     ] {
         let mut shop = Shop::default();

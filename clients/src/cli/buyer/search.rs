@@ -43,6 +43,13 @@ pub(super) async fn search(client: &BuyerClient, arguments: &SearchArguments) ->
     if arguments.text {
         return show(arguments.fetch(client, &text, &[]).await?);
     }
+    // A stored keyword may itself hold a comma.
+    if keywords != arguments.keywords
+        && let Ok(page) = arguments.fetch(client, "", &arguments.keywords).await
+        && !page.0.is_empty()
+    {
+        return show(page);
+    }
     let by_keyword = arguments.fetch(client, "", &keywords).await;
     let is_miss = match &by_keyword {
         Ok((found, _)) => found.is_empty() && !arguments.paging.is_continued(),

@@ -82,6 +82,9 @@ fn guessing_is_throttled_without_locking_the_owner_out() {
     subject.restart();
     assert!(subject.challenge("ADA", 5).is_none());
     assert!(subject.challenge("ada", 0).is_some(), "the owner's source is familiar");
+    let in_session =
+        GetChallenge { role: Role::Buyer.into(), username: String::new(), user_id: 1, source: 1 };
+    assert!(matches!(subject.ask(Question::GetChallenge(in_session)), Ok(Body::Challenge(_))));
     subject.now += 5_000;
     assert_eq!(answered(&mut subject, 1), 1);
     subject.now += 60_000;

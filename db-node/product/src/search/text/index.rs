@@ -8,7 +8,7 @@ use agora_machine::{DenseMap, prefetch};
 use foldhash::fast::RandomState;
 
 use super::list::List;
-use super::words::{Word, each_word};
+use super::words::{Word, each_variant, each_word};
 use crate::item::{Item, ItemKey};
 
 /// Rows lie in the order of their categories, so a build fetches this many ahead.
@@ -39,7 +39,11 @@ pub fn each_term(item: &Item, mut visit: impl FnMut(Field, &str)) -> usize {
         length += 1;
         visit(Field::Name, word);
     });
-    item.keywords.iter().for_each(|keyword| each_word(keyword, |word| visit(Field::Keywords, word)));
+    each_variant(&item.name, |word| visit(Field::Name, word));
+    for keyword in item.keywords.iter() {
+        each_word(keyword, |word| visit(Field::Keywords, word));
+        each_variant(keyword, |word| visit(Field::Keywords, word));
+    }
     length
 }
 

@@ -35,6 +35,23 @@ pub fn each_word(text: &str, mut visit: impl FnMut(&str)) {
     }
 }
 
+/// Visits other spellings of a text's compounds: `tshirt` for `T-shirt`, `iphone` and `13` for `iPhone13`.
+pub fn each_variant(text: &str, mut visit: impl FnMut(&str)) {
+    for compound in text.split_whitespace().filter(|part| part.contains('-')) {
+        each_word(&compound.replace('-', ""), &mut visit);
+    }
+    if text.bytes().any(|byte| byte.is_ascii_digit()) {
+        each_word(text, |word| {
+            // `A4` and `3D` are no compounds.
+            if word.bytes().filter(|byte| !byte.is_ascii_digit()).count() < 2 {
+                return;
+            }
+            let runs = word.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
+            runs.filter(|run| run.len() < word.len()).flat_map(str::from_utf8).for_each(&mut visit);
+        });
+    }
+}
+
 fn fold(text: &str) -> SmallString<[u8; 64]> {
     let mut folded = SmallString::new();
     if text.is_ascii() && !text.contains('\'') {
