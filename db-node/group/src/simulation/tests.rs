@@ -553,7 +553,7 @@ fn found_out(first: u64, seeds: u64, disks: Disks, by: &[&str]) -> Option<u64> {
 #[test]
 fn disks_that_only_pretend_to_sync_are_found_out() {
     // This schedule shows it; when a change makes other schedules of the seeds, one of the next will.
-    let first = number_from_environment("AGORA_SEED").unwrap_or(32);
+    let first = number_from_environment("AGORA_SEED").unwrap_or(36);
     let found_out = found_out(first, 10 * SEEDS, Disks::Pretending, &["not linearizable", "other states"]);
     let Some(seed) = found_out else { panic!("what was acknowledged got lost, and nobody noticed") };
     println!("found out with seed {seed}");
