@@ -2,21 +2,35 @@
 //! could be asked.
 
 use agora_net::Address;
-use agora_process::{ClusterFile, ClusterFileError};
+use agora_process::{ClusterFile, ClusterFileError, Endpoint, Role};
 use futures::future::join_all;
 
+use crate::membership::known_members;
 use crate::prober::{Checksums, Prober};
 use crate::status::{ClusterStatus, Condition, ProcessStatus};
 
-/// Asks all processes of a cluster, and customer nodes that have moved where they are now.
+/// Asks all processes of a cluster, including nodes that were moved or added since the file was written.
 pub(crate) async fn ask(
     mut file: ClusterFile,
     checksums: Checksums,
 ) -> Result<ClusterStatus, ClusterFileError> {
-    Ok(ask_and_follow(&Prober::of(&file)?, &mut file, checksums).await)
+    let prober = Prober::of(&file)?;
+    let status = ask_and_follow(&prober, &mut file, checksums).await;
+    let voters = status.furthest(Role::Product).and_then(|node| node.voters.clone()).unwrap_or_default();
+    let unlisted: Vec<_> =
+        voters.into_iter().filter(|name| file.find(Role::Product, name).is_err()).collect();
+    if unlisted.is_empty() {
+        return Ok(status);
+    }
+    let members = known_members(&prober, &file.product).await;
+    file.product.extend(unlisted.into_iter().filter_map(|name| {
+        let Address(address) = members.iter().find(|member| member.name == name)?.address.parse().ok()?;
+        Some(Endpoint { name, address })
+    }));
+    Ok(ask_and_follow(&prober, &mut file, checksums).await)
 }
 
-/// The same, and enters the moves in the file.
+/// Asks the processes in the file, and enters their moves in it.
 pub(crate) async fn ask_and_follow(
     prober: &Prober,
     file: &mut ClusterFile,

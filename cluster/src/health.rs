@@ -56,7 +56,10 @@ pub(crate) fn lost_quorum(status: &ClusterStatus, role: Role) -> Option<String> 
     let down: Vec<_> = of_role(status, role).filter(votes).filter(|node| node.applied.is_none()).collect();
     let (up, needed) = (all.saturating_sub(down.len()), all / 2 + 1);
     (up < needed && all > 0).then(|| {
-        let verb = if down.iter().any(|node| node.condition == Condition::Paused) {
+        let is_refused = |why: &String| why.contains("certificate") || why.contains("fatal alert");
+        let verb = if down.iter().any(|node| node.not_ready_because.as_ref().is_some_and(is_refused)) {
+            "TLS fails, so check your certificate and those of"
+        } else if down.iter().any(|node| node.condition == Condition::Paused) {
             "resume or restart"
         } else {
             "restart"

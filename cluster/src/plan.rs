@@ -99,6 +99,27 @@ pub(crate) fn belongs_here(file: &ClusterFile, name: &str, address: SocketAddr) 
     is_local(address) || file.listen.get(name).is_some_and(is_ours)
 }
 
+/// A machine's own name often resolves to 127.0.1.1 there, where no peer could reach it.
+pub(crate) fn wildcard(address: Address) -> Option<Address> {
+    (address.name().is_some() && !address.is_loopback()).then(|| Address(([0; 4], address.0.port()).into()))
+}
+
+/// Waits for DNS, which may be late at boot. The wait is bounded because a dead machine's name may never resolve.
+pub(crate) async fn wait_for_names(file: &ClusterFile) {
+    const TIMEOUT: Duration = Duration::from_secs(30);
+    let resolved = file.processes().map(async |(_, name, address)| {
+        let retrying = async {
+            while Address(address).resolve().await.is_err() {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+        };
+        if tokio::time::timeout(TIMEOUT, retrying).await.is_err() {
+            tracing::warn!("{} does not resolve; assuming that {name} runs elsewhere", Address(address));
+        }
+    });
+    futures::future::join_all(resolved).await;
+}
+
 /// The sockets that a process binds.
 pub(crate) fn listeners<'a>(
     file: &ClusterFile,

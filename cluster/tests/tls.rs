@@ -209,19 +209,25 @@ async fn server_certificates_are_verified_and_reloaded() {
     let ca = site.path("tls/ca.pem");
     let sign_up = async |ca| site.sign_up::<agora_clients::Buyer>(&site.file.buyer[0], ca).await;
     assert_refused(sign_up(None).await, "UnknownIssuer");
+    site.run("cert customer-1 --tls tls --role customer --host elsewhere");
+    site.run("cert buyer-1 --tls tls --role frontend --host elsewhere");
+    wait_a_second();
+    assert_refused(site.create_account("tls/admin").await, "not valid for name");
+    assert_refused(sign_up(Some(&ca)).await, "not valid for name");
+    assert!(site.run("status --config small.toml").contains("fails,"));
+    let impostor = Endpoint { name: "customer-1".into(), address: site.file.product[0].address };
+    assert_refused(site.connect("tls/admin", &impostor).await, "server's certificate has the role product");
+
     for (flaw, cause) in
-        [("--host elsewhere", "not valid for name"), ("--host localhost --days 0", "expired")]
+        [("--role frontend", "has the role frontend"), ("--role product --days 0", "expired")]
     {
-        site.run(&format!("cert customer-1 --tls tls --role customer {flaw}"));
-        site.run(&format!("cert buyer-1 --tls tls --role frontend {flaw}"));
+        site.run("pause product-1");
+        site.run(&format!("cert product-1 --tls tls --host localhost {flaw}"));
         wait_a_second();
-        assert_refused(site.create_account("tls/admin").await, cause);
-        assert_refused(sign_up(Some(&ca)).await, cause);
+        site.run("resume product-1");
+        until_file_has(&site.path("data/logs/product-1.log"), cause);
+        site.connect("tls/admin", &site.file.product[0]).await.unwrap();
     }
-    site.run("cert customer-1 --tls tls --role frontend --host localhost");
-    until("the role is refused", || {
-        site.run("status --json --config small.toml").contains("server's certificate has the role frontend")
-    });
 
     // A new CA and new keys throughout, and then a half-written file.
     fs::remove_dir_all(site.path("tls")).unwrap();
@@ -232,6 +238,31 @@ async fn server_certificates_are_verified_and_reloaded() {
     assert!(site.run("audit").contains("accounts: 0,"));
     sign_up(Some(&ca)).await.unwrap();
     assert_eq!(alive(&launcher.pids()), launcher.pids());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expired_server_certificates_are_refused_until_they_are_renewed() {
+    let site = Site::new(1);
+    site.run("cert customer-1 --tls tls --role customer --host localhost --days 0");
+    site.run("cert buyer-1 --tls tls --role frontend --host localhost --days 0");
+    site.run("cert added --tls tls --role product --host db6 --host 192.0.2.6 --days 0");
+    let _servers: Vec<_> =
+        site.file.processes().map(|(_, name, _)| site.spawn(&format!("serve {name}"))).collect();
+    for server in [&site.file.customer[0], &site.file.buyer[0]] {
+        until("it listens", || std::net::TcpStream::connect(Address(server.address).to_string()).is_ok());
+    }
+    wait_a_second();
+    assert_refused(site.create_account("tls/admin").await, "expired");
+    let ca = site.path("tls/ca.pem");
+    assert_refused(site.sign_up::<agora_clients::Buyer>(&site.file.buyer[0], Some(&ca)).await, "expired");
+
+    let added = Tls::in_directory(&site.path("tls")).files("added");
+    let expired = fs::read(&added.cert).unwrap();
+    site.run("init --host elsewhere --tls tls");
+    site.until_healthy();
+    assert!(site.run("audit --config small.toml").contains("accounts: 0,"));
+    assert_ne!(fs::read(&added.cert).unwrap(), expired);
+    assert_eq!(Credentials::load(added).unwrap().hosts(), ["192.0.2.6", "db6"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -275,6 +306,9 @@ async fn a_cluster_is_operated_by_name_over_tls_without_a_launcher() {
     until_file_has(&site.path("tls/spare.pem"), "CERTIFICATE");
     servers.insert("spare", serve("spare"));
     assert!(adding.0.wait().unwrap().success());
+    until("a stale file learns of the new voter", || {
+        site.run("status --json --config small.toml.old").contains(&added)
+    });
     let succeeds = |words: &str| until(words, || run_in(site.home.path(), words).0 == 0);
     succeeds("remove-node product-1 --config small.toml");
     servers.remove("product-1");

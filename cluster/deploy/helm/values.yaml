@@ -39,6 +39,7 @@ antiAffinity:
 
 # A Secret with tls.crt and tls.key for the frontends' public names.
 publicTlsSecret: ""
+# List your ingress here. Otherwise all its users share one rate limit and one login throttle.
 trustedProxies: []
 accessLog: false
 approvalRate: 0.9

@@ -164,3 +164,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations: {summary: "The certificate expires within 14 days."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_ready{database="product"}', values: '1x30 stale'}
+      - {series: 'agora_voters{database="product"}', values: '1x30 stale'}
+    alert_rule_test:
+      - {alertname: AgoraQuorumLost, eval_time: 30m}
+      - alertname: AgoraQuorumLost
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: critical, database: product}
+            exp_annotations: {summary: "No majority is ready. `agora status` says what to restart."}

@@ -3,12 +3,15 @@ groups:
   - name: agora
     rules:
       - alert: AgoraProcessDown
-        expr: up{job=~".*agora.*"} == 0
+        expr: (up{job=~".*agora.*"} or up{app_kubernetes_io_name="agora"}) == 0
         for: 2m
         labels: {severity: warning}
         annotations: {summary: "The process does not answer. Run `agora status`."}
       - alert: AgoraQuorumLost
-        expr: sum by (job, database) (agora_ready) <= max by (job, database) (agora_voters) / 2
+        # With all nodes down, the series are absent.
+        expr: >-
+          sum by (job, database) (agora_ready) <= max by (job, database) (agora_voters) / 2
+          or (max by (job, database) (max_over_time(agora_voters[1d])) unless on (job, database) agora_ready)
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "No majority is ready. `agora status` says what to restart."}

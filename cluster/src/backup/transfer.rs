@@ -37,7 +37,11 @@ pub(super) async fn transfer(
     timeout: Duration,
     progress: Progress<'_>,
 ) -> anyhow::Result<u64> {
-    let config = Bytes::from(cluster.to_toml()?);
+    let mut archived = cluster.clone();
+    if let Some(tls) = &mut archived.tls {
+        tls.make_absolute()?;
+    }
+    let config = Bytes::from(archived.to_toml()?);
     let mut transfers = 1;
     loop {
         let cut = take_cut(cluster, timeout).await?;

@@ -1,16 +1,17 @@
 //! `init`: prints a cluster file to start from.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use agora_net::{Address, AddressError, CertRole};
+use agora_net::{Address, AddressError, CertRole, Credentials};
 use agora_process::{ClusterFile, Endpoint, Tls};
 use clap::Args;
 
 use crate::certificates::{Authority, DEFAULT_DAYS, hosts_of};
 use crate::cli::out;
-use crate::plan::{HIGHEST_BASE, STANDARD_BASE, standard};
+use crate::plan::{HIGHEST_BASE, STANDARD_BASE, standard, wildcard};
 
 /// With TLS, plain HTTP ports for metrics start this far above the base.
 const METRICS_OFFSET: u16 = 301;
@@ -42,15 +43,15 @@ pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
     deal_out(&mut file, &args.host);
     file.validate()?;
     if let Some(directory) = &args.tls {
-        file.tls = Some(issue_all(&file, Tls::in_directory(directory))?);
+        file.tls = Some(issue_all(&file, directory)?);
         file.accounts.min_password_length = 8;
         let ports = (args.base_port + METRICS_OFFSET..).map(|port| Address(([127, 0, 0, 1], port).into()));
         file.metrics = file.processes().map(|(_, name, _)| name.to_owned()).zip(ports).collect();
-        file.listen = file
-            .processes()
-            .filter_map(|(_, name, at)| Some((name.to_owned(), wildcard(Address(at))?)))
-            .collect();
     }
+    file.listen = file
+        .processes()
+        .filter_map(|(_, name, at)| Some((name.to_owned(), wildcard(Address(at))?)))
+        .collect();
     out::warning(file.plaintext_warning());
     out::line("# Use the same file on every machine. `agora up --config FILE` starts the processes whose");
     out::line("# addresses belong to that machine.");
@@ -58,17 +59,25 @@ pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// A machine's own name often resolves to 127.0.1.1 there, where no peer could reach it.
-fn wildcard(address: Address) -> Option<Address> {
-    (address.name().is_some() && !address.is_loopback()).then(|| Address(([0; 4], address.0.port()).into()))
-}
-
-fn issue_all(file: &ClusterFile, tls: Tls) -> anyhow::Result<Tls> {
+/// Also renews what is there already, with its hosts: nodes may have been added or moved since.
+fn issue_all(file: &ClusterFile, directory: &Path) -> anyhow::Result<Tls> {
+    let tls = Tls::in_directory(directory);
     let authority = Authority::open_or_create(&tls.ca)?;
-    let servers =
-        file.processes().map(|(role, name, address)| (name, role.into(), hosts_of(Address(address))));
-    for (name, role, hosts) in servers.chain([(Tls::ADMIN, CertRole::Admin, Vec::new())]) {
-        authority.issue(&tls.files(name), name, role, hosts, DEFAULT_DAYS)?;
+    let mut wanted = BTreeMap::from([(Tls::ADMIN.to_owned(), (CertRole::Admin, BTreeSet::new()))]);
+    for (role, name, address) in file.processes() {
+        wanted.insert(name.to_owned(), (role.into(), BTreeSet::from_iter(hosts_of(Address(address)))));
+    }
+    for entry in directory.read_dir()? {
+        if let Some(name) = entry?.file_name().to_string_lossy().strip_suffix(".pem")
+            && let Ok(existing) = Credentials::load(tls.files(name))
+            && let Some(role) = existing.role()
+        {
+            let (_, hosts) = wanted.entry(name.to_owned()).or_insert((role, BTreeSet::new()));
+            hosts.extend(existing.hosts());
+        }
+    }
+    for (name, (role, hosts)) in wanted {
+        authority.issue(&tls.files(&name), &name, role, Vec::from_iter(hosts), DEFAULT_DAYS)?;
     }
     Ok(tls)
 }

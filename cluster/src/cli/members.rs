@@ -124,10 +124,17 @@ impl<'a> Members<'a> {
         if let Some(Address(address)) = address {
             ensure!(address != node.address, ClusterError::AlreadyThere { name, address });
             if let Some(other) = self.file.product.iter().find(|other| other.address == address) {
-                bail!(ClusterError::AddressOfAnother { name, address, other: other.name.clone() });
+                // A node that is listed but does not vote is left from an interrupted run of this command.
+                let voters = status.furthest(Role::Product).and_then(|node| node.voters.as_ref());
+                let resumes =
+                    node.role == Role::Product && voters.is_some_and(|all| !all.contains(&other.name));
+                ensure!(resumes, ClusterError::AddressOfAnother { name, address, other: other.name.clone() });
             }
             if node.role == Role::Product {
-                self.add(Role::Product, None, Some(Address(address))).await?;
+                let added = self.add(Role::Product, None, Some(Address(address))).await;
+                added.with_context(|| {
+                    format!("{name} is still a member; remove it once its successor votes")
+                })?;
                 return self.remove(&name).await;
             }
         }

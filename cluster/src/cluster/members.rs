@@ -378,6 +378,14 @@ pub(crate) fn new_node(
     let name = begun.or(name).unwrap_or_else(|| next_name(&from));
     let (mut file, seat) = from.with_product_node(Endpoint { name: name.clone(), address });
     file.seats.next = file.seats.next.max(free);
+    file.listen.extend(plan::wildcard(Address(address)).map(|listen| (name.clone(), listen)));
+    // Any other metrics address belongs to one machine.
+    if let Some(&Address(last)) = file.metrics.values().max_by_key(|metrics| metrics.0.port())
+        && (last.ip().is_loopback() || last.ip().is_unspecified())
+        && let Some(port) = last.port().checked_add(1)
+    {
+        file.metrics.insert(name.clone(), Address(SocketAddr::new(last.ip(), port)));
+    }
     New { name, seat, file }
 }
 
@@ -411,6 +419,14 @@ mod tests {
 
     fn node(name: &str, port: u16) -> Endpoint {
         Endpoint { name: name.into(), address: ([127, 0, 0, 1], port).into() }
+    }
+
+    #[test]
+    fn a_new_node_gets_listeners_like_the_others() {
+        let (mut file, at) = (file(Path::new("data")), |text: &str| text.parse::<Address>().unwrap());
+        file.metrics.insert("product-1".into(), at("127.0.0.1:9100"));
+        let New { name, file, .. } = new_node(&file, &[], None, at("db4:7206").0);
+        assert_eq!((file.listen[&name], file.metrics[&name]), (at("0.0.0.0:7206"), at("127.0.0.1:9101")));
     }
 
     #[test]

@@ -69,6 +69,7 @@ impl Cluster {
                 "a restore into it has not finished; if it was killed, empty the directory and restore again";
             return Err(ClusterError::io("use", &data)(std::io::Error::other(why)));
         }
+        plan::wait_for_names(&file).await;
         let here = || file.processes().filter(|(_, name, address)| plan::belongs_here(&file, name, *address));
         if !data.exists() {
             // Nobody runs on this data, so whoever has the ports is a stranger: leave nothing behind for that.

@@ -1,12 +1,15 @@
-//! What is read from a certificate besides what rustls verifies: its role and its expiry.
+//! What is read from a certificate besides what rustls verifies: its role, hosts and expiry.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::str::FromStr;
 use std::time::Duration;
 
 use x509_cert::Certificate;
 use x509_cert::der::Decode;
 use x509_cert::der::oid::db::rfc4519::ORGANIZATIONAL_UNIT_NAME;
+use x509_cert::ext::pkix::SubjectAltName;
+use x509_cert::ext::pkix::name::GeneralName;
 
 /// What the holder of a certificate may do. It is the subject's organizational unit (OU).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,4 +78,17 @@ pub(crate) fn require(found: Option<CertRole>, allowed: &[CertRole]) -> Result<(
 /// Since the Unix epoch.
 pub(crate) fn expiry(der: &[u8]) -> Option<Duration> {
     Some(Certificate::from_der(der).ok()?.tbs_certificate.validity.not_after.to_unix_duration())
+}
+
+pub(crate) fn hosts(der: &[u8]) -> Option<Vec<String>> {
+    let (_, SubjectAltName(names)) = Certificate::from_der(der).ok()?.tbs_certificate.get().ok()??;
+    let host = |name| match name {
+        GeneralName::DnsName(name) => Some(name.to_string()),
+        GeneralName::IpAddress(ip) => {
+            let v4 = <[u8; 4]>::try_from(ip.as_bytes()).map(IpAddr::from);
+            Some(v4.or(<[u8; 16]>::try_from(ip.as_bytes()).map(IpAddr::from)).ok()?.to_string())
+        }
+        _ => None,
+    };
+    Some(names.into_iter().filter_map(host).collect())
 }

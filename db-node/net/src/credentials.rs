@@ -12,7 +12,7 @@ use rustls::RootCertStore;
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
@@ -58,6 +58,8 @@ pub struct Credentials {
 struct State {
     checked: Instant,
     contents: Result<[Vec<u8>; 3], TlsError>,
+    /// Rejected contents are tried again: a certificate may not be valid yet.
+    is_rejected: bool,
     loaded: Arc<Loaded>,
 }
 
@@ -65,6 +67,25 @@ pub(crate) struct Loaded {
     pub key: Arc<CertifiedKey>,
     pub servers: Arc<WebPkiServerVerifier>,
     pub clients: Arc<dyn ClientCertVerifier>,
+}
+
+impl Loaded {
+    fn role(&self) -> Option<CertRole> {
+        CertRole::of(self.key.cert.first()?)
+    }
+
+    /// Verifies the certificate as a peer with the same CAs would.
+    fn verify(&self) -> Result<(), rustls::Error> {
+        let (leaf, chain) = self.key.cert.split_first().ok_or(rustls::Error::NoCertificatesPresented)?;
+        self.clients.verify_client_cert(leaf, chain, UnixTime::now()).map(drop)
+    }
+
+    /// A certificate that peers accept must not give way to one that they would refuse.
+    fn may_replace(&self, previous: &Loaded) -> Result<(), String> {
+        let (Some(role), Ok(())) = (previous.role(), previous.verify()) else { return Ok(()) };
+        self.verify().map_err(|error| error.to_string())?;
+        certificate::require(self.role(), &[role]).map_err(|why| format!("the {why}"))
+    }
 }
 
 impl fmt::Debug for Credentials {
@@ -80,8 +101,8 @@ impl Credentials {
     /// One is unreadable or malformed, or the key is not the certificate's.
     pub fn load(files: PemFiles) -> Result<Self, TlsError> {
         let contents = files.read()?;
-        let loaded = files.parse(&contents)?.into();
-        let state = State { checked: Instant::now(), contents: Ok(contents), loaded };
+        let loaded = files.parse(&contents, None)?.into();
+        let state = State { checked: Instant::now(), contents: Ok(contents), is_rejected: false, loaded };
         Ok(Credentials { files: files.into(), state: Arc::new(state.into()) })
     }
 
@@ -90,8 +111,18 @@ impl Credentials {
     /// # Errors
     /// It has another one.
     pub fn require(&self, role: CertRole) -> Result<(), TlsError> {
-        let found = self.current().key.cert.first().and_then(|leaf| CertRole::of(leaf));
-        certificate::require(found, &[role]).map_err(|why| unusable(&self.files.cert, format!("the {why}")))
+        certificate::require(self.role(), &[role])
+            .map_err(|why| unusable(&self.files.cert, format!("the {why}")))
+    }
+
+    /// The certificate's role, if it has exactly one.
+    pub fn role(&self) -> Option<CertRole> {
+        self.current().role()
+    }
+
+    /// The host names and IP addresses in the certificate.
+    pub fn hosts(&self) -> Vec<String> {
+        self.current().key.cert.first().and_then(|leaf| certificate::hosts(leaf)).unwrap_or_default()
     }
 
     /// Whether the certificate names this host.
@@ -115,14 +146,18 @@ impl Credentials {
         if state.checked.elapsed() >= RELOAD_INTERVAL {
             state.checked = Instant::now();
             let contents = self.files.read();
-            if contents != state.contents {
+            let is_new = contents != state.contents;
+            if is_new || state.is_rejected {
                 state.contents = contents.clone();
-                match contents.and_then(|contents| self.files.parse(&contents)) {
+                let parsed = contents.and_then(|contents| self.files.parse(&contents, Some(&state.loaded)));
+                state.is_rejected = parsed.is_err();
+                match parsed {
                     Ok(loaded) => {
                         state.loaded = loaded.into();
                         tracing::info!(cert = %self.files.cert.display(), "reloaded the TLS files");
                     }
-                    Err(error) => tracing::warn!(%error, "keeping the previous TLS files"),
+                    Err(error) if is_new => tracing::warn!(%error, "keeping the previous TLS files"),
+                    Err(_) => {}
                 }
             }
         }
@@ -135,7 +170,7 @@ impl PemFiles {
         Ok([read(&self.ca)?, read(&self.cert)?, read(&self.key)?])
     }
 
-    fn parse(&self, [ca, cert, key]: &[Vec<u8>; 3]) -> Result<Loaded, TlsError> {
+    fn parse(&self, [ca, cert, key]: &[Vec<u8>; 3], previous: Option<&Loaded>) -> Result<Loaded, TlsError> {
         let (authorities, chain) = (certificates(&self.ca, ca)?, certificates(&self.cert, cert)?);
         let mut roots = RootCertStore::empty();
         for authority in &authorities {
@@ -154,9 +189,13 @@ impl PemFiles {
         let servers = WebPkiServerVerifier::builder_with_provider(roots.clone(), PROVIDER.clone()).build();
         let clients = WebPkiClientVerifier::builder_with_provider(roots, PROVIDER.clone()).build();
         let (servers, clients) = (servers.map_err(bad_ca)?, clients.map_err(bad_ca)?);
+        let loaded = Loaded { key: key.into(), servers, clients };
+        if let Some(previous) = previous {
+            loaded.may_replace(previous).map_err(|why| unusable(&self.cert, why))?;
+        }
         publish_expiry(&self.ca, &authorities);
-        publish_expiry(&self.cert, &key.cert);
-        Ok(Loaded { key: key.into(), servers, clients })
+        publish_expiry(&self.cert, &loaded.key.cert);
+        Ok(loaded)
     }
 }
 

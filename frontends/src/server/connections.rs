@@ -149,7 +149,10 @@ impl Connections {
     async fn next(&mut self) -> (TcpStream, SocketAddr, Place) {
         loop {
             let (stream, address) = Listener::accept(&mut self.listener).await;
-            if let Some(share) = self.shares.take(Client::at(address.ip())) {
+            // Each connection of a proxy may be another client's.
+            let is_proxy = self.proxies.iter().any(|network| network.contains(address.ip()));
+            let client = if is_proxy { Client::of(address) } else { Client::at(address.ip()) };
+            if let Some(share) = self.shares.take(client) {
                 return (stream, address, share);
             }
         }

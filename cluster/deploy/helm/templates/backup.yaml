@@ -19,12 +19,20 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 3
+      # A stuck job would block all later ones.
+      activeDeadlineSeconds: 7200
       template:
         metadata: {labels: {{ $labels }}}
         spec:
           {{- include "agora.pod" (list . "admin") | nindent 10 }}
             - name: backups
               persistentVolumeClaim: {claimName: {{ .Release.Name }}-backups}
+          # The admin pod mounts the volume too, and only one machine can.
+          affinity:
+            podAffinity:
+              requiredDuringSchedulingIgnoredDuringExecution:
+                - topologyKey: kubernetes.io/hostname
+                  labelSelector: {matchLabels: {{ include "agora.labels" (list . "admin") | fromYaml | toJson }}}
           restartPolicy: Never
           containers:
             - command:

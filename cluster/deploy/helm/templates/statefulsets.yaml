@@ -52,6 +52,10 @@ spec:
             - {name: public, mountPath: /etc/agora/public, readOnly: true}
             {{- end }}
           resources: {{ toJson $values.resources }}
+          {{- if $values.serviceType }}
+          # Keep serving until the Service has stopped routing here.
+          lifecycle: {preStop: {exec: {command: [sleep, "5"]}}}
+          {{- end }}
           ports:
             - {name: tls, containerPort: 8443}
             - {name: metrics, containerPort: 9100}
