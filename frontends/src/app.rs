@@ -34,6 +34,9 @@ pub const REQUEST_TIME: Duration = Duration::from_secs(10);
 /// One in so many requests may be a purchase. When payments take long, purchases must not leave the others without a place.
 const REQUESTS_PER_PURCHASE: usize = 2;
 
+/// Per address. Each takes a thread and megabytes of memory.
+const IMPORTS_IN_FLIGHT: usize = 2;
+
 /// How long one try to pay may take. Several fit into a request.
 const PAYMENT_TIMEOUTS: PaymentTimeouts =
     PaymentTimeouts { connect: Duration::from_secs(1), request: Duration::from_secs(2) };
@@ -56,6 +59,8 @@ pub struct App {
     pub admission: Arc<Places>,
     /// For purchases under way, also of clients who have left.
     pub tills: Arc<Places>,
+    /// For spreadsheets being checked.
+    pub imports: Arc<Places>,
     /// How many more requests each client may make just now.
     pub rates: Rates,
     /// Sessions that were looked up lately, and whose they are.
@@ -109,6 +114,7 @@ impl App {
             payments: PaymentClient::with_dialer(bank, PAYMENT_TIMEOUTS, &dialer(CertRole::Financial))?,
             admission: Places::new(cluster.admission.frontend_requests),
             tills: Places::new(cluster.admission.frontend_requests / REQUESTS_PER_PURCHASE),
+            imports: Places::new(IMPORTS_IN_FLIGHT),
             rates: Rates::new(cluster.admission.client_requests_per_s),
             sessions: Sessions::default(),
             readiness: health::Shared::default(),

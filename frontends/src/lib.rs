@@ -21,6 +21,7 @@ mod purchase;
 mod rest;
 mod server;
 mod tcp;
+mod web;
 mod withdrawals;
 
 pub use financial::financial_main;

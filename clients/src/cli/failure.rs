@@ -2,9 +2,9 @@
 
 use std::process::ExitCode;
 
+use agora_catalog::Problem;
 use serde_json::json;
 
-use super::catalog::Problem;
 use super::hints::hint;
 use super::program::Texts;
 use super::shown::note;

@@ -8,13 +8,12 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use agora_proto::key_hash;
+use agora_catalog::{Catalog, LongNames, identity, import_key};
 use clap::Args;
 use futures::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
 use serde_json::json;
 
-use super::catalog::{Catalog, LongNames, identity};
 use super::failure::CliError;
 use super::items;
 use super::paging::Paging;
@@ -129,8 +128,7 @@ async fn register<'a>(
 ) -> Result<Vec<(&'a NewItem, ItemId)>, Error> {
     let progress = &ProgressBar::new(items.len() as u64);
     let calls = stream::iter(items).map(|&(item, removed)| async move {
-        let hash = key_hash(&[json!([item, removed.map(|id| id.to_string())]).to_string().as_bytes()]);
-        let key = format!("import.{:x}", u128::from_be_bytes(std::array::from_fn(|at| hash[at])));
+        let key = import_key(item) + &removed.map(|id| format!(".{id}")).unwrap_or_default();
         let registered = client.with_key(key).register_item(item).await?;
         progress.inc(1);
         Ok((item, registered.item_id))
@@ -143,8 +141,6 @@ async fn register<'a>(
 
 /// The identities of the seller's items.
 async fn listed(client: &SellerClient) -> Result<HashMap<ItemId, [u8; 32]>, Error> {
-    let entry = |Item { item_id, name, category, keywords, condition, price, quantity, .. }| {
-        (item_id, identity(&NewItem { name, category, keywords, condition, price, quantity }))
-    };
+    let entry = |item: Item| (item.item_id, identity(&item.into()));
     Ok(items::own(client, &Paging::default().whole()).await?.0.into_iter().map(entry).collect())
 }

@@ -4,7 +4,6 @@
 mod account;
 mod arguments;
 mod buyer;
-mod catalog;
 mod failure;
 mod hints;
 mod import;
@@ -22,7 +21,6 @@ mod session_file;
 mod shell;
 mod shown;
 mod table;
-mod typed;
 mod usage;
 
 use std::ffi::OsString;

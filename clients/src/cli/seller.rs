@@ -1,15 +1,16 @@
 //! The seller's commands.
 
+use agora_catalog::typed;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::failure::CliError;
 use super::import::ImportArguments;
+use super::items;
 use super::paging::{Paging, more};
 use super::program::{Program, Texts};
 use super::shown::Shown;
 use super::table::{Column, table};
-use super::{catalog, items, typed};
 use crate::model::{Condition, ItemEdit, NewItem};
 use crate::{Cents, ItemId, Seller, SellerClient};
 
@@ -160,7 +161,8 @@ impl Program for Seller {
                 items::items(&found, next.as_deref())
             }
             SellerCommand::Items { csv: true, paging } => {
-                let csv = catalog::write(&items::own(client, &paging.whole()).await?.0);
+                let (items, _) = items::own(client, &paging.whole()).await?;
+                let csv = agora_catalog::write(&Vec::from_iter(items.into_iter().map(NewItem::from)));
                 Shown::new(&csv, &json!({ "csv": csv }))
             }
             SellerCommand::Import(import) => import.run(client).await,

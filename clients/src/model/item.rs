@@ -1,29 +1,11 @@
 //! Items on sale.
 
+use agora_catalog::{Condition, NewItem};
 use agora_proto::Cents;
 use agora_proto::common::ItemId;
 use serde::{Deserialize, Serialize};
 
 use super::text;
-
-/// Whether an item was used before.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Condition {
-    /// It is new.
-    New,
-    /// It is used.
-    Used,
-}
-
-impl Condition {
-    pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            Condition::New => "new",
-            Condition::Used => "used",
-        }
-    }
-}
 
 /// Changes to an item. What is `None` stays as it is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -79,22 +61,10 @@ pub struct ItemPage {
     pub next_cursor: Option<String>,
 }
 
-/// An item to be put on sale.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct NewItem {
-    /// At most 32 characters.
-    pub name: String,
-    /// Any number from 0.
-    pub category: u32,
-    /// At most five, of at most eight characters each.
-    pub keywords: Vec<String>,
-    /// New or used.
-    pub condition: Condition,
-    /// The price of a unit: more than nothing.
-    #[serde(with = "text")]
-    pub price: Cents,
-    /// How many units.
-    pub quantity: u64,
+impl From<Item> for NewItem {
+    fn from(Item { name, category, keywords, condition, price, quantity, .. }: Item) -> Self {
+        NewItem { name, category, keywords, condition, price, quantity }
+    }
 }
 
 /// What became of an item that was put on sale.

@@ -14,10 +14,11 @@ mod words;
 
 pub(crate) use account::{AccountCreated, Credentials, OpenedSession};
 pub use account::{NewAccount, Session};
+pub use agora_catalog::{Condition, NewItem};
 pub(crate) use cart::{AddToCart, SaveCart};
 pub use cart::{Cart, CartLine, SavedCart};
 pub(crate) use item::{ChangePrice, UpdateUnits};
-pub use item::{Condition, Item, ItemEdit, ItemPage, NewItem, RegisteredItem, UnitsOnSale};
+pub use item::{Item, ItemEdit, ItemPage, RegisteredItem, UnitsOnSale};
 pub use page::{Page, Search, TextSearch};
 pub(crate) use problem::Problem;
 pub(crate) use purchase::MakePurchase;

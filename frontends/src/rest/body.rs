@@ -99,23 +99,28 @@ pub fn arrived<T>(body: Result<T, Problem>) -> Result<Result<T, Problem>, Proble
 }
 
 async fn receive(body: Body) -> Result<Bytes, Problem> {
-    tokio::time::timeout(ARRIVAL, collect(body)).await.map_err(|_| Problem::request_timeout())?
+    receive_up_to(body, BODY_BYTES).await
 }
 
-async fn collect(body: Body) -> Result<Bytes, Problem> {
+/// A body of any kind, of at most `limit` bytes.
+pub async fn receive_up_to(body: Body, limit: usize) -> Result<Bytes, Problem> {
+    tokio::time::timeout(ARRIVAL, collect(body, limit)).await.map_err(|_| Problem::request_timeout())?
+}
+
+async fn collect(body: Body, limit: usize) -> Result<Bytes, Problem> {
     let mut stream = body.into_data_stream();
     let mut collected = BytesMut::new();
     let mut length = 0;
     while let Some(chunk) = stream.next().await {
         let chunk = chunk.map_err(|_| Problem::malformed("the body is incomplete"))?;
         length += chunk.len();
-        if length <= BODY_BYTES {
+        if length <= limit {
             collected.extend_from_slice(&chunk);
-        } else if length > BODY_BYTES + DISCARDED_BYTES {
+        } else if length > limit + DISCARDED_BYTES {
             break;
         }
     }
-    if length > BODY_BYTES { Err(Problem::payload_too_large(BODY_BYTES)) } else { Ok(collected.freeze()) }
+    if length > limit { Err(Problem::payload_too_large(limit)) } else { Ok(collected.freeze()) }
 }
 
 fn check_media_type(headers: &HeaderMap) -> Result<(), Problem> {

@@ -104,11 +104,14 @@ mod tests {
     use crate::rest::{describe, router};
 
     #[test]
-    fn every_request_body_is_a_closed_object() {
+    fn every_json_body_is_a_closed_object() {
         for role in [Role::Buyer, Role::Seller] {
             let api = constrain(json!(describe(role, router(role).into_openapi())), 8);
             for (_, operation) in entries(&mut api["paths"].clone()).flat_map(|(_, path)| entries(path)) {
                 let Some(body) = operation.get("requestBody") else { continue };
+                if body["content"].get("text/csv").is_some() {
+                    continue;
+                }
                 let name = body["content"]["application/json"]["schema"]["$ref"].as_str().unwrap();
                 assert_eq!(api.pointer(&name[1..]).unwrap()["additionalProperties"], false, "{name}");
             }

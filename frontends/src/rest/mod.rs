@@ -21,6 +21,7 @@ mod constraints;
 mod credentials;
 mod cursor;
 mod feedback;
+mod import;
 mod items;
 pub mod key;
 mod openapi;
@@ -57,6 +58,7 @@ fn seller_router() -> OpenApiRouter<Arc<App>> {
         .routes(routes!(items::register, items::list))
         .routes(routes!(items::edit, items::remove))
         .routes(routes!(items::update_units))
+        .routes(routes!(import::plan_import))
         .routes(routes!(sales::list_sales))
         .routes(routes!(ratings::own))
         .routes(routes!(ratings::of_seller))

@@ -114,7 +114,7 @@ mod tests {
         assert_eq!(
             paths(Role::Seller),
             expected(
-                "put /password, post /account/close, get /sales, \
+                "put /password, post /account/close, get /sales, post /import-plan, \
                  post /sellers, post /sessions, delete /session, delete /sessions, get /rating, get /sellers/{id}/rating, post /items, \
                  get /items, patch /items/{item_id}, post /items/{item_id}/units, delete /items/{item_id}"
             )

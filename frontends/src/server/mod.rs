@@ -28,14 +28,14 @@ pub use process::run;
 ///
 /// # Errors
 /// The description of the interface can't be written as JSON.
-pub fn router(app: Arc<App>, probes: Router<Arc<App>>) -> anyhow::Result<Router> {
+pub fn router(app: Arc<App>, unversioned: Router<Arc<App>>) -> anyhow::Result<Router> {
     let (operations, description) = rest::router(app.role).split_for_parts();
     let description = serde_json::to_value(rest::describe(app.role, description))?;
     let description: bytes::Bytes = rest::constrain(description, app.min_password_length).to_string().into();
     let operations = operations
         .method_not_allowed_fallback(async || Problem::method_not_allowed())
         .fallback(async || Problem::not_found());
-    let own = probes
+    let own = unversioned
         .route("/.well-known/jwks.json", get(jwks))
         .route("/openapi.json", get(async move || json(description)))
         .method_not_allowed_fallback(async || Problem::method_not_allowed());

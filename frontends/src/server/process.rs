@@ -15,13 +15,12 @@ use anyhow::Context;
 use clap::Parser;
 use futures::future::{OptionFuture, join};
 use tokio::runtime::Handle;
-use tower::Layer;
-use tower::util::option_layer;
 
 use crate::app::App;
 use crate::server::admission::Door;
 use crate::server::connections::{Connections, Patience};
-use crate::{purchase, tcp, withdrawals};
+use crate::server::cors::CrossOrigin;
+use crate::{purchase, tcp, web, withdrawals};
 
 /// Most connections at a time.
 const CONNECTIONS: usize = 8_192;
@@ -33,7 +32,7 @@ const DRAIN: Duration = Duration::from_secs(4);
 
 /// A frontend of an Agora cluster: serves buyers, or sellers, over REST. It is stateless, so any number can run.
 ///
-/// /openapi.json describes the API; /healthz reports liveness, and /readyz whether the databases are reachable.
+/// / is the shop; /docs and /openapi.json describe the API; /healthz reports liveness, and /readyz whether the databases are reachable.
 #[derive(Debug, Parser)]
 #[command(version)]
 pub struct Arguments {
@@ -94,7 +93,8 @@ async fn serve(
         }
         None => super::probes_and_metrics(),
     };
-    let router = super::router(app.clone(), public)?;
+    let origins = web::Origins::new(cluster, role);
+    let router = super::router(app.clone(), public.merge(web::router(role, origins.clone())))?;
     purchase::tally::register();
     tokio::spawn(purchase::finish::run(app.clone(), stop.clone()));
     if role == Role::Seller {
@@ -103,7 +103,7 @@ async fn serve(
     tracing::info!(name = arguments.name, address = %Address(address), "serving");
     let service = Door::new(Arc::clone(&app), router, crowd.clone());
     let framed = OptionFuture::from(framed.map(|framed| tcp::serve(framed, role, service.clone(), &stop)));
-    let service = option_layer(super::cors::layer(&cluster.http.cors_origins)).layer(service);
+    let service = CrossOrigin::new(service, &cluster.http.cors_origins, origins.siblings());
     let drained = async {
         stop.cancelled().await;
         tokio::time::sleep(DRAIN).await;

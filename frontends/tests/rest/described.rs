@@ -25,7 +25,11 @@ impl Described {
 
     async fn call(&mut self, method: &str, path: &str, body: Value, status: u16) -> Value {
         let call = self.api.call(method, path);
-        let call = if body.is_null() { call } else { call.json(body) };
+        let call = match body {
+            Value::Null => call,
+            Value::String(csv) => call.body(csv),
+            body => call.json(body),
+        };
         let answer = call.send().await;
         assert_eq!(answer.status, status, "{method} {path}: {answer:?}");
         let paths = self.description["paths"].as_object().unwrap();
@@ -143,6 +147,15 @@ async fn every_answer_to_sellers_is_as_described() {
     let page = described.call("GET", "/items?limit=1", Value::Null, 200).await;
     assert!(page["next_cursor"].is_string());
     described.call("GET", "/items", Value::Null, 200).await;
+    let sheet = |rows: &str| json!(format!("name,category,price,quantity\n{rows}"));
+    let plan = described.call("POST", "/import-plan", sheet("Mug,1,$2,3"), 200).await;
+    described.call("POST", "/items", plan["pending"][0]["item"].clone(), 201).await;
+    let plan = described.call("POST", "/import-plan", sheet("Mug,1,2.00,9"), 200).await;
+    assert_eq!((&plan["pending"], &plan["skipped"]), (&json!([]), &json!(1)));
+    let plan = described.call("POST", "/import-plan", sheet("Cup,1,2,3\nJug,1,x,3"), 200).await;
+    assert_eq!((&plan["pending"], &plan["problems"][0]["row"]), (&json!([]), &json!(3)));
+    described.call("POST", "/import-plan", json!("no header"), 400).await;
+    described.call("POST", "/import-plan", sheet(&"x".repeat(4 << 20)), 413).await;
     described.call("GET", "/sales", Value::Null, 200).await;
     described.call("PATCH", &path, json!({"price": "9.90"}), 200).await;
     described.call("POST", &format!("{path}/units"), json!({"delta": 3}), 200).await;
@@ -153,6 +166,7 @@ async fn every_answer_to_sellers_is_as_described() {
     described.api = seller.log_in().await.api;
     described.call("DELETE", "/sessions", Value::Null, 204).await;
     described.call("GET", "/rating", Value::Null, 401).await;
+    described.call("POST", "/import-plan", sheet(""), 401).await;
     described.change_password_and_close(&seller).await;
     described.finish();
 }

@@ -1,5 +1,6 @@
 //! Paying, what was bought, and what the buyer thinks of it.
 
+use agora_catalog::typed;
 use agora_proto::system::Sequence;
 use clap::Args;
 use serde_json::json;
@@ -10,7 +11,6 @@ use crate::cli::paging::{Paging, more};
 use crate::cli::password::{ask_line, secret, until_valid};
 use crate::cli::shown::Shown;
 use crate::cli::table::{Column, table};
-use crate::cli::typed;
 use crate::model::{Card, Feedback, Purchase, PurchaseLine};
 use crate::{BuyerClient, Cents, ItemId};
 

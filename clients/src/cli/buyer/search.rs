@@ -1,12 +1,12 @@
 //! `buyer search`.
 
+use agora_catalog::typed;
 use clap::Args;
 
 use crate::cli::failure::CliError;
 use crate::cli::items::items;
 use crate::cli::paging::Paging;
 use crate::cli::shown::Shown;
-use crate::cli::typed;
 use crate::model::{Condition, Item, Search, TextSearch};
 use crate::{BuyerClient, Cents, Error};
 

@@ -2,22 +2,22 @@
 
 mod cells;
 mod header;
+mod item;
 mod sheet;
 #[cfg(test)]
 mod tests;
+pub mod typed;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::fmt;
 
 use agora_proto::limits::{CATEGORY_MAX, ITEM_NAME_CHARS, UNITS_MAX};
 use agora_proto::spreadsheet::escape;
-use agora_proto::{key_hash, keyword};
 use serde::Serialize;
 use serde_json::json;
 
-use super::typed;
-use crate::model::{Item, NewItem};
 use header::{COLUMNS, Header};
+pub use item::{Condition, NewItem, identity, import_key};
 use sheet::{Row, Sheet};
 
 const ROWS_MAX: usize = 250_000;
@@ -29,15 +29,21 @@ const QUOTED_CHARS: usize = 48;
 /// What to do about a name that is too long.
 #[derive(Clone, Copy, PartialEq)]
 pub enum LongNames {
+    /// Report a problem.
     Refuse,
+    /// Cut it.
     Truncate,
 }
 
+/// A mistake in a file.
 #[derive(Debug, Serialize)]
 pub struct Problem {
-    row: usize,
-    column: String,
-    detail: String,
+    /// From 1, as a spreadsheet counts.
+    pub row: usize,
+    /// Its name, or else its number.
+    pub column: String,
+    /// What is wrong.
+    pub detail: String,
 }
 
 impl fmt::Display for Problem {
@@ -46,21 +52,19 @@ impl fmt::Display for Problem {
     }
 }
 
+/// A checked file. Import it only if it has no problems.
 #[derive(Default)]
 pub struct Catalog {
     /// In the file's order. Rows of identical items are added up.
     pub items: Vec<NewItem>,
+    /// How many names were cut.
     pub truncated: usize,
+    /// Headers that name no field.
     pub ignored_columns: Vec<String>,
+    /// The first thousand.
     pub problems: Vec<Problem>,
+    /// Including those not listed.
     pub problem_count: usize,
-}
-
-/// Equal for items that the marketplace merges, and for those whose names differ only in surrounding spaces.
-pub fn identity(item: &NewItem) -> [u8; 32] {
-    let keywords: BTreeSet<_> = item.keywords.iter().map(|word| keyword::folded(word)).collect();
-    let fields = json!([item.name.trim(), item.category, keywords, item.condition, item.price.0]);
-    key_hash(&[fields.to_string().as_bytes()])
 }
 
 impl Catalog {
@@ -155,9 +159,9 @@ impl Catalog {
 }
 
 /// What [`Catalog::read`] reads, with formulas neutralized.
-pub fn write(items: &[Item]) -> String {
+pub fn write(items: &[NewItem]) -> String {
     let text = |text: &str| format!("\"{}\"", escape(text).replace('"', "\"\""));
-    let rows = items.iter().map(|Item { name, category, keywords, condition, price, quantity, .. }| {
+    let rows = items.iter().map(|NewItem { name, category, keywords, condition, price, quantity }| {
         let mut list = keywords.join(", ");
         if cells::keywords(&escape(&list)).as_ref() != Ok(keywords) {
             list = json!(keywords).to_string();

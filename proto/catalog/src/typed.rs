@@ -1,13 +1,13 @@
 //! Values as people type them and spreadsheets save them. What has two readings is refused.
 
-use crate::Cents;
+use agora_proto::Cents;
 
 /// Ignored: nothing is converted.
 const CURRENCIES: [&str; 10] = ["US$", "USD", "EUR", "GBP", "CHF", "$", "€", "£", "¥", "₹"];
 const GROUP_MARKS: [char; 8] = [',', '.', ' ', '\u{a0}', '\u{2009}', '\u{202f}', '\'', '’'];
 
 /// `24.90`, `$24.90`, `24,90 €`, `1,299.00`, `1.299,00`.
-pub(super) fn price(text: &str) -> Result<Cents, String> {
+pub fn price(text: &str) -> Result<Cents, String> {
     let text = text.trim().to_ascii_uppercase();
     let bare = CURRENCIES.iter().find_map(|sign| text.strip_prefix(sign).or(text.strip_suffix(sign)));
     let (whole, fraction) = decimal(bare.unwrap_or(&text), "an amount like 12.34")?;
@@ -18,7 +18,7 @@ pub(super) fn price(text: &str) -> Result<Cents, String> {
 }
 
 /// `12`, `12.00`, `1 200`.
-pub(super) fn count(text: &str, most: u64) -> Result<u64, String> {
+pub fn count(text: &str, most: u64) -> Result<u64, String> {
     let expected = format!("a whole number from 0 to {most}");
     let (whole, fraction) = decimal(text, &expected)?;
     whole.parse().ok().filter(|count| *count <= most && fraction.is_empty()).ok_or(format!("not {expected}"))
@@ -46,13 +46,13 @@ fn decimal(text: &str, expected: &str) -> Result<(String, String), String> {
 }
 
 /// Splits `red, mug` in two.
-pub(super) fn keywords(given: &[String]) -> Vec<String> {
+pub fn keywords(given: &[String]) -> Vec<String> {
     let words = given.iter().flat_map(|list| list.split(',')).map(str::trim);
     words.filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
 
 /// Year and month of `12/2040`, `12/40` or `1-2040`.
-pub(super) fn expiry(text: &str) -> Option<(u16, u8)> {
+pub fn expiry(text: &str) -> Option<(u16, u8)> {
     let (month, year) = text.split_once(['/', '-', '.'])?;
     let month = month.trim().parse().ok().filter(|month| (1..=12).contains(month))?;
     match (year.trim().len(), year.trim().parse().ok()?) {

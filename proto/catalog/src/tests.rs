@@ -59,9 +59,16 @@ fn any_text_survives_a_round_trip_and_no_corruption_panics() {
     let (mut random, alphabet) = (StdRng::seed_from_u64(1), Vec::from_iter("=+@'\";,| []7é".chars()));
     for _ in 0..500 {
         let [name, one, two] = [(); 3].map(|()| alphabet.choose_multiple(&mut random, 3).collect::<String>());
-        let item = json!({"item_id": "1-1", "seller_id": 1, "name": name.trim(), "category": 1, "keywords": [one, two],
-            "condition": "new", "price": "1.50", "quantity": 0, "thumbs_up": 0, "thumbs_down": 0});
-        let mut bytes = write(&[serde_json::from_value(item).unwrap()]).into_bytes();
+        let (keywords, price) = (vec![one.clone(), two.clone()], agora_proto::Cents(150));
+        let item = NewItem {
+            name: name.trim().into(),
+            category: 1,
+            keywords,
+            condition: Condition::New,
+            price,
+            quantity: 0,
+        };
+        let mut bytes = write(&[item]).into_bytes();
         let row = csv::Reader::from_reader(&bytes[..]).into_records().next().unwrap().unwrap();
         assert!(!row.iter().any(|cell| cell.starts_with(['=', '+', '@'])), "{row:?}");
         let read = items(&bytes).remove(0);

@@ -1,14 +1,14 @@
 //! One cell to one field, under the servers' limits.
 
+use agora_proto::Cents;
 use agora_proto::limits::{ITEM_NAME_CHARS, KEYWORD_CHARS, KEYWORDS, PRICE_MAX_CENTS};
 use agora_proto::spreadsheet::unescape;
 use agora_proto::text::is_blank;
 use clap::ValueEnum;
 use unicode_segmentation::UnicodeSegmentation;
 
-use crate::Cents;
-use crate::cli::typed;
-use crate::model::Condition;
+use crate::item::Condition;
+use crate::typed;
 
 const SEPARATORS: [char; 4] = [',', ';', '|', '\n'];
 

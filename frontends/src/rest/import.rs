@@ -1,0 +1,141 @@
+//! `POST /import-plan`: the spreadsheet reader of `seller import`, for clients that cannot link it.
+
+use std::collections::HashSet;
+
+use agora_catalog::{self as catalog, Catalog, Condition, LongNames, identity, import_key};
+use agora_proto::Cents;
+use agora_proto::limits::PAGE_ITEMS_MAX;
+use agora_proto::product::{self, ListItemsOfSeller, query};
+use axum::Json;
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::app::{Caller, Context};
+use crate::databases::expected;
+use crate::problem::{Problem, ProblemBody};
+use crate::rest::body::receive_up_to;
+use crate::rest::items::NewItem;
+use crate::rest::query::RawQuery;
+
+const FILE_BYTES: usize = 4 << 20;
+
+/// What importing a file takes.
+#[derive(Serialize, ToSchema)]
+pub struct ImportPlan {
+    /// The items to register, in the file's order. Empty if there are problems.
+    pending: Vec<ImportStep>,
+    /// How many of the file's items you already sell.
+    skipped: usize,
+    /// How many names were cut.
+    truncated: usize,
+    ignored_columns: Vec<String>,
+    /// The first 1,000.
+    problems: Vec<ImportProblem>,
+    problem_count: usize,
+}
+
+/// One call of `POST /v1/items`.
+#[derive(Serialize, ToSchema)]
+pub struct ImportStep {
+    #[schema(value_type = NewItem)]
+    item: catalog::NewItem,
+    /// If the response names an item that was removed since, repeat the call with `.ITEM_ID` appended to this key.
+    idempotency_key: String,
+}
+
+/// A mistake in the file.
+#[derive(Serialize, ToSchema)]
+pub struct ImportProblem {
+    row: usize,
+    column: String,
+    detail: String,
+}
+
+/// Check a spreadsheet, and list the calls that would import it. Changes nothing.
+#[utoipa::path(post, path = "/v1/import-plan", tag = "items", security(("session" = [])),
+    params(("truncate" = Option<bool>, Query, description = "Cut names to 32 characters instead of refusing them")),
+    request_body(content = String, content_type = "text/csv",
+        description = "At most 4 MiB. The delimiter, the encoding and the header row are detected.",
+        example = "name,category,keywords,condition,price,quantity\nDesk lamp,3,lamp light,new,24.90,10"),
+    responses(
+    (status = 200, description = "The plan, or the file's problems", body = ImportPlan),
+    (status = 400, description = "`malformed_request`: not CSV, or no header row", body = ProblemBody),
+))]
+pub async fn plan_import(
+    context: Context,
+    caller: Result<Caller, Problem>,
+    query: RawQuery,
+    body: Body,
+) -> Result<Response, Problem> {
+    let busy = || Problem::unavailable("too many imports in flight; nothing happened");
+    let admitted =
+        caller.and_then(|caller| Ok((caller, context.imports.take(context.address).ok_or_else(busy)?)));
+    // A rejected upload is drained, so that its sender sees the response instead of a reset.
+    let file = receive_up_to(body, if admitted.is_ok() { FILE_BYTES } else { 0 }).await;
+    let ((caller, permit), file, mut query) = (admitted?, file?, query.read()?);
+    let long_names = match query.parsed("truncate", |text| text.parse().ok(), "true or false")? {
+        Some(true) => LongNames::Truncate,
+        _ => LongNames::Refuse,
+    };
+    query.finish()?;
+    let listed = listed(&context.patient(), caller.user.id).await?;
+    let planning = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        let catalog = Catalog::read(&file, long_names).map_err(Problem::malformed)?;
+        Ok(Json(ImportPlan::new(catalog, &listed)).into_response())
+    });
+    planning.await.map_err(|_| Problem::internal())?
+}
+
+impl ImportPlan {
+    fn new(catalog: Catalog, listed: &HashSet<[u8; 32]>) -> Self {
+        let Catalog { items, truncated, ignored_columns, problems, problem_count } = catalog;
+        let (skipped, pending): (Vec<_>, Vec<_>) = items
+            .into_iter()
+            .filter(|_| problem_count == 0)
+            .partition(|item| listed.contains(&identity(item)));
+        let step = |item| ImportStep { idempotency_key: import_key(&item), item };
+        let problem = |catalog::Problem { row, column, detail }| ImportProblem { row, column, detail };
+        ImportPlan {
+            pending: pending.into_iter().map(step).collect(),
+            skipped: skipped.len(),
+            truncated,
+            ignored_columns,
+            problems: problems.into_iter().map(problem).collect(),
+            problem_count,
+        }
+    }
+}
+
+/// The identities of the seller's items. The request's deadline bounds the scan.
+async fn listed(context: &Context, seller_id: u64) -> Result<HashSet<[u8; 32]>, Problem> {
+    let (mut identities, mut after) = (HashSet::new(), None);
+    loop {
+        let list =
+            query::Body::ListItemsOfSeller(ListItemsOfSeller { seller_id, limit: PAGE_ITEMS_MAX, after });
+        let page =
+            expected!(product::ItemPage, context.databases.ask_product(context.deadline, list).await?)?;
+        identities.extend(page.items.into_iter().map(|item| identity(&row(item))));
+        after = page.next_item;
+        if after.is_none() {
+            return Ok(identities);
+        }
+    }
+}
+
+fn row(item: product::Item) -> catalog::NewItem {
+    catalog::NewItem {
+        category: item.id.unwrap_or_default().category,
+        condition: if item.condition() == product::Condition::Used {
+            Condition::Used
+        } else {
+            Condition::New
+        },
+        name: item.name,
+        keywords: item.keywords,
+        price: Cents(item.price_cents),
+        quantity: item.quantity,
+    }
+}

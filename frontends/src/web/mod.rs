@@ -1,0 +1,48 @@
+//! The shop at `/` and the API explorer at `/docs`. Both are static pages that use the public REST API.
+
+mod assets;
+mod origins;
+
+use agora_proto::common::Role;
+use axum::Router;
+use axum::http::{HeaderMap, header};
+use axum::response::{Html, IntoResponse, Redirect, Response};
+use axum::routing::get;
+
+pub use origins::Origins;
+
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; base-uri 'none'; \
+                      form-action 'none'; frame-ancestors 'none'";
+
+pub fn router<S: Clone + Send + Sync + 'static>(role: Role, origins: Origins) -> Router<S> {
+    Router::new()
+        .route("/", get(async move |headers: HeaderMap| shop(role, &origins, &headers)))
+        .route("/docs", get(docs))
+        .route("/docs/", get(async || Redirect::permanent("../docs")))
+        .merge(assets::router())
+}
+
+fn shop(role: Role, origins: &Origins, headers: &HeaderMap) -> Response {
+    let site = origins.seen_by(headers);
+    // Addresses are IPs or DNS names, so they need no escaping.
+    let html = include_str!("../../web/index.html")
+        .replace("{role}", if role == Role::Buyer { "buyer" } else { "seller" })
+        .replace("{frontends}", &site.siblings.join(" "))
+        .replace("{counterpart}", &site.counterpart);
+    let siblings = site.csp_sources();
+    page(html, &format!("img-src 'self'; require-trusted-types-for 'script'; connect-src 'self'{siblings}"))
+}
+
+async fn docs() -> Response {
+    page(include_str!("../../web/docs/index.html").into(), "img-src 'self' data:; connect-src 'self'")
+}
+
+fn page(html: String, directives: &str) -> Response {
+    let policy = [(header::CONTENT_SECURITY_POLICY, format!("{POLICY}; {directives}"))];
+    let headers = [
+        (header::CACHE_CONTROL, "no-cache"),
+        (header::REFERRER_POLICY, "same-origin"),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    ];
+    (policy, headers, Html(html)).into_response()
+}

@@ -1,0 +1,88 @@
+// Repeats one request, idempotency key included, across the frontends until one gives a definite response.
+
+import { Problem } from "./problem.js";
+
+const DEADLINE_MS = 30_000;
+/** Longer than a frontend's own deadline for a purchase. */
+const ATTEMPT_MS = 15_000;
+const PROBE_MS = 1_500;
+const BACKOFF_MAX_MS = 2_000;
+
+const siblings = document.documentElement.dataset.frontends?.split(" ") ?? [];
+/** False behind a load balancer, which does the failover itself. */
+export const isDirect = siblings.includes(location.origin);
+const frontends = isDirect ? siblings : [location.href];
+let preferred = Math.max(0, frontends.indexOf(location.origin));
+
+/** The page replaces `report` to show the connection's state. */
+export const connection = { report: (/** @type {string} */ _state) => {} };
+
+/** @param {number} ms */
+const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+
+/**
+ * @param {string} path
+ * @param {RequestInit} request
+ */
+export async function send(path, request) {
+  const deadline = performance.now() + DEADLINE_MS;
+  let uncertain = false;
+  for (let attempts = 1; performance.now() < deadline; attempts++) {
+    const index = preferred;
+    const { status, body, retryAfterMs } = await attempt(frontends[index], path, request);
+    if (status > 0 && status <= 500 && !(status === 429 && attempts < 3)) {
+      connection.report(`Connected to ${new URL(frontends[index]).host}`);
+      if (status < 300) return body;
+      const problem = new Problem({ code: "", detail: `the server answered ${status}`, ...body, status });
+      problem.uncertain = uncertain || status === 500;
+      throw problem;
+    }
+    uncertain ||= request.method !== "GET" && status !== 429 && body?.code !== "unavailable";
+    if (preferred === index) preferred = (index + 1) % frontends.length;
+    connection.report("Reconnecting…");
+    const backoffMs = attempts < frontends.length ? 0 : Math.min(50 * 2 ** attempts, BACKOFF_MAX_MS);
+    await sleep(Math.min(retryAfterMs, BACKOFF_MAX_MS) + backoffMs * Math.random());
+  }
+  connection.report("Not connected");
+  throw Object.assign(new Problem({ code: uncertain ? "outcome_unknown" : "unavailable", detail: "" }), {
+    uncertain,
+  });
+}
+
+/**
+ * Status 0 means that no complete response came.
+ * @param {string} frontend
+ * @param {string} path
+ * @param {RequestInit} request
+ */
+async function attempt(frontend, path, request) {
+  const controller = new AbortController();
+  const abort = () => controller.abort();
+  // A frozen process keeps its connections open, so only a probe tells it from a slow purchase.
+  const probe = () =>
+    fetch(new URL("healthz", frontend), { cache: "no-store", signal: AbortSignal.timeout(PROBE_MS) }).catch(
+      abort,
+    );
+  // An upload may itself delay the probe.
+  const probing =
+    frontends.length > 1 && !(request.body instanceof Blob) ? setInterval(probe, PROBE_MS) : undefined;
+  const timeout = setTimeout(abort, ATTEMPT_MS);
+  try {
+    const response = await fetch(new URL(path, frontend), {
+      ...request,
+      cache: "no-store",
+      signal: controller.signal,
+    });
+    const body = response.headers.get("content-type")?.includes("json") ? await response.json() : undefined;
+    return {
+      status: response.status,
+      body,
+      retryAfterMs: Number(response.headers.get("retry-after")) * 1000 || 0,
+    };
+  } catch {
+    return { status: 0, retryAfterMs: 0 };
+  } finally {
+    clearInterval(probing);
+    clearTimeout(timeout);
+  }
+}

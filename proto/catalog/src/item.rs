@@ -1,0 +1,74 @@
+//! What one row describes.
+
+use std::collections::BTreeSet;
+
+use agora_proto::{Cents, key_hash, keyword};
+use clap::ValueEnum;
+use clap::builder::PossibleValue;
+use serde::{Deserialize, Serialize, Serializer};
+use serde_json::json;
+
+/// Whether an item was used before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Condition {
+    /// It is new.
+    New,
+    /// It is used.
+    Used,
+}
+
+impl Condition {
+    /// `new` or `used`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Condition::New => "new",
+            Condition::Used => "used",
+        }
+    }
+}
+
+impl ValueEnum for Condition {
+    fn value_variants<'a>() -> &'a [Self] {
+        &[Condition::New, Condition::Used]
+    }
+
+    fn to_possible_value(&self) -> Option<PossibleValue> {
+        Some(PossibleValue::new(self.as_str()))
+    }
+}
+
+/// An item to be put on sale.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct NewItem {
+    /// At most 32 characters.
+    pub name: String,
+    /// Any number from 0.
+    pub category: u32,
+    /// At most five, of at most eight characters each.
+    pub keywords: Vec<String>,
+    /// New or used.
+    pub condition: Condition,
+    /// The price of a unit: more than nothing.
+    #[serde(serialize_with = "dollars")]
+    pub price: Cents,
+    /// How many units.
+    pub quantity: u64,
+}
+
+fn dollars<S: Serializer>(price: &Cents, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(price)
+}
+
+/// Equal for items that the marketplace merges, and for those whose names differ only in surrounding spaces.
+pub fn identity(item: &NewItem) -> [u8; 32] {
+    let keywords: BTreeSet<_> = item.keywords.iter().map(|word| keyword::folded(word)).collect();
+    let fields = json!([item.name.trim(), item.category, keywords, item.condition, item.price.0]);
+    key_hash(&[fields.to_string().as_bytes()])
+}
+
+/// The idempotency key under which every importer registers this item.
+pub fn import_key(item: &NewItem) -> String {
+    let hash = key_hash(&[json!(item).to_string().as_bytes()]);
+    format!("import.{:x}", u128::from_be_bytes(std::array::from_fn(|at| hash[at])))
+}
