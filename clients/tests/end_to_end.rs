@@ -271,6 +271,10 @@ async fn imports(shop: &People<'_>) {
     shop.done("seller", &import).await;
     shop.done("seller", &["remove", "9-1"]).await;
     assert_eq!(shop.done("seller", &import).await["imported"], 1);
+    shop.done("seller", &["edit", "9-3", "--name", "Urn"]).await;
+    assert_eq!(shop.done("seller", &import).await["edited"][0], "9-3");
+    shop.done("seller", &["price", "9-4", "5"]).await;
+    assert_eq!(shop.run("seller", &import).await.1["error"]["code"], "invalid_file");
     assert_eq!(items().await.iter().map(|item| item["quantity"].clone()).collect::<Vec<_>>(), [2; ROWS]);
 }
 

@@ -3,12 +3,11 @@
 //! A repeat doubles no stock, and needs no local state: items that the seller already has are skipped, and each
 //! idempotency key is a hash of its item, which covers calls that were still in flight.
 
-use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use agora_catalog::{Catalog, LongNames, identity, import_key};
+use agora_catalog::{Catalog, Listings, LongNames, import_key};
 use clap::Args;
 use futures::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
@@ -19,7 +18,7 @@ use super::items;
 use super::paging::Paging;
 use super::shown::Shown;
 use super::table::printable;
-use crate::model::{Item, NewItem};
+use crate::model::NewItem;
 use crate::{Error, ItemId, SellerClient};
 
 const FILE_MEBIBYTES: u64 = 32;
@@ -50,15 +49,14 @@ impl ImportArguments {
             .map_err(|error| error.to_string())
             .and_then(|bytes| Catalog::read(&bytes, long_names))
             .map_err(|why| CliError::Local(format!("can't import {}: {why}", self.file.display())))?;
-        match catalog.problem_count {
-            0 => Ok(ImportArguments { catalog, ..self }),
-            count => Err(CliError::BadFile { problems: catalog.problems, count }),
-        }
+        Ok(ImportArguments { catalog: valid(catalog)?, ..self })
     }
 
-    pub async fn run(self, client: &SellerClient) -> Result<Shown, CliError> {
-        let Catalog { items, truncated, ignored_columns, .. } = self.catalog;
-        let mut json = json!({ "truncated": truncated, "ignored_columns": ignored_columns });
+    pub async fn run(mut self, client: &SellerClient) -> Result<Shown, CliError> {
+        let before = if self.dry_run { Listings::default() } else { listed(client).await? };
+        let skipped = self.catalog.skip_listed(&before);
+        let Catalog { items, truncated, ignored_columns, notes, .. } = valid(self.catalog)?;
+        let mut json = json!({ "truncated": truncated, "ignored_columns": ignored_columns, "notes": notes });
         let mut lines = Vec::new();
         if self.dry_run {
             let units: u64 = items.iter().map(|item| item.quantity).sum();
@@ -68,23 +66,33 @@ impl ImportArguments {
             ));
             json["items"] = json!(items);
         } else {
-            let imported = upload(client, &items).await?;
-            let skipped = items.len() - imported;
-            (json["imported"], json["skipped"]) = (imported.into(), skipped.into());
+            let ids = upload(client, &items).await?;
+            let edited: Vec<_> = ids.iter().filter(|id| before.contains(id)).map(ItemId::to_string).collect();
+            let imported = items.len() - edited.len();
+            (json["imported"], json["skipped"], json["edited"]) =
+                (imported.into(), (skipped + edited.len()).into(), json!(edited));
             lines.push(format!("Items imported: {imported}."));
+            if !edited.is_empty() {
+                lines.push(format!(
+                    "Imported earlier and edited since, so left unchanged: {}.",
+                    edited.join(", ")
+                ));
+            }
             if skipped > 0 {
                 lines.push(format!(
                     "Already listed, and left unchanged: {skipped}. `units` changes their stock."
                 ));
             }
         }
-        if truncated > 0 {
-            lines.push(format!("Names truncated: {truncated}."));
-        }
-        if !ignored_columns.is_empty() {
-            lines.push(format!("Columns ignored: {}.", printable(&ignored_columns.join(", "))));
-        }
+        lines.extend(notes.iter().map(|note| printable(note)));
         Ok(Shown { human: lines.join("\n"), json })
+    }
+}
+
+fn valid(catalog: Catalog) -> Result<Catalog, CliError> {
+    match catalog.problem_count {
+        0 => Ok(catalog),
+        count => Err(CliError::BadFile { problems: catalog.problems, count }),
     }
 }
 
@@ -98,26 +106,20 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Returns how many of the items are new.
-async fn upload(client: &SellerClient, items: &[NewItem]) -> Result<usize, CliError> {
-    let before = listed(client).await?;
-    let known: HashSet<_> = before.values().collect();
-    let mut pending: Vec<_> =
-        items.iter().filter(|item| !known.contains(&identity(item))).map(|item| (item, None)).collect();
-    let mut imported = 0;
+/// Returns the items' ids. A key that is still on record gives the id of its first import.
+async fn upload(client: &SellerClient, items: &[NewItem]) -> Result<Vec<ItemId>, CliError> {
+    let mut pending: Vec<_> = items.iter().map(|item| (item, None)).collect();
+    let mut ids = Vec::new();
     for _ in 0..ROUNDS_MAX {
         if pending.is_empty() {
-            return Ok(imported);
+            return Ok(ids);
         }
         let sent = register(client, &pending).await.map_err(CliError::Unfinished)?;
         // A replayed response may name an item that was removed since. That one is sent again under a new key.
         let now = listed(client).await.map_err(CliError::Unfinished)?;
-        imported += sent.iter().filter(|(_, id)| now.contains_key(id) && !before.contains_key(id)).count();
-        pending = sent
-            .into_iter()
-            .filter(|(_, id)| !now.contains_key(id))
-            .map(|(item, id)| (item, Some(id)))
-            .collect();
+        ids.extend(sent.iter().map(|(_, id)| *id).filter(|id| now.contains(id)));
+        pending =
+            sent.into_iter().filter(|(_, id)| !now.contains(id)).map(|(item, id)| (item, Some(id))).collect();
     }
     Err(CliError::Local(format!("some items were imported and removed {ROUNDS_MAX} times in 24 hours")))
 }
@@ -139,8 +141,9 @@ async fn register<'a>(
         .await
 }
 
-/// The identities of the seller's items.
-async fn listed(client: &SellerClient) -> Result<HashMap<ItemId, [u8; 32]>, Error> {
-    let entry = |item: Item| (item.item_id, identity(&item.into()));
-    Ok(items::own(client, &Paging::default().whole()).await?.0.into_iter().map(entry).collect())
+async fn listed(client: &SellerClient) -> Result<Listings, Error> {
+    let (items, _) = items::own(client, &Paging::default().whole()).await?;
+    let mut listings = Listings::default();
+    listings.extend(items.into_iter().map(|item| (item.item_id, item.into())));
+    Ok(listings)
 }

@@ -1,8 +1,6 @@
 //! `POST /import-plan`: the spreadsheet reader of `seller import`, for clients that cannot link it.
 
-use std::collections::HashSet;
-
-use agora_catalog::{self as catalog, Catalog, Condition, LongNames, identity, import_key};
+use agora_catalog::{self as catalog, Catalog, Condition, Listings, LongNames, import_key};
 use agora_proto::Cents;
 use agora_proto::limits::PAGE_ITEMS_MAX;
 use agora_proto::product::{self, ListItemsOfSeller, query};
@@ -28,9 +26,8 @@ pub struct ImportPlan {
     pending: Vec<ImportStep>,
     /// How many of the file's items you already sell.
     skipped: usize,
-    /// How many names were cut.
-    truncated: usize,
-    ignored_columns: Vec<String>,
+    /// Sentences on what was guessed, changed or left out.
+    notes: Vec<String>,
     /// The first 1,000.
     problems: Vec<ImportProblem>,
     problem_count: usize,
@@ -90,37 +87,33 @@ pub async fn plan_import(
 }
 
 impl ImportPlan {
-    fn new(catalog: Catalog, listed: &HashSet<[u8; 32]>) -> Self {
-        let Catalog { items, truncated, ignored_columns, problems, problem_count } = catalog;
-        let (skipped, pending): (Vec<_>, Vec<_>) = items
-            .into_iter()
-            .filter(|_| problem_count == 0)
-            .partition(|item| listed.contains(&identity(item)));
+    fn new(mut catalog: Catalog, listed: &Listings) -> Self {
+        let skipped = if catalog.problem_count == 0 { catalog.skip_listed(listed) } else { 0 };
+        let Catalog { items, notes, problems, problem_count, .. } = catalog;
         let step = |item| ImportStep { idempotency_key: import_key(&item), item };
         let problem = |catalog::Problem { row, column, detail }| ImportProblem { row, column, detail };
         ImportPlan {
-            pending: pending.into_iter().map(step).collect(),
-            skipped: skipped.len(),
-            truncated,
-            ignored_columns,
+            pending: items.into_iter().filter(|_| problem_count == 0).map(step).collect(),
+            skipped,
+            notes,
             problems: problems.into_iter().map(problem).collect(),
             problem_count,
         }
     }
 }
 
-/// The identities of the seller's items. The request's deadline bounds the scan.
-async fn listed(context: &Context, seller_id: u64) -> Result<HashSet<[u8; 32]>, Problem> {
-    let (mut identities, mut after) = (HashSet::new(), None);
+/// The request's deadline bounds the scan.
+async fn listed(context: &Context, seller_id: u64) -> Result<Listings, Problem> {
+    let (mut listings, mut after) = (Listings::default(), None);
     loop {
         let list =
             query::Body::ListItemsOfSeller(ListItemsOfSeller { seller_id, limit: PAGE_ITEMS_MAX, after });
         let page =
             expected!(product::ItemPage, context.databases.ask_product(context.deadline, list).await?)?;
-        identities.extend(page.items.into_iter().map(|item| identity(&row(item))));
+        listings.extend(page.items.into_iter().map(|item| (item.id.unwrap_or_default(), row(item))));
         after = page.next_item;
         if after.is_none() {
-            return Ok(identities);
+            return Ok(listings);
         }
     }
 }

@@ -31,7 +31,7 @@ export async function call(method, path, content, key) {
   try {
     return await send(`v1${path}`, { method, headers, body });
   } catch (error) {
-    if (key && error instanceof Problem && !error.status) unresolved = { request, key };
+    if (key && error instanceof Problem && (error.uncertain || !error.status)) unresolved = { request, key };
     if (codeOf(error) === "invalid_session" && session.get()?.token === token) {
       session.clear();
       dispatchEvent(new Event("sessionexpired"));

@@ -29,7 +29,9 @@ export async function send(path, request) {
   let uncertain = false;
   for (let attempts = 1; performance.now() < deadline; attempts++) {
     const index = preferred;
-    const { status, body, retryAfterMs } = await attempt(frontends[index], path, request);
+    // If every frontend missed its probe, the network may just be slow.
+    const probeMs = PROBE_MS * Math.ceil(attempts / frontends.length);
+    const { status, body, retryAfterMs } = await attempt(frontends[index], path, request, probeMs);
     if (status > 0 && status <= 500 && !(status === 429 && attempts < 3)) {
       connection.report(`Connected to ${new URL(frontends[index]).host}`);
       if (status < 300) return body;
@@ -54,18 +56,19 @@ export async function send(path, request) {
  * @param {string} frontend
  * @param {string} path
  * @param {RequestInit} request
+ * @param {number} probeMs
  */
-async function attempt(frontend, path, request) {
+async function attempt(frontend, path, request, probeMs) {
   const controller = new AbortController();
   const abort = () => controller.abort();
   // A frozen process keeps its connections open, so only a probe tells it from a slow purchase.
   const probe = () =>
-    fetch(new URL("healthz", frontend), { cache: "no-store", signal: AbortSignal.timeout(PROBE_MS) }).catch(
+    fetch(new URL("healthz", frontend), { cache: "no-store", signal: AbortSignal.timeout(probeMs) }).catch(
       abort,
     );
   // An upload may itself delay the probe.
   const probing =
-    frontends.length > 1 && !(request.body instanceof Blob) ? setInterval(probe, PROBE_MS) : undefined;
+    frontends.length > 1 && !(request.body instanceof Blob) ? setInterval(probe, probeMs) : undefined;
   const timeout = setTimeout(abort, ATTEMPT_MS);
   try {
     const response = await fetch(new URL(path, frontend), {

@@ -15,13 +15,12 @@ export const itemLink = ({ item_id, name }) => link(href("item", { id: item_id }
  * Items have no photos, so each gets its initials on a colour of its own.
  * @param {Line} line
  */
-export function monogram({ name }) {
+export function monogram({ item_id, name }) {
   const initials = (name.match(/(?<![\p{L}\p{M}'’])\p{L}/gu) ?? [...name]).slice(0, 2).join("");
   const element = h("div", { className: "monogram", ariaHidden: "true" }, initials.toUpperCase());
-  element.style.setProperty(
-    "--hue",
-    String([...name].reduce((hue, letter) => (hue * 31 + letter.charCodeAt(0)) % 360, 0)),
-  );
+  const [category, number] = item_id.split("-").map(Number);
+  // Steps of the golden angle keep neighbours apart.
+  element.style.setProperty("--hue", String((category * 50 + number * 137.5) % 360));
   return element;
 }
 

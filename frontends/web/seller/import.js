@@ -4,8 +4,7 @@
  * @typedef {object} Plan
  * @property {import("./upload.js").Step[]} pending
  * @property {number} skipped
- * @property {number} truncated
- * @property {string[]} ignored_columns
+ * @property {string[]} notes
  * @property {{row: number, column: string, detail: string}[]} problems
  * @property {number} problem_count
  */
@@ -88,11 +87,10 @@ function problems({ problems, problem_count }) {
 }
 
 /** @type {(plan: Plan, check: () => Promise<Plan>) => HTMLElement} */
-function preview({ pending, skipped, truncated, ignored_columns }, check) {
+function preview({ pending, skipped, notes: remarks }, check) {
   const notes = [
     skipped > 0 && hint(`Already listed, and left unchanged: ${skipped}.`),
-    truncated > 0 && hint(`Names cut: ${truncated}.`),
-    ignored_columns.length > 0 && hint(`Columns ignored: ${ignored_columns.join(", ")}.`),
+    ...remarks.map(hint),
   ];
   if (!pending.length) return card("Nothing to import", ...notes);
   const rows = pending
@@ -114,9 +112,13 @@ function preview({ pending, skipped, truncated, ignored_columns }, check) {
   const run = async () => {
     Object.assign(progress, { hidden: false, value: 0 });
     // Planned again, since the preview may be old.
-    const imported = await upload((await check()).pending, () => progress.value++);
-    const unchanged = skipped + pending.length - imported;
-    const text = `Imported ${plural(imported, "item")}. ${unchanged ? `Already listed: ${unchanged}. ` : ""}`;
+    const plan = await check();
+    if (plan.problem_count) return element.replaceWith(problems(plan));
+    const edited = await upload(plan.pending, () => progress.value++);
+    const kept = edited.length
+      ? `Imported earlier and edited since, so left unchanged: ${edited.join(", ")}. `
+      : "";
+    const text = `Imported ${plural(plan.pending.length - edited.length, "item")}. ${kept}`;
     element.replaceWith(h("p", { className: "success", role: "status" }, text, link("#/", "See your items")));
   };
   const element = card(

@@ -15,7 +15,7 @@ const ROWS_PER_CALL_IN_FLIGHT = 50;
 const ROUNDS_MAX = 100;
 
 /**
- * Resolves with the number of new items.
+ * Resolves with the ids of items that were imported earlier and edited since.
  * @param {Step[]} steps
  * @param {() => void} onStep
  */
@@ -38,7 +38,7 @@ export async function upload(steps, onStep) {
     // A replayed response may name an item that was removed since. That one is sent again under a new key.
     const listed = await listedIds();
     pending = pending.filter(({ id }) => !listed.has(id));
-    if (!pending.length) return jobs.filter(({ id }) => !before.has(id)).length;
+    if (!pending.length) return jobs.map(({ id }) => id).filter((id) => before.has(id));
   }
   throw new Problem({
     code: "",

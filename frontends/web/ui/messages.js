@@ -31,10 +31,11 @@ export function explain(error, label) {
     return "Something went wrong. Reload the page and try again.";
   }
   const { code, field, message } = error;
-  const detail = label && field && message.startsWith(field) ? label + message.slice(field.length) : message;
-  return (
-    MESSAGES[code] ?? `${capitalized(detail).replace("a string", "an amount").replace("strings", "words")}.`
-  );
+  if (label && field && message.startsWith(field)) {
+    // The API speaks of JSON types.
+    return `${label}${message.slice(field.length).replace("a string", "an amount").replace("strings", "words")}.`;
+  }
+  return MESSAGES[code] ?? `${capitalized(message)}.`;
 }
 
 /** Hidden while it is empty. */

@@ -26,7 +26,10 @@ export function start(app) {
     link("docs", "API"),
   );
   document.body.append(header, main, h("footer", { className: "row spread muted" }, links, state), toasts);
-  addEventListener("hashchange", () => render(app).then(() => scrollTo(0, 0)));
+  addEventListener("hashchange", () => {
+    toasts.replaceChildren();
+    render(app).then(() => scrollTo(0, 0));
+  });
   addEventListener("refresh", (event) => render(app, /** @type {CustomEvent<string>} */ (event).detail));
   addEventListener("sessionexpired", () => render(app, MESSAGES.invalid_session));
   addEventListener("storage", ({ key }) => key === session.key && render(app));

@@ -4,7 +4,7 @@ import { Problem } from "../api/problem.js";
 
 /** @typedef {Record<string, string>} Values */
 
-const CURRENCY = /^(US\$|USD|EUR|GBP|CHF|[$€£¥₹])|(US\$|USD|EUR|GBP|CHF|[$€£¥₹])$/i;
+const CURRENCY = /^(US\$|USD|EUR|GBP|CHF|JPY|INR|[$€£¥₹])|(US\$|USD|EUR|GBP|CHF|JPY|INR|[$€£¥₹])$/i;
 const PLAIN = /^(?<whole>\d*)([.,](?<fraction>\d*))?$/;
 const GROUPED =
   /^(?<whole>[1-9]\d{0,2}(?<mark>[,.\s'’])\d{3}(\k<mark>\d{3})*)((?!\k<mark>)[.,](?<fraction>\d*))?$/;

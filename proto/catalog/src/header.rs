@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use super::sheet::{Row, Sheet};
+use crate::typed;
 
 pub const COLUMNS: [&str; 6] = ["name", "category", "keywords", "condition", "price", "quantity"];
 const OPTIONAL: [&str; 2] = ["keywords", "condition"];
@@ -14,6 +15,8 @@ pub struct Header {
     pub row: Row,
     /// What each cell names.
     columns: Vec<Option<&'static str>>,
+    /// Whether each column has any text below the header.
+    filled: Vec<bool>,
 }
 
 impl Header {
@@ -21,51 +24,94 @@ impl Header {
     pub fn find(sheet: &Sheet) -> Result<Self, String> {
         let candidates = b",;\t|".iter().flat_map(|&delimiter| {
             let rows = sheet.rows(delimiter).take(ROWS_SEARCHED).filter(|row| row.cells.len() <= COLUMNS_MAX);
-            rows.map(move |row| Header { delimiter, columns: row.cells.iter().map(column).collect(), row })
+            rows.map(move |row| Header {
+                delimiter,
+                columns: row.cells.iter().map(column).collect(),
+                row,
+                filled: Vec::new(),
+            })
         });
         let known = |header: &Header| header.columns.iter().flatten().count();
         let best = candidates.filter(|header| known(header) > 0).min_by_key(|header| Reverse(known(header)));
-        best.ok_or_else(|| {
+        let mut header = best.ok_or_else(|| {
             format!("no header in the first {ROWS_SEARCHED} rows; expected {}", COLUMNS.join(", "))
-        })
+        })?;
+        header.filled = vec![false; header.width()];
+        for row in sheet.rows(header.delimiter).filter(|row| row.number > header.row.number) {
+            header.filled.iter_mut().zip(&row.cells).for_each(|(filled, cell)| *filled |= !cell.is_empty());
+        }
+        Ok(header)
     }
 
     /// What is wrong, by column.
-    pub fn problems(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
+    pub fn problems(&self) -> impl Iterator<Item = (&'static str, String)> {
         COLUMNS.into_iter().filter_map(|name| {
             match self.columns.iter().filter(|it| **it == Some(name)).count() {
                 // An unknown column may be this one, misspelled.
                 0 if OPTIONAL.contains(&name) && self.ignored().is_empty() => None,
-                0 => Some((name, "the header lacks this column")),
+                0 if OPTIONAL.contains(&name) => {
+                    let unknown = self.ignored().join(", ");
+                    Some((
+                        name,
+                        format!("add this column, or rename or delete the unknown ones: {unknown:.200}"),
+                    ))
+                }
+                0 => Some((name, "the header lacks this column".into())),
                 1 => None,
-                _ => Some((name, "the header has this column more than once")),
+                _ => Some((name, "the header has this column more than once".into())),
             }
         })
     }
 
     pub fn ignored(&self) -> Vec<String> {
-        let unknown =
-            self.row.cells.iter().zip(&self.columns).filter(|(cell, it)| it.is_none() && !cell.is_empty());
-        unknown.map(|(cell, _)| cell.to_owned()).collect()
+        let unknown = (0..self.filled.len()).filter(|at| self.columns[*at].is_none());
+        let title = |at: usize| match &self.row.cells[at] {
+            "" => self.filled[at].then(|| format!("column {}", at + 1)),
+            title => Some(title.to_owned()),
+        };
+        unknown.filter_map(title).collect()
     }
 
     /// Without the empty cells at its end.
-    pub fn width(&self) -> usize {
+    fn width(&self) -> usize {
         self.row.cells.len() - self.row.cells.iter().rev().take_while(|cell| cell.is_empty()).count()
     }
 
     pub fn cell<'a>(&self, row: &'a Row, name: &str) -> Option<&'a str> {
-        let at = self.columns.iter().position(|it| *it == Some(name))?;
-        Some(row.cells.get(at).unwrap_or_default())
+        Some(row.cells.get(self.position(name)?).unwrap_or_default())
+    }
+
+    pub fn position(&self, name: &str) -> Option<usize> {
+        self.columns.iter().position(|it| *it == Some(name))
+    }
+
+    pub fn unknown_after(&self, position: usize) -> Option<usize> {
+        (position..self.filled.len()).find(|at| self.columns[*at].is_none())
+    }
+
+    /// The first filled cell beyond the last header.
+    pub fn overflow(&self, row: &Row) -> Option<usize> {
+        (self.filled.len()..row.cells.len()).find(|at| !row.cells[*at].is_empty())
+    }
+
+    /// The cell that holds a whole row's delimiters. In prose, a space follows each.
+    pub fn swallowed_row(&self, row: &Row) -> Option<usize> {
+        row.cells.iter().zip(&self.columns).position(|(cell, column)| {
+            let parts = cell.split(char::from(self.delimiter));
+            cell.contains('\n')
+                && parts.filter(|part| column.is_some() || !part.starts_with(' ')).count()
+                    >= self.filled.len()
+        })
     }
 }
 
 fn column(cell: &str) -> Option<&'static str> {
     let letters: String = cell.chars().filter(|c| c.is_alphanumeric()).collect();
-    match letters.to_lowercase().as_str() {
+    let (letters, code) = (letters.to_lowercase(), typed::currency(cell).unwrap_or_default().to_lowercase());
+    match letters.strip_suffix(&code).unwrap_or(&letters) {
         "itemname" | "productname" => Some("name"),
         "keyword" => Some("keywords"),
-        "unitprice" | "priceusd" => Some("price"),
+        "unitprice" | "pricein" | "priceus" => Some("price"),
         "qty" => Some("quantity"),
         other => COLUMNS.into_iter().find(|name| *name == other),
     }

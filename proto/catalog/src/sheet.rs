@@ -6,7 +6,10 @@ use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 /// Appended as a last row. If it turns up inside a cell, a quote was left open, which the parser tolerates.
 const END: &str = "\0";
 
-pub struct Sheet(String);
+pub struct Sheet {
+    text: String,
+    pub is_windows_1252: bool,
+}
 
 pub struct Row {
     /// As a spreadsheet counts: from 1, empty rows included.
@@ -28,12 +31,13 @@ impl Sheet {
             ));
         }
         let text = text.trim_start_matches('\u{feff}').trim_end_matches('\x1a');
-        Ok(Sheet(text.replace("\r\n", "\n").replace('\r', "\n") + "\n" + END))
+        let text = text.replace("\r\n", "\n").replace('\r', "\n") + "\n" + END;
+        Ok(Sheet { text, is_windows_1252: encoding == WINDOWS_1252 })
     }
 
     /// The rows that are not empty.
     pub fn rows(&self, delimiter: u8) -> impl Iterator<Item = Row> {
-        let (bytes, mut number) = (self.0.as_bytes(), 0);
+        let (bytes, mut number) = (self.text.as_bytes(), 0);
         let reader = ReaderBuilder::new()
             .delimiter(delimiter)
             .has_headers(false)

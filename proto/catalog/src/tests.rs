@@ -77,3 +77,69 @@ fn any_text_survives_a_round_trip_and_no_corruption_panics() {
         drop(Catalog::read(&bytes, LongNames::Refuse));
     }
 }
+
+fn read(text: &str) -> Catalog {
+    Catalog::read(text.as_bytes(), LongNames::Refuse).unwrap()
+}
+
+#[test]
+fn a_corrected_row_is_refused_but_a_further_variant_is_not() {
+    let (old, new) = ("Lamp,3,a,new,24.90,10\n", "Lamp,3,a,new,22.90,10\n");
+    let mut listings = Listings::default();
+    listings.extend([("3-1".parse().unwrap(), read(&format!("{HEADER}{old}")).items.remove(0))]);
+    let mut corrected = read(&format!("{HEADER}\n{new}"));
+    corrected.skip_listed(&listings);
+    assert!(corrected.problems[0].to_string().starts_with("row 3, column name: already listed as 3-1"));
+    let mut both = read(&format!("{HEADER}{new}{old}"));
+    assert_eq!((both.skip_listed(&listings), both.problem_count, both.items.len()), (1, 0, 1));
+    assert_eq!(both.items[0].price.0, 2290);
+}
+
+#[test]
+fn currencies_do_not_mix() {
+    let sheet = |title, one, two| format!("name,category,{title},quantity\nA,1,{one},1\nB,1,{two},1");
+    assert_eq!(places(&sheet("price", "¥500", "€5"), LongNames::Refuse), ["3 price"]);
+    assert_eq!(places(&sheet("Price (EUR)", "5 €", "$5"), LongNames::Refuse), ["3 price"]);
+    assert_eq!(
+        read(&sheet("Price (EUR)", "5", "6")).notes,
+        ["Prices in EUR are read as dollars, not converted."]
+    );
+    let dollars = read(&sheet("price", "$5", "6 usd"));
+    assert_eq!((dollars.problem_count, dollars.notes.len()), (0, 0));
+}
+
+#[test]
+fn a_price_split_at_its_comma_is_told_from_a_price_and_a_quantity() {
+    for (rest, expected) in [
+        (",notes\nA,3,a,new,1,299,5", &["2 price"][..]),
+        (",notes\nA,3,a,new,1,299,5\nB,3,a,new,24,90,5", &["2 price", "3 price"]),
+        (",sku\nA,3,a,new,1,299,5,\nB,3,a,new,2,1,77", &["2 price"]),
+        (",sku\nA,3,a,new,1,299,5\nB,3,a,new,2,10,6", &[]),
+        (",notes\nA,3,a,new,1,299,fragile", &[]),
+        ("\nA,3,a,new,5,10,\nB,3,a,new,5,10,", &[]),
+    ] {
+        assert_eq!(places(&format!("{}{rest}", HEADER.trim()), LongNames::Refuse), expected, "{rest}");
+    }
+}
+
+#[test]
+fn a_stray_quote_swallows_no_row() {
+    let rows = "\"Big lamp,1,a,new,5,1\nTV 24\",2,b,used,9,3";
+    assert_eq!(places(&format!("{HEADER}{rows}"), LongNames::Truncate), ["2 1"]);
+    let prose = ",notes\nLamp,1,a,new,5,1,\"red, green, blue, black,\nwhite, grey, pink\"";
+    assert_eq!(items(format!("{}{prose}", HEADER.trim()).as_bytes()).len(), 1);
+}
+
+#[test]
+fn guesses_and_omissions_are_reported() {
+    let bytes = [b",", HEADER.as_bytes(), &b"x,Caf\xe9,1,,new,1,1\n".repeat(2)].concat();
+    let catalog = Catalog::read(&bytes, LongNames::Refuse).unwrap();
+    let expected = [
+        "Read as Windows-1252. If \"Café\" looks wrong, save the file as CSV in UTF-8.",
+        "Rows merged into an equal row: 1.",
+        "Columns ignored: column 1.",
+    ];
+    assert_eq!(catalog.notes, expected);
+    assert!(write(&catalog.items).starts_with('\u{feff}') && write(&[]).starts_with("name"));
+    assert!(read("name,category,price,quantity,Tags").problems[0].detail.contains("Tags"));
+}

@@ -2,19 +2,27 @@
 
 use agora_proto::Cents;
 
-/// Ignored: nothing is converted.
-const CURRENCIES: [&str; 10] = ["US$", "USD", "EUR", "GBP", "CHF", "$", "€", "£", "¥", "₹"];
+/// Each with its code first. Nothing is converted.
+const CURRENCIES: [&[&str]; 6] =
+    [&["USD", "US$", "$"], &["EUR", "€"], &["GBP", "£"], &["CHF"], &["JPY", "¥"], &["INR", "₹"]];
 const GROUP_MARKS: [char; 8] = [',', '.', ' ', '\u{a0}', '\u{2009}', '\u{202f}', '\'', '’'];
 
 /// `24.90`, `$24.90`, `24,90 €`, `1,299.00`, `1.299,00`.
 pub fn price(text: &str) -> Result<Cents, String> {
     let text = text.trim().to_ascii_uppercase();
-    let bare = CURRENCIES.iter().find_map(|sign| text.strip_prefix(sign).or(text.strip_suffix(sign)));
+    let bare =
+        CURRENCIES.into_iter().flatten().find_map(|sign| text.strip_prefix(sign).or(text.strip_suffix(sign)));
     let (whole, fraction) = decimal(bare.unwrap_or(&text), "an amount like 12.34")?;
     if fraction.len() > 2 {
         return Err("at most two decimals are allowed".into());
     }
     format!("{whole}.{fraction:0<2}").parse::<Cents>().map_err(|error| error.to_string())
+}
+
+/// The code of the currency that a price or its column's header names.
+pub(crate) fn currency(text: &str) -> Option<&'static str> {
+    let text = text.to_ascii_uppercase();
+    CURRENCIES.iter().find(|signs| signs.iter().any(|sign| text.contains(sign))).map(|signs| signs[0])
 }
 
 /// `12`, `12.00`, `1 200`.
