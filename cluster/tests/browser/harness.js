@@ -67,6 +67,10 @@ export async function openPage(t, browser, url, options = {}) {
     }),
   );
   t.after(async () => {
+    // A busy page may still have violations queued.
+    await Promise.allSettled(
+      context.pages().map((page) => page.evaluate(() => new Promise((done) => setTimeout(done, 50)))),
+    );
     await context.close();
     assert.deepEqual(errors, []);
   });

@@ -279,7 +279,8 @@ async fn unknown_paths_and_methods_are_problems_too() {
         for path in ["/nothing", "/items/1-1/nothing", "/items/"] {
             api.get(path).await.problem(404, "not_found");
         }
-        api.call("GET", "").send().await.problem(404, "not_found");
+        api.call("GET", "/../assets/nothing.js").send().await.problem(404, "not_found");
+        api.call("POST", "").send().await.problem(405, "method_not_allowed");
         let answer = api.call("PUT", "/sessions").send().await;
         answer.problem(405, "method_not_allowed");
         assert_eq!(answer.headers["allow"], "POST,DELETE");

@@ -20,7 +20,7 @@ fn every_way_to_save_a_sheet_gives_the_same_items() {
     let expected = json!([{"name": "Café mug", "category": 3, "keywords": ["red", "mug"], "condition": "used",
         "price": "1299.50", "quantity": 7}]);
     let saved = "Price list, spring;;\r\n\r\nQty; PRICE ;Name;Condition;Category;Keywords;Notes;\r\n;;;\r\n\
-                 3;1.299,50 €;Café mug;Used;3;red, mug;x;\r\n4,00;$1,299.50;Café mug;USED;3;Mug red\r\n";
+                 3;1.299,50 €;Café mug;Used;3;red, mug;x;\r\n4,00;€1,299.50;Café mug;USED;3;Mug red\r\n";
     for text in [saved.to_owned(), saved.replace(';', "\t").replace('\n', "")] {
         let marked = format!("\u{feff}{text}");
         for bytes in [
