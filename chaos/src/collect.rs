@@ -11,7 +11,7 @@ use agora_checker::readings::{
 use agora_clients::model::Page;
 use agora_clients::{BuyerClient, SellerClient};
 use agora_cluster::{Checksums, ClusterStatus, Verdict, compare};
-use agora_db_client::{Customer, Database, Options, Product};
+use agora_db_client::{Customer, Database, Options, Product, Schema};
 use agora_process::{Endpoint, Role};
 use agora_proto::customer::{self, GetUnfinished};
 use agora_proto::product::{GetTotals, Query, query, response};
@@ -30,6 +30,12 @@ const TRY_AGAIN_AFTER: Duration = Duration::from_secs(3);
 const ASK_EVERY: Duration = Duration::from_millis(250);
 const CALL_WITHIN: Duration = Duration::from_secs(20);
 
+/// A direct connection to a database, past the frontends and the link proxies.
+pub(crate) fn connect<S: Schema>(nodes: &[Endpoint]) -> Database<S> {
+    let nodes = nodes.iter().map(|node| (node.name.clone(), node.address));
+    Database::connect(nodes.collect(), Options::default()).patient()
+}
+
 /// Reads a marketplace.
 pub struct Collector {
     cluster: Subject,
@@ -42,9 +48,7 @@ impl Collector {
     /// One for this cluster, whose replicas may take so long to come to rest at one position.
     #[must_use]
     pub fn new(cluster: Subject, rest_within: Duration) -> Self {
-        let nodes = |nodes: &[Endpoint]| nodes.iter().map(|node| (node.name.clone(), node.address)).collect();
-        let customer = Database::connect(nodes(&cluster.file().customer), Options::default()).patient();
-        let product = Database::connect(nodes(&cluster.file().product), Options::default()).patient();
+        let (customer, product) = (connect(&cluster.file().customer), connect(&cluster.file().product));
         Collector { cluster, customer, product, rest_within }
     }
 

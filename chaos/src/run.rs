@@ -163,7 +163,7 @@ async fn play_to_the_end(
     let set_up =
         interrupt.run_until_cancelled(set_up).await.context("interrupted before the faults began")?;
     let workload = match set_up {
-        Ok(workload) => workload,
+        Ok(workload) => workload.with_operator(&crate::collect::connect(&cluster.file().customer)),
         Err(error) => return Ok(Played::without_faults(origin, recorder, &error)),
     };
     let people = workload.people();

@@ -255,6 +255,16 @@ impl Cluster {
         self.named(name).map(|process| process.watch())
     }
 
+    /// Whether a local process is stopped by a signal, whoever sent it.
+    pub fn is_frozen(&self, name: &str) -> bool {
+        self.named(name).is_ok_and(|process| process.stands_still())
+    }
+
+    /// Whether another machine's launcher has taken this node over.
+    pub fn has_moved_away(&self, name: &str) -> bool {
+        self.moved_to(name).is_some()
+    }
+
     /// The names of the processes that belong on this machine.
     pub fn names(&self) -> Vec<String> {
         self.own().iter().map(|process| process.spec.name.clone()).collect()

@@ -192,7 +192,13 @@ impl Prober {
             .await
     }
 
-    async fn http_ready(&self, role: Role, address: SocketAddr, path: &str) -> Result<(), String> {
+    /// What a frontend serves at this metrics URL.
+    pub async fn frontend_metrics(&self, url: String) -> Option<String> {
+        let response = self.frontends.get(url).timeout(PATIENCE).send().await.ok()?;
+        response.error_for_status().ok()?.text().await.ok()
+    }
+
+    pub async fn http_ready(&self, role: Role, address: SocketAddr, path: &str) -> Result<(), String> {
         let answer = self.get(role, address, path).await;
         match answer {
             Ok(answer) if answer.status().is_success() => Ok(()),

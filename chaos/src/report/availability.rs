@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use agora_checker::history::{Action, Answer, Event, Outcome};
+use agora_workload::gaps::Gaps;
 use serde::Serialize;
 
 use crate::faults::{Bar, Fault};
@@ -198,12 +199,9 @@ fn is_customer_write(action: &Action) -> bool {
 }
 
 /// When operations of a kind succeeded, from the beginning to the end, which count as such.
-fn successes(events: &[&Event], kind: OperationKind, from_ns: u64, to_ns: u64) -> Vec<u64> {
+fn successes(events: &[&Event], kind: OperationKind, from_ns: u64, to_ns: u64) -> Gaps<u64> {
     let successes = events.iter().filter(|event| event.is_ok() && (kind.holds)(&event.action));
-    let ends = successes.filter_map(|event| event.end_ns).filter(|end| *end <= to_ns);
-    let mut ends: Vec<u64> = ends.chain([from_ns, to_ns]).collect();
-    ends.sort_unstable();
-    ends
+    Gaps::new(successes.filter_map(|event| event.end_ns), from_ns, to_ns)
 }
 
 fn gaps_by_fault(events: &[&Event], bars: &[Bar], from_ns: u64, to_ns: u64) -> Vec<FaultGap> {
@@ -255,7 +253,7 @@ type Kind = (Fault, &'static str);
 
 /// The times of successes, and what went on between each and the next.
 struct Ends {
-    ends: Vec<u64>,
+    gaps: Gaps<u64>,
     touched: Vec<Touched>,
 }
 
@@ -267,23 +265,21 @@ enum Touched {
 }
 
 impl Ends {
-    fn new(ends: Vec<u64>) -> Self {
-        let touched = vec![Touched::ByNone; ends.len().saturating_sub(1)];
-        Ends { ends, touched }
+    fn new(gaps: Gaps<u64>) -> Self {
+        let touched = vec![Touched::ByNone; gaps.iter().len()];
+        Ends { gaps, touched }
     }
 
     /// Notes a fault of this span. Gives the longest time without a success that has some of it.
     fn touch(&mut self, from_ns: u64, until_ns: u64, kind: Kind) -> u64 {
-        let first = self.ends.partition_point(|end| *end <= from_ns).saturating_sub(1);
-        let pairs = self.ends.windows(2).skip(first).zip(self.touched.iter_mut().skip(first));
-        let within = pairs.take_while(|(pair, _)| pair[0] < until_ns);
-        let lengths = within.map(|(pair, touched)| {
+        let lengths = self.gaps.overlapping(from_ns, until_ns).map(|(index, gap)| {
+            let touched = &mut self.touched[index];
             *touched = match *touched {
                 Touched::ByNone => Touched::By(kind),
                 Touched::By(other) if other == kind => Touched::By(kind),
                 Touched::By(_) | Touched::BySeveral => Touched::BySeveral,
             };
-            pair[1] - pair[0]
+            gap.length()
         });
         lengths.max().unwrap_or_default()
     }
@@ -291,19 +287,19 @@ impl Ends {
     /// The longest time that only one kind of fault had to do with, for each kind.
     fn longest_alone(&self) -> BTreeMap<Kind, u64> {
         let mut longest = BTreeMap::new();
-        for (pair, touched) in self.ends.windows(2).zip(&self.touched) {
+        for (gap, touched) in self.gaps.iter().zip(&self.touched) {
             if let Touched::By(kind) = touched {
                 let most = longest.entry(*kind).or_default();
-                *most = (pair[1] - pair[0]).max(*most);
+                *most = gap.length().max(*most);
             }
         }
         longest
     }
 }
 
-fn gap(of: &'static str, ends: &[u64]) -> Gap {
-    let longest = ends.windows(2).map(|pair| (pair[1] - pair[0], pair[0])).max().unwrap_or_default();
-    Gap { of, ms: longest.0 as f64 / 1e6, at_s: longest.1 as f64 / 1e9 }
+fn gap(of: &'static str, gaps: &Gaps<u64>) -> Gap {
+    let longest = gaps.longest();
+    Gap { of, ms: longest.length() as f64 / 1e6, at_s: longest.from as f64 / 1e9 }
 }
 
 #[cfg(test)]

@@ -1,147 +1,136 @@
 //! The report as one page that needs nothing else.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 
 use agora_checker::check::Check;
+use agora_workload::report::{self as parts, Tone, Verdict, table};
 use clap::ValueEnum;
+use maud::{Markup, html};
 
-use super::Report;
 use super::availability::{KINDS, SHARED};
-use super::picture::{Picture, escaped};
+use super::picture::Picture;
+use super::{Availability, Ending, Report};
 use crate::faults::Happening;
-
-const STYLE: &str = "body{font-family:sans-serif;max-width:1200px;margin:2em auto;padding:0 1em;color:#222}\
-table{border-collapse:collapse;margin:1em 0}td,th{border:1px solid #ccc;padding:.3em .7em;text-align:left}\
-td.n{text-align:right;white-space:nowrap}.note{background:#fff3cd;padding:.4em .7em}summary{cursor:pointer}.held{color:#27823f}.broken{color:#b01010;font-weight:bold}\
-pre{background:#f5f5f5;padding:.6em;overflow-x:auto;font-size:12px}.picture{display:flex}.picture svg{flex:none}.course{overflow-x:auto}h1 small{font-weight:normal;color:#777}";
 
 /// The whole page.
 pub(super) fn page(report: &Report) -> String {
-    let mut page = String::new();
-    // Writing into a string does not fail.
-    let _ = write!(
-        page,
-        "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><title>chaos, seed \
-         {seed}</title><style>{STYLE}</style><h1>{ending} <small>plan {kind}, seed \
-         {seed}</small></h1><p>{operations} operations of {clients} clients in {seconds:.1} s; {hits}. \
-         Reproduce: <code>{again}</code><br>Build: {program}.</p>",
-        seed = report.plan.seed,
-        ending = report.ending.tell(),
-        kind = kind(report),
-        operations = report.availability.operations,
-        clients = report.clients,
-        seconds = report.seconds,
-        hits = report.hits(),
-        again = escaped(&report.again),
-        program = report.program,
-    );
-    for caveat in report.caveats() {
-        let _ = write!(page, "<p class=note>Note: {}</p>", escaped(&caveat));
-    }
     let end_ns = report.course.step_ns.saturating_mul(report.course.steps.len() as u64);
     let picture = Picture { bars: &report.bars, timeline: &report.timeline, course: &report.course, end_ns };
-    page.push_str(&picture.draw());
-    checks(&mut page, &report.checks);
-    report.checks.iter().for_each(|check| violations(&mut page, check));
-    availability(&mut page, report);
-    happenings(&mut page, report);
-    page.push_str("</html>\n");
-    page
+    let body = html! {
+        @for caveat in report.caveats() { p.note { "Note: " (caveat) } }
+        @match picture.draw() {
+            Ok(chart) => { (chart) }
+            Err(error) => { p.bad { "The timeline can't be drawn: " (error) } }
+        }
+        (checks(&report.checks))
+        @for check in &report.checks { (violations(check)) }
+        (availability(&report.availability))
+        (happenings(report))
+        h2 { "Reproduce" }
+        pre { (report.again) }
+        p.about { "Build: " (report.program) "." }
+    };
+    parts::page(
+        &format!("Chaos run, plan {}, seed {}", kind(report), report.plan.seed),
+        &verdict(report),
+        &body,
+    )
 }
 
-fn checks(page: &mut String, checks: &[Check]) {
-    page.push_str("<h2>Checks</h2><table><tr><th>check<th>guarantee<th>examined<th>result");
-    for check in checks {
-        let (class, result) = (if check.held() { "held" } else { "broken" }, check.result());
-        let _ = write!(
-            page,
-            "<tr><td>{}<td>{}<td class=n>{}<td class={class}>{result}",
-            check.name,
-            escaped(check.promise),
-            check.examined
-        );
-    }
-    page.push_str("</table>");
-    for check in checks {
-        if let Some(note) = &check.note {
-            let _ = write!(page, "<p>{}: {}</p>", check.name, escaped(note));
+fn verdict(report: &Report) -> Verdict {
+    let Report { ending, clients, seconds, availability: Availability { operations, .. }, .. } = report;
+    let tone = match ending {
+        Ending::Held => Tone::Good,
+        Ending::Violation => Tone::Bad,
+        Ending::Undecided | Ending::Interrupted | Ending::Vacuous | Ending::Failed => Tone::Inconclusive,
+    };
+    let detail =
+        format!("{operations} operations of {clients} clients in {seconds:.1} s; {}.", report.hits());
+    Verdict { tone, headline: ending.tell().to_owned(), detail }
+}
+
+fn checks(checks: &[Check]) -> Markup {
+    html! {
+        h2 { "Checks" }
+        div.scroll {
+            table {
+                thead { tr { th { "check" } th.text { "guarantee" } th { "examined" } th { "result" } } }
+                @for check in checks {
+                    tr {
+                        td { (check.name) }
+                        td.text { (check.promise) }
+                        td { (check.examined) }
+                        td.good[check.held()].bad[!check.held()] { (check.result()) }
+                    }
+                }
+            }
+        }
+        @for check in checks {
+            @if let Some(note) = &check.note { p.about { (check.name) ": " (note) } }
         }
     }
 }
 
-fn violations(page: &mut String, check: &Check) {
-    if !check.undecided.is_empty() {
-        let about = escaped(&check.undecided.join(", "));
-        let _ = write!(page, "<p class=broken>{}: search limit reached for {about}</p>", check.name);
-    }
-    for violation in &check.violations {
-        let _ = write!(page, "<h3 class=broken>{}: {}</h3><pre>", check.name, escaped(&violation.what));
-        for event in &violation.evidence {
-            let line = serde_json::to_string(event).unwrap_or_else(|error| error.to_string());
-            let _ = writeln!(page, "{}", escaped(&line));
+fn violations(check: &Check) -> Markup {
+    html! {
+        @if !check.undecided.is_empty() {
+            p.bad { (check.name) ": search limit reached for " (check.undecided.join(", ")) }
         }
-        if violation.omitted > 0 {
-            let _ = writeln!(page, "{} operations from the middle are omitted", violation.omitted);
+        @for violation in &check.violations {
+            h3.bad { (check.name) ": " (violation.what) }
+            pre {
+                @for event in &violation.evidence {
+                    (serde_json::to_string(event).unwrap_or_else(|error| error.to_string())) "\n"
+                }
+                @if violation.omitted > 0 { (violation.omitted) " operations from the middle are omitted" }
+            }
         }
-        page.push_str("</pre>");
     }
 }
 
-fn availability(page: &mut String, report: &Report) {
-    let figures = &report.availability;
-    let _ = write!(
-        page,
-        "<h2>Availability</h2><table><tr><th>share of calls<th>within 100 ms<th>within 1 \
-         s<th>ever<tr><td>succeeded<td class=n>{:.3} %<td class=n>{:.3} %<td class=n>{:.3} \
-         %<tr><td>answered<td class=n>{:.3} %<td class=n>{:.3} %<td class=n>{:.3} %</table><p>A call \
-         refused by a business rule counts as answered, but not as succeeded.</p><table><tr><th>longest \
-         time without a success<th>ms<th>at",
-        figures.succeeded_within_100_ms * 100.0,
-        figures.succeeded_within_1_s * 100.0,
-        figures.succeeded * 100.0,
-        figures.answered_within_100_ms * 100.0,
-        figures.answered_within_1_s * 100.0,
-        figures.answered * 100.0
-    );
-    for gap in &figures.longest_gaps {
-        let _ = write!(page, "<tr><td>{}<td class=n>{:.0}<td class=n>{:.1} s", gap.of, gap.ms, gap.at_s);
+fn availability(figures: &Availability) -> Markup {
+    let row = |name: &str, shares: [f64; 3]| {
+        [name.to_owned()].into_iter().chain(shares.map(|share| format!("{:.3} %", share * 100.0))).collect()
+    };
+    let shares = [
+        row("succeeded", [figures.succeeded_within_100_ms, figures.succeeded_within_1_s, figures.succeeded]),
+        row("answered", [figures.answered_within_100_ms, figures.answered_within_1_s, figures.answered]),
+    ];
+    let gaps = figures.longest_gaps.iter();
+    let gaps =
+        gaps.map(|gap| vec![gap.of.to_owned(), format!("{:.0}", gap.ms), format!("{:.1} s", gap.at_s)]);
+    let errors = figures.errors.iter().map(|(error, times)| vec![error.clone(), times.to_string()]);
+    html! {
+        h2 { "Availability" }
+        (table(&["share of calls", "within 100 ms", "within 1 s", "ever"], shares))
+        p.about { "A call refused by a business rule counts as answered, but not as succeeded." }
+        (table(&["longest time without a success", "ms", "at"], gaps))
+        h3 { "Longest gap by fault, in ms" }
+        (gaps_by_fault(figures))
+        p.about { (SHARED) }
+        (table(&["error", "times"], errors))
     }
-    page.push_str("</table>");
-    gaps_by_fault(page, report);
-    page.push_str("<table><tr><th>error<th>times");
-    for (error, times) in &figures.errors {
-        let _ = write!(page, "<tr><td>{}<td class=n>{times}", escaped(error));
-    }
-    page.push_str("</table>");
 }
 
 /// Each kind of fault, when there were such, and how long clients and processes had to wait.
-fn gaps_by_fault(page: &mut String, report: &Report) {
-    page.push_str(
-        "<table><tr><th rowspan=2>while<th rowspan=2>times<th rowspan=2>first<th rowspan=2>last<th \
-         rowspan=2>longest recovery",
-    );
-    let _ = write!(page, "<th colspan={}>longest time without a success, ms (alone)<tr>", KINDS.len());
-    for kind in KINDS {
-        let _ = write!(page, "<th>{}", kind.name);
-    }
-    for gap in &report.availability.gaps_by_fault {
-        let _ = write!(
-            page,
-            "<tr><td>{} was {}<td class=n>{}<td class=n>{:.0} s<td class=n>{:.0} s<td class=n>{:.1} s",
-            gap.whom, gap.fault, gap.times, gap.first_s, gap.last_s, gap.longest_recovery_s
-        );
-        for kind in KINDS {
-            let _ = write!(page, "<td class=n>{}", gap.tell(kind.name));
-        }
-    }
-    let _ = write!(page, "</table><p>{SHARED}</p>");
+fn gaps_by_fault(figures: &Availability) -> Markup {
+    let mut header = vec!["while", "times", "first", "last", "longest recovery"];
+    header.extend(KINDS.iter().map(|kind| kind.name));
+    let rows = figures.gaps_by_fault.iter().map(|gap| {
+        let fault = [
+            format!("{} was {}", gap.whom, gap.fault),
+            gap.times.to_string(),
+            format!("{:.0} s", gap.first_s),
+            format!("{:.0} s", gap.last_s),
+            format!("{:.1} s", gap.longest_recovery_s),
+        ];
+        fault.into_iter().chain(KINDS.iter().map(|kind| gap.tell(kind.name))).collect()
+    });
+    table(&header, rows)
 }
 
 /// All that happened, folded by kind, so that an hour of it can be read.
-fn happenings(page: &mut String, report: &Report) {
-    page.push_str("<h2>Timeline</h2>");
+fn happenings(report: &Report) -> Markup {
     let mut folds: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for bar in &report.bars {
         folds.entry(format!("{}: faults", bar.fault)).or_default().push(bar.to_string());
@@ -158,12 +147,11 @@ fn happenings(page: &mut String, report: &Report) {
         let line = format!("{:9.3} s  {}", entry.at().as_secs_f64(), entry.happening);
         folds.entry(fold).or_default().push(line);
     }
-    for (fold, lines) in folds {
-        let _ = write!(page, "<details><summary>{} ({})</summary><pre>", escaped(&fold), lines.len());
-        for line in lines {
-            let _ = writeln!(page, "{}", escaped(&line));
+    html! {
+        h2 { "Events" }
+        @for (fold, lines) in folds {
+            details { summary { (fold) " (" (lines.len()) ")" } pre { (lines.join("\n")) } }
         }
-        page.push_str("</pre></details>");
     }
 }
 
@@ -179,9 +167,13 @@ mod tests {
 
     use super::*;
     use crate::faults::{CustomerNodes, Entry, Fault, Kind, Plan, Reach, bars};
-    use crate::report::{Availability, Course, Ending, Program};
+    use crate::report::{Course, Program};
     use agora_checker::check::check_history;
     use agora_checker::history::Event;
+
+    fn escaped(text: &str) -> String {
+        html! { (text) }.into_string()
+    }
 
     /// What a kept history would have: a price is set, and a buyer sees the one before.
     fn stale_read() -> Vec<Event> {
@@ -260,7 +252,7 @@ mod tests {
         let page = page(&report(&[], timeline));
         for n in (0..3_000).step_by(300) {
             assert!(page.contains(&format!("target {n} ")));
-            assert_eq!(page.matches(&format!("part {n},")).count(), 3, "a line, and a bar in two colours");
+            assert_eq!(page.matches(&format!("part {n},")).count(), 2, "a line, and the tooltip of its bar");
         }
         assert!(page.contains("<summary>skipped: enough is out (3000)</summary>"));
     }

@@ -1,34 +1,29 @@
-//! The timeline as a picture: faults as bars, who leads as colours, successes and errors beneath.
+//! The whole run on one time axis: throughput, errors, faults and leaders.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write;
+use std::collections::BTreeMap;
 
-use super::course::Course;
+use agora_workload::report::{ACCENT, ALARM, Area, COLOURS, Chart, INK, Plot, axes, picture, text};
+use anyhow::Result;
+use maud::html;
+use plotters::prelude::*;
+use plotters::style::text_anchor::{HPos, Pos, VPos};
+
+use super::course::{Counts, Course};
 use crate::faults::{Bar, Entry, Fault, Happening};
 
-/// How wide the course of a run is: so much, or more if there would be less than so much for a second.
-const WIDTH_MIN: f64 = 1040.0;
-const SECOND_WIDTH_MIN: f64 = 3.0;
-/// More than that nobody scrolls, and browsers do not like to draw.
-const WIDTH_MAX: f64 = 30_000.0;
-/// Names stand beside it, and stay when it is scrolled.
-const NAMES_WIDTH: f64 = 130.0;
-/// The legend has to do without scrolling.
-const LEGEND_WIDTH: f64 = 1040.0;
-/// Room for the last number of the axis.
-const MARGIN: f64 = 24.0;
-/// Numbers of the axis are so far apart at least.
-const TICK_WIDTH_MIN: f64 = 55.0;
-const ROW: f64 = 16.0;
-const CHART: f64 = 120.0;
-const GAP: f64 = 14.0;
-/// Colours of nodes, by their numbers.
-const NODES: [&str; 6] = ["#4e79a7", "#f28e2b", "#59a14f", "#b07aa1", "#edc948", "#9c755f"];
+const NAMES_WIDTH: u32 = 96;
+const TITLE_HEIGHT: u32 = 26;
+const AXIS_HEIGHT: u32 = 22;
+const LANE_HEIGHT: u32 = 13;
 
-/// What is wrong all the time.
-const BACKGROUND: &str = "#cfd8dc";
-/// Terms and epochs that follow each other have two shades, so that two of one node can be told apart.
-const SHADES: [&str; 2] = ["1", "0.62"];
+/// A chart's title, height, colour and figure.
+type Rate = (&'static str, u32, RGBColor, fn(&Counts) -> u64);
+
+const RATES: [Rate; 3] = [
+    ("Calls that succeeded", 110, ACCENT, |counts| counts.ok),
+    ("Calls refused by a business rule", 40, COLOURS[7], |counts| counts.refused),
+    ("Calls that failed", 40, ALARM, |counts| counts.failed),
+];
 
 /// What the picture shows.
 pub(super) struct Picture<'a> {
@@ -38,372 +33,237 @@ pub(super) struct Picture<'a> {
     pub end_ns: u64,
 }
 
-/// The colour of a fault, and whether it is striped: variants of a fault have its colour, and stripes.
-fn paint(fault: Fault) -> (&'static str, Stripes) {
-    use Stripes::{Crossed, No, Yes};
+/// A bar in a lane: solid until `to_ns`, then light until `fades_ns`.
+struct Span {
+    from_ns: u64,
+    to_ns: u64,
+    fades_ns: u64,
+    colour: RGBColor,
+    tooltip: Option<String>,
+}
+
+type Lanes<'a> = BTreeMap<&'a str, Vec<Span>>;
+
+/// The name and colour of a fault's family.
+fn family(fault: Fault) -> (&'static str, RGBColor) {
+    use Fault::*;
     match fault {
-        Fault::Kill => ("#d63031", No),
-        Fault::KillAll => ("#d63031", Yes),
-        Fault::KillEverything => ("#d63031", Crossed),
-        Fault::Wipe => ("#6d1410", No),
-        Fault::Terminate => ("#e67e22", No),
-        Fault::Roll => ("#e67e22", Yes),
-        Fault::Pause => ("#8e44ad", No),
-        Fault::Isolate => ("#1f3a93", No),
-        Fault::Disconnect => ("#1f3a93", Yes),
-        Fault::Deafen => ("#3498db", No),
-        Fault::Mute => ("#3498db", Yes),
-        Fault::CutLink => ("#00838f", No),
-        Fault::CutOneWay => ("#00838f", Yes),
-        Fault::Slow => ("#7f8c8d", No),
-        Fault::BadLinks => ("#7f8c8d", Yes),
-        Fault::ClockAhead => ("#27ae60", No),
-        Fault::ClockBehind => ("#27ae60", Yes),
-        Fault::SlowDisk => ("#b7950b", No),
-        Fault::StuckDisk => ("#b7950b", Yes),
-        Fault::FullDisk => ("#b7950b", Crossed),
+        Kill | KillAll | KillEverything | Terminate | Roll => ("crash or stop", COLOURS[3]),
+        Pause => ("freeze", COLOURS[5]),
+        Isolate | Disconnect | Deafen | Mute | CutLink | CutOneWay | Slow | BadLinks => {
+            ("network", COLOURS[1])
+        }
+        Wipe | SlowDisk | StuckDisk | FullDisk => ("disk", COLOURS[6]),
+        ClockAhead | ClockBehind => ("clock", COLOURS[4]),
     }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Stripes {
-    No,
-    Yes,
-    Crossed,
-}
-
-/// What a fault is filled with.
-fn fill(fault: Fault) -> String {
-    match paint(fault) {
-        (color, Stripes::No) => color.to_owned(),
-        (color, stripes) => format!("url(#{})", pattern(color, stripes)),
-    }
-}
-
-fn pattern(color: &str, stripes: Stripes) -> String {
-    format!(
-        "{}-{}",
-        if stripes == Stripes::Yes { "striped" } else { "crossed" },
-        color.trim_start_matches('#')
-    )
-}
-
-/// Text within XML.
-pub(super) fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
 impl Picture<'_> {
-    /// As SVG within HTML: the names, and beside them what happened, which can be scrolled if it is long.
-    pub fn draw(&self) -> String {
-        let mut rows: BTreeMap<&str, Vec<&Bar>> = BTreeMap::new();
-        for bar in self.bars {
-            rows.entry(&bar.process).or_default().push(bar);
-        }
-        let (mut names, mut svg) = (String::new(), String::new());
-        let mut y = 0.0;
-        if let Some(what) = self.background() {
-            name(&mut names, y, "all links");
-            let style = format!("fill=\"{BACKGROUND}\"");
-            self.rect(&mut svg, (0, self.end_ns), (y + 1.0, ROW - 3.0), &style, what);
-            y += ROW;
-        }
-        for (process, bars) in &rows {
-            name(&mut names, y, process);
-            bars.iter().for_each(|bar| self.bar(&mut svg, y, bar));
-            y += ROW;
-        }
-        y += GAP;
-        for group in ["product term", "customer epoch"] {
-            name(&mut names, y, group);
-            self.leaders(&mut svg, y, group);
-            y += ROW + 4.0;
-        }
-        y += GAP;
-        name(&mut names, y + 4.0, "done per second");
-        self.columns(&mut names, &mut svg, y, "#27ae60", |counts| counts.ok);
-        y += CHART + GAP;
-        name(&mut names, y + 4.0, "refused per second");
-        self.columns(&mut names, &mut svg, y, "#f1c40f", |counts| counts.refused);
-        y += CHART + GAP;
-        name(&mut names, y + 4.0, "failed per second");
-        self.columns(&mut names, &mut svg, y, "#c0392b", |counts| counts.failed);
-        y += CHART;
-        let grid = self.axis(&mut svg, y);
-        let (legend, legend_height) = self.legend();
-        let (height, width) = (y + 30.0, self.width() + MARGIN);
-        format!(
-            "{legend}<div class=picture>{names}<div class=course>{course}</div></div>",
-            legend = svg_of(LEGEND_WIDTH, legend_height, &format!("{}{legend}", self.patterns())),
-            names = svg_of(NAMES_WIDTH, height, &names),
-            course = svg_of(width, height, &format!("{grid}{svg}")),
-        )
-    }
-
-    /// The stripes of the faults that there were.
-    fn patterns(&self) -> String {
-        let striped: BTreeSet<(&str, Stripes)> = self.bars.iter().map(|bar| paint(bar.fault)).collect();
-        let mut defs = "<defs>".to_owned();
-        for (color, stripes) in striped.into_iter().filter(|(_, stripes)| *stripes != Stripes::No) {
-            let cross = if stripes == Stripes::Crossed {
-                "<rect width=\"5\" height=\"1.5\" fill=\"white\"/>"
-            } else {
-                ""
-            };
-            let _ = write!(
-                defs,
-                "<pattern id=\"{}\" width=\"5\" height=\"5\" patternUnits=\"userSpaceOnUse\" \
-                 patternTransform=\"rotate(45)\"><rect width=\"5\" height=\"5\" fill=\"{color}\"/>\
-                 <rect width=\"1.5\" height=\"5\" fill=\"white\"/>{cross}</pattern>",
-                pattern(color, stripes)
-            );
-        }
-        defs + "</defs>"
-    }
-
-    fn background(&self) -> Option<&str> {
-        self.timeline.iter().find_map(|entry| match &entry.happening {
-            Happening::Background { ails } => Some(ails.as_str()),
-            _ => None,
+    pub fn draw(&self) -> Result<Chart> {
+        let (families, processes) = self.faults();
+        let mut groups = vec![
+            ("Faults by family", families),
+            ("Faults by process", processes),
+            ("Leader of each product term", self.leaders("product term")),
+            ("Coordinator of each customer epoch", self.leaders("customer epoch")),
+        ];
+        groups.retain(|(_, lanes)| !lanes.is_empty());
+        let lane_heights = groups.iter().map(|(_, lanes)| LANE_HEIGHT * lanes.len() as u32);
+        let heights = RATES.iter().map(|(_, height, ..)| *height).chain(lane_heights);
+        let bottoms = heights.scan(0, |bottom, height| {
+            *bottom += TITLE_HEIGHT + height + AXIS_HEIGHT;
+            Some(*bottom)
+        });
+        let bottoms: Vec<u32> = bottoms.collect();
+        let mut tooltips = String::new();
+        let svg = picture(bottoms.last().copied().unwrap_or_default(), |area| {
+            let mut panels = area.split_by_breakpoints([0; 0], &bottoms).into_iter();
+            for (rate, panel) in RATES.into_iter().zip(&mut panels) {
+                self.rate(&panel, rate)?;
+            }
+            for ((title, lanes), panel) in groups.iter().zip(panels) {
+                tooltips += &self.lanes(&panel, title, lanes)?;
+            }
+            Ok(())
+        })?;
+        Ok(Chart {
+            name: "timeline".into(),
+            title: "The whole run".into(),
+            caption: "A fault's bar is lighter while the process recovers. Shades alternate between terms. \
+                Point at a process's bar for details.",
+            // Plotters has no tooltips, so they are a layer on top.
+            svg: svg.replace("</svg>", &(tooltips + "</svg>")),
         })
     }
 
-    /// Which colour is which fault, and which node leads. And how high that is.
-    fn legend(&self) -> (String, f64) {
-        let faults: BTreeSet<Fault> = self.bars.iter().map(|bar| bar.fault).collect();
-        let mut entries: Vec<(String, String)> =
-            faults.into_iter().map(|fault| (fill(fault), fault.to_string())).collect();
-        entries.extend(self.background().map(|what| (BACKGROUND.to_owned(), what.to_owned())));
-        let mut svg = String::new();
-        let y = swatches(&mut svg, 3.0, "Faults (lighter during recovery):", &entries);
-        let leaders: BTreeSet<usize> = self
-            .timeline
-            .iter()
-            .filter_map(|entry| match &entry.happening {
-                Happening::Leads { process, .. } => Some(number(process)),
-                _ => None,
-            })
-            .collect();
-        let entries: Vec<(String, String)> = leaders
-            .into_iter()
-            .map(|number| (NODES[number % NODES.len()].to_owned(), format!("node {number}")))
-            .collect();
-        let title = "Product leader and customer coordinator (shades alternate by term or epoch):";
-        let y = swatches(&mut svg, y, title, &entries);
-        (svg, y + GAP)
+    /// The faults by family, and by process.
+    fn faults(&self) -> (Lanes<'_>, Lanes<'_>) {
+        let (mut families, mut processes) = (Lanes::new(), Lanes::new());
+        for bar in self.bars {
+            let (name, colour) = family(bar.fault);
+            let span = |tooltip| Span {
+                from_ns: bar.from_ns,
+                to_ns: bar.undone_ns,
+                fades_ns: bar.ready_ns,
+                colour,
+                tooltip,
+            };
+            families.entry(name).or_default().push(span(None));
+            processes.entry(&bar.process).or_default().push(span(Some(bar.to_string())));
+        }
+        for entry in self.timeline {
+            if let Happening::Background { ails } = &entry.happening {
+                let ((_, colour), tooltip) = (family(Fault::BadLinks), Some(ails.clone()));
+                let span = Span { from_ns: 0, to_ns: self.end_ns, fades_ns: self.end_ns, colour, tooltip };
+                processes.entry("all links").or_default().push(span);
+            }
+        }
+        (families, processes)
     }
 
-    fn width(&self) -> f64 {
-        (self.end_ns as f64 / 1e9 * SECOND_WIDTH_MIN).clamp(WIDTH_MIN, WIDTH_MAX)
+    fn leaders(&self, wanted: &str) -> Lanes<'_> {
+        let (mut lanes, mut to_ns) = (Lanes::new(), self.end_ns);
+        let mut shades = [RGBColor(90, 99, 112), RGBColor(152, 162, 179)];
+        for Entry { at_ns, happening } in self.timeline.iter().rev() {
+            if let Happening::Leads { group, process, .. } = happening
+                && *group == wanted
+            {
+                let (colour, tooltip) = (shades[0], Some(happening.to_string()));
+                let span = Span { from_ns: *at_ns, to_ns, fades_ns: to_ns, colour, tooltip };
+                lanes.entry(process).or_default().push(span);
+                to_ns = *at_ns;
+                shades.reverse();
+            }
+        }
+        lanes
+    }
+
+    /// The unit of the time axis, and its length in nanoseconds.
+    fn unit(&self) -> (&'static str, f64) {
+        match self.end_ns / 1_000_000_000 {
+            ..300 => ("s", 1e9),
+            300..18_000 => ("min", 60e9),
+            _ => ("h", 3_600e9),
+        }
     }
 
     fn x(&self, at_ns: u64) -> f64 {
-        self.width() * (at_ns.min(self.end_ns) as f64 / self.end_ns.max(1) as f64)
+        at_ns.min(self.end_ns) as f64 / self.unit().1
     }
 
-    fn rect(
+    /// An empty chart over the whole run, with up to `ticks` rates on its vertical axis.
+    fn plot<'a, 'svg>(
         &self,
-        svg: &mut String,
-        (from_ns, to_ns): (u64, u64),
-        (y, height): (f64, f64),
-        style: &str,
+        area: &'a Area<'svg>,
         title: &str,
-    ) {
-        let (x, width) = (self.x(from_ns), (self.x(to_ns) - self.x(from_ns)).max(1.5));
-        let _ = write!(
-            svg,
-            "<rect x=\"{x:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" height=\"{height:.1}\" {style}>\
-             <title>{}</title></rect>",
-            escaped(title)
-        );
+        top: f64,
+        ticks: usize,
+    ) -> Result<Plot<'a, 'svg>> {
+        let bold = text(13).font.style(FontStyle::Bold).color(&INK);
+        area.draw_text(title, &bold, (NAMES_WIDTH as i32, 8))?;
+        let mut plot = ChartBuilder::on(area)
+            .margin_top(TITLE_HEIGHT)
+            .margin_right(24)
+            .x_label_area_size(AXIS_HEIGHT)
+            .y_label_area_size(NAMES_WIDTH)
+            .build_cartesian_2d(0.0..self.x(self.end_ns).max(1.0), 0.0..top)?;
+        axes(&mut plot)
+            .x_labels(13)
+            .y_labels(ticks)
+            .x_label_formatter(&|x| format!("{} {}", (x * 10.0).round() / 10.0, self.unit().0))
+            .y_label_formatter(&|rate| format!("{rate:.0}/s"))
+            .draw()?;
+        Ok(plot)
     }
 
-    /// In full colour until it was undone, lighter until the process was ready.
-    fn bar(&self, svg: &mut String, y: f64, bar: &Bar) {
-        let title = bar.to_string();
-        let title = title.trim_start();
-        let fill = fill(bar.fault);
-        let (full, light) = (format!("fill=\"{fill}\""), format!("fill=\"{fill}\" opacity=\"0.35\""));
-        self.rect(svg, (bar.undone_ns, bar.ready_ns), (y + 1.0, ROW - 3.0), &light, title);
-        self.rect(svg, (bar.from_ns, bar.undone_ns), (y + 1.0, ROW - 3.0), &full, title);
-    }
-
-    fn leaders(&self, svg: &mut String, y: f64, wanted: &str) {
-        let leads: Vec<(u64, &String, u64)> = self
-            .timeline
-            .iter()
-            .filter_map(|entry| match &entry.happening {
-                Happening::Leads { group, process, term } if *group == wanted => {
-                    Some((entry.at_ns, process, *term))
-                }
-                _ => None,
-            })
-            .collect();
-        for (at, (from_ns, process, term)) in leads.iter().enumerate() {
-            let to_ns = leads.get(at + 1).map_or(self.end_ns, |(next_ns, ..)| *next_ns);
-            let (color, shade) = (NODES[number(process) % NODES.len()], SHADES[at % SHADES.len()]);
-            let style = format!("fill=\"{color}\" fill-opacity=\"{shade}\"");
-            self.rect(svg, (*from_ns, to_ns), (y, ROW), &style, &format!("{wanted} {term}: {process}"));
-            if self.x(to_ns) - self.x(*from_ns) > 60.0 {
-                let _ = write!(
-                    svg,
-                    "<text x=\"{:.1}\" y=\"{:.1}\" fill=\"#222\">{} ({term})</text>",
-                    self.x(*from_ns) + 4.0,
-                    y + 12.0,
-                    escaped(process)
-                );
-            }
-        }
-    }
-
-    fn columns(
-        &self,
-        names: &mut String,
-        svg: &mut String,
-        y: f64,
-        fill: &str,
-        count: impl Fn(&super::course::Counts) -> u64,
-    ) {
+    fn rate(&self, area: &Area, (title, height, colour, count): Rate) -> Result<()> {
         let Course { step_ns, steps } = self.course;
-        let per_second = |counts| count(counts) as f64 * 1e9 / *step_ns as f64;
-        let most = steps.iter().map(per_second).fold(1.0, f64::max);
-        let style = format!("fill=\"{fill}\"");
-        let mut from_ns = 0;
-        for counts in steps {
-            let rate = per_second(counts);
-            let height = CHART * rate / most;
-            if height > 0.0 {
-                let (to_ns, title) = (from_ns + step_ns, format!("{:.1} s: {rate:.0}", from_ns as f64 / 1e9));
-                self.rect(svg, (from_ns, to_ns), (y + CHART - height, height), &style, &title);
+        let point = |(step, counts)| {
+            (self.x(step_ns * step as u64 + step_ns / 2), count(counts) as f64 * 1e9 / *step_ns as f64)
+        };
+        let line: Vec<(f64, f64)> = steps.iter().enumerate().map(point).collect();
+        let top = line.iter().map(|(_, rate)| *rate).fold(2.0, f64::max) * 1.05;
+        let mut plot = self.plot(area, title, top, 2 + height as usize / 30)?;
+        let outline = [&line[..], &[(self.x(self.end_ns), 0.0), (0.0, 0.0)]].concat();
+        plot.draw_series([Polygon::new(outline, colour.mix(0.2))])?;
+        plot.draw_series(LineSeries::new(line, colour))?;
+        Ok(())
+    }
+
+    /// Returns the SVG of the tooltips.
+    fn lanes(&self, area: &Area, title: &str, lanes: &Lanes) -> Result<String> {
+        let plot = self.plot(area, title, 1.0, 0)?;
+        let pixel = |at_ns| plot.backend_coord(&(self.x(at_ns), 0.0)).0;
+        let label = text(11).pos(Pos::new(HPos::Right, VPos::Top));
+        let mut tooltips = String::new();
+        for (lane, (name, spans)) in (0..).zip(lanes) {
+            let (y, height) = ((TITLE_HEIGHT + LANE_HEIGHT * lane) as i32, LANE_HEIGHT as i32 - 3);
+            area.draw_text(name, &label, (NAMES_WIDTH as i32 - 8, y + 1))?;
+            for span in spans {
+                let from = pixel(span.from_ns);
+                // In an hour's run most faults are shorter than a pixel.
+                let [to, end] = [span.to_ns, span.fades_ns].map(|at_ns| pixel(at_ns).max(from + 1));
+                area.draw(&Rectangle::new([(from, y), (to, y + height)], span.colour.filled()))?;
+                if end > to {
+                    area.draw(&Rectangle::new([(to, y), (end, y + height)], span.colour.mix(0.35).filled()))?;
+                }
+                if let Some(tooltip) = &span.tooltip {
+                    let target = html! {
+                        rect x=(from) y=(area.get_base_pixel().1 + y) width=(end - from) height=(height) opacity="0" {
+                            title { (tooltip.trim_start()) }
+                        }
+                    };
+                    tooltips += &target.into_string();
+                }
             }
-            from_ns += step_ns;
         }
-        let (bottom, width) = (y + CHART, self.width());
-        name(names, bottom - 11.0, &format!("at most {most:.0}"));
-        let _ =
-            write!(svg, "<line x1=\"0\" x2=\"{width}\" y1=\"{bottom}\" y2=\"{bottom}\" stroke=\"#bbb\"/>");
+        Ok(tooltips)
     }
-
-    /// Seconds beneath; gives the lines that stand behind everything.
-    fn axis(&self, svg: &mut String, y: f64) -> String {
-        let seconds = self.end_ns / 1_000_000_000;
-        let wide = |every: &u64| self.x(every * 1_000_000_000) >= TICK_WIDTH_MIN;
-        let every = [1, 2, 5, 10, 30, 60, 120, 300, 600].into_iter().find(wide).unwrap_or(3_600);
-        let mut grid = String::new();
-        for second in (0..=seconds).step_by(every as usize) {
-            let x = self.x(second * 1_000_000_000);
-            let _ = write!(
-                svg,
-                "<text x=\"{x:.1}\" y=\"{}\" text-anchor=\"{}\" fill=\"#555\">{second} s</text>",
-                y + 16.0,
-                if second == 0 { "start" } else { "middle" }
-            );
-            let _ = write!(grid, "<line x1=\"{x:.1}\" x2=\"{x:.1}\" y1=\"0\" y2=\"{y}\" stroke=\"#eee\"/>");
-        }
-        grid
-    }
-}
-
-/// A row of colours and what they mean, over as many lines as it takes. Gives where it ends.
-fn swatches(svg: &mut String, y: f64, title: &str, entries: &[(String, String)]) -> f64 {
-    let _ = write!(svg, "<text x=\"0\" y=\"{}\" fill=\"#555\">{title}</text>", y + 9.0);
-    let (mut x, mut y) = (0.0, y + ROW);
-    for (fill, text) in entries {
-        let width = 30.0 + 6.0 * text.len() as f64;
-        if x + width > LEGEND_WIDTH {
-            (x, y) = (0.0, y + ROW);
-        }
-        let _ = write!(
-            svg,
-            "<rect x=\"{x}\" y=\"{y}\" width=\"14\" height=\"11\" fill=\"{fill}\"/><text x=\"{}\" y=\"{}\">{}</text>",
-            x + 18.0,
-            y + 9.0,
-            escaped(text)
-        );
-        x += width;
-    }
-    y + ROW + 4.0
-}
-
-fn name(names: &mut String, y: f64, text: &str) {
-    // Writing into a string does not fail.
-    let _ = write!(
-        names,
-        "<text x=\"{}\" y=\"{}\" text-anchor=\"end\">{}</text>",
-        NAMES_WIDTH - 8.0,
-        y + 11.0,
-        escaped(text)
-    );
-}
-
-fn svg_of(width: f64, height: f64, content: &str) -> String {
-    format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width:.0}\" height=\"{height:.0}\" font-family=\"sans-serif\" \
-         font-size=\"11\">{content}</svg>"
-    )
-}
-
-/// The number in the name of a node.
-fn number(process: &str) -> usize {
-    process.rsplit('-').next().and_then(|number| number.parse().ok()).unwrap_or(0)
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::ValueEnum;
+    use std::time::Duration;
 
     use super::*;
     use crate::faults::{CustomerNodes, Kind, Plan, Reach};
-    use std::time::Duration;
 
-    /// All faults that plans have.
-    fn faults() -> BTreeSet<Fault> {
-        let plans = Kind::value_variants().iter().map(|kind| {
-            Plan::draw(*kind, 1, Duration::from_secs(3_600), CustomerNodes::Killed, Reach::Everything)
+    const HOUR_NS: u64 = 3_600_000_000_000;
+
+    #[test]
+    fn an_hour_of_every_fault_fits_the_page_in_five_families() {
+        let plan = Plan::draw(
+            Kind::Everything,
+            1,
+            Duration::from_nanos(HOUR_NS),
+            CustomerNodes::Killed,
+            Reach::Everything,
+        );
+        let bars = (0..).zip(&plan.steps).map(|(n, step)| {
+            let from_ns = n * HOUR_NS / plan.steps.len() as u64;
+            let (process, part) = (format!("product-{}", n % 5), "a <node>".into());
+            Bar { fault: step.fault, process, part, from_ns, undone_ns: from_ns + 1, ready_ns: from_ns + 2 }
         });
-        plans.flat_map(|plan| plan.steps).map(|step| step.fault).collect()
-    }
-
-    fn bar(fault: Fault) -> Bar {
-        Bar {
-            fault,
-            process: "product-1".into(),
-            part: "the product leader".into(),
-            from_ns: 0,
-            undone_ns: 1,
-            ready_ns: 2,
-        }
+        let bars: Vec<Bar> = bars.collect();
+        let picture = Picture { bars: &bars, timeline: &[], course: &Course::default(), end_ns: HOUR_NS };
+        assert_eq!(picture.faults().0.len(), 5);
+        let svg = picture.draw().unwrap().svg;
+        assert!(svg.starts_with("<svg width=\"960\"") && svg.contains("60 min"));
+        assert_eq!(svg.matches("a &lt;node&gt;").count(), bars.len());
+        assert!(!svg.contains(" width=\"0\""), "the shortest fault is visible");
     }
 
     #[test]
-    fn no_two_faults_look_alike_and_all_that_is_referred_to_is_there() {
-        let faults = faults();
-        let fills: BTreeSet<String> = faults.iter().map(|fault| fill(*fault)).collect();
-        assert_eq!(fills.len(), faults.len());
-        let bars: Vec<Bar> = faults.iter().map(|fault| bar(*fault)).collect();
-        let picture = Picture { bars: &bars, timeline: &[], course: &Course::default(), end_ns: 10 };
-        let drawn = picture.draw();
-        for id in drawn.split("url(#").skip(1).filter_map(|rest| rest.split(')').next()) {
-            assert!(drawn.contains(&format!("id=\"{id}\"")), "{id}");
-        }
-        assert!(faults.iter().all(|fault| drawn.contains(&format!(">{fault}</text>"))));
-    }
-
-    #[test]
-    fn an_hour_is_wide_enough_to_be_read_and_two_terms_of_one_node_differ() {
+    fn two_terms_of_one_node_differ() {
         let leads = |at_ns, term| Entry {
             at_ns,
             happening: Happening::Leads { group: "product term", process: "product-2".into(), term },
         };
-        let timeline = [leads(0, 1), leads(1_000_000_000_000, 2)];
-        let course = Course { step_ns: 1, steps: Vec::new() };
-        let picture = Picture { bars: &[], timeline: &timeline, course: &course, end_ns: 3_600_000_000_000 };
-        assert!(picture.x(picture.end_ns) >= 3_600.0);
-        let drawn = picture.draw();
-        let color = NODES[2];
-        assert!(
-            SHADES.iter().all(|shade| drawn.contains(&format!("fill=\"{color}\" fill-opacity=\"{shade}\"")))
-        );
-        assert!(drawn.contains(">node 2</text>"));
+        let timeline = [leads(0, 1), leads(7, 2)];
+        let picture = Picture { bars: &[], timeline: &timeline, course: &Course::default(), end_ns: 9 };
+        let lanes = picture.leaders("product term");
+        let [second, first] = &lanes["product-2"][..] else { panic!("two terms") };
+        assert_eq!((first.from_ns, first.to_ns, second.from_ns, second.to_ns), (0, 7, 7, 9));
+        assert_ne!(first.colour, second.colour);
     }
 }

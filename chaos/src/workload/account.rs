@@ -6,8 +6,7 @@ use agora_clients::{BuyerClient, Client, ClientOptions, Role, SellerClient, Star
 use anyhow::Context;
 
 use super::driver::Driver;
-use super::names::PASSWORD;
-use super::{Person, Place, client_options};
+use super::{PASSWORD, Person, Place, client_options};
 
 fn options(driver: &Driver) -> ClientOptions {
     ClientOptions { start: Start::At(driver.client as usize), ..client_options() }

@@ -4,8 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use agora_clients::ItemId;
+use agora_clients::model::{Page, Search};
+use agora_workload::shoppers::Catalog;
 use parking_lot::RwLock;
 use rand::Rng;
+use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
 /// Most items that buyers know of. Later ones are still found by search.
@@ -72,5 +75,25 @@ impl Market {
     /// A number that nobody else gets.
     pub fn number(&self) -> u64 {
         self.next.fetch_add(1, Ordering::Relaxed)
+    }
+}
+
+impl Catalog for Market {
+    fn item(&self, rng: &mut StdRng) -> Option<ItemId> {
+        self.any(rng).map(|item| item.id)
+    }
+
+    fn seller(&self, rng: &mut StdRng) -> Option<u64> {
+        self.any(rng).map(|item| item.seller_id)
+    }
+
+    fn search(&self, rng: &mut StdRng) -> Search {
+        let category = rng.random_bool(0.5).then(|| rng.random_range(CATEGORIES));
+        let keywords = KEYWORDS.choose_multiple(rng, 2).map(|word| (*word).to_owned()).collect();
+        Search { category, keywords, page: Page::default() }
+    }
+
+    fn pleases(&self, rng: &mut StdRng) -> bool {
+        rng.random_bool(0.7)
     }
 }

@@ -7,7 +7,6 @@ mod account;
 mod driver;
 mod idler;
 mod market;
-mod names;
 mod rivals;
 mod saver;
 mod seller;
@@ -20,6 +19,7 @@ use std::time::Duration;
 use agora_checker::history::Recorder;
 use agora_checker::people::{People, Person};
 use agora_clients::ClientOptions;
+use agora_db_client::{Customer, Database};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -27,7 +27,8 @@ use driver::Driver;
 use idler::{Idler, Idles};
 use market::Market;
 
-pub use names::PASSWORD;
+/// Everybody's password: there is nothing to protect here.
+pub const PASSWORD: &str = "chaos-password";
 
 /// How large the workload is.
 #[derive(Clone, Debug)]
@@ -125,6 +126,13 @@ impl Workload {
         }
         workload.visitors.push(visitor::Visitor::set_up(driver(), place)?);
         Ok(workload)
+    }
+
+    /// Adds an operator, who disables and enables accounts in this database.
+    #[must_use]
+    pub fn with_operator(mut self, database: &Database<Customer>) -> Self {
+        self.visitors.iter_mut().for_each(|visitor| visitor.operator = Some(database.clone()));
+        self
     }
 
     /// Cancelled, it lets nobody wait for an answer any more: what is under way then has an unknown outcome.

@@ -4,14 +4,13 @@ use std::sync::Arc;
 
 use agora_checker::history::{Action, Answer, CartSeen, ItemSeen, Units};
 use agora_clients::BuyerClient;
-use agora_clients::model::{Page, Search, Vote};
+use agora_clients::model::Search;
+use agora_workload::shoppers::{BuyerCall, Function, Reply};
 use rand::Rng;
-use rand::seq::IndexedRandom;
 use tokio_util::sync::CancellationToken;
 
 use super::driver::{Done, Driver};
-use super::market::{CATEGORIES, KEYWORDS, Market};
-use super::names::card;
+use super::market::Market;
 use super::{Person, Place, account};
 
 #[derive(Debug)]
@@ -37,13 +36,13 @@ impl Shopper {
                 continue;
             }
             match self.driver.rng.random_range(0..100) {
-                0..15 => self.search().await,
-                15..30 => self.look().await,
+                0..15 => drop(self.call(Function::SearchItems).await),
+                15..30 => drop(self.call(Function::GetItem).await),
                 30..60 => self.add_to_cart().await,
                 60..80 => self.buy().await,
-                80..90 => self.vote().await,
-                90..95 => self.rating().await,
-                _ => self.look_back().await,
+                80..90 => drop(self.call(Function::ProvideFeedback).await),
+                90..95 => drop(self.call(Function::GetSellerRatingByBuyer).await),
+                _ => drop(self.call(Function::GetPurchaseHistory).await),
             }
         }
     }
@@ -52,63 +51,77 @@ impl Shopper {
         format!("cart:{}", self.person.user_id)
     }
 
-    async fn search(&mut self) {
-        let rng = &mut self.driver.rng;
-        let category = rng.random_bool(0.5).then(|| rng.random_range(CATEGORIES));
-        let keywords: Vec<String> = KEYWORDS.choose_multiple(rng, 2).map(|word| (*word).to_owned()).collect();
-        let search = Search { category, keywords: keywords.clone(), page: Page::default() };
-        let answer = |page: &agora_clients::model::ItemPage| {
-            let ours = page.items.iter().filter(|item| self.market.knows(item.seller_id));
-            Answer::Items(ours.map(ItemSeen::from).collect())
+    /// Draws a call, makes it and records it.
+    async fn call(&mut self, function: Function) -> Done<Reply> {
+        let Some(call) = &BuyerCall::draw(function, &*self.market, &mut self.driver.rng) else {
+            return Done::Not;
         };
-        self.driver
-            .read(Action::SearchItems { category, keywords }, "items", self.client.search(&search), answer)
-            .await;
+        let ((action, key), client) = (self.describe(call), &self.client);
+        let answer = |reply: &Reply| self.answer(reply);
+        if action.is_change() {
+            let send = |key| async move { call.send(&client.with_key(key)).await };
+            return self.driver.change(action, key, send, answer).await;
+        }
+        self.driver.read(action, key, call.send(client), answer).await.map_or(Done::Not, Done::Ok)
     }
 
-    async fn look(&mut self) {
-        let Some(item) = self.market.any(&mut self.driver.rng) else { return };
-        let call = self.client.item(item.id);
-        self.driver.read(Action::GetItem, item.id.to_string(), call, |item| Answer::Item(item.into())).await;
+    /// A call's action and key in the history.
+    fn describe(&self, call: &BuyerCall) -> (Action, String) {
+        match call.clone() {
+            BuyerCall::Search(Search { category, keywords, .. }) => {
+                (Action::SearchItems { category, keywords }, "items".into())
+            }
+            BuyerCall::Item(item) => (Action::GetItem, item.to_string()),
+            BuyerCall::Cart => (Action::DisplayCart, self.cart_key()),
+            BuyerCall::AddToCart(item_id, quantity) => {
+                (Action::AddToCart(Units { item_id, quantity }), self.cart_key())
+            }
+            BuyerCall::Purchase => {
+                let lines = self.cart.iter().flat_map(|cart| cart.lines.iter());
+                let lines = lines.map(|(item_id, quantity)| Units { item_id: *item_id, quantity: *quantity });
+                (Action::MakePurchase(lines.collect()), self.cart_key())
+            }
+            BuyerCall::Purchases => (Action::ListPurchases, format!("buyer:{}", self.person.user_id)),
+            BuyerCall::Feedback(item, vote) => (Action::GiveFeedback(vote), item.to_string()),
+            BuyerCall::Rating(seller) => (Action::GetSellerRating, format!("seller:{seller}")),
+        }
+    }
+
+    fn answer(&self, reply: &Reply) -> Answer {
+        match reply {
+            Reply::Items(page) => {
+                let ours = page.items.iter().filter(|item| self.market.knows(item.seller_id));
+                Answer::Items(ours.map(ItemSeen::from).collect())
+            }
+            Reply::Item(item) => Answer::Item(item.into()),
+            Reply::Cart(cart) => Answer::Cart(cart.into()),
+            Reply::Purchase(purchase) => Answer::Purchase(purchase.into()),
+            Reply::Purchases(page) => {
+                Answer::Purchases(page.purchases.iter().map(|it| it.purchase_id.clone()).collect())
+            }
+            Reply::Feedback(feedback) => Answer::Feedback(*feedback),
+            Reply::Rating(rating) => Answer::Rating(rating.clone()),
+        }
     }
 
     async fn add_to_cart(&mut self) {
-        let Some(item) = self.market.any(&mut self.driver.rng) else { return };
-        let units = Units { item_id: item.id, quantity: self.driver.rng.random_range(1..=3) };
-        let client = &self.client;
-        let call = |key| async move { client.with_key(key).add_to_cart(units.item_id, units.quantity).await };
-        let done = self
-            .driver
-            .change(Action::AddToCart(units), self.cart_key(), call, |cart| Answer::Cart(cart.into()))
-            .await;
-        match done {
-            Done::Ok(cart) => self.cart = self.cart.is_some().then(|| (&cart).into()),
+        match self.call(Function::AddToCart).await {
+            Done::Ok(Reply::Cart(cart)) => self.cart = self.cart.is_some().then(|| (&cart).into()),
             Done::Not => {}
-            Done::Unknown => self.cart = None,
+            Done::Ok(_) | Done::Unknown => self.cart = None,
         }
     }
 
     async fn buy(&mut self) {
-        let lines = match &self.cart {
-            Some(cart) if cart.lines.is_empty() => return self.add_to_cart().await,
-            Some(cart) => cart
-                .lines
-                .iter()
-                .map(|(item_id, quantity)| Units { item_id: *item_id, quantity: *quantity })
-                .collect(),
-            None => Vec::new(),
-        };
-        let card = &card();
-        let client = &self.client;
-        let call = |key| async move { client.with_key(key).purchase(card).await };
-        let answer = |purchase: &agora_clients::model::Purchase| Answer::Purchase(purchase.into());
-        let done = self.driver.change(Action::MakePurchase(lines), self.cart_key(), call, answer).await;
-        match done {
+        if self.cart.as_ref().is_some_and(|cart| cart.lines.is_empty()) {
+            return self.add_to_cart().await;
+        }
+        match self.call(Function::MakePurchase).await {
             Done::Ok(_) if self.cart.is_some() => self.cart = Some(CartSeen::default()),
             Done::Ok(_) => self.begin_anew().await,
             // What could not be bought is in the cart still, and may never be bought: begin anew.
             Done::Not => {
-                self.display().await;
+                self.call(Function::DisplayCart).await;
                 self.begin_anew().await;
             }
             // It may yet buy whatever is in this session's cart.
@@ -117,11 +130,6 @@ impl Shopper {
                 self.begin_anew().await;
             }
         }
-    }
-
-    async fn display(&mut self) {
-        let answer = |cart: &agora_clients::model::Cart| Answer::Cart(cart.into());
-        self.driver.read(Action::DisplayCart, self.cart_key(), self.client.cart(), answer).await;
     }
 
     /// A new session, whose cart is certainly empty: a late effect of an earlier call can only reach the old session.
@@ -140,30 +148,5 @@ impl Shopper {
     async fn log_in(&mut self) {
         let logged_in = account::login_buyer(&mut self.driver, &self.person, &self.client).await;
         self.cart = logged_in.then(CartSeen::default);
-    }
-
-    async fn vote(&mut self) {
-        let Some(item) = self.market.any(&mut self.driver.rng) else { return };
-        let vote = if self.driver.rng.random_bool(0.7) { Vote::Up } else { Vote::Down };
-        let client = &self.client;
-        let call = |key| async move { client.with_key(key).give_feedback(item.id, vote).await };
-        let answer = |feedback: &agora_clients::model::Feedback| Answer::Feedback(*feedback);
-        self.driver.change(Action::GiveFeedback(vote), item.id.to_string(), call, answer).await;
-    }
-
-    async fn rating(&mut self) {
-        let Some(item) = self.market.any(&mut self.driver.rng) else { return };
-        let key = format!("seller:{}", item.seller_id);
-        let call = self.client.seller_rating(item.seller_id);
-        self.driver.read(Action::GetSellerRating, key, call, |rating| Answer::Rating(rating.clone())).await;
-    }
-
-    async fn look_back(&mut self) {
-        let page = Page::default();
-        let answer = |page: &agora_clients::model::PurchasePage| {
-            Answer::Purchases(page.purchases.iter().map(|purchase| purchase.purchase_id.clone()).collect())
-        };
-        let key = format!("buyer:{}", self.person.user_id);
-        self.driver.read(Action::ListPurchases, key, self.client.purchases(&page), answer).await;
     }
 }

@@ -1,25 +1,34 @@
-//! A buyer who opens an account, changes its password and closes it, over and over.
+//! A buyer who opens an account, changes its password, is disabled and enabled, and closes it, over and over.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use agora_checker::history::{Action, Answer};
-use agora_clients::BuyerClient;
 use agora_clients::model::NewAccount;
+use agora_clients::{BuyerClient, Error, Failure};
+use agora_db_client::{CallError, Customer, Database};
+use agora_proto::common::Role;
+use agora_proto::customer::SetDisabled;
 use tokio_util::sync::CancellationToken;
 
 use super::driver::Driver;
-use super::{PASSWORD, Place, account};
+use super::{PASSWORD, Place, account, client_options};
 
 const CHANGED: &str = "changed-password";
-/// A visit runs Argon2 ten times.
+/// A visit runs Argon2 a dozen times.
 const PAUSE: Duration = Duration::from_secs(2);
 
-#[derive(Debug)]
 pub(super) struct Visitor {
+    pub operator: Option<Database<Customer>>,
     driver: Driver,
     client: BuyerClient,
     run: String,
     visits: u64,
+}
+
+impl std::fmt::Debug for Visitor {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Visitor").field("driver", &self.driver).finish_non_exhaustive()
+    }
 }
 
 impl Visitor {
@@ -28,6 +37,7 @@ impl Visitor {
             client: account::buyer_client(&driver, place)?,
             driver,
             run: place.run.clone(),
+            operator: None,
             visits: 0,
         })
     }
@@ -42,19 +52,32 @@ impl Visitor {
     }
 
     async fn visit(&self, username: &str, stop: &CancellationToken) {
-        use Action::{ChangePassword, CloseAccount, OpenAccount, TryPassword};
+        use Action::{ChangePassword, CloseAccount, DisableAccount, EnableAccount, OpenAccount, TryPassword};
         let (old, new) = (|| PASSWORD.to_owned(), || CHANGED.to_owned());
-        for (action, succeeds) in &[
+        let opening = [
             (OpenAccount(old()), true),
             (TryPassword(old()), true),
             (ChangePassword(new()), true),
             (TryPassword(old()), false),
             (TryPassword(new()), true),
-            (CloseAccount, true),
+        ];
+        let suspension = [
+            (DisableAccount, true),
             (TryPassword(new()), false),
-        ] {
+            (EnableAccount(new()), true),
+            (TryPassword(new()), true),
+        ];
+        let suspension = if self.operator.is_some() { &suspension[..] } else { &[] };
+        let closing = [(CloseAccount, true), (TryPassword(new()), false)];
+        for (action, succeeds) in &[&opening, suspension, &closing].concat() {
             account::turn_to_next(&self.client);
-            let call = |key| async move {
+            let call = |key: String| async move {
+                if let (DisableAccount | EnableAccount(_), Some(database)) = (action, &self.operator) {
+                    let disabled = *action == DisableAccount;
+                    let change =
+                        SetDisabled { role: Role::Buyer.into(), username: username.into(), disabled };
+                    return set_disabled(database, change, key).await;
+                }
                 let client = self.client.with_key(key);
                 match action {
                     OpenAccount(password) => {
@@ -73,5 +96,22 @@ impl Visitor {
                 return;
             }
         }
+    }
+}
+
+/// The operator's call, with its outcome in the client library's terms, which the driver records.
+async fn set_disabled(database: &Database<Customer>, change: SetDisabled, key: String) -> Result<(), Error> {
+    let began = Instant::now();
+    let outcome = database.set_disabled(change, key.as_bytes(), began + client_options().deadline).await;
+    let failure =
+        |reason| Failure { reason, code: None, attempts: 1, elapsed: began.elapsed(), key: Some(key) };
+    match outcome {
+        Ok(Ok(_)) => Ok(()),
+        Ok(Err(refusal)) => {
+            let code = refusal.code().text();
+            Err(Error::Refused { status: 409, code, detail: refusal.detail, field: None, repeated: None })
+        }
+        Err(CallError::OutcomeUnknown(reason)) => Err(Error::OutcomeUnknown(failure(reason))),
+        Err(error) => Err(Error::Unavailable(failure(error.to_string()))),
     }
 }

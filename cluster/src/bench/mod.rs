@@ -1,8 +1,6 @@
 //! Measures a cluster: how much it does, how fast, and what a failure costs.
 //!
-//! - `latency`: distributions of response times.
 //! - `steal`: how much of the processors' time the machine's host has given to others.
-//! - `draw`: how charts look.
 //! - `rtt`: emulated distance between database nodes.
 //! - `site`: the cluster that is measured, its own or one that runs already.
 //! - `load`: one kind of call, as many as will go.
@@ -13,9 +11,7 @@
 //! - `soak`: memory and disk at full load while a node is down.
 
 pub(crate) mod compare;
-pub(crate) mod draw;
 pub(crate) mod failover;
-pub(crate) mod latency;
 pub(crate) mod load;
 pub(crate) mod overload;
 pub(crate) mod rtt;

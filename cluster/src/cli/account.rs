@@ -5,10 +5,10 @@ use std::time::Instant;
 
 use agora_db_client::{Customer, Database, Options, Product, Schema};
 use agora_process::{ClusterFile, Role};
-use agora_proto::common::{self, Idempotency};
+use agora_proto::common;
 use agora_proto::customer::{self, SetDisabled};
 use agora_proto::product::{self, WithdrawItems};
-use anyhow::{bail, ensure};
+use anyhow::{anyhow, bail, ensure};
 use clap::{Args, ValueEnum};
 
 use crate::access::Access;
@@ -68,16 +68,8 @@ impl AccountArgs {
 
     async fn send(&self, change: SetDisabled) -> anyhow::Result<customer::Account> {
         let database = connect::<Customer>(&self.source.cluster_file().await?, Role::Customer)?;
-        let command = customer::Command {
-            idempotency: Some(Idempotency::new("operator", &rand::random::<[u8; 16]>(), &[])),
-            body: Some(customer::command::Body::SetDisabled(change)),
-            ..customer::Command::default()
-        };
-        match database.execute_once(&command, 0, Instant::now() + self.source.timeout).await?.body {
-            Some(customer::response::Body::Account(account)) => Ok(account),
-            Some(customer::response::Body::Refusal(refusal)) => bail!("{}", refusal.detail),
-            _ => bail!("unexpected response from the customer database"),
-        }
+        let (key, deadline) = (rand::random::<[u8; 16]>(), Instant::now() + self.source.timeout);
+        database.set_disabled(change, &key, deadline).await?.map_err(|refusal| anyhow!(refusal.detail))
     }
 }
 

@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use clap::Args;
 use tempfile::TempDir;
 
-use crate::cli::{interrupted, listen, out, time};
+use crate::cli::{demo_web, interrupted, listen, out, time};
 use crate::cluster::Cluster;
 use crate::demo::{Narrator, play};
 use crate::error::ClusterError;
@@ -23,6 +23,8 @@ pub struct DemoArgs {
     /// Time limit for the cluster to become ready.
     #[arg(long, value_name = "TIME", value_parser = time, default_value = "30s")]
     ready_within: Duration,
+    #[command(flatten)]
+    web: demo_web::WebArgs,
 }
 
 /// Where the cluster keeps its data: somewhere temporary, or where the user wants it.
@@ -69,6 +71,13 @@ pub async fn demo(args: DemoArgs) -> anyhow::Result<ExitCode> {
     let mut options = StartOptions::standard(place.path(), Ports::Free)?;
     options.ready_within = args.ready_within;
     options.shutdown = shutdown.clone();
+    if args.web.web {
+        return match demo_web::run(&args.web, options).await {
+            Ok(()) => Ok(ExitCode::SUCCESS),
+            Err(_) if shutdown.stop.is_cancelled() => Ok(interrupted()),
+            Err(error) => Err(failed(error, place)),
+        };
+    }
     let began = Instant::now();
     let outcome = match Cluster::start(options).await {
         Ok(cluster) => {
@@ -93,9 +102,11 @@ pub async fn demo(args: DemoArgs) -> anyhow::Result<ExitCode> {
             Ok(ExitCode::SUCCESS)
         }
         Err(_) if shutdown.stop.is_cancelled() => Ok(interrupted()),
-        Err(error) => {
-            let logs = place.keep().join("logs");
-            Err(error.context(format!("the demonstration failed; the logs are in {}", logs.display())))
-        }
+        Err(error) => Err(failed(error, place)),
     }
+}
+
+fn failed(error: anyhow::Error, place: Place) -> anyhow::Error {
+    let logs = place.keep().join("logs");
+    error.context(format!("the demonstration failed; the logs are in {}", logs.display()))
 }

@@ -5,7 +5,9 @@ mod audit;
 mod backup;
 mod bench;
 mod cert;
+mod console;
 mod demo;
+mod demo_web;
 mod events;
 mod export;
 mod health;
@@ -61,6 +63,8 @@ enum Command {
     Status(status::StatusArgs),
     /// Exit with 0 if all is ready, 1 if degraded but serving, 2 if a quorum or a whole tier is lost.
     Health(health::HealthArgs),
+    /// Serve a read-only web console for a running cluster.
+    Console(console::ConsoleArgs),
     /// Print the logs of a launcher's processes.
     Logs(logs::LogsArgs),
     /// Crash a process (SIGKILL).
@@ -324,6 +328,7 @@ async fn execute(command: Command) -> anyhow::Result<ExitCode> {
         Command::Audit(args) => audit::audit(args).await,
         Command::Export(args) => export::export(args).await,
         Command::Health(args) => health::health(args).await,
+        Command::Console(args) => console::console(args).await,
         Command::Logs(args) => logs::logs(args).await,
         Command::Cert(args) => cert::cert(args),
         Command::Stop(StopArgs { name: Some(name), data }) => {

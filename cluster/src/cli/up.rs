@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
+use agora_console::Mode;
 use agora_net::Address;
 use agora_process::ClusterFile;
 use backon::{BackoffBuilder, ExponentialBuilder};
@@ -16,6 +18,7 @@ use tokio::time::{Instant, sleep};
 use crate::cli::steer::tell;
 use crate::cli::{INTERRUPTED, events, interrupted, listen, out, time};
 use crate::cluster::Cluster;
+use crate::console::Source;
 use crate::control;
 use crate::endpoints::Endpoints;
 use crate::error::ClusterError;
@@ -58,6 +61,9 @@ pub struct UpArgs {
     /// majority]
     #[arg(long, value_name = "TIME", value_parser = time)]
     ready_within: Option<Duration>,
+    /// The console's port on 127.0.0.1 [default: a free one]
+    #[arg(long, value_name = "PORT")]
+    console_port: Option<u16>,
     /// Print one line of JSON when ready, instead of text.
     #[arg(long)]
     json: bool,
@@ -87,10 +93,13 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
             () = tell_if_late(&cluster) => return Ok(()),
             () = stop.cancelled() => return Ok(()),
         };
+        // Only now, so that it can't take a port that a process is about to bind.
+        let mode = Mode::Operate(Arc::new(cluster.clone()));
+        let console = Source::Launcher(cluster.clone()).serve(args.console_port.unwrap_or(0), mode).await?;
         was_ready = true;
         look_after(&cluster);
         let databases = cluster.status_of_databases().await;
-        announce(&cluster, &missing, started.elapsed(), args.json).await?;
+        announce(&cluster, console.url().to_owned(), &missing, started.elapsed(), args.json).await?;
         missing.iter().for_each(|why| out::note(&why.to_string()));
         stop.run_until_cancelled(events::follow(&cluster, databases)).await;
         anyhow::Ok(())
@@ -160,6 +169,7 @@ struct Ready {
     customer_db: Vec<String>,
     product_db: Vec<String>,
     financial: String,
+    console: String,
     processes: Vec<Started>,
 }
 
@@ -173,6 +183,7 @@ struct Started {
 
 async fn announce(
     cluster: &Cluster,
+    console: String,
     missing: &[ClusterError],
     took: Duration,
     json: bool,
@@ -189,13 +200,15 @@ async fn announce(
             })
         };
         let processes = status.processes.iter().filter_map(started).collect();
-        let ready = Ready { ready: true, buyer, seller, customer_db, product_db, financial, processes };
+        let ready =
+            Ready { ready: true, buyer, seller, customer_db, product_db, financial, console, processes };
         out::line(&serde_json::to_string(&ready)?);
         return Ok(());
     }
     let ready = readiness(&status.processes, missing);
     out::line(&format!("{ready}, after {:.1} s.\n", took.as_secs_f64()));
     for (what, at) in [
+        ("console", console),
         ("buyers", buyer.join(" ")),
         ("sellers", seller.join(" ")),
         ("customer database", customer_db.join(" ")),
@@ -382,6 +395,7 @@ mod tests {
             customer_db: vec!["127.0.0.1:7101".into()],
             product_db: vec!["127.0.0.1:7201".into()],
             financial: "http://127.0.0.1:8000".into(),
+            console: "http://c/?token=t".into(),
             processes: vec![Started {
                 name: "buyer-1".into(),
                 role: "buyer".into(),
@@ -394,7 +408,7 @@ mod tests {
             serde_json::json!({
                 "ready": true, "buyer": ["http://127.0.0.1:8201"], "seller": ["http://127.0.0.1:8101"],
                 "customer_db": ["127.0.0.1:7101"], "product_db": ["127.0.0.1:7201"],
-                "financial": "http://127.0.0.1:8000",
+                "financial": "http://127.0.0.1:8000", "console": "http://c/?token=t",
                 "processes": [{"name": "buyer-1", "role": "buyer", "pid": 7, "metrics": "http://m/metrics"}]
             })
         );

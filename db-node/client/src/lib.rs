@@ -5,6 +5,7 @@
 //! carries its idempotency key, or is idempotent by design. It knows nothing of what the calls mean.
 //!
 //! - `database`: the face: calls, deadlines, repeats.
+//! - `accounts`: typed wrappers for the operator's commands.
 //! - `attempts`: what is known of a call's fate so far.
 //! - `routing`: which node is asked next.
 //! - `node`: one node: whether it is connected, and whether it answers.
@@ -15,6 +16,7 @@
 //! - `leader`: who leads the group, if it is one with a leader, and who is a member of it.
 //! - `moved`: where nodes have moved to, if it is one without.
 
+mod accounts;
 mod attempts;
 mod database;
 mod detector;

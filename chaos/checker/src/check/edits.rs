@@ -1,4 +1,4 @@
-//! Edits of keywords and passwords, and closed accounts.
+//! Edits of keywords and passwords, and closed or disabled accounts.
 //!
 //! Each is a register with one sequential client. After a write of unknown outcome it is no longer checked.
 
@@ -33,11 +33,14 @@ pub(super) fn check(history: &[Event]) -> Check {
     check
 }
 
-/// A closed account has the empty password.
+/// A closed or disabled account has the empty password.
 fn written(event: &Event) -> Option<&str> {
     match &event.action {
-        Action::SetKeyword(value) | Action::OpenAccount(value) | Action::ChangePassword(value) => Some(value),
-        Action::CloseAccount => Some(""),
+        Action::SetKeyword(value)
+        | Action::OpenAccount(value)
+        | Action::ChangePassword(value)
+        | Action::EnableAccount(value) => Some(value),
+        Action::CloseAccount | Action::DisableAccount => Some(""),
         _ => None,
     }
 }
@@ -79,6 +82,14 @@ mod tests {
         assert!(!login(Action::ChangePassword("b".into()), Outcome::Ok));
         assert!(!login(Action::CloseAccount, Outcome::Ok));
         assert!(login(Action::CloseAccount, Outcome::Info));
+        assert!(!login(Action::DisableAccount, Outcome::Ok));
+        let denied = Answer::Refused { code: "bad_credentials".into() };
+        assert!(!holds(
+            Action::EnableAccount("a".into()),
+            Outcome::Ok,
+            Action::TryPassword("a".into()),
+            denied
+        ));
         let stale = Answer::Keywords(vec!["a".into()]);
         assert!(!holds(Action::SetKeyword("b".into()), Outcome::Ok, Action::GetKeyword, stale));
     }

@@ -52,6 +52,9 @@ pub enum Action {
     /// A login that may well have the wrong password.
     TryPassword(String),
     CloseAccount,
+    DisableAccount,
+    /// With the password that then works again.
+    EnableAccount(String),
 }
 
 /// An item as it was put on sale.

@@ -140,6 +140,8 @@ impl Answer {
             | Action::OpenAccount(_)
             | Action::ChangePassword(_)
             | Action::TryPassword(_)
+            | Action::DisableAccount
+            | Action::EnableAccount(_)
             | Action::CloseAccount => read(told, |()| Answer::Nothing),
         }
     }

@@ -248,7 +248,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::bench::latency::Latencies;
+    use agora_workload::latency::Latencies;
 
     #[test]
     fn what_is_not_as_usual_is_told() {

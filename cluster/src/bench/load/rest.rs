@@ -1,8 +1,9 @@
 //! Load on the frontends by buyers: they change their carts, look around, search, and buy.
 
-use agora_clients::model::{Card, Condition, NewAccount, NewItem, Search};
+use agora_clients::model::{Condition, NewAccount, NewItem, Search};
 use agora_clients::{BuyerClient, Cents, ClientOptions, ItemId, Start};
 use agora_process::ClusterFile;
+use agora_workload::shoppers::card;
 use anyhow::Context;
 use futures::{StreamExt, TryStreamExt, stream};
 use rand::Rng;
@@ -135,14 +136,5 @@ impl RestClient {
             }
         };
         Ok(())
-    }
-}
-
-fn card() -> Card {
-    Card {
-        name: "A Buyer".into(),
-        number: "4111111111111111".into(),
-        expiry: "12/2049".into(),
-        security_code: "737".into(),
     }
 }

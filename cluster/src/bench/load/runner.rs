@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use agora_workload::latency::Latencies;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::metronome::{Beats, Metronome};
 use super::{Client, Miss, Op};
-use crate::bench::latency::Latencies;
 
 /// Kinds of errors that are told apart; the rest is counted together.
 const KINDS_MAX: usize = 8;

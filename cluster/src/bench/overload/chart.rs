@@ -1,10 +1,10 @@
 //! The curve as a picture.
 
+use agora_workload::report::{ALARM, Area, COLOURS, Chart, FAINT, axes, below_legend, picture};
 use plotters::prelude::*;
 
 use super::curve::{Curve, PROMISED_AT, PROMISED_SHARE};
 use super::step::Step;
-use crate::bench::draw::{ALARM, Area, COLOURS, Chart, FAINT, below_legend, picture, text};
 
 /// What is asked for, done, and refused.
 const ASKED: RGBColor = FAINT;
@@ -36,14 +36,9 @@ fn draw(curve: &Curve, area: &Area) -> anyhow::Result<()> {
         .x_label_area_size(30)
         .y_label_area_size(60)
         .build_cartesian_2d(0.0..end, 0.0..highest)?;
-    chart
-        .configure_mesh()
-        .light_line_style(TRANSPARENT)
-        .bold_line_style(FAINT.mix(0.6))
-        .axis_style(FAINT)
+    axes(&mut chart)
         .x_label_formatter(&|multiple| format!("{multiple} ×"))
         .y_label_formatter(&|rate| format!("{rate:.0}/s"))
-        .label_style(text(13))
         .draw()?;
     // As far as it fits: what is asked for is far above what can be done.
     let last = end.min(highest / curve.capacity_per_s.max(f64::MIN_POSITIVE));

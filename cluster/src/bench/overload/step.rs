@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use agora_workload::latency::Latencies;
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
@@ -13,7 +14,6 @@ use tokio_util::task::TaskTracker;
 
 use super::callers::{Callers, Frontends};
 use super::requests::Requests;
-use crate::bench::latency::Latencies;
 use crate::bench::load::own_processor_time;
 
 /// An answer that comes later than this after its call was due is of no use to anyone any more.

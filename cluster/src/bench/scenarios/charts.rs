@@ -1,18 +1,36 @@
 //! The charts of a report, each one an SVG picture.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use agora_workload::latency::Latencies;
+use agora_workload::report::{
+    ACCENT, ALARM, Area, COLOURS, Chart, FAINT, INK, axes, below_legend, picture, text,
+};
 use plotters::prelude::*;
 use plotters::style::text_anchor::{HPos, Pos, VPos};
 
 use super::report::Report;
 use super::view::View;
 use super::{Function, Scenario};
-use crate::bench::draw::{ALARM, Area, COLOURS, Chart, FAINT, INK, below_legend, picture, text};
-use crate::bench::latency::Latencies;
 
 /// The part of a run that is shown, in milliseconds after the failure.
 const AROUND: std::ops::Range<f64> = -1_000.0..2_000.0;
+
+/// Calls/s at one moment, over several runs.
+struct Rate {
+    at_ms: f64,
+    low: f64,
+    mean: f64,
+    high: f64,
+}
+
+/// The chart that a report opens with, the failover at the middle client count, and all others.
+pub(super) fn split_lead(charts: &[Chart]) -> (Option<&Chart>, Vec<&Chart>) {
+    let failovers: Vec<_> =
+        charts.iter().filter(|chart| chart.name.starts_with("around-the-failure")).collect();
+    let lead = failovers.get(failovers.len() / 2).copied();
+    (lead, charts.iter().filter(|chart| lead.is_none_or(|lead| lead.name != chart.name)).collect())
+}
 
 /// All charts that the report has figures for.
 pub(crate) fn charts(report: &Report) -> anyhow::Result<Vec<Chart>> {
@@ -20,6 +38,7 @@ pub(crate) fn charts(report: &Report) -> anyhow::Result<Vec<Chart>> {
     let views = View::all(report);
     for view in &views {
         let (clients, who) = (view.clients, view.crowd());
+        charts.push(super::spread::chart(*view)?);
         charts.push(Chart {
             name: format!("response-times-{clients}"),
             title: format!("Latency by function, {who}"),
@@ -29,9 +48,12 @@ pub(crate) fn charts(report: &Report) -> anyhow::Result<Vec<Chart>> {
         charts.push(Chart {
             name: format!("around-the-failure-{clients}"),
             title: format!("Throughput around the failure, {who}"),
-            caption: "Calls/s in 25 ms buckets, averaged over the runs. 0 is the midpoint, when any kills happen. \
+            caption: "Calls/s in 25 ms buckets: the line is the mean of the runs, the band their range. \
+                0 is the midpoint, when any kills happen. \
                 Red marks the longest gap between responses that began in the next second, in any run.",
-            svg: picture(150 * view.scenarios().len().div_ceil(2) as u32 + 30, |area| view.around_failure(area))?,
+            svg: picture(150 * view.scenarios().len().div_ceil(2) as u32 + 30, |area| {
+                view.around_failure(area)
+            })?,
         });
         charts.push(Chart {
             name: format!("distribution-{clients}"),
@@ -100,16 +122,7 @@ impl View<'_> {
             .x_label_area_size(30)
             .y_label_area_size(200)
             .build_cartesian_2d(span.log_scale(), 0.0..rows)?;
-        chart
-            .configure_mesh()
-            .disable_y_mesh()
-            .y_labels(0)
-            .light_line_style(TRANSPARENT)
-            .bold_line_style(FAINT)
-            .axis_style(FAINT)
-            .x_label_formatter(&log_ms)
-            .label_style(text(13))
-            .draw()?;
+        axes(&mut chart).disable_y_mesh().y_labels(0).x_label_formatter(&log_ms).draw()?;
         for (index, function) in functions.iter().enumerate() {
             let middle = rows - index as f64 - 0.5;
             // The chart says where that is in the picture, and draws in its own part of it.
@@ -140,56 +153,55 @@ impl View<'_> {
     fn around_failure(&self, area: &Area) -> anyhow::Result<()> {
         let scenarios = self.scenarios();
         let panels = area.margin(6, 6, 6, 6).split_evenly((scenarios.len().div_ceil(2).max(1), 2));
-        let lines: Vec<Vec<(f64, f64)>> =
-            scenarios.iter().map(|scenario| self.rate_around(*scenario)).collect();
-        let highest = lines.iter().flatten().map(|(_, rate)| *rate).fold(1.0, f64::max) * 1.1;
+        let lines: Vec<Vec<Rate>> = scenarios.iter().map(|scenario| self.rate_around(*scenario)).collect();
+        let highest = lines.iter().flatten().map(|rate| rate.high).fold(1.0, f64::max) * 1.1;
         for ((scenario, line), panel) in scenarios.iter().zip(lines).zip(&panels) {
-            let mut chart = ChartBuilder::on(panel)
-                .caption(scenario.to_string(), text(14))
-                .margin(4)
+            panel.draw_text(&scenario.to_string(), &text(14), (60, 5))?;
+            let mut chart = ChartBuilder::on(&panel.margin(24, 4, 8, 12))
                 .x_label_area_size(22)
                 .y_label_area_size(52)
                 .build_cartesian_2d(AROUND, 0.0..highest)?;
-            chart
-                .configure_mesh()
-                .light_line_style(TRANSPARENT)
-                .bold_line_style(FAINT.mix(0.6))
-                .axis_style(FAINT)
+            axes(&mut chart)
                 .x_labels(4)
                 .y_labels(4)
                 .x_label_formatter(&ms)
                 .y_label_formatter(&|rate| format!("{rate:.0}/s"))
-                .label_style(text(12))
                 .draw()?;
             if let Some((from, to)) = self.worst_gap(*scenario) {
                 let corners = [(from, 0.0), (to.min(AROUND.end), highest)];
                 chart.draw_series([Rectangle::new(corners, ALARM.mix(0.45).filled())])?;
                 let slowest = self.worst(*scenario, |run| run.timeline.slowest_call_ms);
                 let words = format!("gap {:.0} ms, slowest call {slowest:.0} ms", to - from);
-                let style = text(12).color(&ALARM).pos(Pos::new(HPos::Right, VPos::Bottom));
-                chart.draw_series([Text::new(words, (AROUND.end, highest * 0.03), style)])?;
+                let style = text(12).color(&ALARM).pos(Pos::new(HPos::Right, VPos::Top));
+                panel.draw_text(&words, &style, (panel.dim_in_pixel().0 as i32 - 12, 7))?;
             }
-            chart.draw_series(LineSeries::new(line, colour(*scenario).stroke_width(2)))?;
+            let lows = line.iter().rev().map(|rate| (rate.at_ms, rate.low));
+            let band: Vec<_> = line.iter().map(|rate| (rate.at_ms, rate.high)).chain(lows).collect();
+            chart.draw_series([Polygon::new(band, ACCENT.mix(0.2))])?;
+            let means = line.iter().map(|rate| (rate.at_ms, rate.mean));
+            chart.draw_series(LineSeries::new(means, ACCENT.stroke_width(2)))?;
         }
         Ok(())
     }
 
-    /// Calls a second in each stretch of time, the mean of all runs that reached it.
-    fn rate_around(&self, scenario: Scenario) -> Vec<(f64, f64)> {
-        let mut stretches = std::collections::BTreeMap::<i64, (u32, u32)>::new();
+    /// Throughput in each bucket, over all runs that reached it.
+    fn rate_around(&self, scenario: Scenario) -> Vec<Rate> {
+        let mut buckets = BTreeMap::<i64, Vec<f64>>::new();
         for timeline in self.runs(scenario).map(|run| &run.timeline).filter(|line| line.bin_ms > 0) {
             let bin_ms = f64::from(timeline.bin_ms);
             let first = (timeline.from_ms / bin_ms).round() as i64;
-            for (index, count) in timeline.successes.iter().enumerate() {
-                let (sum, runs) = stretches.entry(first + index as i64).or_default();
-                (*sum, *runs) = (*sum + count, *runs + 1);
+            for (bin, count) in (first..).zip(&timeline.successes) {
+                buckets.entry(bin).or_default().push(f64::from(*count) / bin_ms * 1e3);
             }
         }
         let bin_ms = self.runs(scenario).map(|run| f64::from(run.timeline.bin_ms)).fold(1.0, f64::max);
-        let point = |(bin, (sum, runs)): (i64, (u32, u32))| {
-            ((bin as f64 + 0.5) * bin_ms, f64::from(sum) / f64::from(runs) / bin_ms * 1e3)
+        let rate = |(bin, rates): (i64, Vec<f64>)| Rate {
+            at_ms: (bin as f64 + 0.5) * bin_ms,
+            low: rates.iter().copied().fold(f64::INFINITY, f64::min),
+            mean: rates.iter().sum::<f64>() / rates.len() as f64,
+            high: rates.iter().copied().fold(0.0, f64::max),
         };
-        stretches.into_iter().map(point).collect()
+        buckets.into_iter().map(rate).collect()
     }
 
     fn worst_gap(&self, scenario: Scenario) -> Option<(f64, f64)> {
@@ -231,16 +243,7 @@ impl View<'_> {
                 .map_or("", |(_, name)| name)
                 .to_owned()
         };
-        chart
-            .configure_mesh()
-            .light_line_style(TRANSPARENT)
-            .bold_line_style(FAINT)
-            .axis_style(FAINT)
-            .x_labels(5)
-            .x_label_formatter(&share)
-            .y_label_formatter(&log_ms)
-            .label_style(text(13))
-            .draw()?;
+        axes(&mut chart).x_labels(5).x_label_formatter(&share).y_label_formatter(&log_ms).draw()?;
         for (scenario, line) in scenarios.iter().zip(lines) {
             chart.draw_series(LineSeries::new(line, colour(*scenario).stroke_width(2)))?;
         }
@@ -269,15 +272,7 @@ fn scaling(views: &[View], area: &Area) -> anyhow::Result<()> {
         .x_label_area_size(30)
         .y_label_area_size(60)
         .build_cartesian_2d((least * 0.9..most * 1.1).log_scale(), 0.0..highest)?;
-    chart
-        .configure_mesh()
-        .light_line_style(TRANSPARENT)
-        .bold_line_style(FAINT)
-        .axis_style(FAINT)
-        .x_label_formatter(&crowd)
-        .y_label_formatter(&|rate| format!("{rate:.0}/s"))
-        .label_style(text(13))
-        .draw()?;
+    axes(&mut chart).x_label_formatter(&crowd).y_label_formatter(&|rate| format!("{rate:.0}/s")).draw()?;
     for (scenario, line) in lines {
         let ink = colour(scenario);
         chart.draw_series(line.iter().map(|at| Circle::new(*at, 3, ink.filled())))?;
@@ -301,7 +296,7 @@ mod tests {
     fn every_chart_is_a_picture_that_names_what_it_shows() {
         let charts = charts(&report()).unwrap();
         let names: Vec<&str> = charts.iter().map(|chart| chart.name.as_str()).collect();
-        assert_eq!(names, ["response-times-1", "around-the-failure-1", "distribution-1"]);
+        assert_eq!(names, ["spread-1", "response-times-1", "around-the-failure-1", "distribution-1"]);
         for chart in &charts {
             assert!(
                 chart.svg.starts_with("<svg") && chart.svg.trim_end().ends_with("</svg>"),
@@ -310,7 +305,7 @@ mod tests {
             );
             assert!(chart.svg.contains("4: product leader dies"), "{}", chart.name);
         }
-        assert!(charts[0].svg.contains("search_items") && !charts[0].svg.contains("make_purchase"));
-        assert!(charts[1].svg.contains("gap 740 ms, slowest call 2 ms"));
+        assert!(charts[1].svg.contains("search_items") && !charts[1].svg.contains("make_purchase"));
+        assert!(charts[2].svg.contains("gap 740 ms, slowest call 2 ms"));
     }
 }

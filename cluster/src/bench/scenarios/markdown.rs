@@ -1,23 +1,28 @@
 //! The report as a Markdown text: the tables in the form of the assignment that this marketplace comes from, a row for each
 //! client function and a column for each scenario.
 
+use agora_workload::report::Chart;
+
+use super::charts::split_lead;
 use super::report::{Report, RunReport};
-use super::summary::{CAPTION, summary};
+use super::summary::{CAPTION, summary, verdict};
 use super::table::cell;
 use super::view::{View, WAITS};
 use super::{Function, Scenario};
-use crate::bench::draw::Chart;
 
 /// The whole report. Its charts are files beside it.
 pub(crate) fn markdown(report: &Report, charts: &[Chart]) -> String {
     let mut text = String::from("# Performance under failures\n\n");
+    let (verdict, (lead, charts)) = (verdict(report), split_lead(charts));
+    text +=
+        &format!("**{}.** {}\n{}\n", verdict.headline, verdict.detail, lead.map(figure).unwrap_or_default());
+    let (header, rows) = summary(report);
+    text += &format!("{}\n*{CAPTION}*\n\n", grid(&header, &rows));
     let about = &report.about;
     text += &format!(
         "{} · {} · version {}\n\n```\n{}\n```\n\n",
         about.date, about.machine, about.version, about.command
     );
-    let (header, rows) = summary(report);
-    text += &format!("{}\n*{CAPTION}*\n\n", grid(&header, &rows));
     for (subject, note) in NOTES {
         text += &format!("- **{subject}** {note}\n");
     }

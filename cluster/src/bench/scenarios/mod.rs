@@ -1,29 +1,22 @@
 //! What the failure of a process costs those who use the marketplace: sellers and buyers make every call there is, through
 //! the client library, and in the middle of the run something dies.
 //!
-//! - `function`: the calls that are timed.
-//! - `script`: which calls a client makes, in which order.
-//! - `seller`, `buyer`: the clients.
 //! - `run`: one run on a fresh cluster.
-//! - `report`, `timeline`, `about`: what was measured, for machines.
+//! - `report`, `about`: what was measured, for machines.
 //! - `series`: the runs of a report, kept as they are made.
 //! - `view`, `summary`: the figures for people.
-//! - `table`, `markdown`, `charts`, `html`, `written`: the same for people.
+//! - `table`, `markdown`, `charts`, `spread`, `html`, `written`: the same for people.
 
 mod about;
-mod buyer;
 mod charts;
-mod function;
 mod html;
 mod markdown;
 mod report;
 mod run;
-mod script;
-mod seller;
 mod series;
+mod spread;
 mod summary;
 mod table;
-mod timeline;
 mod view;
 pub(crate) mod written;
 
@@ -33,8 +26,8 @@ use agora_process::{ClusterFile, Links};
 use serde::Serialize;
 
 pub(crate) use about::About;
+pub(crate) use agora_workload::shoppers::Function;
 pub(crate) use charts::charts;
-pub(crate) use function::Function;
 pub(crate) use report::{Report, Run};
 pub(crate) use run::{Counter, run};
 pub(crate) use series::{Series, Terms};

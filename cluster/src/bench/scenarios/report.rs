@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::time::Instant;
 
+use agora_workload::latency::Latencies;
+use agora_workload::timeline::{Timeline, longest_gap_ms, rounded};
 use serde::{Deserialize, Serialize};
 
 use super::run::Course;
-use super::timeline::{Timeline, longest_gap_ms};
 use super::{About, Function, Scenario, Setting};
-use crate::bench::latency::Latencies;
 
 /// Of the errors of a run, so many kinds are told apart.
 const KINDS_MAX: usize = 8;
@@ -186,10 +186,6 @@ impl FunctionReport {
     }
 }
 
-pub(super) fn rounded(value: f64) -> f64 {
-    if value.is_finite() { (value * 1000.0).round() / 1000.0 } else { 0.0 }
-}
-
 impl Report {
     /// Takes in a run.
     pub fn add(&mut self, Run { report, latencies }: Run) {
@@ -263,7 +259,8 @@ impl Report {
 pub(crate) mod tests {
     use std::time::Duration;
 
-    use super::super::run::Sample;
+    use agora_workload::shoppers::Sample;
+
     use super::*;
 
     /// A run of one buyer, who searched three times, once in vain.

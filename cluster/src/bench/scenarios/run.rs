@@ -5,37 +5,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use agora_clients::Error;
 use agora_process::Shutdown;
+use agora_workload::shoppers::{Profile, Sample, Shop, Shopper};
 use anyhow::Context;
 use futures::future::try_join_all;
 use parking_lot::Mutex;
-use rand::SeedableRng;
-use rand::rngs::StdRng;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::buyer::{Buyer, Shop};
-use super::function::Function;
 use super::report::Run;
-use super::script::{BUYER, SELLER, script};
-use super::seller::Seller;
 use super::{Scenario, Setting};
 use crate::bench::rtt::Rtt;
 use crate::bench::site::Site;
 use crate::bench::steal::{self, Ticks};
 use crate::cluster::Cluster;
-
-/// One call, as it went.
-#[derive(Clone, Debug)]
-pub(crate) struct Sample {
-    pub function: Function,
-    pub took: Duration,
-    pub ended: Instant,
-    /// Of which kind its failure was, if it failed.
-    pub error: Option<String>,
-}
 
 /// How a run went.
 #[derive(Debug)]
@@ -72,29 +56,6 @@ impl Counter {
     }
 }
 
-/// A seller or a buyer.
-#[derive(Debug)]
-enum Client {
-    Seller(Seller),
-    Buyer(Buyer),
-}
-
-impl Client {
-    fn instead(&self, wanted: Function) -> Function {
-        match self {
-            Client::Seller(seller) => seller.instead(wanted),
-            Client::Buyer(buyer) => buyer.instead(wanted),
-        }
-    }
-
-    async fn call(&mut self, function: Function, random: &mut StdRng) -> Result<(), Error> {
-        match self {
-            Client::Seller(seller) => seller.call(function, random).await,
-            Client::Buyer(buyer) => buyer.call(function, random).await,
-        }
-    }
-}
-
 /// Runs it, with a cluster of this build or of another one's `cluster` program. Told to stop, it ends early; the
 /// report then tells of what was done until then.
 pub(crate) async fn run(
@@ -127,14 +88,14 @@ async fn on(
         clients = clients(cluster, setting) => clients?,
         () = stop.cancelled() => anyhow::bail!("interrupted"),
     };
-    let planned: usize = clients.iter().map(|(_, script, _)| script.len()).sum();
+    let planned: usize = clients.iter().map(Shopper::calls_left).sum();
     counter.half.store((planned / 2).max(1), Ordering::Relaxed);
     let samples = Arc::new(Mutex::new(Vec::with_capacity(planned)));
     let (ticks, began) = (Ticks::now(), Instant::now());
     let mut tasks = JoinSet::new();
-    for (client, script, random) in clients {
+    for client in clients {
         let (counter, samples, stop) = (Arc::clone(counter), Arc::clone(&samples), stop.clone());
-        tasks.spawn(play(client, script, random, counter, samples, stop));
+        tasks.spawn(play(client, counter, samples, stop));
     }
     let middle = async {
         counter.half_done.notified().await;
@@ -175,78 +136,30 @@ async fn strike(scenario: Scenario, cluster: &Cluster) -> anyhow::Result<(Vec<St
     Ok((victims, at))
 }
 
-/// The clients, each with its script and its dice.
-async fn clients(
-    cluster: &Cluster,
-    setting: Setting,
-) -> anyhow::Result<Vec<(Client, Vec<Function>, StdRng)>> {
+/// The clients, each with its script.
+async fn clients(cluster: &Cluster, setting: Setting) -> anyhow::Result<Vec<Shopper>> {
     let endpoints = cluster.endpoints();
-    let shop = Shop::open(endpoints.seller.clone()).await.context("can't list the initial items")?;
+    let shop = Shop::open(endpoints.seller, endpoints.buyer, Profile::Benchmark).await;
+    let shop = shop.context("can't list the initial items")?;
     let mut clients = Vec::with_capacity(2 * setting.clients);
     for index in 0..setting.clients {
-        let seller = Seller::new(endpoints.seller.clone(), index)?;
-        let buyer = Buyer::new(endpoints.buyer.clone(), index, shop.clone())?;
-        for (client, habits) in [(Client::Seller(seller), &SELLER), (Client::Buyer(buyer), &BUYER)] {
-            let mut random = StdRng::seed_from_u64(setting.seed.wrapping_add(clients.len() as u64));
-            let script = script(habits, setting.calls, &mut random);
-            clients.push((client, script, random));
+        for new in [Shopper::seller, Shopper::buyer] {
+            let mut client = new(&shop, index, setting.seed.wrapping_add(clients.len() as u64))?;
+            client.plan(setting.calls);
+            clients.push(client);
         }
     }
     Ok(clients)
 }
 
-/// What is wanted too early changes places with the next call of what is done instead, so that it is done after all.
-fn exchange(wanted: Function, instead: Function, rest: &mut [Function]) {
-    if let Some(later) = rest.iter_mut().find(|later| **later == instead) {
-        *later = wanted;
-    }
-}
-
 async fn play(
-    mut client: Client,
-    script: Vec<Function>,
-    mut random: StdRng,
+    mut client: Shopper,
     counter: Arc<Counter>,
     samples: Arc<Mutex<Vec<Sample>>>,
     stop: CancellationToken,
 ) {
-    let mut script = script.into_iter();
-    while let Some(wanted) = script.next() {
-        let function = client.instead(wanted);
-        exchange(wanted, function, script.as_mut_slice());
-        let began = Instant::now();
-        let outcome = tokio::select! {
-            outcome = client.call(function, &mut random) => outcome,
-            () = stop.cancelled() => return,
-        };
-        let (ended, error) = (Instant::now(), outcome.err().map(kind));
-        samples.lock().push(Sample { function, took: ended - began, ended, error });
+    while let Some(Some(sample)) = stop.run_until_cancelled(client.step()).await {
+        samples.lock().push(sample);
         counter.one_more();
-    }
-}
-
-/// What is the same for all errors of a kind: not how often or where a call was tried.
-fn kind(error: Error) -> String {
-    match error {
-        Error::Refused { code, .. } => code,
-        Error::Unavailable(_) => "not done in time".to_owned(),
-        Error::OutcomeUnknown(_) => "not answered in time".to_owned(),
-        other => other.to_string(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_call_that_makes_no_sense_yet_is_made_later() {
-        use Function::{AddToCart, DisplayCart, RemoveCart, SearchItems};
-        let mut rest = [DisplayCart, AddToCart, AddToCart];
-        exchange(RemoveCart, AddToCart, &mut rest);
-        assert_eq!(rest, [DisplayCart, RemoveCart, AddToCart]);
-        exchange(DisplayCart, DisplayCart, &mut rest);
-        exchange(RemoveCart, SearchItems, &mut rest);
-        assert_eq!(rest, [DisplayCart, RemoveCart, AddToCart], "what is done as wanted moves nothing");
     }
 }

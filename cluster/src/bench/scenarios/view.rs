@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use agora_workload::latency::Latencies;
+
 use super::report::{Report, RunReport};
 use super::{Function, Scenario};
-use crate::bench::latency::Latencies;
 
 /// A figure of a run in milliseconds, with its name.
 pub(super) type Wait = (&'static str, fn(&RunReport) -> f64);

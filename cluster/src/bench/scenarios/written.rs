@@ -14,7 +14,7 @@ const FILES: [&str; 5] = ["report.json", "report.md", "report.html", series::FIL
 /// The folder with the report of another build.
 pub(crate) const AGAINST: &str = "against";
 /// How the names of its charts begin.
-const CHARTS: [&str; 4] = ["response-times-", "around-the-failure-", "distribution-", "scaling."];
+const CHARTS: [&str; 5] = ["spread-", "response-times-", "around-the-failure-", "distribution-", "scaling."];
 /// Where reports go that make room for others.
 const EARLIER: &str = "earlier";
 
@@ -124,7 +124,7 @@ mod tests {
             write(&report, folder.path()).unwrap();
             let place = put_aside(folder.path()).unwrap().unwrap();
             assert_eq!(place, folder.path().join("earlier").join(n));
-            assert_eq!(names(&place).len(), 3 + 2 * 3 + 1, "{:?}", names(&place));
+            assert_eq!(names(&place).len(), 3 + 2 * 4 + 1, "{:?}", names(&place));
             assert_eq!(names(folder.path()).len(), 2, "{:?}", names(folder.path()));
         }
     }

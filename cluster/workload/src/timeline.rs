@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
-use super::report::rounded;
-use super::run::Sample;
+use crate::gaps::Gaps;
+use crate::shoppers::Sample;
 
 /// How long a stretch is, in milliseconds.
 const BIN_MS: u32 = 25;
@@ -18,7 +18,8 @@ const AFTERMATH: Duration = Duration::from_millis(1_000);
 
 /// Times are in milliseconds after the failure, negative before it. Without a failure: after the middle of the run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Timeline {
+pub struct Timeline {
+    /// The width of a bucket.
     pub bin_ms: u32,
     /// When the first stretch begins.
     pub from_ms: f64,
@@ -51,25 +52,25 @@ impl Timeline {
             None => -ms(failure - at),
         };
         let next = ends.iter().copied().find(|end| *end >= failure + AFTERMATH);
-        let (gap_from, gap_to) = longest_gap(&ends, failure, next.map_or(until, |next| next.min(until)));
+        let gap = Gaps::new(ends, failure, next.map_or(until, |next| next.min(until))).longest();
         Timeline {
             bin_ms: BIN_MS,
             from_ms: after(from),
             successes,
-            gap: (after(gap_from), after(gap_to)),
+            gap: (after(gap.from), after(gap.to)),
             slowest_call_ms: ms(slowest_call(samples, failure)),
         }
     }
 
+    /// The length of the gap.
     pub fn gap_ms(&self) -> f64 {
         rounded(self.gap.1 - self.gap.0)
     }
 }
 
 /// The longest time between these two moments in which no call ended well, whatever was the cause.
-pub(super) fn longest_gap_ms(samples: &[Sample], from: Instant, until: Instant) -> f64 {
-    let (from, to) = longest_gap(&ends(samples), from, until);
-    ms(to - from)
+pub fn longest_gap_ms(samples: &[Sample], from: Instant, until: Instant) -> f64 {
+    ms(Gaps::new(ends(samples), from, until).longest().length())
 }
 
 fn ms(time: Duration) -> f64 {
@@ -91,24 +92,15 @@ fn slowest_call(samples: &[Sample], failure: Instant) -> Duration {
     calls.filter(was_under_way).map(|sample| sample.took).max().unwrap_or_default()
 }
 
-/// Between these two moments.
-fn longest_gap(ends: &[Instant], from: Instant, until: Instant) -> (Instant, Instant) {
-    let between = ends.iter().copied().filter(|end| *end > from && *end < until);
-    let mut gap = (from, from);
-    let mut last = from;
-    for end in between.chain([until.max(from)]) {
-        if end.duration_since(last) > gap.1.duration_since(gap.0) {
-            gap = (last, end);
-        }
-        last = end;
-    }
-    gap
+/// To three decimals, as reports store figures.
+pub fn rounded(value: f64) -> f64 {
+    if value.is_finite() { (value * 1000.0).round() / 1000.0 } else { 0.0 }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::function::Function;
     use super::*;
+    use crate::shoppers::Function;
 
     #[test]
     fn the_gap_is_the_longest_time_after_the_failure_without_an_answer() {

@@ -84,9 +84,7 @@ impl Network {
     }
 
     /// The same for the links within each database group only.
-    pub(crate) async fn within_groups(
-        file: &ClusterFile,
-    ) -> io::Result<(Network, BTreeMap<String, ClusterFile>)> {
+    pub async fn within_groups(file: &ClusterFile) -> io::Result<(Network, BTreeMap<String, ClusterFile>)> {
         Self::for_callers(file, |role| matches!(role, Role::Customer | Role::Product)).await
     }
 
@@ -127,6 +125,13 @@ impl Network {
         if let Some(at) = cuts.iter().position(|other| other == cut) {
             cuts.swap_remove(at);
         }
+        self.adapt(&cuts);
+    }
+
+    /// Undoes every cut.
+    pub fn heal_all(&self) {
+        let mut cuts = self.cuts.lock();
+        cuts.clear();
         self.adapt(&cuts);
     }
 

@@ -13,7 +13,7 @@ const DIGITS: u8 = 3;
 /// Response times in microseconds, to three digits. Kept as a list of the times that occurred, each with how often it did.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(into = "Vec<(u64, u64)>", try_from = "Vec<(u64, u64)>")]
-pub(crate) struct Latencies {
+pub struct Latencies {
     histogram: Histogram<u64>,
 }
 
@@ -25,6 +25,7 @@ impl Latencies {
         Ok(Latencies { histogram: histogram.map_err(|error| anyhow::anyhow!("no histogram: {error}"))? })
     }
 
+    /// Adds one call.
     pub fn record(&mut self, took: Duration) {
         let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         self.histogram.saturating_record(us.max(1));
@@ -36,10 +37,12 @@ impl Latencies {
         self.histogram.add(&other.histogram).ok();
     }
 
+    /// The number of calls.
     pub fn count(&self) -> u64 {
         self.histogram.len()
     }
 
+    /// The mean latency.
     pub fn mean_us(&self) -> f64 {
         self.histogram.mean()
     }
@@ -49,6 +52,7 @@ impl Latencies {
         self.histogram.value_at_quantile(share)
     }
 
+    /// The highest latency.
     pub fn max_us(&self) -> u64 {
         self.histogram.max()
     }

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 /// A call of a seller or of a buyer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Function {
+#[expect(missing_docs, reason = "the variants are the API's call names")]
+pub enum Function {
     CreateSeller,
     LoginSeller,
     LogoutSeller,
@@ -32,6 +33,7 @@ pub(crate) enum Function {
 }
 
 impl Function {
+    /// In the order of reports.
     pub const ALL: [Function; 23] = [
         Function::CreateSeller,
         Function::LoginSeller,
@@ -64,6 +66,7 @@ impl Function {
         matches!(self, CreateSeller | LoginSeller | CreateBuyer | LoginBuyer)
     }
 
+    /// As in reports.
     pub fn name(self) -> &'static str {
         match self {
             Function::CreateSeller => "create_seller",

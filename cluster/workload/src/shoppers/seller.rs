@@ -1,31 +1,40 @@
 //! A seller: lists items, changes their prices and quantities, looks at them, takes some off sale.
 
 use agora_clients::model::{Condition, NewAccount, NewItem, Page};
-use agora_clients::{Cents, ClientOptions, Error, ItemId, SellerClient, Start};
+use agora_clients::{Cents, Error, ItemId, SellerClient};
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use uuid::Uuid;
 
 use super::function::Function;
+use super::shop::{PASSWORD, Profile, Shop};
 
-pub(crate) const PASSWORD: &str = "a password of some length";
+/// A demo's sellers hold so many items, in a category apart: they vanish too fast for a person to buy.
+const DEMO_ITEMS_MAX: usize = 3;
+const DEMO_CATEGORY: u32 = 900;
 const CATEGORIES: u32 = 10;
 const WORDS: [&str; 8] = ["lamp", "desk", "tea", "book", "chair", "cup", "pen", "clock"];
 
 #[derive(Debug)]
-pub(crate) struct Seller {
+pub struct Seller {
     client: SellerClient,
     username: String,
-    created: bool,
+    profile: Profile,
+    pub created: bool,
     items: Vec<ItemId>,
 }
 
 impl Seller {
-    pub fn new(servers: Vec<String>, first: usize) -> anyhow::Result<Self> {
-        let options = ClientOptions { start: Start::At(first), ..ClientOptions::default() };
-        let client = SellerClient::new(servers, options)?;
-        Ok(Seller { client, username: String::new(), created: false, items: Vec::new() })
+    pub fn new(shop: &Shop, first: usize) -> Result<Self, Error> {
+        let client = SellerClient::new(shop.seller_servers.clone(), shop.profile.client_options(first))?;
+        Ok(Seller {
+            client,
+            username: String::new(),
+            profile: shop.profile,
+            created: false,
+            items: Vec::new(),
+        })
     }
 
     /// What can be done in place of a call that makes no sense just now.
@@ -37,6 +46,9 @@ impl Seller {
             _ if self.client.token().is_none() => Function::LoginSeller,
             Function::RemoveItem | Function::ChangePrice | Function::UpdateUnits if self.items.is_empty() => {
                 Function::AddItem
+            }
+            Function::AddItem if self.profile == Profile::Demo && self.items.len() >= DEMO_ITEMS_MAX => {
+                Function::RemoveItem
             }
             wanted => wanted,
         }
@@ -54,7 +66,9 @@ impl Seller {
             Function::LoginSeller => drop(client.login(&self.username, PASSWORD).await?),
             Function::LogoutSeller => client.logout().await?,
             Function::GetSellerRating => client.rating().await.map(|_| ())?,
-            Function::AddItem => self.items.push(client.register_item(&new_item(random)).await?.item_id),
+            Function::AddItem => {
+                self.items.push(client.register_item(&new_item(self.profile, random)).await?.item_id)
+            }
             Function::ChangePrice => {
                 if let Some(item) = self.items.choose(random) {
                     client.change_price(*item, price(random)).await?;
@@ -80,16 +94,23 @@ impl Seller {
     }
 }
 
-fn new_item(random: &mut StdRng) -> NewItem {
+fn new_item(profile: Profile, random: &mut StdRng) -> NewItem {
     let mut word = || WORDS.get(random.random_range(0..WORDS.len())).copied().unwrap_or("lamp").to_owned();
     let keywords = vec![word(), word()];
-    NewItem {
+    let item = NewItem {
         name: Uuid::new_v4().simple().to_string(),
         category: random.random_range(1..=CATEGORIES),
         keywords,
         condition: if random.random() { Condition::New } else { Condition::Used },
         price: price(random),
         quantity: random.random_range(1..100),
+    };
+    match profile {
+        Profile::Benchmark => item,
+        Profile::Demo => {
+            let name = format!("Flash sale {}", random.random_range(1..10_000));
+            NewItem { name, category: DEMO_CATEGORY, keywords: Vec::new(), ..item }
+        }
     }
 }
 

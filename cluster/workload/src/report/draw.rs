@@ -1,16 +1,24 @@
 //! How all charts of reports look.
 
 use anyhow::Result;
+use plotters::chart::MeshStyle;
 use plotters::coord::Shift;
+use plotters::coord::ranged1d::ValueFormatter;
+use plotters::coord::types::RangedCoordf64;
 use plotters::prelude::*;
 
-pub(crate) const WIDTH: u32 = 960;
-pub(crate) const INK: RGBColor = RGBColor(34, 40, 49);
-pub(crate) const FAINT: RGBColor = RGBColor(208, 213, 221);
+/// Of every chart, in pixels.
+pub const WIDTH: u32 = 960;
+/// Text.
+pub const INK: RGBColor = RGBColor(34, 40, 49);
+/// Axes and grids.
+pub const FAINT: RGBColor = RGBColor(208, 213, 221);
+/// The main series.
+pub const ACCENT: RGBColor = RGBColor(15, 118, 110);
 /// What is bad.
-pub(crate) const ALARM: RGBColor = RGBColor(214, 69, 65);
+pub const ALARM: RGBColor = RGBColor(214, 69, 65);
 /// Told apart by people with any colour vision (Okabe & Ito, "Color Universal Design", 2008), on white.
-pub(crate) const COLOURS: [RGBColor; 8] = [
+pub const COLOURS: [RGBColor; 8] = [
     RGBColor(34, 40, 49),
     RGBColor(0, 114, 178),
     RGBColor(86, 180, 233),
@@ -21,16 +29,23 @@ pub(crate) const COLOURS: [RGBColor; 8] = [
     RGBColor(148, 103, 40),
 ];
 
-pub(crate) type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
+/// A part of a picture.
+pub type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
+
+/// A chart with two axes, linear by default.
+pub type Plot<'a, 'svg, X = RangedCoordf64, Y = RangedCoordf64> =
+    ChartContext<'a, SVGBackend<'svg>, Cartesian2d<X, Y>>;
 
 /// A picture.
 #[derive(Clone, Debug)]
-pub(crate) struct Chart {
+pub struct Chart {
     /// The name of its file, without the ending.
     pub name: String,
+    /// Its heading.
     pub title: String,
     /// What it shows and how to read it.
     pub caption: &'static str,
+    /// The picture itself.
     pub svg: String,
 }
 
@@ -38,7 +53,7 @@ pub(crate) struct Chart {
 ///
 /// # Errors
 /// There is nothing to draw on.
-pub(crate) fn picture(height: u32, draw: impl FnOnce(&Area) -> Result<()>) -> Result<String> {
+pub fn picture(height: u32, draw: impl FnOnce(&Area) -> Result<()>) -> Result<String> {
     let mut svg = String::new();
     {
         let area = SVGBackend::with_string(&mut svg, (WIDTH, height)).into_drawing_area();
@@ -49,8 +64,24 @@ pub(crate) fn picture(height: u32, draw: impl FnOnce(&Area) -> Result<()>) -> Re
     Ok(svg)
 }
 
+/// Axes and grid in the common style, ready for labels.
+pub fn axes<'a, 'b, 'svg, X, Y>(
+    plot: &'b mut Plot<'a, 'svg, X, Y>,
+) -> MeshStyle<'a, 'b, X, Y, SVGBackend<'svg>>
+where
+    X: Ranged<ValueType = f64> + ValueFormatter<f64>,
+    Y: Ranged<ValueType = f64> + ValueFormatter<f64>,
+{
+    let mut mesh = plot.configure_mesh();
+    mesh.light_line_style(TRANSPARENT)
+        .bold_line_style(FAINT.mix(0.6))
+        .axis_style(FAINT)
+        .label_style(text(12));
+    mesh
+}
+
 /// So many pixels high.
-pub(crate) fn text(size: u32) -> TextStyle<'static> {
+pub fn text(size: u32) -> TextStyle<'static> {
     // The SVG gets the size divided by this.
     ("sans-serif", f64::from(size) * 1.24).into_font().color(&INK)
 }
@@ -59,7 +90,7 @@ pub(crate) fn text(size: u32) -> TextStyle<'static> {
 ///
 /// # Errors
 /// There is nothing to draw on.
-pub(crate) fn below_legend<'a>(area: &Area<'a>, names: &[(String, RGBColor)]) -> Result<Area<'a>> {
+pub fn below_legend<'a>(area: &Area<'a>, names: &[(String, RGBColor)]) -> Result<Area<'a>> {
     const PER_ROW: usize = 4;
     const ROW: i32 = 20;
     let rows = names.len().div_ceil(PER_ROW) as i32;

@@ -11,7 +11,7 @@ const CALLS_PER_SESSION: usize = 250;
 const SESSIONS_MIN: usize = 2;
 
 /// What one kind of client does.
-pub(crate) struct Habits {
+pub struct Habits {
     pub create: Function,
     pub login: Function,
     pub logout: Function,
@@ -19,7 +19,7 @@ pub(crate) struct Habits {
     pub mix: &'static [(Function, usize)],
 }
 
-pub(crate) const SELLER: Habits = Habits {
+pub const SELLER: Habits = Habits {
     create: Function::CreateSeller,
     login: Function::LoginSeller,
     logout: Function::LogoutSeller,
@@ -33,7 +33,7 @@ pub(crate) const SELLER: Habits = Habits {
     ],
 };
 
-pub(crate) const BUYER: Habits = Habits {
+pub const BUYER: Habits = Habits {
     create: Function::CreateBuyer,
     login: Function::LoginBuyer,
     logout: Function::LogoutBuyer,
@@ -53,7 +53,7 @@ pub(crate) const BUYER: Habits = Habits {
 };
 
 /// The calls of one client, exactly so many (or a few more, if that is too few for one of each).
-pub(crate) fn script(habits: &Habits, calls: usize, random: &mut impl Rng) -> Vec<Function> {
+pub fn script(habits: &Habits, calls: usize, random: &mut impl Rng) -> Vec<Function> {
     let sessions = (calls / CALLS_PER_SESSION).max(SESSIONS_MIN);
     let inside = calls.saturating_sub(1 + 2 * sessions);
     let mut mixed = mix(habits, inside);

@@ -1,0 +1,151 @@
+//! What a page can ask for.
+
+use std::sync::Arc;
+
+use agora_workload::network::{Cut, Direction, Flow, Network};
+use anyhow::{Context, Result, ensure};
+use serde::Deserialize;
+use tokio::sync::{Mutex, Semaphore};
+
+use crate::backend::{Finding, Launcher, Signal};
+use crate::board::Board;
+use crate::events::Tone;
+use crate::load::{CUSTOMERS_MAX, Load};
+use crate::scenario;
+
+const IN_FLIGHT_MAX: usize = 32;
+
+#[derive(Debug, Deserialize)]
+#[serde(tag = "action", rename_all = "lowercase", deny_unknown_fields)]
+pub enum Action {
+    Kill { process: String },
+    Freeze { process: String },
+    Resume { process: String },
+    Restart { process: String },
+    Isolate { process: String },
+    Reconnect { process: String },
+    Wipe { process: String },
+    Load { customers: u16 },
+    Scenario { number: u8 },
+    Audit,
+}
+
+pub struct Demo {
+    pub network: Network,
+    pub load: Arc<Load>,
+}
+
+pub struct Actions {
+    launcher: Arc<dyn Launcher>,
+    demo: Option<Demo>,
+    board: Arc<Board>,
+    in_flight: Semaphore,
+    /// Held during a scenario or an audit.
+    measuring: Mutex<()>,
+}
+
+impl Actions {
+    pub fn new(launcher: Arc<dyn Launcher>, demo: Option<Demo>, board: Arc<Board>) -> Self {
+        Actions {
+            launcher,
+            demo,
+            board,
+            in_flight: Semaphore::new(IN_FLIGHT_MAX),
+            measuring: Mutex::default(),
+        }
+    }
+
+    pub async fn run(&self, action: Action) -> Result<()> {
+        let _permit = self.in_flight.try_acquire().ok().context("too many actions are in flight")?;
+        match action {
+            Action::Kill { process } => self.launcher.signal(&process, Signal::Kill).await,
+            Action::Freeze { process } => self.launcher.signal(&process, Signal::Freeze).await,
+            Action::Resume { process } => self.launcher.signal(&process, Signal::Resume).await,
+            Action::Restart { process } => self.launcher.signal(&process, Signal::Restart).await,
+            Action::Isolate { process } => self.isolate(process),
+            Action::Reconnect { process } => self.reconnect(&process),
+            Action::Wipe { process } => self.wipe(&process).await,
+            Action::Load { customers } => self.set_load(customers),
+            Action::Scenario { number } => self.scenario(number).await,
+            Action::Audit => self.measure("Audit".into(), self.launcher.audit()).await,
+        }
+    }
+
+    fn demo(&self) -> Result<&Demo> {
+        self.demo.as_ref().context("only `agora demo --web` allows this")
+    }
+
+    fn demo_with(&self, process: &str) -> Result<&Demo> {
+        ensure!(self.launcher.life(process).is_some(), "there is no process {process:?}");
+        self.demo()
+    }
+
+    fn isolate(&self, process: String) -> Result<()> {
+        let network = &self.demo_with(&process)?.network;
+        self.board.update(|view| {
+            if view.isolated.insert(process.clone()) {
+                network.inflict(isolation(&process));
+            }
+        });
+        Ok(())
+    }
+
+    fn reconnect(&self, process: &str) -> Result<()> {
+        let network = &self.demo_with(process)?.network;
+        self.board.update(|view| {
+            view.isolated.remove(process);
+            network.heal(&isolation(process));
+        });
+        Ok(())
+    }
+
+    async fn wipe(&self, process: &str) -> Result<()> {
+        self.demo_with(process)?;
+        // A node that was just cut off still claims to be ready, and would be counted for the majority.
+        ensure!(self.board.read(|view| view.isolated.is_empty()), "reconnect the isolated processes first");
+        self.launcher.wipe(process).await?;
+        self.board.log(Tone::Good, format!("{process} lost its disk, and has rebuilt it from its peers."));
+        Ok(())
+    }
+
+    fn set_load(&self, customers: u16) -> Result<()> {
+        let load = &self.demo()?.load;
+        ensure!(customers <= CUSTOMERS_MAX, "the limit is {CUSTOMERS_MAX} customers");
+        self.board.update(|view| {
+            load.customers.send_replace(customers);
+            view.customers = Some(customers);
+            view.log(Tone::Info, format!("The number of customers is now {customers}."));
+        });
+        Ok(())
+    }
+
+    async fn scenario(&self, number: u8) -> Result<()> {
+        let load = &self.demo()?.load;
+        let topology = self.board.read(|view| view.topology.clone()).unwrap_or_default();
+        let victims = scenario::victims(number, &topology)?;
+        ensure!(*load.customers.borrow() > 0, "a scenario needs customers: raise the load first");
+        self.measure(format!("Scenario {number}"), scenario::play(&victims, &*self.launcher, load)).await
+    }
+
+    async fn measure(&self, name: String, work: impl Future<Output = Result<Finding>>) -> Result<()> {
+        let _alone = self.measuring.try_lock().ok().context("a scenario or an audit is still running")?;
+        self.board.update(|view| {
+            view.findings.remove(&name);
+            view.running = Some(name.clone());
+        });
+        let finding = work.await;
+        self.board.update(|view| {
+            view.running = None;
+            if let Ok(finding) = &finding {
+                let tone = if finding.passed { Tone::Good } else { Tone::Alarm };
+                view.log(tone, format!("{name}: {}; {}.", finding.headline.to_lowercase(), finding.detail));
+                view.findings.insert(name, finding.clone());
+            }
+        });
+        finding.map(drop)
+    }
+}
+
+fn isolation(process: &str) -> Cut {
+    Cut::of(process, Direction::Both, Flow::Stalled)
+}

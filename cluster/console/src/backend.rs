@@ -1,0 +1,79 @@
+//! What the console needs from the program that hosts it.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use agora_process::{ClusterFile, Role};
+use agora_proto::database::StatusReply;
+use async_trait::async_trait;
+use serde::Serialize;
+
+/// A process to ask.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Target {
+    /// Its name in the cluster file.
+    pub name: String,
+    /// Its tier.
+    pub role: Role,
+    /// Where it listens.
+    pub address: SocketAddr,
+}
+
+/// Read access to the processes. Every call must time out by itself.
+#[async_trait]
+pub trait Observer: Send + Sync {
+    /// The current cluster file.
+    fn file(&self) -> Arc<ClusterFile>;
+    /// A database node's status, `None` from any other live process, or why there was no response.
+    async fn probe(&self, target: &Target) -> Result<Option<StatusReply>, String>;
+    /// A frontend's metrics, in Prometheus's text format.
+    async fn metrics(&self, target: &Target) -> Option<String>;
+}
+
+/// Control over the processes.
+#[async_trait]
+pub trait Launcher: Send + Sync {
+    /// `None` for a process of another machine. Must be cheap: it is called many times a second.
+    fn life(&self, name: &str) -> Option<Life>;
+    /// Does not wait for the process to become ready.
+    async fn signal(&self, name: &str, signal: Signal) -> anyhow::Result<()>;
+    /// Restarts a database node without its data, and waits until it has rejoined.
+    async fn wipe(&self, name: &str) -> anyhow::Result<()>;
+    /// Checks the books.
+    async fn audit(&self) -> anyhow::Result<Finding>;
+}
+
+/// A process as its parent sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Life {
+    /// With this process id.
+    Running(u32),
+    /// Stopped by a signal.
+    Frozen,
+    /// Exited.
+    Dead,
+}
+
+/// What a launcher can do to a process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Signal {
+    /// SIGKILL.
+    Kill,
+    /// SIGSTOP.
+    Freeze,
+    /// SIGCONT.
+    Resume,
+    /// Graceful shutdown if it runs, then a start.
+    Restart,
+}
+
+/// The result of an audit or a scenario.
+#[derive(Clone, Debug, Serialize)]
+pub struct Finding {
+    /// Whether all was well.
+    pub passed: bool,
+    /// A few words.
+    pub headline: String,
+    /// The figures behind them.
+    pub detail: String,
+}

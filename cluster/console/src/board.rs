@@ -1,0 +1,170 @@
+//! Everything that pages show. A page gets the whole history once, and then only what is new.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::UNIX_EPOCH;
+
+use serde::Serialize;
+use serde_json::json;
+use tokio::sync::{Notify, watch};
+
+use crate::backend::Finding;
+use crate::events::Tone;
+use crate::slots::Slot;
+use crate::topology::Topology;
+
+/// Of events, and of traffic points: five minutes at one a second.
+const HISTORY_MAX: usize = 300;
+
+/// The present.
+#[derive(Default, Serialize)]
+pub struct View {
+    pub cluster: String,
+    pub mode: &'static str,
+    /// `None` while the cluster is not being polled.
+    pub topology: Option<Topology>,
+    pub slots: VecDeque<Slot>,
+    pub customers: Option<u16>,
+    /// The scenario or audit in flight.
+    pub running: Option<String>,
+    /// The last result of each.
+    pub findings: BTreeMap<String, Finding>,
+    #[serde(skip)]
+    pub isolated: BTreeSet<String>,
+    #[serde(skip)]
+    events: History<Event>,
+    #[serde(skip)]
+    points: History<Point>,
+}
+
+#[derive(Serialize)]
+struct Event {
+    at: u64,
+    tone: Tone,
+    text: String,
+}
+
+/// Traffic in the interval that ends `at`.
+#[derive(Debug, Serialize)]
+pub struct Point {
+    pub at: u64,
+    pub calls_per_s: f64,
+    pub errors: u64,
+    pub p50_ms: Option<f64>,
+    pub p99_ms: Option<f64>,
+}
+
+/// How much of the history a page has.
+#[derive(Default)]
+pub struct Cursor {
+    events: usize,
+    points: usize,
+}
+
+impl View {
+    /// The next message for a page.
+    pub fn frame(&self, cursor: &mut Cursor) -> String {
+        let (events, points) = (self.events.since(&mut cursor.events), self.points.since(&mut cursor.points));
+        json!({ "now": now_ms(), "view": self, "events": events, "points": points }).to_string()
+    }
+
+    pub fn log(&mut self, tone: Tone, text: String) {
+        self.events.push(Event { at: now_ms(), tone, text });
+    }
+}
+
+pub struct Board {
+    view: watch::Sender<View>,
+    subscribed: Notify,
+}
+
+impl Board {
+    pub fn new(cluster: &str, mode: &'static str) -> Self {
+        let view = View { cluster: cluster.to_owned(), mode, ..View::default() };
+        Board { view: watch::Sender::new(view), subscribed: Notify::new() }
+    }
+
+    pub fn read<T>(&self, read: impl FnOnce(&View) -> T) -> T {
+        read(&self.view.borrow())
+    }
+
+    /// Changes the view, and tells every page.
+    pub fn update(&self, change: impl FnOnce(&mut View)) {
+        self.view.send_modify(change);
+    }
+
+    pub fn log(&self, tone: Tone, text: String) {
+        self.update(|view| view.log(tone, text));
+    }
+
+    /// The point rides on the next frame, which spares the page a repaint.
+    pub fn plot(&self, point: Point) {
+        self.view.send_if_modified(|view| {
+            view.points.push(point);
+            false
+        });
+    }
+
+    pub fn subscribe(&self) -> watch::Receiver<View> {
+        let mut receiver = self.view.subscribe();
+        receiver.mark_changed();
+        self.subscribed.notify_waiters();
+        receiver
+    }
+
+    pub fn is_watched(&self) -> bool {
+        !self.view.is_closed()
+    }
+
+    /// Waits for a page. Without one the console costs the cluster nothing.
+    pub async fn watched(&self) {
+        let subscribed = self.subscribed.notified();
+        if !self.is_watched() {
+            subscribed.await;
+        }
+    }
+}
+
+pub fn now_ms() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
+}
+
+struct History<T> {
+    kept: VecDeque<T>,
+    dropped: usize,
+}
+
+impl<T> Default for History<T> {
+    fn default() -> Self {
+        History { kept: VecDeque::new(), dropped: 0 }
+    }
+}
+
+impl<T> History<T> {
+    fn push(&mut self, entry: T) {
+        if self.kept.len() == HISTORY_MAX {
+            self.kept.pop_front();
+            self.dropped += 1;
+        }
+        self.kept.push_back(entry);
+    }
+
+    fn since(&self, cursor: &mut usize) -> Vec<&T> {
+        let seen = std::mem::replace(cursor, self.dropped + self.kept.len());
+        self.kept.iter().skip(seen.saturating_sub(self.dropped)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn history_is_bounded_and_sent_once() {
+        let (mut history, mut cursor) = (History::default(), 0);
+        (0..1_000).for_each(|n| history.push(n));
+        assert_eq!(history.since(&mut cursor).len(), HISTORY_MAX);
+        history.push(7);
+        assert_eq!(history.since(&mut cursor), [&7]);
+        assert!(history.since(&mut cursor).is_empty());
+    }
+}

@@ -1,0 +1,77 @@
+//! Changes of the topology, as sentences.
+
+use std::collections::BTreeMap;
+
+use agora_process::Role;
+use serde::Serialize;
+
+use crate::probes::State;
+use crate::topology::{Process, Topology};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Tone {
+    /// Marked on the charts.
+    Fault,
+    Alarm,
+    Good,
+    Info,
+}
+
+/// What has been announced, so that nothing is said twice.
+#[derive(Default)]
+pub struct Announcer {
+    states: BTreeMap<String, State>,
+    leader: Option<(String, u64)>,
+    epoch: Option<u64>,
+    outages: Vec<Role>,
+}
+
+impl Announcer {
+    pub fn news(&mut self, now: &Topology) -> Vec<(Tone, String)> {
+        self.states.retain(|name, _| now.processes.iter().any(|process| process.name == *name));
+        let mut news: Vec<_> = now.processes.iter().filter_map(|process| self.process(process)).collect();
+        let before = std::mem::replace(&mut self.outages, now.outages.iter().map(|it| it.role).collect());
+        for outage in now.outages.iter().filter(|outage| !before.contains(&outage.role)) {
+            news.push((Tone::Alarm, format!("{}.", outage.headline)));
+        }
+        for role in before.iter().filter(|role| !self.outages.contains(role)) {
+            let text = match role {
+                Role::Customer | Role::Product => format!("The {role} database has its quorum back."),
+                _ => format!("The {role} tier is available again."),
+            };
+            news.push((Tone::Good, text));
+        }
+        if let Some((name, term)) = now.leader.clone().zip(now.term)
+            && self.leader.replace((name.clone(), term)) != self.leader
+        {
+            news.push((Tone::Info, format!("{name} is the leader in term {term}.")));
+        }
+        if let Some(ring) = &now.ring
+            && self.epoch.replace(ring.epoch) != self.epoch
+        {
+            news.push((
+                Tone::Info,
+                format!("The sequencer ring has {} nodes in epoch {}.", ring.roster.len(), ring.epoch),
+            ));
+        }
+        news
+    }
+
+    fn process(&mut self, Process { name, state, .. }: &Process) -> Option<(Tone, String)> {
+        let before = self.states.get(name).copied().unwrap_or(State::Up);
+        let (tone, text) = match state {
+            _ if *state == before => return None,
+            State::Starting if before == State::Up => (Tone::Fault, "is restarting"),
+            State::Slow | State::Waiting | State::Starting => return None,
+            State::Up => (Tone::Good, "is back"),
+            State::Unreachable => (Tone::Fault, "does not respond"),
+            State::Isolated => (Tone::Fault, "is cut off from all other processes"),
+            State::Frozen => (Tone::Fault, "is frozen"),
+            State::Dead => (Tone::Fault, "is down"),
+        };
+        self.states.insert(name.clone(), *state);
+        let led = tone == Tone::Fault && self.leader.as_ref().is_some_and(|(leader, _)| leader == name);
+        Some((tone, format!("{name}{} {text}.", if led { ", the leader," } else { "" })))
+    }
+}

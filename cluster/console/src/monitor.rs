@@ -1,0 +1,76 @@
+//! The polling loop. A fault is published at the next tick; mere counters once a second.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use crate::backend::{Launcher, Observer};
+use crate::board::Board;
+use crate::events::Announcer;
+use crate::probes::{Probe, State, retarget};
+use crate::slots::Slots;
+use crate::topology::Topology;
+
+const TICK: Duration = Duration::from_millis(50);
+/// Ticks between probes. With the detector's 150 ms, silence shows within 0.4 s.
+const PROBE_TICKS: u64 = 4;
+/// Ticks between frames. Also between probes of local processes in a calm cluster: the launcher reports their faults.
+const FRAME_TICKS: u64 = 20;
+const CALM_AFTER: Duration = Duration::from_secs(3);
+
+pub async fn run(observer: Arc<dyn Observer>, launcher: Option<Arc<dyn Launcher>>, board: Arc<Board>) {
+    let mut announcer = Announcer::default();
+    loop {
+        board.watched().await;
+        poll(&observer, launcher.as_deref(), &board, &mut announcer).await;
+        board.update(|view| view.topology = None);
+    }
+}
+
+/// Returns when the last page has closed.
+async fn poll(
+    observer: &Arc<dyn Observer>,
+    launcher: Option<&dyn Launcher>,
+    board: &Board,
+    announcer: &mut Announcer,
+) {
+    let (mut probes, mut slots) = (Vec::<Probe>::new(), Slots::default());
+    let (mut shown, mut changed) = (Topology::default(), Instant::now());
+    for tick in (0_u64..).take_while(|_| board.is_watched()) {
+        let (file, is_frame) = (observer.file(), tick.is_multiple_of(FRAME_TICKS));
+        if is_frame {
+            retarget(&mut probes, &file);
+            collect(&mut probes, launcher, board);
+        }
+        if tick.is_multiple_of(PROBE_TICKS) {
+            let all = is_frame
+                || changed.elapsed() < CALM_AFTER
+                || probes.iter().any(|it| it.state() == State::Starting);
+            // All at once, so that their log positions can be compared.
+            probes
+                .iter_mut()
+                .filter(|probe| all || probe.life.is_none())
+                .for_each(|probe| probe.send(observer));
+        }
+        tokio::time::sleep(TICK).await;
+        collect(&mut probes, launcher, board);
+        let now = Topology::of(&probes, &file);
+        now.ring.iter().for_each(|ring| slots.observe(ring));
+        if !now.is_like(&shown) {
+            changed = Instant::now();
+        } else if !is_frame {
+            continue;
+        }
+        shown = now.clone();
+        board.update(|view| {
+            announcer.news(&now).into_iter().for_each(|(tone, text)| view.log(tone, text));
+            (view.topology, view.slots) = (Some(now), slots.recent.clone());
+        });
+    }
+}
+
+fn collect(probes: &mut [Probe], launcher: Option<&dyn Launcher>, board: &Board) {
+    for probe in probes {
+        probe.collect(launcher.and_then(|launcher| launcher.life(&probe.target.name)));
+        probe.is_isolated = board.read(|view| view.isolated.contains(&probe.target.name));
+    }
+}

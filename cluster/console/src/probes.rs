@@ -1,0 +1,145 @@
+//! The failure detector. Each process has its own probe in flight, so a frozen one delays no other.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use agora_net::Address;
+use agora_process::{ClusterFile, Role};
+use agora_proto::database::status_reply::Group;
+use agora_proto::database::{BroadcastStatus, RaftStatus, StatusReply};
+use futures::FutureExt;
+use serde::Serialize;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::backend::{Life, Observer, Target};
+
+/// A probe in flight for this long is shown, but raises no alarm until it fails.
+const SLOW_AFTER: Duration = Duration::from_millis(150);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum State {
+    Up,
+    Slow,
+    /// A database node that responds, but can't serve.
+    Waiting,
+    Starting,
+    Unreachable,
+    Isolated,
+    Frozen,
+    Dead,
+}
+
+impl State {
+    /// Whether its peers can count on it.
+    pub fn is_live(self) -> bool {
+        matches!(self, State::Up | State::Slow | State::Waiting)
+    }
+}
+
+type Response = Result<Option<StatusReply>, String>;
+
+/// What is known of one process.
+pub struct Probe {
+    pub target: Target,
+    pub life: Option<Life>,
+    pub is_isolated: bool,
+    pub response: Option<Response>,
+    pub unready_since: Option<Instant>,
+    is_starting: bool,
+    in_flight: Option<(Instant, AbortOnDropHandle<Response>)>,
+}
+
+impl Probe {
+    pub fn new(target: Target) -> Self {
+        Probe {
+            target,
+            life: None,
+            is_isolated: false,
+            response: None,
+            unready_since: None,
+            is_starting: false,
+            in_flight: None,
+        }
+    }
+
+    pub fn send(&mut self, observer: &Arc<dyn Observer>) {
+        if self.in_flight.is_none() && matches!(self.life, None | Some(Life::Running(_))) {
+            let (observer, target) = (Arc::clone(observer), self.target.clone());
+            let task = tokio::spawn(async move { observer.probe(&target).await });
+            self.in_flight = Some((Instant::now(), AbortOnDropHandle::new(task)));
+        }
+    }
+
+    /// Takes in the launcher's word, and the response if it has arrived.
+    pub fn collect(&mut self, life: Option<Life>) {
+        if life != self.life {
+            *self = Probe { life, is_starting: self.life.is_some(), ..Probe::new(self.target.clone()) };
+        }
+        let Some(done) = self.in_flight.as_mut().and_then(|(_, task)| task.now_or_never()) else { return };
+        let response = done.unwrap_or_else(|error| Err(error.to_string()));
+        self.is_starting &= response.is_err();
+        (self.response, self.in_flight) = (Some(response), None);
+        let is_unready = self.status().is_some_and(|status| !status.ready);
+        self.unready_since = is_unready.then(|| self.unready_since.unwrap_or_else(Instant::now));
+    }
+
+    pub fn state(&self) -> State {
+        let is_slow = self.in_flight.as_ref().is_some_and(|(sent, _)| sent.elapsed() >= SLOW_AFTER);
+        match (self.life, &self.response) {
+            (Some(Life::Dead), _) => State::Dead,
+            (Some(Life::Frozen), _) => State::Frozen,
+            _ if self.is_isolated => State::Isolated,
+            _ if self.is_starting => State::Starting,
+            (_, Some(Err(_))) => State::Unreachable,
+            (_, None) => State::Slow,
+            _ if self.unready_since.is_some() => State::Waiting,
+            _ if is_slow => State::Slow,
+            _ => State::Up,
+        }
+    }
+
+    pub fn status(&self) -> Option<&StatusReply> {
+        self.response.as_ref()?.as_ref().ok()?.as_ref()
+    }
+
+    pub fn raft(&self) -> Option<&RaftStatus> {
+        match self.status()?.group.as_ref()? {
+            Group::Raft(raft) => Some(raft),
+            Group::Broadcast(_) => None,
+        }
+    }
+
+    pub fn broadcast(&self) -> Option<&BroadcastStatus> {
+        match self.status()?.group.as_ref()? {
+            Group::Broadcast(broadcast) => Some(broadcast),
+            Group::Raft(_) => None,
+        }
+    }
+}
+
+/// Follows the membership: the file's processes, and the moves and additions that only the groups know of.
+pub fn retarget(probes: &mut Vec<Probe>, file: &ClusterFile) {
+    let parse = |text: &str| text.parse().ok().map(|Address(address)| address);
+    let listed = file.processes().map(|(role, name, address)| {
+        let moves = probes.iter().filter_map(Probe::broadcast).flat_map(|group| &group.moved);
+        let newer = moves.filter(|moved| moved.name == name && moved.moves > file.moves_of(name));
+        let moved_to = newer.max_by_key(|moved| moved.moves).and_then(|moved| parse(&moved.address));
+        Target { name: name.to_owned(), role, address: moved_to.unwrap_or(address) }
+    });
+    let mut targets: Vec<Target> = listed.collect();
+    let latest = probes.iter().filter_map(Probe::raft).max_by_key(|raft| raft.members_since);
+    for member in latest.iter().flat_map(|raft| &raft.members) {
+        if !member.name.is_empty() && targets.iter().all(|target| target.name != member.name) {
+            let target = |address| Target { name: member.name.clone(), role: Role::Product, address };
+            targets.extend(parse(&member.address).map(target));
+        }
+    }
+    let mut old = std::mem::take(probes);
+    probes.extend(targets.into_iter().map(
+        |target| match old.iter().position(|probe| probe.target == target) {
+            Some(at) => old.swap_remove(at),
+            None => Probe::new(target),
+        },
+    ));
+}

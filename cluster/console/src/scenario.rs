@@ -1,0 +1,56 @@
+//! The benchmark's scenarios 1 to 4 under the demo's load: kill, measure, restart.
+
+use std::time::{Duration, Instant};
+
+use agora_process::Role;
+use agora_workload::shoppers::Profile;
+use agora_workload::timeline::Timeline;
+use anyhow::{Context, bail, ensure};
+use futures::future::{join_all, try_join_all};
+
+use crate::backend::{Finding, Launcher, Signal};
+use crate::load::Load;
+use crate::topology::Topology;
+
+/// Whom a scenario kills, if the cluster is fit for it.
+pub fn victims(number: u8, topology: &Topology) -> anyhow::Result<Vec<String>> {
+    let first = |role| {
+        let mut others = topology.processes.iter().filter(|it| topology.leader.as_ref() != Some(&it.name));
+        others.find(|process| process.role == role).map(|process| process.name.clone())
+    };
+    let victims = match number {
+        1 => vec![],
+        2 => vec![first(Role::Seller), first(Role::Buyer)],
+        3 => vec![topology.leader.as_ref().and(first(Role::Product))],
+        4 => vec![topology.leader.clone()],
+        _ => bail!("there are scenarios 1 to 4"),
+    };
+    if let Some(process) = topology.processes.iter().find(|process| !process.state.is_live()) {
+        bail!("a scenario needs every process: bring {} back first", process.name);
+    }
+    victims.into_iter().collect::<Option<_>>().context("an election is in progress: try again")
+}
+
+pub async fn play(victims: &[String], launcher: &dyn Launcher, load: &Load) -> anyhow::Result<Finding> {
+    let killed = Instant::now();
+    try_join_all(victims.iter().map(|name| launcher.signal(name, Signal::Kill))).await?;
+    // By then every call of the first second has succeeded or failed.
+    tokio::time::sleep(Duration::from_secs(1) + Profile::Demo.deadline()).await;
+    let until = Instant::now();
+    let samples = load.samples(killed, until);
+    for restarted in join_all(victims.iter().map(|name| launcher.signal(name, Signal::Restart))).await {
+        restarted?;
+    }
+    ensure!(!samples.is_empty(), "no call was made");
+    let timeline = Timeline::around(&samples, killed, killed, until);
+    let errors = samples.iter().filter(|sample| sample.error.is_some()).count();
+    Ok(Finding {
+        passed: errors == 0,
+        headline: format!("Gap {:.0} ms", timeline.gap_ms()),
+        detail: format!(
+            "slowest call {:.0} ms, {errors} of {} failed",
+            timeline.slowest_call_ms,
+            samples.len()
+        ),
+    })
+}

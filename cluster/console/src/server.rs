@@ -1,0 +1,91 @@
+//! HTTP: the page, a stream of server-sent events, and one route for actions.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::http::StatusCode;
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::sse::{Event, Sse};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+
+use crate::actions::{Action, Actions};
+use crate::assets;
+use crate::board::{Board, Cursor};
+use crate::guard::Guard;
+
+/// More wait in the listener's backlog.
+const CONNECTIONS_MAX: usize = 128;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+const BODY_BYTES_MAX: usize = 1024;
+const HEADERS: [(&str, &str); 4] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+         base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'",
+    ),
+    // The page's URL holds the token.
+    ("referrer-policy", "same-origin"),
+    ("x-content-type-options", "nosniff"),
+    ("cache-control", "no-store"),
+];
+
+pub async fn serve(mut listener: TcpListener, guard: Guard, board: Arc<Board>, actions: Option<Actions>) {
+    let router = Router::new()
+        .route("/api/stream", get(stream).with_state(board))
+        .route("/api/actions", post(act).with_state(actions.map(Arc::new)))
+        .fallback_service(get(assets::serve))
+        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+        .layer(from_fn_with_state(Arc::new(guard), protect));
+    let mut http = http1::Builder::new();
+    http.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT);
+    let mut connections = JoinSet::new();
+    loop {
+        if connections.len() >= CONNECTIONS_MAX {
+            connections.join_next().await;
+        }
+        // This `accept` backs off and retries on errors.
+        let (socket, _) = axum::serve::Listener::accept(&mut listener).await;
+        socket.set_nodelay(true).ok();
+        connections
+            .spawn(http.serve_connection(TokioIo::new(socket), TowerToHyperService::new(router.clone())));
+    }
+}
+
+async fn protect(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
+    match guard.check(&request) {
+        Ok(()) => (HEADERS, next.run(request).await).into_response(),
+        Err(refusal) => (HEADERS, refusal).into_response(),
+    }
+}
+
+/// A slow page skips frames; nothing queues up for it.
+async fn stream(State(board): State<Arc<Board>>) -> Response {
+    let start = (board.subscribe(), Cursor::default());
+    let frames = futures::stream::unfold(start, |(mut view, mut cursor)| async move {
+        view.changed().await.ok()?;
+        let frame = view.borrow_and_update().frame(&mut cursor);
+        Some((Ok::<_, Infallible>(Event::default().data(frame)), (view, cursor)))
+    });
+    Sse::new(frames).into_response()
+}
+
+async fn act(State(actions): State<Option<Arc<Actions>>>, Json(action): Json<Action>) -> Response {
+    let Some(actions) = actions else {
+        return (StatusCode::FORBIDDEN, "this console is read-only").into_response();
+    };
+    // In a task, so that closing the page does not leave a restart half done.
+    match tokio::spawn(async move { actions.run(action).await }).await {
+        Ok(Ok(())) => StatusCode::NO_CONTENT.into_response(),
+        Ok(Err(error)) => (StatusCode::CONFLICT, format!("{error:#}")).into_response(),
+        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
+    }
+}

@@ -1,0 +1,235 @@
+//! What the probes add up to: who leads, who lags, and which tier can't serve.
+
+use std::time::Duration;
+
+use agora_net::Address;
+use agora_process::{ClusterFile, Role};
+use serde::Serialize;
+
+use crate::backend::Life;
+use crate::probes::{Probe, State};
+
+/// Longer than any election: live nodes that all wait for this long can't reach each other.
+const STALLED_AFTER: Duration = Duration::from_secs(3);
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Topology {
+    pub processes: Vec<Process>,
+    pub term: Option<u64>,
+    pub leader: Option<String>,
+    pub ring: Option<Ring>,
+    pub outages: Vec<Outage>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Process {
+    pub name: String,
+    pub role: Role,
+    pub state: State,
+    /// A URL for a frontend.
+    address: String,
+    pid: Option<u32>,
+    /// Whether this console's launcher runs it.
+    local: bool,
+    isolated: bool,
+    reason: Option<String>,
+    raft_role: Option<String>,
+    applied: Option<u64>,
+    /// Committed entries that it has yet to apply.
+    lag: Option<u64>,
+}
+
+/// The customer group, as its most advanced ready node sees it.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Ring {
+    pub epoch: u64,
+    pub roster: Vec<String>,
+    pub next_owner: String,
+    pub committed: u64,
+    pub last: u64,
+}
+
+/// A tier that can't serve.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Outage {
+    pub role: Role,
+    pub headline: String,
+    pub remedy: String,
+}
+
+impl Topology {
+    pub fn of(probes: &[Probe], file: &ClusterFile) -> Self {
+        let roles = [Role::Product, Role::Customer, Role::Buyer, Role::Seller, Role::Financial];
+        let outages: Vec<Outage> = roles.into_iter().filter_map(|role| outage(probes, role)).collect();
+        // A deposed leader may not know it yet: only a live node of a group with a quorum is believed.
+        let serves =
+            |probe: &&Probe| probe.state().is_live() && outages.iter().all(|it| it.role != probe.target.role);
+        let serving = || probes.iter().filter(serves);
+        let term = serving().filter_map(Probe::raft).map(|raft| raft.term).max();
+        let leads = |probe: &&Probe| {
+            probe.raft().is_some_and(|raft| raft.role == "leader" && Some(raft.term) == term)
+        };
+        Topology {
+            processes: probes.iter().map(|probe| process(probe, probes, file)).collect(),
+            term,
+            leader: serving().find(leads).map(|probe| probe.target.name.clone()),
+            ring: serving().filter_map(ring).max_by_key(|ring| (ring.epoch, ring.committed)),
+            outages,
+        }
+    }
+
+    /// Whether the two differ only in counters.
+    pub fn is_like(&self, other: &Topology) -> bool {
+        let states =
+            |of: &Topology| of.processes.iter().map(|it| (it.state, it.isolated)).collect::<Vec<_>>();
+        let epoch = |of: &Topology| of.ring.as_ref().map(|ring| ring.epoch);
+        (&self.leader, self.term, &self.outages) == (&other.leader, other.term, &other.outages)
+            && (states(self), epoch(self)) == (states(other), epoch(other))
+    }
+}
+
+fn process(probe: &Probe, all: &[Probe], file: &ClusterFile) -> Process {
+    let (target, applied) = (&probe.target, probe.status().map(|status| status.applied));
+    let committed =
+        |peer: &Probe| peer.raft().map(|it| it.committed).or(peer.broadcast().map(|it| it.committed));
+    let committed = all.iter().filter(|peer| peer.target.role == target.role).filter_map(committed).max();
+    Process {
+        name: target.name.clone(),
+        role: target.role,
+        state: probe.state(),
+        address: match target.role {
+            Role::Buyer | Role::Seller => file.url(target.address),
+            _ => Address(target.address).to_string(),
+        },
+        pid: if let Some(Life::Running(pid)) = probe.life { Some(pid) } else { None },
+        local: probe.life.is_some(),
+        isolated: probe.is_isolated,
+        reason: match &probe.response {
+            Some(Err(why)) => Some(why.clone()),
+            Some(Ok(Some(status))) if !status.ready => Some(status.not_ready_because.clone()),
+            _ => None,
+        },
+        raft_role: probe.raft().map(|raft| raft.role.clone()),
+        applied,
+        lag: committed.zip(applied).map(|(committed, applied)| committed.saturating_sub(applied)),
+    }
+}
+
+fn ring(probe: &Probe) -> Option<Ring> {
+    let (status, group) = (probe.status().filter(|status| status.ready)?, probe.broadcast()?);
+    Some(Ring {
+        epoch: group.epoch_counter,
+        roster: group.roster.clone(),
+        next_owner: group.next_owner.clone(),
+        committed: group.committed,
+        last: status.last,
+    })
+}
+
+fn outage(probes: &[Probe], role: Role) -> Option<Outage> {
+    let tier = || probes.iter().filter(|probe| probe.target.role == role);
+    let latest = tier().filter_map(Probe::raft).max_by_key(|raft| raft.members_since);
+    let voters = latest.map(|raft| &raft.voters).filter(|voters| !voters.is_empty());
+    let members = tier().filter(|probe| voters.is_none_or(|voters| voters.contains(&probe.target.name)));
+    let (live, down): (Vec<_>, Vec<_>) = members.partition(|probe| probe.state().is_live());
+    let (up, all) = (live.len(), live.len() + down.len());
+    let needed = if matches!(role, Role::Customer | Role::Product) { all / 2 + 1 } else { 1 };
+    let is_stalled =
+        |probe: &&Probe| probe.unready_since.is_some_and(|since| since.elapsed() > STALLED_AFTER);
+    if all == 0 || (up >= needed && !live.iter().all(is_stalled)) {
+        return None;
+    }
+    let headline = match role {
+        Role::Customer | Role::Product => format!("The {role} database has lost its quorum"),
+        Role::Buyer | Role::Seller => format!("No {role} frontend is available"),
+        Role::Financial => "Purchases are blocked: the financial service is unavailable".to_owned(),
+    };
+    let fixes = down.into_iter().map(fix).collect::<Vec<_>>().join(", ");
+    let remedy = match needed.saturating_sub(up) {
+        0 => format!("{up} of {all} nodes respond, but none can serve. Check their network and their logs."),
+        _ if all == 1 => format!("To recover, {fixes}."),
+        more => {
+            format!("It has {up} of {all} and needs {needed}. To recover, do any {more} of these: {fixes}.")
+        }
+    };
+    Some(Outage { role, headline, remedy })
+}
+
+fn fix(probe: &Probe) -> String {
+    let verb = match (probe.state(), probe.is_isolated) {
+        (State::Isolated, _) => "reconnect",
+        (State::Starting, _) => "wait for",
+        (State::Frozen, false) => "resume",
+        (State::Frozen, true) => "resume and reconnect",
+        (_, true) => "restart and reconnect",
+        (_, false) => "restart",
+    };
+    format!("{verb} {}", probe.target.name)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use agora_proto::database::status_reply::Group;
+    use agora_proto::database::{RaftStatus, StatusReply};
+
+    use super::*;
+    use crate::backend::Target;
+
+    /// Product nodes 1, 2, ... with these roles and terms. Nodes 1 to 3 vote.
+    fn nodes(roles: &[(&str, u64)]) -> Vec<Probe> {
+        let node = |(n, &(role, term)): (u64, &(&str, u64))| {
+            let voters = (1..=3).map(|n| format!("p{n}")).collect();
+            let raft = RaftStatus { term, role: role.into(), voters, committed: n, ..RaftStatus::default() };
+            let reply = StatusReply {
+                ready: true,
+                applied: n,
+                group: Some(Group::Raft(raft)),
+                ..StatusReply::default()
+            };
+            let mut probe = Probe::new(Target {
+                name: format!("p{n}"),
+                role: Role::Product,
+                address: ([127, 0, 0, 1], 1).into(),
+            });
+            probe.response = Some(Ok(Some(reply)));
+            probe
+        };
+        (1..).zip(roles).map(node).collect()
+    }
+
+    fn topology(probes: &[Probe]) -> Topology {
+        Topology::of(probes, &agora_process::standard_cluster("data".into(), || ([127, 0, 0, 1], 1).into()))
+    }
+
+    #[test]
+    fn a_deposed_leader_is_not_believed() {
+        let seen = topology(&nodes(&[("leader", 1), ("follower", 2), ("leader", 2)]));
+        assert_eq!(
+            (seen.leader.as_deref(), seen.term, seen.processes[0].lag),
+            (Some("p3"), Some(2), Some(2))
+        );
+    }
+
+    #[test]
+    fn learners_and_isolated_nodes_make_no_quorum() {
+        let mut probes =
+            nodes(&[("leader", 1), ("follower", 1), ("follower", 1), ("learner", 1), ("learner", 1)]);
+        probes[1].collect(Some(Life::Frozen));
+        assert_eq!(topology(&probes).outages, []);
+        probes[2].is_isolated = true;
+        let seen = topology(&probes);
+        assert!(seen.outages[0].remedy.ends_with("any 1 of these: resume p2, reconnect p3."), "{seen:?}");
+        assert_eq!(seen.leader, None);
+    }
+
+    #[test]
+    fn a_partition_is_an_outage_and_an_election_is_not() {
+        let mut probes = nodes(&[("candidate", 1); 3]);
+        for (waited, outages) in [(Duration::ZERO, 0), (2 * STALLED_AFTER, 1)] {
+            probes.iter_mut().for_each(|probe| probe.unready_since = Some(Instant::now() - waited));
+            assert_eq!(topology(&probes).outages.len(), outages);
+        }
+    }
+}

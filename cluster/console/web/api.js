@@ -1,0 +1,68 @@
+// The console's server: a stream of frames, and actions.
+
+/**
+ * @typedef {"up" | "slow" | "waiting" | "starting" | "unreachable" | "isolated" | "frozen" | "dead"} State
+ * @typedef {{name: string, role: string, state: State, address: string, pid: ?number, local: boolean,
+ *   isolated: boolean, reason: ?string, raft_role: ?string, applied: ?number, lag: ?number}} Process
+ * @typedef {{processes: Process[], term: ?number, leader: ?string,
+ *   ring: ?{epoch: number, roster: string[], next_owner: string},
+ *   outages: {role: string, headline: string, remedy: string}[]}} Topology
+ * @typedef {{slot: number, epoch: number, owner: string}} Slot
+ * @typedef {{cluster: string, mode: "read-only" | "operate" | "demo", topology: ?Topology, slots: Slot[],
+ *   customers: ?number, running: ?string,
+ *   findings: Partial<Record<string, {passed: boolean, headline: string, detail: string}>>}} View
+ * @typedef {{at: number, tone: "fault" | "alarm" | "good" | "info", text: string}} Entry
+ * @typedef {{at: number, calls_per_s: number, errors: number, p50_ms: ?number, p99_ms: ?number}} Point
+ * @typedef {{now: number, view: View, events: Entry[], points: Point[]}} Frame
+ */
+
+/** The server sends a frame every second. */
+const STALE_AFTER_MS = 3000;
+const RETRY_MS = 500;
+const HISTORY_MAX = 300;
+
+export const token = new URLSearchParams(location.search).get("token");
+
+/**
+ * Follows the stream forever. Each frame is passed on with the whole history.
+ * @param {(frame: Frame) => void} onFrame
+ * @param {() => void} onStale
+ */
+export function subscribe(onFrame, onStale) {
+  const source = new EventSource("api/stream");
+  /** @type {Frame | undefined} */
+  let last;
+  // EventSource retries by itself, but does not notice a frozen server.
+  const reconnect = () => {
+    clearTimeout(watchdog);
+    source.close();
+    onStale();
+    setTimeout(() => subscribe(onFrame, onStale), RETRY_MS);
+  };
+  let watchdog = setTimeout(reconnect, STALE_AFTER_MS);
+  source.onerror = reconnect;
+  source.onmessage = (message) => {
+    clearTimeout(watchdog);
+    watchdog = setTimeout(reconnect, STALE_AFTER_MS);
+    /** @type {Frame} */
+    const frame = JSON.parse(message.data);
+    frame.events = [...(last?.events ?? []), ...frame.events].slice(-HISTORY_MAX);
+    frame.points = [...(last?.points ?? []), ...frame.points].slice(-HISTORY_MAX);
+    last = frame;
+    onFrame(frame);
+  };
+}
+
+/**
+ * Resolves when the action is done, with the reason if it failed.
+ * @param {object} action
+ */
+export async function send(action) {
+  const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" };
+  try {
+    const response = await fetch("api/actions", { method: "POST", headers, body: JSON.stringify(action) });
+    return response.ok ? null : await response.text();
+  } catch {
+    return "the console does not respond";
+  }
+}

@@ -1,0 +1,67 @@
+//! `demo --web`: a stocked shop with simulated customers, and a console that may break it in every way.
+
+use std::sync::Arc;
+
+use agora_console::{CUSTOMERS_MAX, Mode};
+use agora_workload::network::Network;
+use agora_workload::shoppers::{Profile, Shop};
+use anyhow::Context;
+use clap::Args;
+use tokio_util::sync::CancellationToken;
+
+use crate::cli::out;
+use crate::cluster::Cluster;
+use crate::console::Source;
+use crate::control;
+use crate::endpoints::Endpoints;
+use crate::options::StartOptions;
+
+#[derive(Debug, Args)]
+pub struct WebArgs {
+    /// Instead of the story, serve a live console and a stocked shop until Ctrl-C.
+    #[arg(long)]
+    pub web: bool,
+    /// How many simulated customers to start with.
+    #[arg(long, value_name = "N", requires = "web", default_value_t = 8)]
+    #[arg(value_parser = clap::value_parser!(u16).range(..=i64::from(CUSTOMERS_MAX)))]
+    customers: u16,
+    /// The console's port on 127.0.0.1 [default: a free one]
+    #[arg(long, value_name = "PORT", requires = "web")]
+    console_port: Option<u16>,
+}
+
+/// Returns when told to stop.
+pub async fn run(args: &WebArgs, mut options: StartOptions) -> anyhow::Result<()> {
+    let stop = options.shutdown.stop.clone();
+    let (network, views) = Network::start(&options.file).await.context("can't start the link proxies")?;
+    options.views = views;
+    let cluster = Cluster::start(options).await?;
+    let served = stop.run_until_cancelled(serve(args, &cluster, network.clone(), &stop)).await;
+    // A graceful shutdown would wait for isolated processes.
+    network.heal_all();
+    cluster.stop().await;
+    served.unwrap_or(Ok(()))
+}
+
+async fn serve(
+    args: &WebArgs,
+    cluster: &Cluster,
+    network: Network,
+    stop: &CancellationToken,
+) -> anyhow::Result<()> {
+    let _control = control::serve(cluster.clone(), stop.clone())?;
+    let Endpoints { buyer, seller, .. } = cluster.endpoints();
+    let [buy, sell] = [&buyer, &seller].map(|urls| urls.first().cloned().unwrap_or_default());
+    let shop = Shop::open(seller, buyer, Profile::Demo).await.context("can't stock the shop")?;
+    let mode = Mode::Demo { launcher: Arc::new(cluster.clone()), network, shop, customers: args.customers };
+    let console = Source::Launcher(cluster.clone()).serve(args.console_port.unwrap_or(0), mode).await?;
+    out::line(&format!("{} processes are ready, and the shop is stocked.\n", cluster.names().len()));
+    let data = cluster.file().data.display().to_string();
+    for (what, at) in
+        [("console", console.url()), ("shop", &buy), ("sellers", &sell), ("data and logs", &data)]
+    {
+        out::line(&format!("  {what:<14} {at}"));
+    }
+    out::line("\nOpen the console and click a process to break it. Ctrl-C stops everything.");
+    std::future::pending().await
+}

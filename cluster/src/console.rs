@@ -1,0 +1,112 @@
+//! Plugs the prober and the launcher into the console.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use agora_console::{Console, Finding, Launcher, Life, Mode, Observer, Signal, Target};
+use agora_process::{ClusterFile, Role};
+use agora_proto::database::StatusReply;
+use anyhow::Context;
+use async_trait::async_trait;
+
+use crate::backup;
+use crate::books::{Audit, Books};
+use crate::cluster::Cluster;
+use crate::prober::Prober;
+
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(120);
+const AUDIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Where the cluster file comes from. A launcher's changes with the membership.
+pub(crate) enum Source {
+    Launcher(Cluster),
+    File(Arc<ClusterFile>),
+}
+
+impl Source {
+    pub async fn serve(self, port: u16, mode: Mode) -> anyhow::Result<Console> {
+        let observer = Probing { prober: Prober::of(&self.file())?, source: self };
+        let console = Console::start(port, Arc::new(observer), mode).await;
+        console.with_context(|| format!("the console can't listen on 127.0.0.1:{port}"))
+    }
+
+    fn file(&self) -> Arc<ClusterFile> {
+        match self {
+            Source::Launcher(cluster) => cluster.file(),
+            Source::File(file) => Arc::clone(file),
+        }
+    }
+}
+
+struct Probing {
+    source: Source,
+    prober: Prober,
+}
+
+#[async_trait]
+impl Observer for Probing {
+    fn file(&self) -> Arc<ClusterFile> {
+        self.source.file()
+    }
+
+    async fn probe(&self, target: &Target) -> Result<Option<StatusReply>, String> {
+        match target.role {
+            Role::Customer | Role::Product => {
+                self.prober.node_status(target.role, target.address).await.map(Some)
+            }
+            // `/readyz` would cost both databases a quorum read.
+            role => self.prober.http_ready(role, target.address, "healthz").await.map(|()| None),
+        }
+    }
+
+    async fn metrics(&self, target: &Target) -> Option<String> {
+        self.prober.frontend_metrics(self.file().metrics_url(&target.name, target.address)).await
+    }
+}
+
+#[async_trait]
+impl Launcher for Cluster {
+    fn life(&self, name: &str) -> Option<Life> {
+        let pid = self.watch(name).ok()?.borrow().pid();
+        Some(match pid {
+            Some(_) if self.is_frozen(name) => Life::Frozen,
+            Some(pid) => Life::Running(pid),
+            None if self.has_moved_away(name) => return None,
+            None => Life::Dead,
+        })
+    }
+
+    async fn signal(&self, name: &str, signal: Signal) -> anyhow::Result<()> {
+        match signal {
+            Signal::Kill => self.kill(name).await,
+            Signal::Freeze => self.pause(name).await,
+            Signal::Resume => self.resume(name).await,
+            Signal::Restart => self.restart(name).await,
+        }?;
+        Ok(())
+    }
+
+    async fn wipe(&self, name: &str) -> anyhow::Result<()> {
+        self.replace_node(name, REJOIN_TIMEOUT).await?;
+        let set_aside = self.file().data_of(name).with_extension("replaced-1");
+        tokio::fs::remove_dir_all(&set_aside)
+            .await
+            .with_context(|| format!("can't delete {}", set_aside.display()))
+    }
+
+    async fn audit(&self) -> anyhow::Result<Finding> {
+        let (file, runtime) = (self.file(), tokio::runtime::Handle::current());
+        let audit = tokio::task::spawn_blocking(move || {
+            let mut cut = runtime.block_on(backup::snapshot(&file, AUDIT_TIMEOUT))?;
+            anyhow::Ok(Books::read(&mut cut)?.audit())
+        });
+        let Audit { balanced, purchases, units_sold, mismatches, .. } = audit.await??;
+        let (headline, detail) = match mismatches.first() {
+            None => ("The books balance", format!("{purchases} purchases, {units_sold} units sold")),
+            Some(first) => {
+                ("The books do not balance", format!("mismatch 1 of {}: {first}", mismatches.len()))
+            }
+        };
+        Ok(Finding { passed: balanced, headline: headline.into(), detail })
+    }
+}

@@ -1,0 +1,155 @@
+// The console of `agora demo --web`, and a read-only one beside it. The tests share the cluster, in order.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { request } from "node:http";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import { eventually, freePorts, launchBrowser, openPage, startAgora } from "./harness.js";
+
+const data = mkdtempSync(join(tmpdir(), "agora-console-"));
+let browser;
+let demo;
+
+async function start(...args) {
+  const agora = await startAgora(args, /token=/);
+  return { ...agora, url: agora.line.match(/http:[^\s"]+token=\w+/)[0] };
+}
+
+before(async () => {
+  const args = ["demo", "--web", "--customers", "2", "--data", data, "--ready-within", "2m"];
+  [browser, demo] = await Promise.all([launchBrowser(), start(...args)]);
+});
+
+after(async () => {
+  await Promise.all([browser?.close(), demo?.stop()]);
+  rmSync(data, { recursive: true });
+});
+
+/** The status of an action. Unlike `fetch`, this can set Host. */
+async function post(url, action, headers = {}) {
+  const authorization = `Bearer ${new URL(url).searchParams.get("token")}`;
+  const options = {
+    method: "POST",
+    headers: { authorization, "content-type": "application/json", ...headers },
+  };
+  const [response] = await once(
+    request(new URL("/api/actions", url), options).end(JSON.stringify(action)),
+    "response",
+  );
+  return response.resume().statusCode;
+}
+
+const sees = (page, selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
+const tile = (name) => `[data-name="${name}"]`;
+const healthy = (page) => sees(page, "#health", "Healthy · 19 of 19");
+
+async function act(page, name, label) {
+  await page.click(tile(name));
+  await page.locator("dialog button", { hasText: new RegExp(`^${label}`) }).click();
+}
+
+test("actions need the token, the console's Host and its Origin, and valid input", async () => {
+  const load = { action: "load", customers: 2 };
+  const { port, origin } = new URL(demo.url);
+  for (const [status, action, headers] of [
+    [204, load, { origin }],
+    [401, load, { authorization: "" }],
+    [401, load, { authorization: `Bearer ${"0".repeat(32)}` }],
+    [403, load, { host: `rebound.test:${port}` }],
+    [403, load, { origin: "http://127.0.0.1:1" }],
+    [403, load, { origin: "null" }],
+    [409, { action: "load", customers: 65 }],
+    [409, { action: "scenario", number: 5 }],
+    [409, { action: "isolate", process: "nobody" }],
+    [409, { action: "wipe", process: "financial" }],
+    [422, { action: "dance" }],
+    [413, { action: "kill", process: "x".repeat(2000) }],
+  ]) {
+    assert.equal(await post(demo.url, action, headers), status, JSON.stringify([action, headers]));
+  }
+  assert.equal((await fetch(`${origin}/api/stream`, { headers: { origin: "null" } })).status, 403);
+  assert.match((await fetch(origin)).headers.get("content-security-policy"), /^default-src 'none'/);
+});
+
+test("the demo survives what its page does to it", async (t) => {
+  const page = await openPage(t, browser, demo.url);
+  await healthy(page);
+
+  await t.test("a killed leader is replaced", async () => {
+    const leader = await page.getAttribute(".leader", "data-name");
+    await act(page, leader, "Kill");
+    await sees(page, tile(leader), "down");
+    const next = await page.getAttribute(`.leader:not(${tile(leader)})`, "data-name");
+    await sees(page, "#events", `${next} is the leader in term`);
+    await sees(page, "#rate-chart .marker", leader);
+    await act(page, leader, "Restart");
+    await sees(page, "#events", `${leader} is back`);
+  });
+
+  await t.test("a scenario shows its gap, and restarts its victims", async () => {
+    await page.getByRole("button", { name: "Kill two frontends" }).press("Enter");
+    await sees(page, '[aria-label="Scenario 2"]', /Gap [1-9]\d* ms/);
+    await sees(page, "#events", "buyer-1 is down");
+    await healthy(page);
+  });
+
+  await t.test("a lost quorum says what brings it back", async () => {
+    await sees(page, "#slots li");
+    await act(page, "customer-1", "Isolate");
+    await sees(page, "#roster", "4 of 5");
+    await act(page, "customer-2", "Freeze");
+    await act(page, "customer-3", "Kill");
+    await sees(
+      page,
+      "#outages",
+      /lost its quorum.*reconnect customer-1, resume customer-2, restart customer-3/,
+    );
+    await act(page, "customer-2", "Resume");
+    await sees(page, "#events", "has its quorum back");
+    await act(page, "customer-1", "Reconnect");
+    await sees(page, "#health", "18 of 19");
+  });
+
+  await t.test("a wiped node rejoins, and the books balance", async () => {
+    await act(page, "customer-3", "Wipe");
+    await sees(page, "#events", "customer-3 lost its disk");
+    await page.getByRole("button", { name: "Run the audit" }).click();
+    await sees(page, '[aria-label="Audit"]', "The books balance");
+  });
+});
+
+test("a read-only console shows faults and traffic, marks stale data and reconnects", async (t) => {
+  const args = ["console", "--config", join(data, "cluster.toml"), "--port", `${await freePorts(1)}`];
+  let watcher = await start(...args);
+  t.after(() => watcher.child.kill("SIGKILL"));
+  const page = await openPage(t, browser, watcher.url, { viewport: { width: 375, height: 700 } });
+  await sees(page, "#rate", /^[1-9]/);
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 375);
+  assert.equal(await post(watcher.url, { action: "kill", process: "buyer-4" }), 403);
+  await page.click(tile("buyer-4"));
+  assert.deepEqual(await page.locator("button:not(.process):visible").allTextContents(), ["Close"]);
+
+  watcher.child.kill("SIGSTOP");
+  await sees(page, "#stale", "Connection lost");
+  watcher.child.kill("SIGKILL");
+  await watcher.stop();
+  assert.equal(await post(demo.url, { action: "kill", process: "buyer-4" }), 204);
+  watcher = await start(...args);
+  await sees(page, tile("buyer-4"), "silent");
+  await eventually(() => page.isHidden("#stale"));
+});
+
+test("the console of `up` signals processes, but never wipes or adds data", async (t) => {
+  await demo.stop();
+  const up = await start("up", "--json", "--data", data);
+  t.after(up.stop);
+  const url = JSON.parse(up.line).console;
+  assert.equal(await post(url, { action: "wipe", process: "product-1" }), 409);
+  assert.equal(await post(url, { action: "load", customers: 1 }), 409);
+  const page = await openPage(t, browser, url);
+  await act(page, "financial", "Kill");
+  await sees(page, "#outages", "restart financial");
+});

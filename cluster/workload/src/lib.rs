@@ -1,0 +1,10 @@
+//! What the benchmarks, the chaos tool and the console share: load, link faults, measurements and reports.
+//!
+//! It reaches a cluster only as a client does, and never starts or signals a process.
+
+pub mod gaps;
+pub mod latency;
+pub mod network;
+pub mod report;
+pub mod shoppers;
+pub mod timeline;

@@ -1,0 +1,9 @@
+//! The parts of a report: one page layout, and one style of chart.
+
+mod draw;
+mod page;
+
+pub use draw::{
+    ACCENT, ALARM, Area, COLOURS, Chart, FAINT, INK, Plot, WIDTH, axes, below_legend, picture, text,
+};
+pub use page::{Tone, Verdict, page, table};

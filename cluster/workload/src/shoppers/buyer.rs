@@ -1,0 +1,92 @@
+//! A buyer: searches, fills a cart, saves it, buys, looks back, votes.
+
+use agora_clients::model::NewAccount;
+use agora_clients::{BuyerClient, Error, ItemId};
+use rand::rngs::StdRng;
+use uuid::Uuid;
+
+use super::call::BuyerCall;
+use super::function::Function;
+use super::shop::{PASSWORD, Shop};
+
+#[derive(Debug)]
+pub struct Buyer {
+    client: BuyerClient,
+    username: String,
+    pub created: bool,
+    shop: Shop,
+    /// What is in the cart for sure.
+    cart: Vec<ItemId>,
+    /// The same of the saved cart, with which each session begins.
+    saved: Vec<ItemId>,
+}
+
+impl Buyer {
+    pub fn new(shop: &Shop, first: usize) -> Result<Self, Error> {
+        let client = BuyerClient::new(shop.buyer_servers.clone(), shop.profile.client_options(first))?;
+        let (username, cart, saved) = Default::default();
+        Ok(Buyer { client, username, created: false, shop: shop.clone(), cart, saved })
+    }
+
+    /// What can be done in place of a call that makes no sense just now.
+    pub fn instead(&self, wanted: Function) -> Function {
+        match wanted {
+            Function::CreateBuyer => wanted,
+            _ if !self.created => Function::CreateBuyer,
+            Function::LoginBuyer => wanted,
+            _ if self.client.token().is_none() => Function::LoginBuyer,
+            Function::RemoveCart | Function::MakePurchase if self.cart.is_empty() => Function::AddToCart,
+            wanted => wanted,
+        }
+    }
+
+    pub async fn call(&mut self, function: Function, random: &mut StdRng) -> Result<(), Error> {
+        let client = &self.client;
+        match function {
+            Function::CreateBuyer => {
+                // Another one each time: an attempt that failed may have taken the last one.
+                self.username = Uuid::new_v4().simple().to_string();
+                client.create_account(&NewAccount::new(&self.username, PASSWORD, "A buyer")).await?;
+                self.created = true;
+            }
+            Function::LoginBuyer => {
+                client.login(&self.username, PASSWORD).await?;
+                self.cart.clone_from(&self.saved);
+            }
+            Function::LogoutBuyer => client.logout().await?,
+            Function::RemoveCart => {
+                if let Some(item) = self.cart.pop() {
+                    client.remove_from_cart(item, None).await?;
+                }
+            }
+            Function::SaveCart => {
+                client.save_cart(None).await?;
+                self.saved.clone_from(&self.cart);
+            }
+            Function::ClearCart => {
+                client.clear_cart().await?;
+                self.cart.clear();
+                self.saved.clear();
+            }
+            _ => {
+                let unknown = || Error::Configuration(format!("{} is not a buyer call", function.name()));
+                let call = BuyerCall::draw(function, &self.shop, random).ok_or_else(unknown)?;
+                call.send(client).await?;
+                self.track_cart(&call);
+            }
+        }
+        Ok(())
+    }
+
+    fn track_cart(&mut self, done: &BuyerCall) {
+        match done {
+            BuyerCall::AddToCart(item, _) if !self.cart.contains(item) => self.cart.push(*item),
+            BuyerCall::Purchase => {
+                self.cart.clear();
+                // What was bought is not in the saved cart any more either.
+                self.saved.clear();
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The shop that scripted buyers visit. It does not sell out, so no buyer is refused because of another.
+
+use std::time::Duration;
+
+use agora_clients::model::{Condition, NewAccount, NewItem, Search};
+use agora_clients::{Cents, ClientOptions, Error, ItemId, SellerClient, Start};
+use rand::Rng;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use uuid::Uuid;
+
+use super::call::Catalog;
+
+pub const PASSWORD: &str = "a password of some length";
+const ITEMS: usize = 50;
+const UNITS: u64 = 1_000_000;
+const WORDS: [&str; 5] = ["lamp", "desk", "tea", "book", "chair"];
+/// For each of [`WORDS`]: a typical price in dollars, and the kinds on sale in a demo.
+const RANGES: [(u64, [&str; 5]); 5] = [
+    (34, ["Brass", "Paper", "Reading", "Ceramic", "Floor"]),
+    (180, ["Pine", "Writing", "Oak", "Walnut", "Standing"]),
+    (6, ["Mint", "Green", "Assam", "Jasmine", "Oolong"]),
+    (12, ["Puzzle", "Poetry", "Recipe", "Travel", "Photo"]),
+    (55, ["Folding", "Garden", "Wicker", "Rocking", "Leather"]),
+];
+
+/// What the load is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Profile {
+    /// A short run in which every call must succeed.
+    Benchmark,
+    /// An endless run that people watch: readable names, a bounded catalog, and clients that give up soon.
+    Demo,
+}
+
+impl Profile {
+    /// How long a call may take, retries included.
+    pub fn deadline(self) -> Duration {
+        match self {
+            Profile::Benchmark => ClientOptions::default().deadline,
+            Profile::Demo => Duration::from_secs(5),
+        }
+    }
+
+    pub(super) fn client_options(self, first: usize) -> ClientOptions {
+        ClientOptions { start: Start::At(first), deadline: self.deadline(), ..ClientOptions::default() }
+    }
+
+    /// Whether this is a normal response. A demo's bank declines some cards.
+    pub(super) fn expects(self, error: &Error) -> bool {
+        self == Profile::Demo && error.code() == Some("payment_declined")
+    }
+
+    fn category(self) -> u32 {
+        match self {
+            Profile::Benchmark => 1_000,
+            Profile::Demo => 1,
+        }
+    }
+
+    fn stock(self) -> Vec<NewItem> {
+        let item = |name, keywords: [&str; 2], cents| NewItem {
+            name,
+            category: self.category(),
+            keywords: keywords.map(str::to_lowercase).into(),
+            condition: Condition::New,
+            price: Cents(cents),
+            quantity: UNITS,
+        };
+        let word = |n: usize| WORDS[n % WORDS.len()];
+        let numbered = |n| item(format!("Ware {n}"), [word(n), word(n + 1)], 100 + n as u64);
+        let named = |n: usize| {
+            let ((dollars, kinds), grade) = (RANGES[n % RANGES.len()], n / RANGES.len());
+            let (kind, dollars) = (*kinds.get(grade)?, dollars + dollars * grade as u64 / 3);
+            Some(item(format!("{kind} {}", word(n)), [word(n), kind], dollars * 100 - 1))
+        };
+        match self {
+            Profile::Benchmark => (0..ITEMS).map(numbered).collect(),
+            Profile::Demo => (0..ITEMS).map_while(named).collect(),
+        }
+    }
+}
+
+/// A stocked shop, and the frontends that lead to it.
+#[derive(Clone, Debug)]
+pub struct Shop {
+    pub(super) seller_servers: Vec<String>,
+    pub(super) buyer_servers: Vec<String>,
+    pub(super) profile: Profile,
+    items: Vec<ItemId>,
+    seller_id: u64,
+}
+
+impl Shop {
+    /// Creates a seller and lists its items.
+    ///
+    /// # Errors
+    /// The marketplace refuses, or can't be reached.
+    pub async fn open(
+        seller_servers: Vec<String>,
+        buyer_servers: Vec<String>,
+        profile: Profile,
+    ) -> Result<Self, Error> {
+        let client = SellerClient::new(seller_servers.clone(), ClientOptions::default())?;
+        let username = Uuid::new_v4().simple().to_string();
+        let seller_id = client.create_account(&NewAccount::new(&username, PASSWORD, "The shop")).await?;
+        client.login(&username, PASSWORD).await?;
+        let mut items = Vec::new();
+        for item in profile.stock() {
+            items.push(client.register_item(&item).await?.item_id);
+        }
+        Ok(Shop { seller_servers, buyer_servers, profile, items, seller_id })
+    }
+}
+
+impl Catalog for Shop {
+    fn item(&self, random: &mut StdRng) -> Option<ItemId> {
+        self.items.choose(random).copied()
+    }
+
+    fn seller(&self, _: &mut StdRng) -> Option<u64> {
+        Some(self.seller_id)
+    }
+
+    fn search(&self, random: &mut StdRng) -> Search {
+        let keywords = WORDS.choose(random).map(|word| (*word).to_owned()).into_iter().collect();
+        Search { keywords, ..Search::category(self.profile.category()) }
+    }
+
+    fn pleases(&self, random: &mut StdRng) -> bool {
+        random.random()
+    }
+}

@@ -1,0 +1,146 @@
+//! A seller or a buyer who follows a script, one call at a time.
+
+use std::time::{Duration, Instant};
+
+use agora_clients::Error;
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+
+use super::buyer::Buyer;
+use super::function::Function;
+use super::script::{BUYER, SELLER, script};
+use super::seller::Seller;
+use super::shop::{Profile, Shop};
+
+/// One call, as it went.
+#[derive(Clone, Debug)]
+pub struct Sample {
+    /// What was called.
+    pub function: Function,
+    /// Its latency, retries included.
+    pub took: Duration,
+    /// When it returned.
+    pub ended: Instant,
+    /// Of which kind its failure was, if it failed.
+    pub error: Option<String>,
+}
+
+/// One simulated user.
+#[derive(Debug)]
+pub struct Shopper {
+    client: Client,
+    profile: Profile,
+    script: std::vec::IntoIter<Function>,
+    random: StdRng,
+}
+
+impl Shopper {
+    /// A seller who starts at the frontend of this index.
+    ///
+    /// # Errors
+    /// The shop has no valid seller frontend.
+    pub fn seller(shop: &Shop, frontend: usize, seed: u64) -> Result<Self, Error> {
+        Ok(Self::new(Client::Seller(Seller::new(shop, frontend)?), shop, seed))
+    }
+
+    /// A buyer who starts at the frontend of this index.
+    ///
+    /// # Errors
+    /// The shop has no valid buyer frontend.
+    pub fn buyer(shop: &Shop, frontend: usize, seed: u64) -> Result<Self, Error> {
+        Ok(Self::new(Client::Buyer(Buyer::new(shop, frontend)?), shop, seed))
+    }
+
+    fn new(client: Client, shop: &Shop, seed: u64) -> Self {
+        Shopper {
+            client,
+            profile: shop.profile,
+            script: Vec::new().into_iter(),
+            random: StdRng::seed_from_u64(seed),
+        }
+    }
+
+    /// Replaces the script with one of about this many calls. It starts a new session, and keeps the account.
+    pub fn plan(&mut self, calls: usize) {
+        let (habits, has_account) = match &self.client {
+            Client::Seller(seller) => (&SELLER, seller.created),
+            Client::Buyer(buyer) => (&BUYER, buyer.created),
+        };
+        let mut script = script(habits, calls, &mut self.random);
+        script.retain(|function| !has_account || *function != habits.create);
+        self.script = script.into_iter();
+    }
+
+    /// What is left of the script.
+    pub fn calls_left(&self) -> usize {
+        self.script.len()
+    }
+
+    /// Makes the next call, if the script has one.
+    pub async fn step(&mut self) -> Option<Sample> {
+        let wanted = self.script.next()?;
+        let function = self.client.instead(wanted);
+        exchange(wanted, function, self.script.as_mut_slice());
+        let began = Instant::now();
+        let outcome = self.client.call(function, &mut self.random).await;
+        let ended = Instant::now();
+        let error = outcome.err().filter(|error| !self.profile.expects(error)).map(kind);
+        Some(Sample { function, took: ended - began, ended, error })
+    }
+}
+
+/// A seller or a buyer.
+#[derive(Debug)]
+enum Client {
+    Seller(Seller),
+    Buyer(Buyer),
+}
+
+impl Client {
+    fn instead(&self, wanted: Function) -> Function {
+        match self {
+            Client::Seller(seller) => seller.instead(wanted),
+            Client::Buyer(buyer) => buyer.instead(wanted),
+        }
+    }
+
+    async fn call(&mut self, function: Function, random: &mut StdRng) -> Result<(), Error> {
+        match self {
+            Client::Seller(seller) => seller.call(function, random).await,
+            Client::Buyer(buyer) => buyer.call(function, random).await,
+        }
+    }
+}
+
+/// What is wanted too early changes places with the next call of what is done instead, so that it is done after all.
+fn exchange(wanted: Function, instead: Function, rest: &mut [Function]) {
+    if let Some(later) = rest.iter_mut().find(|later| **later == instead) {
+        *later = wanted;
+    }
+}
+
+/// What is the same for all errors of a kind: not how often or where a call was tried.
+fn kind(error: Error) -> String {
+    match error {
+        Error::Refused { code, .. } => code,
+        Error::Unavailable(_) => "not done in time".to_owned(),
+        Error::OutcomeUnknown(_) => "not answered in time".to_owned(),
+        other => other.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_that_makes_no_sense_yet_is_made_later() {
+        use Function::{AddToCart, DisplayCart, RemoveCart, SearchItems};
+        let mut rest = [DisplayCart, AddToCart, AddToCart];
+        exchange(RemoveCart, AddToCart, &mut rest);
+        assert_eq!(rest, [DisplayCart, RemoveCart, AddToCart]);
+        exchange(DisplayCart, DisplayCart, &mut rest);
+        exchange(RemoveCart, SearchItems, &mut rest);
+        assert_eq!(rest, [DisplayCart, RemoveCart, AddToCart], "what is done as wanted moves nothing");
+    }
+}
