@@ -205,6 +205,28 @@ test("a seller lists, reprices, restocks and removes an item", async (t) => {
   await see(page, "Sign in");
 });
 
+test("a restock whose response is lost counts once when it is repeated after a reload", async (t) => {
+  const seller = await shop.user("seller");
+  await offer(seller, "Lamp");
+  const stock = async () => (await seller.call("GET", "/items")).items[0].quantity;
+  const page = await openPage(t, browser, shop.urls.seller[0]);
+  async function restock() {
+    await press(page, "Stock Lamp");
+    await enter(page, { Units: "10" });
+  }
+  await signIn(page, seller);
+  await page.route("**/v1/items/*/*", (route) => route.fetch(), { times: 1 });
+  await restock();
+  await eventually(async () => (await stock()) === 15);
+  await page.reload();
+  for (const expected of [15, 25]) {
+    await restock();
+    await page.getByRole("dialog").waitFor({ state: "hidden" });
+    await see(page, `${expected} in stock`);
+    assert.equal(await stock(), expected);
+  }
+});
+
 test("an import checks the whole file first, and a rerun doubles nothing", async (t) => {
   const seller = await shop.user("seller");
   const items = async () => (await seller.call("GET", "/items")).items;

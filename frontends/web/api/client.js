@@ -2,7 +2,7 @@
 
 import { send } from "./failover.js";
 import { codeOf, Problem } from "./problem.js";
-import { session } from "./storage.js";
+import { Stored, session } from "./storage.js";
 
 /** `crypto.randomUUID` is missing over plain HTTP. */
 export const newKey = () => `web.${crypto.getRandomValues(new Uint32Array(4)).join("-")}`;
@@ -36,6 +36,33 @@ export async function call(method, path, content, key) {
       session.clear();
       dispatchEvent(new Event("sessionexpired"));
     }
+    throw error;
+  }
+}
+
+/** Stock changes of unknown outcome that are remembered for each seller. */
+const UNRESOLVED_MAX = 20;
+
+/**
+ * Posts a change of stock. Until its outcome is known, the same request reuses its key, across reloads and logins.
+ * @param {string} path
+ * @param {object} content
+ */
+export async function postOnce(path, content) {
+  /** @type {Stored<[string, string][]>} */
+  const stored = new Stored(`unresolved:${session.get()?.id}`);
+  const request = `${path} ${JSON.stringify(content)}`;
+  const others = () => (stored.get() ?? []).filter(([other]) => other !== request);
+  const earlier = new Map(stored.get()).get(request);
+  const key = earlier ?? newKey();
+  stored.set([...others().slice(1 - UNRESOLVED_MAX), [request, key]]);
+  try {
+    const response = await call("POST", path, content, key);
+    stored.set(others());
+    return response;
+  } catch (error) {
+    if (error instanceof Problem && (error.status === 409 || !(earlier || error.uncertain)))
+      stored.set(others());
     throw error;
   }
 }

@@ -13,6 +13,8 @@ import { pay, pendingPayment, recoverPayment } from "./payment.js";
 
 const INTERRUPTED =
   "Your last payment was interrupted. Enter the same card to finish it; you will not be charged twice.";
+const OTHER_CART =
+  "An interrupted payment was for another total. Enter the same card to finish it, or check your orders and start a new payment.";
 const RECOVERED = "Your interrupted payment went through. Check your orders before you pay for this cart.";
 
 /** @param {Purchase} purchase */
@@ -36,7 +38,8 @@ export async function checkout() {
 function payment(cart) {
   const pending = pendingPayment().get();
   let total = pending?.total ?? cart.total;
-  const notice = alertBox(pending ? INTERRUPTED : "");
+  const isOtherCart = total !== cart.total;
+  const notice = alertBox(isOtherCart ? OTHER_CART : pending ? INTERRUPTED : "");
   const order = box("", summary(cart));
   const payButton = submit(`Pay ${money(total)}`);
   const discard = button(
@@ -45,7 +48,7 @@ function payment(cart) {
       pendingPayment().clear();
       refresh();
     },
-    { hidden: true },
+    { hidden: !isOtherCart },
   );
 
   /** @param {unknown} error */

@@ -1,7 +1,7 @@
 // The dialogs that change a seller's items.
 
 /** @import {Item} from "../api/types.js" */
-import { call } from "../api/client.js";
+import { call, postOnce } from "../api/client.js";
 import { box, card, h, hint } from "../ui/dom.js";
 import { button, field, form, select, submit } from "../ui/form.js";
 import { stock } from "../ui/format.js";
@@ -77,7 +77,7 @@ export function newItem() {
       category: count(values, "category"),
       quantity: count(values, "quantity"),
     };
-    const listed = await call("POST", "/items", item);
+    const listed = await postOnce("/items", item);
     return `Listed ${item.name}: ${stock(listed.quantity)}.`;
   });
 }
@@ -106,7 +106,7 @@ export function changeStock({ item_id, name, quantity }) {
   ];
   open("Change stock", "Update stock", fields, async (values) => {
     const delta = count(values, "delta") * (values.action === "add" ? 1 : -1);
-    const changed = await call("POST", `/items/${item_id}/units`, { delta });
+    const changed = await postOnce(`/items/${item_id}/units`, { delta });
     return `${name}: ${stock(changed.quantity)}.`;
   });
 }

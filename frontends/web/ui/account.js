@@ -14,15 +14,17 @@ const PITCH = {
 /** @param {"buyer" | "seller"} role */
 export function signIn(role) {
   const isNew = route().name === "join";
+  let created = "";
   /** @param {Record<string, string>} values */
   async function enter(values) {
     const username = values.username.trim();
     const credentials = { username, password: values.password };
-    if (isNew)
+    if (isNew && created !== username)
       await call("POST", `/${role}s`, {
         ...credentials,
         display_name: values.display_name.trim() || username,
       });
+    created = username;
     const opened = await call("POST", "/sessions", credentials, `agora.login.${newKey()}`);
     session.set({ token: opened.token, id: opened[`${role}_id`], username });
     if (isNew) go("");
