@@ -17,6 +17,8 @@ use crate::events::Tone;
 /// The most simulated customers.
 pub const CUSTOMERS_MAX: u16 = 64;
 const THINK_TIME_MAX: Duration = Duration::from_millis(40);
+/// Spreads out the sign-ups, which run Argon2.
+const ARRIVAL_INTERVAL: Duration = Duration::from_millis(60);
 const SCRIPT_CALLS: usize = 1_000;
 /// Twenty seconds at the highest load: more than a scenario takes.
 const SAMPLES_MAX: usize = 64_000;
@@ -56,6 +58,7 @@ impl Load {
     async fn customer(self: Arc<Self>, index: u16, shop: Shop) -> anyhow::Result<()> {
         let (mut wanted, n) = (self.customers.subscribe(), usize::from(index));
         wanted.wait_for(|customers| index < *customers).await?;
+        sleep(ARRIVAL_INTERVAL * u32::from(index)).await;
         let mut shopper = match n % 4 {
             1 => Shopper::seller(&shop, n / 4, rand::random())?,
             _ => Shopper::buyer(&shop, n - (n + 2) / 4, rand::random())?,

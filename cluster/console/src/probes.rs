@@ -13,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::backend::{Life, Observer, Target};
 
-/// A probe in flight for this long is shown, but raises no alarm until it fails.
+/// A probe that takes this much longer than the last is shown, but raises no alarm until it fails.
 const SLOW_AFTER: Duration = Duration::from_millis(150);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -47,6 +47,8 @@ pub struct Probe {
     pub response: Option<Response>,
     pub unready_since: Option<Instant>,
     is_starting: bool,
+    failures: u32,
+    round_trip: Duration,
     in_flight: Option<(Instant, AbortOnDropHandle<Response>)>,
 }
 
@@ -59,6 +61,8 @@ impl Probe {
             response: None,
             unready_since: None,
             is_starting: false,
+            failures: 0,
+            round_trip: Duration::ZERO,
             in_flight: None,
         }
     }
@@ -76,8 +80,12 @@ impl Probe {
         if life != self.life {
             *self = Probe { life, is_starting: self.life.is_some(), ..Probe::new(self.target.clone()) };
         }
-        let Some(done) = self.in_flight.as_mut().and_then(|(_, task)| task.now_or_never()) else { return };
+        let Some((sent, task)) = &mut self.in_flight else { return };
+        let Some(done) = task.now_or_never() else { return };
         let response = done.unwrap_or_else(|error| Err(error.to_string()));
+        self.failures = if response.is_ok() { 0 } else { self.failures.saturating_add(1) };
+        // Responses are collected a tick late, so a short round trip can't be told from none.
+        self.round_trip = Some(sent.elapsed()).filter(|took| *took >= SLOW_AFTER).unwrap_or_default();
         self.is_starting &= response.is_err();
         (self.response, self.in_flight) = (Some(response), None);
         let is_unready = self.status().is_some_and(|status| !status.ready);
@@ -85,16 +93,19 @@ impl Probe {
     }
 
     pub fn state(&self) -> State {
-        let is_slow = self.in_flight.as_ref().is_some_and(|(sent, _)| sent.elapsed() >= SLOW_AFTER);
+        let is_slow =
+            self.in_flight.as_ref().is_some_and(|(sent, _)| sent.elapsed() >= self.round_trip + SLOW_AFTER);
         match (self.life, &self.response) {
             (Some(Life::Dead), _) => State::Dead,
             (Some(Life::Frozen), _) => State::Frozen,
             _ if self.is_isolated => State::Isolated,
             _ if self.is_starting => State::Starting,
+            // The launcher reports local faults, so one failure means a busy or an exiting process.
+            (Some(_), _) if self.failures == 1 => State::Slow,
             (_, Some(Err(_))) => State::Unreachable,
             (_, None) => State::Slow,
             _ if self.unready_since.is_some() => State::Waiting,
-            _ if is_slow => State::Slow,
+            (None, _) if is_slow => State::Slow,
             _ => State::Up,
         }
     }

@@ -149,7 +149,9 @@ fn outage(probes: &[Probe], role: Role) -> Option<Outage> {
         0 => format!("{up} of {all} nodes respond, but none can serve. Check their network and their logs."),
         _ if all == 1 => format!("To recover, {fixes}."),
         more => {
-            format!("It has {up} of {all} and needs {needed}. To recover, do any {more} of these: {fixes}.")
+            format!(
+                "{up} of {all} are reachable, and it needs {needed}. To recover, do any {more} of these: {fixes}."
+            )
         }
     };
     Some(Outage { role, headline, remedy })

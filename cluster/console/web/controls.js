@@ -22,7 +22,7 @@ const ACTIONS = [
   },
 ];
 const CHECKS = [
-  ...["No failure", "Kill two frontends", "Kill a follower", "Kill the leader"].map((label, index) => ({
+  ...["No failure", "Kill frontends", "Kill a follower", "Kill the leader"].map((label, index) => ({
     name: `Scenario ${index + 1}`,
     label: `${index + 1} · ${label}`,
     action: { action: "scenario", number: index + 1 },
@@ -68,7 +68,7 @@ async function act(label, action) {
   byId("toast").hidden = true;
   const failure = await send(action);
   if (failure === null) return;
-  fill(byId("failure"), `${label} failed: ${failure}.`);
+  fill(byId("failure"), `${label}: ${failure}.`);
   byId("toast").hidden = false;
 }
 
@@ -100,7 +100,11 @@ export function renderControls(view) {
     const finding = view.findings[name];
     if (finding) {
       const [tone, sign] = finding.passed ? ["good", "✓"] : ["fault", "✕"];
-      fill(result, html("b", tone, `${sign} ${finding.headline}`), finding.detail);
+      fill(
+        result,
+        html("b", tone, `${sign} ${finding.headline}`),
+        ...finding.detail.split(", ").map((part) => html("span", "", part)),
+      );
     } else {
       fill(result, view.running === name ? html("b", "", "Running…") : "Not run yet");
     }

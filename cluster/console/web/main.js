@@ -59,6 +59,7 @@ function renderHeader(view, { processes, outages }) {
   const share = `${up.length} of ${processes.length} up`;
   if (outages.length) setHealth("unavailable", `✕ Unavailable · ${share}`);
   else if (up.length < processes.length) setHealth("degraded", `▲ Degraded, but serving · ${share}`);
+  else if (up.every(({ state }) => state === "slow")) setHealth("degraded", "◔ Waiting for responses");
   else setHealth("healthy", `✓ Healthy · ${share}`);
   const limit = view.mode === "read-only" ? "Read-only" : "Read-only without the token of the printed URL";
   fill(byId("hint"), `Cluster ${view.cluster} · ${mayAct(view) ? "Click a process to break it" : limit}`);

@@ -39,7 +39,7 @@ export function renderRing(topology, slots) {
   const points = (ring?.roster ?? []).map((name) => position(name, topology)).join(" ");
   fill(byId("ring"), svg("polygon", { points }));
   fill(byId("epoch"), ring ? `Epoch ${ring.epoch}` : "No ring");
-  fill(byId("roster"), ring ? `${ring.roster.length} of ${members(topology).length} take turns` : "");
+  fill(byId("roster"), ring ? `${ring.roster.length} of ${members(topology).length} nodes` : "");
   const cells = slots.map(({ slot, epoch, owner }) =>
     Object.assign(badge("li", owner, topology), { title: `Slot ${slot}: ${owner}, epoch ${epoch}` }),
   );

@@ -87,10 +87,11 @@ test("the demo survives what its page does to it", async (t) => {
     await sees(page, "#rate-chart .marker", leader);
     await act(page, leader, "Restart");
     await sees(page, "#events", `${leader} is back`);
+    await healthy(page);
   });
 
   await t.test("a scenario shows its gap, and restarts its victims", async () => {
-    await page.getByRole("button", { name: "Kill two frontends" }).press("Enter");
+    await page.getByRole("button", { name: "Kill frontends" }).press("Enter");
     await sees(page, '[aria-label="Scenario 2"]', /Gap [1-9]\d* ms/);
     await sees(page, "#events", "buyer-1 is down");
     await healthy(page);
