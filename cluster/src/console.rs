@@ -1,5 +1,6 @@
 //! Plugs the prober and the launcher into the console.
 
+use std::net::{Ipv4Addr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ impl Source {
     pub async fn serve(self, port: u16, mode: Mode) -> anyhow::Result<Console> {
         let observer = Probing { prober: Prober::of(&self.file())?, source: self };
         let console = Console::start(port, Arc::new(observer), mode).await;
-        console.with_context(|| format!("the console can't listen on 127.0.0.1:{port}"))
+        console.with_context(|| cannot_listen(port))
     }
 
     fn file(&self) -> Arc<ClusterFile> {
@@ -36,6 +37,16 @@ impl Source {
             Source::File(file) => Arc::clone(file),
         }
     }
+}
+
+/// Fails on a taken port, so that no cluster is started in vain.
+pub(crate) fn check_port(port: Option<u16>) -> anyhow::Result<()> {
+    let Some(port) = port else { return Ok(()) };
+    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map(drop).with_context(|| cannot_listen(port))
+}
+
+fn cannot_listen(port: u16) -> String {
+    format!("the console can't listen on 127.0.0.1:{port}")
 }
 
 struct Probing {
@@ -88,10 +99,15 @@ impl Launcher for Cluster {
 
     async fn wipe(&self, name: &str) -> anyhow::Result<()> {
         self.replace_node(name, REJOIN_TIMEOUT).await?;
-        let set_aside = self.file().data_of(name).with_extension("replaced-1");
-        tokio::fs::remove_dir_all(&set_aside)
-            .await
-            .with_context(|| format!("can't delete {}", set_aside.display()))
+        // Also what earlier wipes left behind when they timed out.
+        let (data, prefix) = (self.file().data.clone(), format!("{name}.replaced-"));
+        let mut entries = tokio::fs::read_dir(data).await?;
+        while let Some(entry) = entries.next_entry().await? {
+            if entry.file_name().to_string_lossy().starts_with(&prefix) {
+                tokio::fs::remove_dir_all(entry.path()).await.context("can't delete the old data")?;
+            }
+        }
+        Ok(())
     }
 
     async fn audit(&self) -> anyhow::Result<Finding> {

@@ -1,6 +1,6 @@
 //! Changes of the topology, as sentences.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use agora_process::Role;
 use serde::Serialize;
@@ -22,14 +22,22 @@ pub enum Tone {
 #[derive(Default)]
 pub struct Announcer {
     states: BTreeMap<String, State>,
+    /// Processes whose state has been seen since polling began: their changes can be dated.
+    observed: BTreeSet<String>,
     leader: Option<(String, u64)>,
     epoch: Option<u64>,
     outages: Vec<Role>,
 }
 
 impl Announcer {
+    /// Polling stops.
+    pub fn pause(&mut self) {
+        self.observed.clear();
+    }
+
     pub fn news(&mut self, now: &Topology) -> Vec<(Tone, String)> {
         self.states.retain(|name, _| now.processes.iter().any(|process| process.name == *name));
+        self.observed.retain(|name| now.processes.iter().any(|process| process.name == *name));
         let mut news: Vec<_> = now.processes.iter().filter_map(|process| self.process(process)).collect();
         let before = std::mem::replace(&mut self.outages, now.outages.iter().map(|it| it.role).collect());
         for outage in now.outages.iter().filter(|outage| !before.contains(&outage.role)) {
@@ -60,6 +68,7 @@ impl Announcer {
 
     fn process(&mut self, Process { name, state, .. }: &Process) -> Option<(Tone, String)> {
         let before = self.states.get(name).copied().unwrap_or(State::Up);
+        let is_first_sight = *state != State::Slow && self.observed.insert(name.clone());
         let (tone, text) = match state {
             _ if *state == before => return None,
             State::Starting if before == State::Up => (Tone::Fault, "is restarting"),
@@ -71,6 +80,9 @@ impl Announcer {
             State::Dead => (Tone::Fault, "is down"),
         };
         self.states.insert(name.clone(), *state);
+        if is_first_sight {
+            return Some((Tone::Info, format!("{name} {text} (since an unknown time).")));
+        }
         let led = tone == Tone::Fault && self.leader.as_ref().is_some_and(|(leader, _)| leader == name);
         Some((tone, format!("{name}{} {text}.", if led { ", the leader," } else { "" })))
     }

@@ -22,6 +22,7 @@ pub async fn run(observer: Arc<dyn Observer>, launcher: Option<Arc<dyn Launcher>
     loop {
         board.watched().await;
         poll(&observer, launcher.as_deref(), &board, &mut announcer).await;
+        announcer.pause();
         board.update(|view| view.topology = None);
     }
 }

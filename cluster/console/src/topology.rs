@@ -146,6 +146,7 @@ fn outage(probes: &[Probe], role: Role) -> Option<Outage> {
     };
     let fixes = down.into_iter().map(fix).collect::<Vec<_>>().join(", ");
     let remedy = match needed.saturating_sub(up) {
+        0 if up < all => format!("{up} of {all} nodes respond, but none can serve. To recover, {fixes}."),
         0 => format!("{up} of {all} nodes respond, but none can serve. Check their network and their logs."),
         _ if all == 1 => format!("To recover, {fixes}."),
         more => {
@@ -178,6 +179,7 @@ mod tests {
 
     use super::*;
     use crate::backend::Target;
+    use crate::events::{Announcer, Tone};
 
     /// Product nodes 1, 2, ... with these roles and terms. Nodes 1 to 3 vote.
     fn nodes(roles: &[(&str, u64)]) -> Vec<Probe> {
@@ -233,5 +235,19 @@ mod tests {
             probes.iter_mut().for_each(|probe| probe.unready_since = Some(Instant::now() - waited));
             assert_eq!(topology(&probes).outages.len(), outages);
         }
+        probes[2].collect(Some(Life::Dead));
+        assert!(topology(&probes).outages[0].remedy.ends_with("To recover, restart p3."));
+    }
+
+    #[test]
+    fn a_fault_from_before_the_page_opened_is_not_marked_as_new() {
+        let (mut probes, mut announcer) = (nodes(&[("follower", 1); 5]), Announcer::default());
+        assert_eq!(announcer.news(&topology(&probes)), []);
+        announcer.pause();
+        probes[3].collect(Some(Life::Dead));
+        let old = "p4 is down (since an unknown time).";
+        assert_eq!(announcer.news(&topology(&probes)), [(Tone::Info, old.into())]);
+        probes[4].collect(Some(Life::Dead));
+        assert_eq!(announcer.news(&topology(&probes)), [(Tone::Fault, "p5 is down.".into())]);
     }
 }

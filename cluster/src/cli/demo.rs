@@ -67,6 +67,7 @@ impl Place {
 
 pub async fn demo(args: DemoArgs) -> anyhow::Result<ExitCode> {
     let shutdown = listen()?;
+    crate::console::check_port(args.web.console_port)?;
     let place = Place::new(args.data)?;
     let mut options = StartOptions::standard(place.path(), Ports::Free)?;
     options.ready_within = args.ready_within;

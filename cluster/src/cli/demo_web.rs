@@ -27,7 +27,7 @@ pub struct WebArgs {
     customers: u16,
     /// The console's port on 127.0.0.1 [default: a free one]
     #[arg(long, value_name = "PORT", requires = "web")]
-    console_port: Option<u16>,
+    pub console_port: Option<u16>,
 }
 
 /// Returns when told to stop.

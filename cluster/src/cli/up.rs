@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use crate::cli::steer::tell;
 use crate::cli::{INTERRUPTED, events, interrupted, listen, out, time};
 use crate::cluster::Cluster;
-use crate::console::Source;
+use crate::console::{Source, check_port};
 use crate::control;
 use crate::endpoints::Endpoints;
 use crate::error::ClusterError;
@@ -74,6 +74,7 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
     let stop = &shutdown.stop;
     let mut options = StartOptions::from_file(cluster_file(&args)?);
     options.shutdown = shutdown.clone();
+    check_port(args.console_port)?;
     control::check_path(&options.file.data)?;
     out::warning(options.file.plaintext_warning());
     let names = wait_for_names(&options.file, args.ready_within.unwrap_or(ENOUGH_READY_WITHIN));

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { request } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -74,6 +74,15 @@ test("actions need the token, the console's Host and its Origin, and valid input
   assert.match((await fetch(origin)).headers.get("content-security-policy"), /^default-src 'none'/);
 });
 
+test("a taken console port is refused before anything starts", async () => {
+  const unused = join(data, "unused");
+  await assert.rejects(
+    start("up", "--data", unused, "--base-port", "20700", "--console-port", new URL(demo.url).port),
+    /exited with 1/,
+  );
+  assert(!existsSync(unused));
+});
+
 test("the demo survives what its page does to it", async (t) => {
   const page = await openPage(t, browser, demo.url);
   await healthy(page);
@@ -115,8 +124,10 @@ test("the demo survives what its page does to it", async (t) => {
   });
 
   await t.test("a wiped node rejoins, and the books balance", async () => {
+    mkdirSync(join(data, "customer-3.replaced-1"));
     await act(page, "customer-3", "Wipe");
     await sees(page, "#events", "customer-3 lost its disk");
+    assert.doesNotMatch(readdirSync(data).join(), /replaced/);
     await page.getByRole("button", { name: "Run the audit" }).click();
     await sees(page, '[aria-label="Audit"]', "The books balance");
   });

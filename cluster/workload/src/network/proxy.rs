@@ -14,6 +14,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// Bounds on what is in flight in one direction; larger than the TCP window that Linux would allow.
 const WINDOW_BYTES: usize = 16 << 20;
 const WINDOW_CHUNKS: usize = 64 << 10;
+/// Callers redial for as long as a link is stalled, and each waiting connection holds a descriptor.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 /// The last part of a delay, which is slept on a thread.
 const PRECISE_SLEEP: Duration = Duration::from_millis(10);
@@ -52,7 +54,9 @@ impl Proxy {
 
     async fn carry(mut self, caller: TcpStream) -> io::Result<()> {
         // A handshake needs both directions, and its refusal takes a round trip.
-        let rtt = passable(&mut self.there).await? + passable(&mut self.back).await?;
+        let handshake =
+            async { io::Result::Ok(passable(&mut self.there).await? + passable(&mut self.back).await?) };
+        let rtt = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await??;
         let target = agora_net::Address(self.target).resolve().await?;
         let callee = delay_error(TcpStream::connect(&*target).await, rtt).await?;
         caller.set_nodelay(true)?;
@@ -147,6 +151,18 @@ async fn sleep_until(due: Instant) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_handshake_on_a_stalled_link_times_out() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let target = listener.local_addr().unwrap();
+        let caller = TcpStream::connect(target).await.unwrap();
+        let (_link, flow) = watch::channel(Flow::Stalled);
+        tokio::time::pause();
+        let carried = Proxy { target, there: flow.clone(), back: flow }.carry(caller);
+        let carried = tokio::time::timeout(2 * HANDSHAKE_TIMEOUT, carried).await.unwrap();
+        assert_eq!(carried.unwrap_err().kind(), io::ErrorKind::TimedOut);
+    }
 
     #[tokio::test]
     async fn a_delay_keeps_order_and_does_not_limit_bandwidth() {

@@ -36,6 +36,7 @@ impl Buyer {
             Function::LoginBuyer => wanted,
             _ if self.client.token().is_none() => Function::LoginBuyer,
             Function::RemoveCart | Function::MakePurchase if self.cart.is_empty() => Function::AddToCart,
+            Function::MakePurchase if !self.shop.admit_purchase() => Function::ClearCart,
             wanted => wanted,
         }
     }

@@ -1,5 +1,7 @@
 //! The shop that scripted buyers visit. It does not sell out, so no buyer is refused because of another.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use agora_clients::model::{Condition, NewAccount, NewItem, Search};
@@ -14,6 +16,8 @@ use super::call::Catalog;
 pub const PASSWORD: &str = "a password of some length";
 const ITEMS: usize = 50;
 const UNITS: u64 = 1_000_000;
+/// The databases keep every purchase, so an unattended demo must stop buying.
+const DEMO_PURCHASES_MAX: u64 = 100_000;
 const WORDS: [&str; 5] = ["lamp", "desk", "tea", "book", "chair"];
 /// For each of [`WORDS`]: a typical price in dollars, and the kinds on sale in a demo.
 const RANGES: [(u64, [&str; 5]); 5] = [
@@ -89,6 +93,7 @@ pub struct Shop {
     pub(super) profile: Profile,
     items: Vec<ItemId>,
     seller_id: u64,
+    purchases: Arc<AtomicU64>,
 }
 
 impl Shop {
@@ -109,7 +114,12 @@ impl Shop {
         for item in profile.stock() {
             items.push(client.register_item(&item).await?.item_id);
         }
-        Ok(Shop { seller_servers, buyer_servers, profile, items, seller_id })
+        Ok(Shop { seller_servers, buyer_servers, profile, items, seller_id, purchases: Arc::default() })
+    }
+
+    /// Counts a purchase against the budget of all buyers. False once that is spent.
+    pub(super) fn admit_purchase(&self) -> bool {
+        self.profile != Profile::Demo || self.purchases.fetch_add(1, Ordering::Relaxed) < DEMO_PURCHASES_MAX
     }
 }
 
@@ -129,5 +139,19 @@ impl Catalog for Shop {
 
     fn pleases(&self, random: &mut StdRng) -> bool {
         random.random()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_demo_has_a_purchase_budget() {
+        for (profile, admitted) in [(Profile::Demo, 100_000), (Profile::Benchmark, 100_005)] {
+            let (seller_servers, buyer_servers, items, purchases) = Default::default();
+            let shop = Shop { seller_servers, buyer_servers, profile, items, seller_id: 1, purchases };
+            assert_eq!((0..100_005).filter(|_| shop.clone().admit_purchase()).count(), admitted);
+        }
     }
 }
