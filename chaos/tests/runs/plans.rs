@@ -1,6 +1,6 @@
 //! Each plan in short, with all of its faults, on a cluster that keeps its promises. The plans that only a build with the feature
 //! `sabotage` has are here too; frontends and replica-kill, which need none, are in `program.rs`.
-//! `cargo test -p chaos --features sabotage --test runs plans::`
+//! `cargo test -p chaos --features sabotage --test runs plans:: -- --include-ignored`
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Stdio};
@@ -143,16 +143,19 @@ fn really_happened(report: &Value, faults: &[&str], output: &str) {
 }
 
 #[test]
+#[ignore = "long; `everything_may_happen` injects the same faults"]
 fn leaders_may_die() {
     holds("leaders", 12, &["kill", "terminate", "pause"], &["--customer-nodes"]);
 }
 
 #[test]
+#[ignore = "long; `everything_may_happen` injects the same faults"]
 fn sequencers_may_die() {
     holds("sequencers", 12, &["kill", "terminate", "pause"], &[]);
 }
 
 #[test]
+#[ignore = "long; `everything_may_happen` injects the same faults"]
 fn links_may_break() {
     let faults = ["isolate", "disconnect", "deafen", "mute", "slow", "cut-link", "cut-one-way", "bad-links"];
     let minority: &[Fault] = &[Fault::Isolate, Fault::Disconnect];
@@ -160,6 +163,7 @@ fn links_may_break() {
 }
 
 #[test]
+#[ignore = "long; `everything_may_happen` injects the same faults"]
 fn disks_may_be_slow_or_full_or_gone() {
     let faults =
         ["wipe", "kill", "kill-all", "roll", "kill-everything", "slow-disk", "stuck-disk", "full-disk"];
@@ -168,6 +172,7 @@ fn disks_may_be_slow_or_full_or_gone() {
 }
 
 #[test]
+#[ignore = "long; `everything_may_happen` injects the same faults"]
 fn clocks_may_be_wrong() {
     holds("clocks", 10, &["clock-ahead", "clock-behind"], &[]);
 }

@@ -63,7 +63,7 @@ fn promises_hold_while_frontends_and_product_nodes_are_killed() {
     assert!(happened("began") > 0 && happened("began") == happened("ready"), "{report:#}");
     let checks = report["checks"].as_array().unwrap();
     assert!(
-        checks.len() == 12 && checks.iter().all(|check| check["examined"].as_u64().unwrap() > 0),
+        checks.len() == 13 && checks.iter().all(|check| check["examined"].as_u64().unwrap() > 0),
         "{checks:#?}"
     );
 
