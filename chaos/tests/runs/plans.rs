@@ -143,19 +143,19 @@ fn really_happened(report: &Value, faults: &[&str], output: &str) {
 }
 
 #[test]
-#[ignore = "long; `everything_may_happen` injects the same faults"]
+#[ignore = "long; run with --ignored"]
 fn leaders_may_die() {
     holds("leaders", 12, &["kill", "terminate", "pause"], &["--customer-nodes"]);
 }
 
 #[test]
-#[ignore = "long; `everything_may_happen` injects the same faults"]
+#[ignore = "long; run with --ignored"]
 fn sequencers_may_die() {
     holds("sequencers", 12, &["kill", "terminate", "pause"], &[]);
 }
 
 #[test]
-#[ignore = "long; `everything_may_happen` injects the same faults"]
+#[ignore = "long; run with --ignored"]
 fn links_may_break() {
     let faults = ["isolate", "disconnect", "deafen", "mute", "slow", "cut-link", "cut-one-way", "bad-links"];
     let minority: &[Fault] = &[Fault::Isolate, Fault::Disconnect];
@@ -163,7 +163,7 @@ fn links_may_break() {
 }
 
 #[test]
-#[ignore = "long; `everything_may_happen` injects the same faults"]
+#[ignore = "long; run with --ignored"]
 fn disks_may_be_slow_or_full_or_gone() {
     let faults =
         ["wipe", "kill", "kill-all", "roll", "kill-everything", "slow-disk", "stuck-disk", "full-disk"];
@@ -172,7 +172,7 @@ fn disks_may_be_slow_or_full_or_gone() {
 }
 
 #[test]
-#[ignore = "long; `everything_may_happen` injects the same faults"]
+#[ignore = "long; run with --ignored"]
 fn clocks_may_be_wrong() {
     holds("clocks", 10, &["clock-ahead", "clock-behind"], &[]);
 }
