@@ -1,12 +1,13 @@
 //! A private CA, and the certificates that it issues. Its key lies beside its certificate, as `ca.key`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Permissions};
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use agora_net::{Address, CertRole, Credentials, PemFiles};
-use agora_process::{ClusterFile, ClusterFileError};
+use agora_process::{ClusterFile, ClusterFileError, Tls};
 use anyhow::{Context, ensure};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -73,6 +74,30 @@ impl Authority {
             KeyPair::from_pem(&fs::read_to_string(&files.key).with_context(failed)?).with_context(failed)?;
         write(&files.cert, &params.signed_by(&key, &self.0)?.pem(), 0o644)
     }
+}
+
+/// Issues a cluster's certificates.
+/// Also renews what is there already, with its hosts: nodes may have been added or moved since.
+pub(crate) fn issue_all(file: &ClusterFile, directory: &Path) -> anyhow::Result<Tls> {
+    let tls = Tls::in_directory(directory);
+    let authority = Authority::open_or_create(&tls.ca)?;
+    let mut wanted = BTreeMap::from([(Tls::ADMIN.to_owned(), (CertRole::Admin, BTreeSet::new()))]);
+    for (role, name, address) in file.processes() {
+        wanted.insert(name.to_owned(), (role.into(), BTreeSet::from_iter(hosts_of(Address(address)))));
+    }
+    for entry in directory.read_dir()? {
+        if let Some(name) = entry?.file_name().to_string_lossy().strip_suffix(".pem")
+            && let Ok(existing) = Credentials::load(tls.files(name))
+            && let Some(role) = existing.role()
+        {
+            let (_, hosts) = wanted.entry(name.to_owned()).or_insert((role, BTreeSet::new()));
+            hosts.extend(existing.hosts());
+        }
+    }
+    for (name, (role, hosts)) in wanted {
+        authority.issue(&tls.files(&name), &name, role, Vec::from_iter(hosts), DEFAULT_DAYS)?;
+    }
+    Ok(tls)
 }
 
 /// The names under which clients reach this address.

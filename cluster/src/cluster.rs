@@ -5,6 +5,7 @@ mod ready;
 mod relocate;
 mod replace;
 mod start;
+mod starve;
 mod status;
 mod stop;
 

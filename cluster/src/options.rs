@@ -1,12 +1,13 @@
 //! Which cluster to start, and how.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use agora_process::{ClusterFile, FreePorts, Shutdown};
 
+use crate::certificates::issue_all;
 use crate::cores::Cores;
 use crate::error::ClusterError;
 use crate::plan::{self, Ports};
@@ -49,6 +50,17 @@ impl StartOptions {
                 Ok(StartOptions { ports: Some(Arc::new(claim)), ..Self::from_file(file) })
             }
         }
+    }
+
+    /// Turns TLS on, with a CA and certificates in this directory. Call it before making `views`.
+    ///
+    /// # Errors
+    /// The certificates can't be written.
+    pub fn enable_tls(&mut self, directory: &Path) -> Result<(), ClusterError> {
+        let directory = std::path::absolute(directory).map_err(ClusterError::io("find", directory))?;
+        let tls = issue_all(&self.file, &directory).map_err(|why| std::io::Error::other(format!("{why:#}")));
+        self.file.tls = Some(tls.map_err(ClusterError::io("write certificates to", &directory))?);
+        Ok(())
     }
 
     /// The cluster of a cluster file: those of its processes whose addresses belong to this machine.

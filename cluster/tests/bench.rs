@@ -37,6 +37,19 @@ fn writes_go_on_after_the_death_of_the_customer_node_whose_turn_it_is_and_of_the
 }
 
 #[test]
+fn writes_resume_under_every_gray_fault_of_the_sequencer_and_of_the_leader() {
+    let report = bench(&["gray", "--rounds", "1"]);
+    let samples = report["samples"].as_array().unwrap();
+    assert_eq!((samples.len(), report["faults"].as_array().unwrap().len()), (26, 26));
+    for sample in samples {
+        assert_eq!(sample["resumed"], true, "{sample}");
+        if ["black-hole", "black-hole-all", "stalled-connection"].iter().any(|it| sample["fault"] == *it) {
+            assert!(sample["stalls"].as_u64() > Some(0), "it had no effect: {sample}");
+        }
+    }
+}
+
+#[test]
 fn a_log_is_kept_within_its_bound_for_a_node_that_is_down_which_is_then_sent_the_state_and_serves() {
     // A disk that stalls again and again keeps a log as long as a defect does; but a defect does so each time.
     let mut too_long = Vec::new();

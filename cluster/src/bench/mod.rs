@@ -8,10 +8,12 @@
 //! - `scenarios`: every call of sellers and buyers, while processes die.
 //! - `compare`: two results of `load` or of `scenarios` side by side.
 //! - `failover`: how long nothing succeeds when the member that matters dies.
+//! - `gray`: the same when it is degraded and still looks alive.
 //! - `soak`: memory and disk at full load while a node is down.
 
 pub(crate) mod compare;
 pub(crate) mod failover;
+pub(crate) mod gray;
 pub(crate) mod load;
 pub(crate) mod overload;
 pub(crate) mod rtt;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use agora_process::{ClusterFile, Shutdown};
+use agora_process::{ClusterFile, Role, Shutdown};
 use anyhow::{Context, bail};
 use tempfile::TempDir;
 
@@ -68,14 +68,39 @@ impl Site {
         rtt: Rtt,
         change: impl FnOnce(&mut StartOptions),
     ) -> anyhow::Result<Self> {
+        let (directory, mut options) = Self::options(shutdown)?;
+        change(&mut options);
+        let network = rtt.emulate(&mut options).await.context("can't start the link proxies")?;
+        Self::launch(directory, options, network).await
+    }
+
+    /// A cluster with one full group, and proxies on all links, including those from clients of `file`.
+    pub async fn start_proxied(shutdown: &Shutdown, group: Role) -> anyhow::Result<(Self, Network)> {
+        let (directory, mut options) = Self::options(shutdown)?;
+        options.file.keep_only(group);
+        let (network, views, file) =
+            Network::with_clients(&options.file).await.context("can't start the link proxies")?;
+        options.views = views;
+        let site = Self::launch(directory, options, Some(network.clone())).await?;
+        Ok((Site { file, ..site }, network))
+    }
+
+    fn options(shutdown: &Shutdown) -> anyhow::Result<(TempDir, StartOptions)> {
         let directory = tempfile::Builder::new().prefix("agora-bench-").tempdir();
         let directory = directory.context("can't create a temporary directory")?;
         let mut options = StartOptions::standard(directory.path(), Ports::Free)?;
         options.shutdown = shutdown.clone();
         // No purchase fails of a declined card: how often cards are declined is not what is measured.
         options.file.financial.approval_rate = 1.0;
-        change(&mut options);
-        let network = rtt.emulate(&mut options).await.context("can't start the link proxies")?;
+        Ok((directory, options))
+    }
+
+    async fn launch(
+        directory: TempDir,
+        options: StartOptions,
+        network: Option<Network>,
+    ) -> anyhow::Result<Self> {
+        let shutdown = options.shutdown.clone();
         match Cluster::start(options).await {
             Ok(cluster) => Ok(Site {
                 file: (*cluster.file()).clone(),

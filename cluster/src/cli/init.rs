@@ -1,15 +1,14 @@
 //! `init`: prints a cluster file to start from.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
-use agora_net::{Address, AddressError, CertRole, Credentials};
-use agora_process::{ClusterFile, Endpoint, Tls};
+use agora_net::{Address, AddressError};
+use agora_process::{ClusterFile, Endpoint};
 use clap::Args;
 
-use crate::certificates::{Authority, DEFAULT_DAYS, hosts_of};
+use crate::certificates::issue_all;
 use crate::cli::out;
 use crate::plan::{HIGHEST_BASE, STANDARD_BASE, standard, wildcard};
 
@@ -57,29 +56,6 @@ pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
     out::line("# addresses belong to that machine.");
     out::line(&file.to_toml()?);
     Ok(ExitCode::SUCCESS)
-}
-
-/// Also renews what is there already, with its hosts: nodes may have been added or moved since.
-fn issue_all(file: &ClusterFile, directory: &Path) -> anyhow::Result<Tls> {
-    let tls = Tls::in_directory(directory);
-    let authority = Authority::open_or_create(&tls.ca)?;
-    let mut wanted = BTreeMap::from([(Tls::ADMIN.to_owned(), (CertRole::Admin, BTreeSet::new()))]);
-    for (role, name, address) in file.processes() {
-        wanted.insert(name.to_owned(), (role.into(), BTreeSet::from_iter(hosts_of(Address(address)))));
-    }
-    for entry in directory.read_dir()? {
-        if let Some(name) = entry?.file_name().to_string_lossy().strip_suffix(".pem")
-            && let Ok(existing) = Credentials::load(tls.files(name))
-            && let Some(role) = existing.role()
-        {
-            let (_, hosts) = wanted.entry(name.to_owned()).or_insert((role, BTreeSet::new()));
-            hosts.extend(existing.hosts());
-        }
-    }
-    for (name, (role, hosts)) in wanted {
-        authority.issue(&tls.files(&name), &name, role, Vec::from_iter(hosts), DEFAULT_DAYS)?;
-    }
-    Ok(tls)
 }
 
 fn deal_out(file: &mut ClusterFile, hosts: &[IpAddr]) {

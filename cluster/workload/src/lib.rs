@@ -2,6 +2,7 @@
 //!
 //! It reaches a cluster only as a client does, and never starts or signals a process.
 
+pub mod canary;
 pub mod gaps;
 pub mod latency;
 pub mod network;

@@ -31,11 +31,11 @@ use gate::Gate;
 pub(crate) use report::{Kill, Report};
 
 /// Within this time writes succeed again, and a node is taken in again, or the measurement fails.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 /// Between two looks at the cluster.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+pub(super) const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// For so long all is well before the next one dies.
-const CALM: Duration = Duration::from_millis(300);
+pub(super) const CALM: Duration = Duration::from_millis(300);
 
 /// The group whose nodes are killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -51,21 +51,21 @@ impl Group {
         self.target().as_str()
     }
 
-    fn target(self) -> load::Target {
+    pub(super) fn target(self) -> load::Target {
         match self {
             Group::Customer => load::Target::Customer,
             Group::Product => load::Target::Product,
         }
     }
 
-    fn who_matters(self) -> Alias {
+    pub(super) fn who_matters(self) -> Alias {
         match self {
             Group::Customer => Alias::CustomerSequencer,
             Group::Product => Alias::ProductLeader,
         }
     }
 
-    fn role(self) -> Role {
+    pub(super) fn role(self) -> Role {
         match self {
             Group::Customer => Role::Customer,
             Group::Product => Role::Product,
@@ -160,7 +160,7 @@ async fn fail_over(cluster: &Cluster, setting: Setting, writers: &mut Writers) -
 }
 
 /// Waits until the whole group is in step, with this node.
-async fn until_in(cluster: &Cluster, group: Group, name: &str) -> anyhow::Result<()> {
+pub(super) async fn until_in(cluster: &Cluster, group: Group, name: &str) -> anyhow::Result<()> {
     loop {
         let status = cluster.status(Checksums::Skip).await;
         let nodes: Vec<_> = status.processes.iter().filter(|node| node.role == group.role()).collect();

@@ -2,6 +2,7 @@
 
 mod compare;
 mod failover;
+mod gray;
 mod load;
 mod overload;
 mod scenarios;
@@ -29,6 +30,8 @@ pub enum BenchCommand {
     Compare(compare::CompareArgs),
     /// Measure failover time after a crash or freeze of the customer sequencer or the product leader.
     Failover(failover::FailoverArgs),
+    /// Measure the gap in writes under each gray fault of the sequencer or leader, relative to freezing it.
+    Gray(gray::GrayArgs),
     /// Load the customer database with one node down, tracking memory, disk and catch-up. Fails if usage is
     /// unbounded, the node does not catch up, or replicas differ.
     Soak(soak::SoakArgs),
@@ -41,6 +44,7 @@ pub async fn bench(command: BenchCommand) -> anyhow::Result<ExitCode> {
         BenchCommand::Scenarios(args) => scenarios::scenarios(args).await,
         BenchCommand::Compare(args) => compare::run(args),
         BenchCommand::Failover(args) => failover::failover(args).await,
+        BenchCommand::Gray(args) => gray::gray(args).await,
         BenchCommand::Soak(args) => soak::soak(args).await,
     }
 }

@@ -7,6 +7,8 @@
 //! Bytes are never lost or reordered within a connection, as TCP never does that either: a cut link holds them back, and they
 //! flow on when it heals, or its connections break. The customer nodes' own link faults do what only messages can suffer.
 
+mod gray;
+mod holes;
 mod proxy;
 
 use std::collections::{BTreeMap, HashMap};
@@ -21,6 +23,9 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+pub(crate) use gray::MTU_BYTES;
+pub use gray::{Degraded, Gray};
+use holes::{Holes, Path};
 pub use proxy::Flow;
 use proxy::Proxy;
 
@@ -36,6 +41,9 @@ pub enum Direction {
 }
 
 type Pair = (String, String);
+
+/// Stands for all callers outside the cluster.
+const CLIENTS: &str = "(clients)";
 
 /// Something that is wrong with links.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,6 +79,9 @@ pub struct Network {
     flows: Arc<HashMap<Pair, watch::Sender<Flow>>>,
     /// All that is wrong now. What becomes of a link is the worst of those that hit it.
     cuts: Arc<Mutex<Vec<Cut>>>,
+    holes: Holes,
+    /// Who opens connections to whom.
+    calls: Arc<Vec<Pair>>,
     _running: Arc<DropGuard>,
 }
 
@@ -80,36 +91,50 @@ impl Network {
     /// # Errors
     /// There is no port for a proxy.
     pub async fn start(file: &ClusterFile) -> io::Result<(Network, BTreeMap<String, ClusterFile>)> {
-        Self::for_callers(file, |_| true).await
+        Self::for_callers(file, |role| role.is_some()).await
     }
 
     /// The same for the links within each database group only.
     pub async fn within_groups(file: &ClusterFile) -> io::Result<(Network, BTreeMap<String, ClusterFile>)> {
-        Self::for_callers(file, |role| matches!(role, Role::Customer | Role::Product)).await
+        Self::for_callers(file, |role| matches!(role, Some(Role::Customer | Role::Product))).await
     }
 
+    /// [`Network::start`] with proxies for clients too. The last file has the addresses that they call.
+    pub async fn with_clients(
+        file: &ClusterFile,
+    ) -> io::Result<(Network, BTreeMap<String, ClusterFile>, ClusterFile)> {
+        let (network, mut views) = Self::for_callers(file, |_| true).await?;
+        let outside = views.remove(CLIENTS).ok_or(io::ErrorKind::NotFound)?;
+        Ok((network, views, outside))
+    }
+
+    /// Clients have no role.
     async fn for_callers(
         file: &ClusterFile,
-        is_proxied: fn(Role) -> bool,
+        is_proxied: fn(Option<Role>) -> bool,
     ) -> io::Result<(Network, BTreeMap<String, ClusterFile>)> {
         let (runtime, running) = own_runtime().await?;
         let _entered = runtime.enter();
         let mut flows: HashMap<Pair, watch::Sender<Flow>> = HashMap::new();
         let mut seen =
             |from: &str, to: &str| flows.entry((from.to_owned(), to.to_owned())).or_default().subscribe();
-        let mut views = BTreeMap::new();
-        for (role, from, _) in file.processes().filter(|(role, ..)| is_proxied(*role)) {
+        let (mut views, mut calls, holes) = (BTreeMap::new(), Vec::new(), Holes::default());
+        let callers = file.processes().map(|(role, name, _)| (Some(role), name)).chain([(None, CLIENTS)]);
+        for (role, from) in callers.filter(|(role, _)| is_proxied(*role)) {
             let mut view = file.clone();
             for (to, address) in callees(&mut view, role, from) {
                 let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
                 listener.set_nonblocking(true)?;
                 let target = std::mem::replace(address, listener.local_addr()?);
-                let proxy = Proxy { target, there: seen(from, &to), back: seen(&to, from) };
+                let path = Path { from: from.to_owned(), to: to.clone(), holes: Arc::clone(&holes) };
+                let proxy = Proxy { target, there: seen(from, &to), back: seen(&to, from), path };
+                calls.push((from.to_owned(), to));
                 runtime.spawn(proxy.run(TcpListener::from_std(listener)?));
             }
             views.insert(from.to_owned(), view);
         }
-        Ok((Network { flows: Arc::new(flows), cuts: Arc::default(), _running: Arc::new(running) }, views))
+        let (flows, calls) = (Arc::new(flows), Arc::new(calls));
+        Ok((Network { flows, cuts: Arc::default(), holes, calls, _running: Arc::new(running) }, views))
     }
 
     /// Lets this be wrong, besides what already is.
@@ -145,11 +170,17 @@ impl Network {
 }
 
 /// Whom a process calls: their names, and where they stand in the cluster file.
-fn callees<'a>(file: &'a mut ClusterFile, role: Role, me: &str) -> Vec<(String, &'a mut SocketAddr)> {
+fn callees<'a>(file: &'a mut ClusterFile, role: Option<Role>, me: &str) -> Vec<(String, &'a mut SocketAddr)> {
     let named = |endpoint: &'a mut Endpoint| (endpoint.name.clone(), &mut endpoint.address);
     let others = |(name, _): &(String, &mut SocketAddr)| name != me;
     let financial = (file.financial.name.clone(), &mut file.financial.address);
     let (customer, product) = (file.customer.iter_mut().map(named), file.product.iter_mut().map(named));
+    let Some(role) = role else {
+        return customer
+            .chain(product)
+            .chain(file.buyer.iter_mut().chain(&mut file.seller).map(named))
+            .collect();
+    };
     match role {
         Role::Customer => customer.filter(others).collect(),
         Role::Product => product.filter(others).collect(),
@@ -263,6 +294,58 @@ mod tests {
         assert_eq!(timeout(LATE, ask(&mut connection, 1)).await.unwrap().unwrap(), 2);
         network.inflict(only_to("customer-1"));
         assert!(timeout(SOON, ask(&mut connection, 5)).await.is_err());
+    }
+
+    /// Whether a send of this size is answered in time.
+    async fn passes(connection: &mut TcpStream, bytes: usize, within: Duration) -> bool {
+        connection.write_all(&vec![0; bytes]).await.unwrap();
+        timeout(within, connection.read_exact(&mut vec![0; bytes])).await.map(Result::unwrap).is_ok()
+    }
+
+    async fn stalls_reach(fault: &Degraded, count: usize) {
+        let reached = async {
+            while fault.stalls() != count {
+                tokio::time::sleep(SOON).await;
+            }
+        };
+        timeout(LATE, reached).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_black_hole_stalls_old_and_new_connections_for_good_at_a_large_send() {
+        let (network, address) = network().await;
+        let connect = async || TcpStream::connect(address).await.unwrap();
+        let mut old = connect().await;
+        let _elsewhere = network.degrade("customer-2", Gray::BlackHoleClients, 0);
+        assert!(passes(&mut old, 1401, LATE).await);
+        let hole = network.degrade("customer-2", Gray::BlackHoleIn, 0);
+        for connection in [&mut old, &mut connect().await] {
+            assert!(passes(connection, 1400, LATE).await);
+            assert!(!passes(connection, 1401, SOON).await);
+        }
+        stalls_reach(&hole, 2).await;
+        drop(hole);
+        assert!(!passes(&mut old, 1, SOON).await);
+        assert!(passes(&mut connect().await, 1401, LATE).await);
+    }
+
+    #[tokio::test]
+    async fn one_stalled_connection_leaves_the_next_alone() {
+        let (network, address) = network().await;
+        let fault = network.degrade("customer-2", Gray::StalledConnection, 0);
+        assert!(!passes(&mut TcpStream::connect(address).await.unwrap(), 1, SOON).await);
+        stalls_reach(&fault, 1).await;
+        assert!(passes(&mut TcpStream::connect(address).await.unwrap(), 1401, LATE).await);
+    }
+
+    #[tokio::test]
+    async fn a_partial_partition_cuts_some_peers_but_never_all() {
+        let (network, _) = network().await;
+        let links_cut = [0, 1, 2, 3].map(|pick| {
+            let _fault = network.degrade("product-1", Gray::PartialPartition, pick);
+            network.flows.values().filter(|flow| *flow.borrow() == Flow::Stalled).count() / 2
+        });
+        assert_eq!(links_cut, [3, 2, 1, 3]);
     }
 
     /// What becomes of what the one sends to the other.

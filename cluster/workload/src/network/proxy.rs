@@ -10,12 +10,16 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc, watch};
 
+use super::holes::Path;
+
 const CHUNK_BYTES: usize = 64 << 10;
 /// Bounds on what is in flight in one direction; larger than the TCP window that Linux would allow.
 const WINDOW_BYTES: usize = 16 << 20;
 const WINDOW_CHUNKS: usize = 64 << 10;
 /// Callers redial for as long as a link is stalled, and each waiting connection holds a descriptor.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the receiver of a connection that stalled for good stays unaware that the sender has closed it.
+const LINGER: Duration = Duration::from_secs(30);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 /// The last part of a delay, which is slept on a thread.
 const PRECISE_SLEEP: Duration = Duration::from_millis(10);
@@ -39,6 +43,7 @@ pub(super) struct Proxy {
     pub target: SocketAddr,
     pub there: watch::Receiver<Flow>,
     pub back: watch::Receiver<Flow>,
+    pub path: Path,
 }
 
 impl Proxy {
@@ -63,7 +68,8 @@ impl Proxy {
         callee.set_nodelay(true)?;
         let ((from_caller, to_caller), (from_callee, to_callee)) = (caller.into_split(), callee.into_split());
         // A half-close leaves the other direction open; an error does not.
-        tokio::try_join!(pump(from_caller, to_callee, self.there), pump(from_callee, to_caller, self.back))?;
+        let back = pump(from_callee, to_caller, self.back, self.path.reversed());
+        tokio::try_join!(pump(from_caller, to_callee, self.there, self.path), back)?;
         Ok(())
     }
 }
@@ -75,11 +81,16 @@ struct Chunk<'a> {
     _window: SemaphorePermit<'a>,
 }
 
-async fn pump(from: OwnedReadHalf, to: OwnedWriteHalf, mut flow: watch::Receiver<Flow>) -> io::Result<()> {
+async fn pump(
+    from: OwnedReadHalf,
+    to: OwnedWriteHalf,
+    mut flow: watch::Receiver<Flow>,
+    path: Path,
+) -> io::Result<()> {
     let window = Semaphore::new(WINDOW_BYTES);
     let (line, in_flight) = mpsc::channel(WINDOW_CHUNKS);
     let (received, delivered) =
-        (receive(from, line, &window, flow.clone()), deliver(in_flight, to, flow.clone()));
+        (receive(from, line, &window, flow.clone(), path), deliver(in_flight, to, flow.clone()));
     tokio::select! {
         Err(error) = received => Err(error),
         delivered = delivered => delivered,
@@ -92,11 +103,18 @@ async fn receive<'a>(
     line: mpsc::Sender<Chunk<'a>>,
     window: &'a Semaphore,
     mut flow: watch::Receiver<Flow>,
+    path: Path,
 ) -> io::Result<()> {
     let mut buffer = vec![0; CHUNK_BYTES];
     loop {
         let read = from.read(&mut buffer).await.map(|count| buffer[..count].to_vec());
         let count = read.as_ref().map_or(0, Vec::len);
+        if path.swallows(count) {
+            // Later bytes queue behind the lost ones. Reading on only tells when to free the sockets.
+            while from.read(&mut buffer).await.is_ok_and(|count| count > 0) {}
+            tokio::time::sleep(LINGER).await;
+            return Err(io::ErrorKind::TimedOut.into());
+        }
         let delay = passable(&mut flow).await?;
         let _window = window.acquire_many(count as u32).await.map_err(io::Error::other)?;
         if line.send(Chunk { read, due: Instant::now() + delay, _window }).await.is_err() || count == 0 {
@@ -159,7 +177,7 @@ mod tests {
         let caller = TcpStream::connect(target).await.unwrap();
         let (_link, flow) = watch::channel(Flow::Stalled);
         tokio::time::pause();
-        let carried = Proxy { target, there: flow.clone(), back: flow }.carry(caller);
+        let carried = Proxy { target, there: flow.clone(), back: flow, path: Path::default() }.carry(caller);
         let carried = tokio::time::timeout(2 * HANDSHAKE_TIMEOUT, carried).await.unwrap();
         assert_eq!(carried.unwrap_err().kind(), io::ErrorKind::TimedOut);
     }
@@ -171,7 +189,12 @@ mod tests {
         let (entrance, target) = (bind().await, bind().await);
         let mut sender = TcpStream::connect(entrance.local_addr().unwrap()).await.unwrap();
         let (_link, flow) = watch::channel(Flow::Delayed(DELAY));
-        let proxy = Proxy { target: target.local_addr().unwrap(), there: flow.clone(), back: flow };
+        let proxy = Proxy {
+            target: target.local_addr().unwrap(),
+            there: flow.clone(),
+            back: flow,
+            path: Path::default(),
+        };
         tokio::spawn(proxy.run(entrance));
         let (mut receiver, _) = target.accept().await.unwrap();
 
