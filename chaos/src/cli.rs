@@ -9,9 +9,9 @@ use std::time::Duration;
 use agora_checker::check::check_history;
 use agora_checker::history::{self, EVENTS_MAX, Event};
 use anyhow::Context;
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, Parser, Subcommand};
 
-use crate::faults::{CustomerNodes, Kind, Reach};
+use crate::faults::{CustomerNodes, Kind, PlanName, Reach, Schedule, disks};
 use crate::report::{Ending, Program, Report, print, print_checks};
 use crate::say::say;
 use crate::workload::{Idlers, Size};
@@ -69,8 +69,11 @@ struct CheckArguments {
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RunArguments {
     /// The fault plan
-    #[arg(long, value_enum, default_value_t = Kind::ReplicaKill)]
-    pub plan: Kind,
+    #[arg(long, value_enum, default_value_t = PlanName::Basic(Kind::ReplicaKill))]
+    pub plan: PlanName,
+    /// Start the cluster with TLS on every link
+    #[arg(long, conflicts_with = "cluster")]
+    pub tls: bool,
     /// How long to inject faults [default: one minute]
     #[arg(long, conflicts_with = "seconds", value_parser = clap::value_parser!(u64).range(1..=24 * 60))]
     minutes: Option<u64>,
@@ -181,8 +184,7 @@ impl RunArguments {
 
     /// The command that carries out the plan of this seed again, with this program and on such a cluster.
     pub fn again(&self, seed: u64) -> String {
-        let kind = self.plan.to_possible_value();
-        let kind = kind.as_ref().map_or("", |kind| kind.get_name());
+        let kind = self.plan;
         let (command, seconds) = (Program::THIS.command(), self.length().as_secs());
         format!("{command} run --plan {kind} --seed {seed} --seconds {seconds}{}", self.conditions())
     }
@@ -196,6 +198,7 @@ impl RunArguments {
                 given += &format!(" {argument}");
             }
         };
+        add(self.tls, "--tls".into());
         add(self.customer_nodes, "--customer-nodes".into());
         add(self.operations != EVENTS_MAX, format!("--operations {}", self.operations));
         match self.clients {
@@ -250,9 +253,9 @@ impl Outputs {
     }
 
     /// Writes all of them, whatever becomes of one.
-    fn write(&self, report: &Report) -> anyhow::Result<()> {
-        let json = self.json.iter().map(|(path, file)| (path, report.write(file)));
-        let page = self.page.iter().map(|(path, file)| (path, report.write_page(file)));
+    fn write(&self, report: &Report, schedule: &Schedule) -> anyhow::Result<()> {
+        let json = self.json.iter().map(|(path, file)| (path, report.write_as(schedule, file)));
+        let page = self.page.iter().map(|(path, file)| (path, report.write_page_as(schedule.name, file)));
         let all: Vec<_> = json.chain(page).collect();
         all.into_iter().try_for_each(|(path, written)| {
             written.with_context(|| format!("can't write {}", path.display()))
@@ -296,17 +299,28 @@ pub fn run_from(args: impl IntoIterator<Item = std::ffi::OsString>) -> ExitCode 
 }
 
 fn execute(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
+    let (name, reach) = (arguments.plan, arguments.reach());
+    anyhow::ensure!(
+        reach == Reach::Everything || matches!(name, PlanName::Basic(_)),
+        "the plan `{name}` must start its own cluster: leave out --cluster"
+    );
+    if name == PlanName::Power {
+        // Before the runtime starts its threads, which inherit the namespace.
+        disks::unshare_mounts()?;
+    }
+    let schedule =
+        Schedule::draw(name, arguments.seed(), arguments.length(), arguments.customer_nodes(), reach);
     let mut outputs = Outputs::open(arguments)?;
     let history = outputs.history.take();
     // Each client has connections of its own.
     agora_process::raise_open_files();
     let runtime =
         tokio::runtime::Builder::new_multi_thread().enable_all().build().context("can't start a runtime")?;
-    let report = runtime.block_on(crate::run::run(arguments, history));
+    let report = runtime.block_on(crate::run::run(arguments, &schedule, history));
     runtime.shutdown_background();
     let report = report?;
     print(&report);
-    match outputs.write(&report) {
+    match outputs.write(&report, &schedule) {
         // That it can't be written does not mend a promise.
         Err(error) if report.ending == Ending::Violation => tell(&error),
         written => written?,
@@ -374,7 +388,7 @@ mod tests {
         assert_eq!(conditions(""), "");
         for given in [
             " --customer-nodes --operations 900 --clients 50 --rivals 6 --pause-ms 0 --ready-within 15 --no-power-cut",
-            " --sellers 1 --shoppers 2 --savers 5 --rivals 0",
+            " --tls --sellers 1 --shoppers 2 --savers 5 --rivals 0",
             " --cluster DIR",
         ] {
             assert_eq!(conditions(given), given);

@@ -11,16 +11,18 @@ use agora_checker::readings::{
 use agora_clients::model::Page;
 use agora_clients::{BuyerClient, SellerClient};
 use agora_cluster::{Checksums, ClusterStatus, Verdict, compare};
-use agora_db_client::{Customer, Database, Options, Product, Schema};
-use agora_process::{Endpoint, Role};
+use agora_db_client::{Customer, Database, Product};
+use agora_net::Dialer;
+use agora_process::{Role, Tls};
 use agora_proto::customer::{self, GetUnfinished};
 use agora_proto::product::{GetTotals, Query, query, response};
+use agora_workload::canary::connect;
 use anyhow::{Context, bail};
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use crate::subject::Subject;
-use crate::workload::{PASSWORD, Place, client_options};
+use crate::workload::{PASSWORD, client_options};
 
 /// A reservation may outlive its purchase by a minute; sweeps take a few seconds more.
 const RESERVATIONS_WITHIN: Duration = Duration::from_secs(90);
@@ -29,12 +31,6 @@ const TRIES: u32 = 5;
 const TRY_AGAIN_AFTER: Duration = Duration::from_secs(3);
 const ASK_EVERY: Duration = Duration::from_millis(250);
 const CALL_WITHIN: Duration = Duration::from_secs(20);
-
-/// A direct connection to a database, past the frontends and the link proxies.
-pub(crate) fn connect<S: Schema>(nodes: &[Endpoint]) -> Database<S> {
-    let nodes = nodes.iter().map(|node| (node.name.clone(), node.address));
-    Database::connect(nodes.collect(), Options::default()).patient()
-}
 
 /// Reads a marketplace.
 pub struct Collector {
@@ -46,10 +42,9 @@ pub struct Collector {
 
 impl Collector {
     /// One for this cluster, whose replicas may take so long to come to rest at one position.
-    #[must_use]
-    pub fn new(cluster: Subject, rest_within: Duration) -> Self {
-        let (customer, product) = (connect(&cluster.file().customer), connect(&cluster.file().product));
-        Collector { cluster, customer, product, rest_within }
+    pub fn new(cluster: Subject, rest_within: Duration) -> anyhow::Result<Self> {
+        let (customer, product) = (connect(&cluster.file())?, connect(&cluster.file())?);
+        Ok(Collector { cluster, customer, product, rest_within })
     }
 
     /// Waits until no purchase holds stock any more, and none is unfinished: one that came to nothing may have a payment that is still
@@ -87,13 +82,13 @@ impl Collector {
     }
 
     /// Reads what can be read, once no purchase holds stock any more.
-    pub async fn read(&self, place: &Place, people: &People) -> Readings {
+    pub async fn read(&self, people: &People) -> Readings {
         let mut readings = match self.settle().await {
-            Ok(()) => self.read_at_rest(place, people).await,
+            Ok(()) => self.read_at_rest(people).await,
             Err(error) => {
                 let mut readings = Readings::default();
                 readings.miss(Part::Books, format!("{error:#}"));
-                self.read_accounts(place, people, &mut readings).await;
+                self.read_accounts(people, &mut readings).await;
                 readings
             }
         };
@@ -102,13 +97,13 @@ impl Collector {
     }
 
     /// Books and accounts of one moment: what clients gave up waiting for may come about while they are read.
-    async fn read_at_rest(&self, place: &Place, people: &People) -> Readings {
+    async fn read_at_rest(&self, people: &People) -> Readings {
         let mut tries = 0;
         loop {
             tries += 1;
             let before = self.books().await;
             let mut readings = Readings::default();
-            self.read_accounts(place, people, &mut readings).await;
+            self.read_accounts(people, &mut readings).await;
             match (before, self.books().await) {
                 (Ok(before), Ok(now)) if before == now || tries == TRIES => {
                     (readings.totals, readings.ledger) = (now.totals, now.ledger);
@@ -123,8 +118,8 @@ impl Collector {
         }
     }
 
-    async fn read_accounts(&self, place: &Place, people: &People, readings: &mut Readings) {
-        if let Err(error) = accounts(place, people, readings).await {
+    async fn read_accounts(&self, people: &People, readings: &mut Readings) {
+        if let Err(error) = accounts(&self.cluster, people, readings).await {
             readings.miss(Part::Accounts, format!("{error:#}"));
         }
     }
@@ -149,7 +144,9 @@ impl Collector {
 
     async fn ledger(&self) -> anyhow::Result<Ledger> {
         let url = format!("{}/ledger", self.cluster.endpoints().financial.trim_end_matches('/'));
-        let http = reqwest::Client::builder().no_proxy().timeout(CALL_WITHIN).build()?;
+        let credentials = self.cluster.file().credentials(Tls::ADMIN)?;
+        let http =
+            Dialer::new(credentials.as_ref(), Role::Financial.into()).http().timeout(CALL_WITHIN).build()?;
         let answer = http.get(url).send().await.and_then(reqwest::Response::error_for_status);
         answer.context("can't read the ledger")?.json().await.context("can't parse the ledger")
     }
@@ -195,14 +192,14 @@ fn positions(status: &ClusterStatus, role: Role) -> String {
 }
 
 /// All accounts, or those before the first that can't be read.
-async fn accounts(place: &Place, people: &People, readings: &mut Readings) -> anyhow::Result<()> {
+async fn accounts(cluster: &Subject, people: &People, readings: &mut Readings) -> anyhow::Result<()> {
     for seller in &people.sellers {
-        let reading = seller_reading(place, &seller.username).await;
+        let reading = seller_reading(cluster, &seller.username).await;
         let reading = reading.with_context(|| format!("can't read the items of {}", seller.username))?;
         readings.sellers.insert(seller.user_id, reading);
     }
     for buyer in &people.buyers {
-        let purchases = purchases(place, &buyer.username).await;
+        let purchases = purchases(cluster, &buyer.username).await;
         let purchases =
             purchases.with_context(|| format!("can't read the purchases of {}", buyer.username))?;
         readings.purchases.insert(buyer.user_id, purchases);
@@ -210,8 +207,12 @@ async fn accounts(place: &Place, people: &People, readings: &mut Readings) -> an
     Ok(())
 }
 
-async fn seller_reading(place: &Place, username: &str) -> anyhow::Result<SellerReading> {
-    let client = SellerClient::new(place.seller_servers.clone(), client_options())?;
+async fn seller_reading(cluster: &Subject, username: &str) -> anyhow::Result<SellerReading> {
+    let client = SellerClient::with_ca_cert(
+        cluster.endpoints().seller,
+        client_options(),
+        cluster.ca_cert().as_deref(),
+    )?;
     client.login(username, PASSWORD).await?;
     let mut items = Vec::new();
     let mut page = Page { limit: Some(100), cursor: None };
@@ -226,8 +227,9 @@ async fn seller_reading(place: &Place, username: &str) -> anyhow::Result<SellerR
     Ok(SellerReading { items, rating: client.rating().await? })
 }
 
-async fn purchases(place: &Place, username: &str) -> anyhow::Result<Vec<PurchaseSeen>> {
-    let client = BuyerClient::new(place.buyer_servers.clone(), client_options())?;
+async fn purchases(cluster: &Subject, username: &str) -> anyhow::Result<Vec<PurchaseSeen>> {
+    let client =
+        BuyerClient::with_ca_cert(cluster.endpoints().buyer, client_options(), cluster.ca_cert().as_deref())?;
     client.login(username, PASSWORD).await?;
     let mut purchases = Vec::new();
     let mut page = Page { limit: Some(100), cursor: None };

@@ -11,6 +11,7 @@
 mod cli;
 mod collect;
 pub mod faults;
+mod liveness;
 pub mod report;
 mod run;
 mod say;

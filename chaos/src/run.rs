@@ -10,23 +10,27 @@ use agora_checker::check::{Check, check_history, check_readings};
 use agora_checker::history::Recorder;
 use agora_checker::people::People;
 use agora_checker::readings::Readings;
-use agora_process::Shutdown;
+use agora_process::{ClusterFile, Shutdown};
+use agora_workload::canary::connect;
 use anyhow::Context;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::cli::RunArguments;
 use crate::collect::Collector;
-use crate::faults::{Bar, Happening, Injector, Kind, Plan, Reach, Timeline, bars, observe};
+use crate::faults::{Bar, Happening, Injector, Kind, Plan, Reach, Schedule, Timeline, bars, observe};
+use crate::liveness::{self, Writes};
 use crate::report::{Availability, Course, Ending, Program, Report, doubts};
 use crate::say::say;
 use crate::subject::Subject;
 use crate::workload::{Place, Workload};
 use backups::Backups;
+use canaries::Canaries;
 use progress::Progress;
 use stage::{Data, Stage};
 
 mod backups;
+mod canaries;
 mod progress;
 mod stage;
 
@@ -37,10 +41,13 @@ const REST_WITHIN: Duration = Duration::from_secs(60);
 const REST_BROKEN_WITHIN: Duration = Duration::from_secs(15);
 
 /// Runs chaos. A cluster that it started is stopped at the end, whatever the end is.
-pub(crate) async fn run(arguments: &RunArguments, history: Option<File>) -> anyhow::Result<Report> {
+pub(crate) async fn run(
+    arguments: &RunArguments,
+    schedule: &Schedule,
+    history: Option<File>,
+) -> anyhow::Result<Report> {
     let shutdown = Shutdown::listen().context("can't listen for signals")?;
-    let (seed, reach) = (arguments.seed(), arguments.reach());
-    let plan = Plan::draw(arguments.plan, seed, arguments.length(), arguments.customer_nodes(), reach);
+    let (plan, seed) = (&schedule.plan, schedule.plan.seed);
     let limits = plan.limits();
     anyhow::ensure!(
         !plan.steps.is_empty(),
@@ -56,24 +63,24 @@ pub(crate) async fn run(arguments: &RunArguments, history: Option<File>) -> anyh
         Some(data) => {
             let ready = shutdown.stop.run_until_cancelled(Stage::running(data)).await;
             let stage = ready.context("interrupted before any fault")??;
-            let mut played = play(arguments, &plan, &stage, history, &shutdown).await?;
+            let mut played = play(arguments, schedule, &stage, history, &shutdown).await?;
             let wrong = stage.cluster.leave().await;
             played.note_ends(&stage.cluster, &wrong);
-            judge(played, arguments, plan, &shutdown).await
+            judge(played, arguments, schedule.plan.clone(), &shutdown).await
         }
-        None => on_own(arguments, plan, history, &shutdown).await,
+        None => on_own(arguments, schedule, history, &shutdown).await,
     }
 }
 
 async fn on_own(
     arguments: &RunArguments,
-    plan: Plan,
+    schedule: &Schedule,
     history: Option<File>,
     shutdown: &Shutdown,
 ) -> anyhow::Result<Report> {
     let data = Data::new(arguments.data.as_deref())?;
     let mut is_broken = false;
-    let outcome = on_own_in(data.path(), arguments, plan, history, shutdown, &mut is_broken).await;
+    let outcome = on_own_in(data.path(), arguments, schedule, history, shutdown, &mut is_broken).await;
     // Who interrupts a run does not ask for what it left; but evidence is never thrown away.
     let keeps = match &outcome {
         Ok(Report { ending: Ending::Held, .. }) => false,
@@ -90,13 +97,13 @@ async fn on_own(
 async fn on_own_in(
     data: PathBuf,
     arguments: &RunArguments,
-    plan: Plan,
+    schedule: &Schedule,
     history: Option<File>,
     shutdown: &Shutdown,
     is_broken: &mut bool,
 ) -> anyhow::Result<Report> {
-    let stage = Stage::own(data, &plan, arguments.ready_within(), shutdown).await?;
-    let played = play(arguments, &plan, &stage, history, shutdown).await;
+    let stage = Stage::own(data, &schedule.plan, arguments, shutdown).await?;
+    let played = play(arguments, schedule, &stage, history, shutdown).await;
     // Nothing needs it any more: to judge takes its time.
     let wrong = stage.cluster.leave().await;
     let mut played = played?;
@@ -105,7 +112,7 @@ async fn on_own_in(
         played.note_ends(&stage.cluster, &wrong);
     }
     *is_broken = played.checks.iter().any(Check::broken);
-    judge(played, arguments, plan, shutdown).await
+    judge(played, arguments, schedule.plan.clone(), shutdown).await
 }
 
 /// Checks what was played. It takes a while, and whoever is in a hurry does not wait for it.
@@ -116,7 +123,7 @@ async fn judge(
     shutdown: &Shutdown,
 ) -> anyhow::Result<Report> {
     if let Some(backups) = &mut played.backups {
-        backups.verify(arguments.ready_within(), shutdown).await;
+        backups.verify(arguments, shutdown).await;
     }
     let arguments = arguments.clone();
     let judging = tokio::task::spawn_blocking(move || played.judge(&arguments, plan));
@@ -127,12 +134,12 @@ async fn judge(
 /// Lets clients work while the plan is carried out, and reads what there is then. Gives up when it has to hurry.
 async fn play(
     arguments: &RunArguments,
-    plan: &Plan,
+    schedule: &Schedule,
     stage: &Stage,
     history: Option<File>,
     shutdown: &Shutdown,
 ) -> anyhow::Result<Played> {
-    let played = play_to_the_end(arguments, plan, stage, history, &shutdown.stop);
+    let played = play_to_the_end(arguments, schedule, stage, history, &shutdown.stop);
     let gave_up = match arguments.reach() {
         Reach::Everything => "interrupted",
         Reach::Processes => "interrupted: some faults may still be active",
@@ -142,16 +149,16 @@ async fn play(
 
 async fn play_to_the_end(
     arguments: &RunArguments,
-    plan: &Plan,
+    schedule: &Schedule,
     stage: &Stage,
     history: Option<File>,
     interrupt: &CancellationToken,
 ) -> anyhow::Result<Played> {
-    let cluster = &stage.cluster;
+    let (cluster, plan) = (&stage.cluster, &schedule.plan);
     say!("{} processes are ready; logs in {}", cluster.names().len(), cluster.logs().display());
     let origin = Instant::now();
     let recorder = Arc::new(Recorder::new(origin, arguments.operations, history));
-    let endpoints = cluster.endpoints();
+    let endpoints = stage.endpoints.clone();
     let place = Place {
         buyer_servers: endpoints.buyer,
         seller_servers: endpoints.seller,
@@ -159,16 +166,17 @@ async fn play_to_the_end(
         run: stage.run.clone(),
     };
     let size = arguments.size();
-    let set_up = Workload::set_up(&place, &size, &recorder);
+    let set_up = Workload::set_up_with_ca(&place, &size, &recorder, cluster.ca_cert());
     let set_up =
         interrupt.run_until_cancelled(set_up).await.context("interrupted before the faults began")?;
     let workload = match set_up {
-        Ok(workload) => workload.with_operator(&crate::collect::connect(&cluster.file().customer)),
-        Err(error) => return Ok(Played::without_faults(origin, recorder, &error)),
+        Ok(workload) => workload.with_operator(&connect(&cluster.file())?),
+        Err(error) => return Ok(Played::without_faults(cluster.file(), origin, recorder, &error)),
     };
     let people = workload.people();
     let mut backups = (plan.kind == Kind::Backup).then(Backups::new).transpose()?;
 
+    let canaries = Canaries::start(&cluster.file(), &recorder)?;
     let progress = Progress::start(arguments.length(), Arc::clone(&recorder));
     let timeline = Arc::new(Timeline::new(origin, progress.teller()));
     let from_ns = recorder.now_ns();
@@ -177,7 +185,8 @@ async fn play_to_the_end(
         stage.network.clone(),
         Arc::clone(&timeline),
         arguments.ready_within(),
-    );
+    )
+    .with_disks(stage.mounted.0.clone());
     if let Some(ails) = plan.background() {
         timeline.add(Happening::Background { ails });
     }
@@ -187,7 +196,7 @@ async fn play_to_the_end(
         let (backups, file) = (backups.as_mut()?, cluster.file());
         interrupt.run_until_cancelled(backups.take(&file, arguments.length(), &recorder)).await
     };
-    let breaking = break_it(cluster, &injector, plan, workload, arguments, interrupt, &recorder);
+    let breaking = break_it(cluster, &injector, schedule, workload, arguments, interrupt, &recorder);
     let (broken, _) = tokio::join!(breaking, backing_up);
     watching.cancel();
     // It only looks; if it failed, there is less to look at.
@@ -199,6 +208,8 @@ async fn play_to_the_end(
         recorder,
         timeline,
         people,
+        file: cluster.file(),
+        writes: canaries.stop(),
         checks: vec![processes],
         backups,
         readings: None,
@@ -210,7 +221,7 @@ async fn play_to_the_end(
         say!("Interrupted: stopping the cluster");
     } else if played.failure.is_none() {
         say!("Waiting for recovery, then checking");
-        interrupt.run_until_cancelled(played.look(stage, &place, workload, arguments)).await;
+        interrupt.run_until_cancelled(played.look(stage, workload, arguments)).await;
     }
     Ok(played)
 }
@@ -220,6 +231,9 @@ struct Played {
     recorder: Arc<Recorder>,
     timeline: Arc<Timeline>,
     people: People,
+    file: Arc<ClusterFile>,
+    /// What the canaries saw.
+    writes: Vec<Writes>,
     /// What was checked meanwhile.
     checks: Vec<Check>,
     backups: Option<Backups>,
@@ -233,12 +247,19 @@ struct Played {
 
 impl Played {
     /// Nothing but what clients saw who could not even begin: maybe because a promise is broken already.
-    fn without_faults(origin: Instant, recorder: Arc<Recorder>, why: &anyhow::Error) -> Self {
+    fn without_faults(
+        file: Arc<ClusterFile>,
+        origin: Instant,
+        recorder: Arc<Recorder>,
+        why: &anyhow::Error,
+    ) -> Self {
         let now_ns = recorder.now_ns();
         Played {
             recorder,
             timeline: Arc::new(Timeline::new(origin, |_| {})),
             people: People::default(),
+            file,
+            writes: Vec::new(),
             checks: Vec::new(),
             backups: None,
             readings: None,
@@ -250,7 +271,7 @@ impl Played {
 
     /// Waits until all is well, lets the clients look back, and reads the final state. If something does not get well, what can be read
     /// tells what it has cost.
-    async fn look(&mut self, stage: &Stage, place: &Place, workload: AfterFaults, arguments: &RunArguments) {
+    async fn look(&mut self, stage: &Stage, workload: AfterFaults, arguments: &RunArguments) {
         let is_broken = self.checks.iter().any(Check::broken);
         let within = if is_broken { FINISH_BROKEN_WITHIN } else { arguments.finish_within() };
         let unwell = match stage.cluster.wait_ready(within).await {
@@ -265,8 +286,13 @@ impl Played {
             workload.look_back().await;
         }
         let rest_within = if is_broken || unwell.is_some() { REST_BROKEN_WITHIN } else { REST_WITHIN };
-        let collector = Collector::new(stage.cluster.clone(), rest_within);
-        let readings = collector.read(place, &self.people).await;
+        let readings = match Collector::new(stage.cluster.clone(), rest_within) {
+            Ok(collector) => collector.read(&self.people).await,
+            Err(error) => {
+                self.failure = Some(format!("{error:#}"));
+                return;
+            }
+        };
         let unread =
             readings.unread.iter().map(|unread| format!("{} can't be read: {}", unread.part, unread.why));
         let wrong: Vec<String> = unwell.into_iter().chain(unread).collect();
@@ -296,6 +322,8 @@ impl Played {
             recorder,
             timeline,
             people,
+            file,
+            mut writes,
             mut checks,
             backups,
             readings,
@@ -309,7 +337,8 @@ impl Played {
             failure.get_or_insert(format!("the history could not be written: {error}"));
         }
         // When somebody else's cluster is stopped meanwhile, calls have no answer for that reason.
-        if plan.kind == Kind::Frontends && (arguments.cluster.is_none() || failure.is_none()) {
+        let kept_running = arguments.cluster.is_none() || failure.is_none();
+        if plan.kind == Kind::Frontends && kept_running {
             checks.push(answers(history.len(), &call_errors));
         }
         checks.extend(backups.map(|backups| backups.check(&history)));
@@ -321,6 +350,10 @@ impl Played {
         let ends = history.iter().filter_map(|event| event.end_ns);
         let end_ns = ends.chain(timeline.last().map(|entry| entry.at_ns)).max().unwrap_or_default();
         let bars = bars(&timeline, end_ns);
+        if arguments.size().pause_max <= liveness::THINK_TIME_MAX {
+            writes.extend(Writes::of_clients(&history));
+        }
+        checks.extend(kept_running.then(|| liveness::check(&file, &writes, &bars, from_ns..until_ns)));
         let availability = Availability::of(&history, &bars, from_ns, until_ns);
         // The power cut at the end hits nobody at work.
         let is_fault = |bar: &&Bar| bar.from_ns < until_ns;
@@ -385,7 +418,7 @@ enum AfterFaults {
 async fn break_it(
     cluster: &Subject,
     injector: &Injector,
-    plan: &Plan,
+    schedule: &Schedule,
     workload: Workload,
     arguments: &RunArguments,
     interrupt: &CancellationToken,
@@ -399,7 +432,8 @@ async fn break_it(
     let watch = tokio::spawn(async move { watcher.inspect(&watched).await });
 
     let end_of_time = tokio::time::sleep(arguments.length());
-    let (faults, full_ns) = tokio::join!(injector.carry_out(plan, recorder.full(), interrupt), async {
+    let faults = injector.carry_out_refined(&schedule.plan, &schedule.gray, recorder.full(), interrupt);
+    let (faults, full_ns) = tokio::join!(faults, async {
         tokio::select! {
             () = end_of_time => None,
             // Clients stop then, while the last faults are still being mended.

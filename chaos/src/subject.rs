@@ -8,7 +8,7 @@ use agora_cluster::{
     Checksums, Cluster, ClusterError, ClusterStatus, Condition, ControlError, Endpoints, Exit, Life,
     RunningCluster, Wanted,
 };
-use agora_process::ClusterFile;
+use agora_process::{ClusterFile, Tls};
 
 /// A cluster under test.
 #[derive(Clone, Debug)]
@@ -59,6 +59,11 @@ impl Subject {
     #[must_use]
     pub fn endpoints(&self) -> Endpoints {
         Endpoints::of(&self.file())
+    }
+
+    /// The CA that its clients must trust, if TLS is on.
+    pub(crate) fn ca_cert(&self) -> Option<PathBuf> {
+        self.file().tls.as_ref().map(|tls| tls.files(Tls::ADMIN).ca)
     }
 
     /// Where its processes' logs are.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_cluster::network::{Cut, Direction, Flow, Network};
+use agora_cluster::network::{Cut, Direction, Flow, Gray, Network};
 use agora_cluster::{Checksums, Condition};
 use agora_process::Role;
 use futures::future::join_all;
@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::disks::Disks;
 use super::fault::{Count, Fault, Target};
 use super::plan::{Plan, Step};
 use super::timeline::{Happening, Timeline};
@@ -68,6 +69,7 @@ pub struct Injector {
     /// How long a process may take to be ready when what was done to it is undone.
     ready_within: Duration,
     network: Option<Network>,
+    disks: Disks,
     timeline: Arc<Timeline>,
     /// Hit, and not ready again yet.
     hit: Arc<Mutex<BTreeSet<String>>>,
@@ -96,7 +98,12 @@ impl Injector {
         ready_within: Duration,
     ) -> Self {
         let (hit, doomed, unruly) = Default::default();
-        Injector { cluster, ready_within, network, timeline, hit, doomed, unruly }
+        Injector { cluster, ready_within, network, disks: Disks::default(), timeline, hit, doomed, unruly }
+    }
+
+    /// Makes every kill a power cut of these disks.
+    pub(crate) fn with_disks(self, disks: Disks) -> Self {
+        Injector { disks, ..self }
     }
 
     /// Carries out the plan until its end, or until it is enough, and waits until all that it hit is ready again; or until told to stop,
@@ -110,9 +117,20 @@ impl Injector {
         enough: &CancellationToken,
         stop: &CancellationToken,
     ) -> Result<(), InjectError> {
+        self.carry_out_refined(plan, &[], enough, stop).await
+    }
+
+    /// The same, with a gray fault in place of each step's own, if any are given.
+    pub(crate) async fn carry_out_refined(
+        &self,
+        plan: &Plan,
+        gray: &[Gray],
+        enough: &CancellationToken,
+        stop: &CancellationToken,
+    ) -> Result<(), InjectError> {
         let begin = Instant::now();
         let mut under_way = JoinSet::new();
-        for step in &plan.steps {
+        for (index, step) in plan.steps.iter().enumerate() {
             tokio::select! {
                 () = stop.cancelled() => break,
                 () = enough.cancelled() => break,
@@ -139,7 +157,13 @@ impl Injector {
                 continue;
             }
             let (injector, step, stop) = (self.clone(), *step, stop.clone());
-            under_way.spawn(async move { injector.inflict(&step, &names, &stop).await });
+            let gray = gray.get(index).copied();
+            under_way.spawn(async move {
+                match (gray, names.as_slice()) {
+                    (Some(gray), [name]) => injector.degrade(&step, gray, name, &stop).await,
+                    _ => injector.inflict(&step, &names, &stop).await,
+                }
+            });
         }
         let mut all = Ok(());
         while let Some(done) = under_way.join_next().await {
@@ -268,19 +292,53 @@ impl Injector {
         }
         all?;
         for name in names {
-            let ready = async { self.cluster.wait_ready_of(&[name], self.ready_within).await };
-            // Who wants it to end does not want to wait for that.
-            let Some(ready) = stop.run_until_cancelled(ready).await else { return Ok(()) };
-            ready?;
-            self.timeline.add(Happening::Ready { fault, process: name.clone() });
-            self.hit.lock().remove(name);
+            self.recover(fault, name, stop).await?;
         }
+        Ok(())
+    }
+
+    /// [`Injector::inflict`] for a gray fault.
+    async fn degrade(
+        &self,
+        step: &Step,
+        gray: Gray,
+        name: &str,
+        stop: &CancellationToken,
+    ) -> Result<(), InjectError> {
+        let (fault, process) = (step.fault, name.to_owned());
+        let (Subject::Own(cluster), Some(network)) = (&self.cluster, &self.network) else {
+            return Err(InjectError::Sabotage { process, error: std::io::ErrorKind::Unsupported.into() });
+        };
+        let part = format!("{}, {gray}", step.target);
+        self.timeline.add(Happening::Began { fault, process: process.clone(), part });
+        let hold = stop.run_until_cancelled(sleep(step.lasts));
+        if gray == Gray::StarvedCpu {
+            cluster.starve(name, hold).await.map_err(SubjectError::from)?;
+        } else {
+            let _degraded = network.degrade(name, gray, step.pick as usize);
+            hold.await;
+        }
+        self.timeline.add(Happening::Undone { fault, process });
+        self.recover(fault, name, stop).await
+    }
+
+    /// Waits until a victim is ready again, or until told to stop.
+    async fn recover(&self, fault: Fault, name: &str, stop: &CancellationToken) -> Result<(), InjectError> {
+        let ready = async { self.cluster.wait_ready_of(&[name], self.ready_within).await };
+        let Some(ready) = stop.run_until_cancelled(ready).await else { return Ok(()) };
+        ready?;
+        self.timeline.add(Happening::Ready { fault, process: name.to_owned() });
+        self.hit.lock().remove(name);
         Ok(())
     }
 
     async fn begin(&self, fault: Fault, name: &str) -> Result<(), InjectError> {
         match fault {
-            Fault::Kill | Fault::KillAll | Fault::KillEverything => self.kill(name).await?,
+            Fault::Kill | Fault::KillAll | Fault::KillEverything => {
+                self.kill(name).await?;
+                let lost = self.disks.lose_unsynced(name).await;
+                lost.map_err(|error| InjectError::Sabotage { process: name.to_owned(), error })?;
+            }
             Fault::Terminate | Fault::Roll => {
                 self.cluster.terminate(name).await?;
                 let how = self.cluster.ended_badly(name);

@@ -1,9 +1,11 @@
 //! What is broken when: a plan drawn from a seed, the hand that carries it out, and the links that it can cut.
 
+pub(crate) mod disks;
 mod fault;
 mod injector;
 mod observer;
 mod plan;
+mod schedule;
 mod timeline;
 
 pub use agora_cluster::network::{Cut, Direction, Flow, Network};
@@ -11,4 +13,5 @@ pub use fault::{Fault, Target};
 pub use injector::{InjectError, Injector, Inspection};
 pub use observer::observe;
 pub use plan::{CustomerNodes, Kind, Plan, Reach, Step};
+pub(crate) use schedule::{PlanName, Schedule};
 pub use timeline::{Bar, Entry, Happening, Timeline, bars};

@@ -176,12 +176,12 @@ impl Availability {
     }
 }
 
-fn is_product_write(action: &Action) -> bool {
+pub(crate) fn is_product_write(action: &Action) -> bool {
     use Action::{AddItem, AddUnits, GiveFeedback, RemoveItem, SetPrice};
     matches!(action, AddItem(_) | SetPrice(_) | AddUnits(_) | RemoveItem | GiveFeedback(_))
 }
 
-fn is_customer_write(action: &Action) -> bool {
+pub(crate) fn is_customer_write(action: &Action) -> bool {
     use Action::{
         AddToCart, ClearCart, LoginBuyer, LoginSeller, LogoutBuyer, LogoutSeller, RemoveFromCart, SaveCart,
     };

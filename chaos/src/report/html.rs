@@ -4,16 +4,15 @@ use std::collections::BTreeMap;
 
 use agora_checker::check::Check;
 use agora_workload::report::{self as parts, Tone, Verdict, table};
-use clap::ValueEnum;
 use maud::{Markup, html};
 
 use super::availability::{KINDS, SHARED};
 use super::picture::Picture;
 use super::{Availability, Ending, Report};
-use crate::faults::Happening;
+use crate::faults::{Happening, PlanName};
 
 /// The whole page.
-pub(super) fn page(report: &Report) -> String {
+pub(super) fn page(report: &Report, plan: PlanName) -> String {
     let end_ns = report.course.step_ns.saturating_mul(report.course.steps.len() as u64);
     let picture = Picture { bars: &report.bars, timeline: &report.timeline, course: &report.course, end_ns };
     let body = html! {
@@ -30,11 +29,7 @@ pub(super) fn page(report: &Report) -> String {
         pre { (report.again) }
         p.about { "Build: " (report.program) "." }
     };
-    parts::page(
-        &format!("Chaos run, plan {}, seed {}", kind(report), report.plan.seed),
-        &verdict(report),
-        &body,
-    )
+    parts::page(&format!("Chaos run, plan {plan}, seed {}", report.plan.seed), &verdict(report), &body)
 }
 
 fn verdict(report: &Report) -> Verdict {
@@ -155,11 +150,6 @@ fn happenings(report: &Report) -> Markup {
     }
 }
 
-/// The plan's name, as on the command line.
-fn kind(report: &Report) -> String {
-    report.plan.kind.to_possible_value().map(|kind| kind.get_name().to_owned()).unwrap_or_default()
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
@@ -170,6 +160,10 @@ mod tests {
     use crate::report::{Course, Program};
     use agora_checker::check::check_history;
     use agora_checker::history::Event;
+
+    fn page(report: &Report) -> String {
+        super::page(report, PlanName::Basic(report.plan.kind))
+    }
 
     fn escaped(text: &str) -> String {
         html! { (text) }.into_string()

@@ -16,9 +16,10 @@ use agora_checker::check::Check;
 use agora_checker::readings::Readings;
 use serde::Serialize;
 
-use crate::faults::{Bar, CustomerNodes, Entry, Happening, Plan};
+use crate::faults::{Bar, CustomerNodes, Entry, Happening, Plan, PlanName, Schedule};
 
 pub use availability::{Availability, FaultGap, Gap};
+pub(crate) use availability::{is_customer_write, is_product_write};
 pub use course::{Counts, Course};
 pub use print::{print, print_checks};
 pub use program::Program;
@@ -141,8 +142,19 @@ impl Report {
     ///
     /// # Errors
     /// The file can't be written.
-    pub fn write_page(&self, mut file: &File) -> std::io::Result<()> {
-        file.write_all(html::page(self).as_bytes())
+    pub fn write_page(&self, file: &File) -> std::io::Result<()> {
+        self.write_page_as(PlanName::Basic(self.plan.kind), file)
+    }
+
+    pub(crate) fn write_page_as(&self, plan: PlanName, mut file: &File) -> std::io::Result<()> {
+        file.write_all(html::page(self, plan).as_bytes())
+    }
+
+    /// [`Report::write`] with the plan's refinements.
+    pub(crate) fn write_as(&self, schedule: &Schedule, mut file: &File) -> std::io::Result<()> {
+        let mut report = serde_json::to_value(self)?;
+        report["plan"] = schedule.to_json()?;
+        file.write_all(&serde_json::to_vec(&report)?)
     }
 
     /// What else is to be known of the run before anything is made of it: what was not done, and what it does not show.

@@ -14,6 +14,7 @@ use anyhow::Context;
 use tempfile::TempDir;
 use tokio::time::sleep;
 
+use crate::cli::RunArguments;
 use crate::say::say;
 
 /// Backups in a run, at most.
@@ -81,15 +82,15 @@ impl Backups {
     }
 
     /// Audits all backups, and restores the one with the most purchases in flight.
-    pub async fn verify(&mut self, ready_within: Duration, shutdown: &Shutdown) {
-        if let Err(error) = self.try_verify(ready_within, shutdown).await
+    pub async fn verify(&mut self, arguments: &RunArguments, shutdown: &Shutdown) {
+        if let Err(error) = self.try_verify(arguments, shutdown).await
             && !shutdown.stop.is_cancelled()
         {
             self.failures.push(format!("{error:#}"));
         }
     }
 
-    async fn try_verify(&mut self, ready_within: Duration, shutdown: &Shutdown) -> anyhow::Result<()> {
+    async fn try_verify(&mut self, arguments: &RunArguments, shutdown: &Shutdown) -> anyhow::Result<()> {
         for (began_ns, path) in &self.taken {
             anyhow::ensure!(!shutdown.stop.is_cancelled(), "interrupted");
             self.findings.push(Finding::read(path.display().to_string(), *began_ns, Archive::open(path)?)?);
@@ -99,7 +100,7 @@ impl Backups {
         let which =
             format!("1 of {} backups, with {} purchases in flight", self.taken.len(), found.audit.in_flight);
         say!("Restoring {which}");
-        let cluster = start_restored(path, ready_within, shutdown).await?;
+        let cluster = start_restored(path, arguments, shutdown).await?;
         let settled = shutdown.stop.run_until_cancelled(settle(&cluster.file(), *began_ns)).await;
         cluster.stop().await;
         self.findings.push(settled.context("interrupted")??);
@@ -131,12 +132,19 @@ impl Backups {
     }
 }
 
-async fn start_restored(file: &Path, ready_within: Duration, shutdown: &Shutdown) -> anyhow::Result<Cluster> {
+async fn start_restored(
+    file: &Path,
+    arguments: &RunArguments,
+    shutdown: &Shutdown,
+) -> anyhow::Result<Cluster> {
     let mut options = StartOptions::standard(file.with_extension("restored"), Ports::Free)?;
-    options.ready_within = options.ready_within.max(ready_within);
+    options.ready_within = options.ready_within.max(arguments.ready_within());
     options.shutdown = shutdown.clone();
     options.file.customer.truncate(RESTORED_GROUP_SIZE);
     options.file.product.truncate(RESTORED_GROUP_SIZE);
+    if arguments.tls {
+        options.enable_tls(&file.with_extension("tls"))?;
+    }
     backup::restore(Archive::open(file)?, &options.file, &shutdown.stop).await?;
     Cluster::start(options).await.context("can't start the restored cluster")
 }

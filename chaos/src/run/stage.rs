@@ -4,12 +4,14 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use agora_checker::readings::Books;
-use agora_cluster::{Cluster, Ports, RunningCluster, StartOptions};
+use agora_cluster::{Cluster, Endpoints, Ports, RunningCluster, StartOptions};
 use agora_process::Shutdown;
 use anyhow::Context;
 
+use crate::cli::RunArguments;
 use crate::collect::Collector;
-use crate::faults::{Network, Plan};
+use crate::faults::disks::Mounted;
+use crate::faults::{Network, Plan, PlanName};
 use crate::subject::Subject;
 
 /// How long a running cluster may take to be well before it is broken.
@@ -60,6 +62,9 @@ pub(super) struct Stage {
     pub cluster: Subject,
     /// The proxies between its processes, if the plan needs them.
     pub network: Option<Network>,
+    /// Where the workload finds it: at proxies, if the plan needs them.
+    pub endpoints: Endpoints,
+    pub mounted: Mounted,
     /// Tells the names of this run from those of earlier ones.
     pub run: String,
     /// The books before the run.
@@ -71,34 +76,54 @@ impl Stage {
     pub async fn own(
         data: PathBuf,
         plan: &Plan,
-        ready_within: Duration,
+        arguments: &RunArguments,
         shutdown: &Shutdown,
     ) -> anyhow::Result<Stage> {
-        let mut options = StartOptions::standard(data, Ports::Free)?;
-        options.ready_within = options.ready_within.max(ready_within);
+        let mut options = StartOptions::standard(&data, Ports::Free)?;
+        options.ready_within = options.ready_within.max(arguments.ready_within());
         options.shutdown = shutdown.clone();
         options.file.links = plan.links.clone();
-        let mut network = None;
-        if plan.cuts_links() {
+        if arguments.tls {
+            options.enable_tls(&data.join("tls"))?;
+        }
+        let mounted = match arguments.plan {
+            PlanName::Power => {
+                Mounted::create(&options.file).context("can't mount ext4 images on loop devices")?
+            }
+            _ => Mounted::default(),
+        };
+        let (mut network, mut endpoints) = (None, Endpoints::of(&options.file));
+        if arguments.plan == PlanName::Gray {
+            let (proxies, views, outside) =
+                Network::with_clients(&options.file).await.context("can't start the link proxies")?;
+            (network, options.views, endpoints) = (Some(proxies), views, Endpoints::of(&outside));
+        } else if plan.cuts_links() {
             let (proxies, views) =
                 Network::start(&options.file).await.context("can't start the link proxies")?;
             (network, options.views) = (Some(proxies), views);
         }
         let cluster = Cluster::start(options).await.context("can't start the cluster")?;
         let (cluster, run) = (Subject::Own(cluster), plan.seed.to_string());
-        Ok(Stage { cluster, network, run, before: Books::default() })
+        Ok(Stage { cluster, network, endpoints, mounted, run, before: Books::default() })
     }
 
     /// Takes the cluster whose launcher runs on this data directory, if all of it is well.
     pub async fn running(data: &Path) -> anyhow::Result<Stage> {
         let cluster = Subject::Running(RunningCluster::find(data).await?);
-        anyhow::ensure!(cluster.file().tls.is_none(), "chaos needs a cluster without TLS");
         cluster.wait_ready(READY_WITHIN).await.context("the cluster is unhealthy")?;
-        let collector = Collector::new(cluster.clone(), READY_WITHIN);
+        let collector = Collector::new(cluster.clone(), READY_WITHIN)?;
         collector.settle().await?;
         let before = collector.books().await?;
         // Names must not have been taken by an earlier run, with whatever seed.
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Ok(Stage { cluster, network: None, run: format!("{:x}", now.as_millis()), before })
+        let (endpoints, mounted) = (cluster.endpoints(), Mounted::default());
+        Ok(Stage {
+            cluster,
+            network: None,
+            endpoints,
+            mounted,
+            run: format!("{:x}", now.as_millis()),
+            before,
+        })
     }
 }

@@ -14,12 +14,12 @@ fn options(driver: &Driver) -> ClientOptions {
 
 /// A buyer who knows the buyer frontends, and is not logged in.
 pub(super) fn buyer_client(driver: &Driver, place: &Place) -> anyhow::Result<BuyerClient> {
-    Ok(BuyerClient::new(place.buyer_servers.clone(), options(driver))?)
+    Ok(BuyerClient::with_ca_cert(place.buyer_servers.clone(), options(driver), driver.ca_cert.as_deref())?)
 }
 
 /// A seller who knows the seller frontends, and is not logged in.
 pub(super) fn seller_client(driver: &Driver, place: &Place) -> anyhow::Result<SellerClient> {
-    Ok(SellerClient::new(place.seller_servers.clone(), options(driver))?)
+    Ok(SellerClient::with_ca_cert(place.seller_servers.clone(), options(driver), driver.ca_cert.as_deref())?)
 }
 
 /// A buyer creates an account and logs in.

@@ -1,5 +1,6 @@
 //! Carries out the operations of one client, and takes each of them down.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -24,6 +25,8 @@ pub(super) struct Driver {
     pub rng: StdRng,
     /// The session that the client's calls belong to.
     pub session: Option<u32>,
+    /// The cluster's CA, if TLS is on.
+    pub ca_cert: Option<PathBuf>,
     client_sessions: SessionPool,
     recorder: Arc<Recorder>,
     pause_max: Duration,
@@ -75,6 +78,7 @@ impl Driver {
         recorder: Arc<Recorder>,
         pause_max: Duration,
         give_up: CancellationToken,
+        ca_cert: Option<PathBuf>,
     ) -> Self {
         // Each client has a stream of its own, so that one more client changes nobody else's choices.
         let seed = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(u64::from(client));
@@ -82,6 +86,7 @@ impl Driver {
             client,
             rng: StdRng::seed_from_u64(seed),
             session: None,
+            ca_cert,
             client_sessions: SessionPool::default(),
             recorder,
             pause_max,

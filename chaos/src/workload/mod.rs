@@ -13,6 +13,7 @@ mod seller;
 mod shopper;
 mod visitor;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -92,12 +93,29 @@ impl Workload {
     /// # Errors
     /// The marketplace refuses, or can't be reached, although nothing was broken yet.
     pub async fn set_up(place: &Place, size: &Size, recorder: &Arc<Recorder>) -> anyhow::Result<Self> {
+        Self::set_up_with_ca(place, size, recorder, None).await
+    }
+
+    /// The same with clients that trust this CA.
+    pub(crate) async fn set_up_with_ca(
+        place: &Place,
+        size: &Size,
+        recorder: &Arc<Recorder>,
+        ca_cert: Option<PathBuf>,
+    ) -> anyhow::Result<Self> {
         let market = Arc::new(Market::default());
         let mut numbers = 0..;
         let give_up = CancellationToken::new();
         let mut driver = || {
             let number = numbers.next().unwrap_or(u32::MAX);
-            Driver::new(number, place.seed, Arc::clone(recorder), size.pause_max, give_up.clone())
+            Driver::new(
+                number,
+                place.seed,
+                Arc::clone(recorder),
+                size.pause_max,
+                give_up.clone(),
+                ca_cert.clone(),
+            )
         };
         let mut workload = Workload {
             sellers: Vec::new(),

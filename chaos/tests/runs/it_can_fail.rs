@@ -147,7 +147,6 @@ fn is_power_cut(fault: Fault) -> bool {
 /// group stands still for good. A machine that is too slow would look the same: so with one of the seeds the breach must be found,
 /// and all must be well without it.
 #[test]
-#[ignore = "long; the broadcast simulator has a mutation test for this rule"]
 fn epochs_that_are_claimed_without_their_log_are_found_within_twenty_seconds_and_fifteen_to_recover() {
     let (plan, seconds) = ("sequencers", 20);
     let is_found_and_nothing_else = |this: Try| {

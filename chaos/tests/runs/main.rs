@@ -2,11 +2,14 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod gray;
 #[cfg(feature = "sabotage")]
 mod it_can_fail;
 #[cfg(feature = "sabotage")]
 mod plans;
+mod power;
 mod program;
+mod run;
 #[allow(dead_code, reason = "each test program uses a part of it")]
 #[path = "../../../cluster/tests/common/tool.rs"]
 mod tool;

@@ -1,6 +1,6 @@
 //! Each plan in short, with all of its faults, on a cluster that keeps its promises. The plans that only a build with the feature
 //! `sabotage` has are here too; frontends and replica-kill, which need none, are in `program.rs`.
-//! `cargo test -p chaos --features sabotage --test runs plans:: -- --include-ignored`
+//! `cargo test -p chaos --features sabotage --test runs plans::`
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Stdio};
@@ -143,19 +143,16 @@ fn really_happened(report: &Value, faults: &[&str], output: &str) {
 }
 
 #[test]
-#[ignore = "long; run with --ignored"]
 fn leaders_may_die() {
     holds("leaders", 12, &["kill", "terminate", "pause"], &["--customer-nodes"]);
 }
 
 #[test]
-#[ignore = "long; run with --ignored"]
 fn sequencers_may_die() {
     holds("sequencers", 12, &["kill", "terminate", "pause"], &[]);
 }
 
 #[test]
-#[ignore = "long; run with --ignored"]
 fn links_may_break() {
     let faults = ["isolate", "disconnect", "deafen", "mute", "slow", "cut-link", "cut-one-way", "bad-links"];
     let minority: &[Fault] = &[Fault::Isolate, Fault::Disconnect];
@@ -163,7 +160,6 @@ fn links_may_break() {
 }
 
 #[test]
-#[ignore = "long; run with --ignored"]
 fn disks_may_be_slow_or_full_or_gone() {
     let faults =
         ["wipe", "kill", "kill-all", "roll", "kill-everything", "slow-disk", "stuck-disk", "full-disk"];
@@ -172,7 +168,6 @@ fn disks_may_be_slow_or_full_or_gone() {
 }
 
 #[test]
-#[ignore = "long; run with --ignored"]
 fn clocks_may_be_wrong() {
     holds("clocks", 10, &["clock-ahead", "clock-behind"], &[]);
 }
@@ -183,6 +178,17 @@ fn backups_under_load_and_faults_balance_and_restore() {
         with_time_enough(8, |seconds| holds_with("backup", seconds, seed(), &["kill", "pause"], &[]));
     let check = report["checks"].as_array().unwrap().iter().find(|check| check["name"] == "backups").unwrap();
     assert!(text(&check["note"]).starts_with("restored 1 of "), "{check}");
+}
+
+#[test]
+fn links_may_break_with_tls() {
+    let faults = ["isolate", "disconnect", "deafen", "mute", "slow", "cut-link", "cut-one-way", "bad-links"];
+    holds("partitions", 15, &faults, &["--tls"]);
+}
+
+#[test]
+fn backups_restore_with_tls() {
+    holds("backup", 8, &["kill", "pause"], &["--tls"]);
 }
 
 #[test]

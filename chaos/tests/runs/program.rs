@@ -63,7 +63,7 @@ fn promises_hold_while_frontends_and_product_nodes_are_killed() {
     assert!(happened("began") > 0 && happened("began") == happened("ready"), "{report:#}");
     let checks = report["checks"].as_array().unwrap();
     assert!(
-        checks.len() == 13 && checks.iter().all(|check| check["examined"].as_u64().unwrap() > 0),
+        checks.len() == 14 && checks.iter().all(|check| check["examined"].as_u64().unwrap() > 0),
         "{checks:#?}"
     );
 
@@ -154,11 +154,22 @@ fn seed() -> String {
 /// Twice, because the second run finds what the first one has left.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_that_runs_is_broken_and_runs_on() {
+    an_existing_cluster_survives(2, |_| {}).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_cluster_may_have_tls() {
+    let certificates = tempfile::tempdir().unwrap();
+    an_existing_cluster_survives(1, |options| options.enable_tls(certificates.path()).unwrap()).await;
+}
+
+async fn an_existing_cluster_survives(runs: usize, configure: impl FnOnce(&mut StartOptions)) {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     let mut options = StartOptions::standard(&data, Ports::Free).unwrap();
     options.program = Some(env!("CARGO_BIN_EXE_chaos").into());
     options.ready_within = PATIENCE;
+    configure(&mut options);
     let cluster = Cluster::start(options).await.unwrap();
     let _control = agora_cluster::serve_control(cluster.clone(), CancellationToken::new()).unwrap();
 
@@ -172,13 +183,15 @@ async fn a_cluster_that_runs_is_broken_and_runs_on() {
             })
         })
     };
-    for _ in 0..2 {
+    for _ in 0..runs {
         let output = run("replica-kill").await.unwrap();
         let text = String::from_utf8_lossy(&output.stdout);
         assert_eq!(output.status.code(), Some(0), "{text}{}", String::from_utf8_lossy(&output.stderr));
         assert!(text.contains("All guarantees held") && text.contains("is killed"), "{text}");
     }
-    assert_eq!(run("partitions").await.unwrap().status.code(), Some(2), "its links are out of reach");
+    for plan in ["partitions", "gray", "power"] {
+        assert_eq!(run(plan).await.unwrap().status.code(), Some(2), "its links and disks are out of reach");
+    }
     cluster.wait_ready(PATIENCE).await.unwrap();
     cluster.stop().await;
     assert_eq!(run("replica-kill").await.unwrap().status.code(), Some(2), "it runs no more");

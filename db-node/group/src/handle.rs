@@ -176,6 +176,9 @@ impl GroupHandle {
     /// applied here; or a [`Failure`], of which only `OutcomeUnknown` leaves open whether the command took effect.
     pub fn execute(&self, command: Bytes) -> Answer {
         let (answer, answered) = oneshot::channel();
+        if agora_sabotage::refuses_writes() {
+            return Answer::of(Err(Failure::overloaded()), answered, Failure::OutcomeUnknown);
+        }
         let checked = (self.check)(&command).map_err(|malformed| Failure::Malformed(malformed.0));
         let taken =
             checked.and_then(|()| self.commands.try_send(Command { command, answer }).map_err(refused));

@@ -23,12 +23,18 @@ pub(crate) struct Machine {
     pub sync_ms: u64,
     /// Whether the disk is full.
     pub full: bool,
+    /// Whether the node turns every command away.
+    pub refuse_writes: bool,
     /// What the network does to messages.
     pub messages: Messages,
 }
 
 pub(crate) fn breaks(promise: Promise) -> bool {
     *BREACH == promise.breach()
+}
+
+pub(crate) fn fakes_fsync() -> bool {
+    *BREACH == "fake-fsync"
 }
 
 /// Where the file may be.
@@ -63,6 +69,7 @@ fn parse(text: &str) -> Machine {
             "clock_ms" => machine.clock_ms = value.parse().unwrap_or_default(),
             "sync_ms" => machine.sync_ms = value.parse().unwrap_or_default(),
             "full" => machine.full = value == "yes",
+            "refuse_writes" => machine.refuse_writes = value == "yes",
             "loss_percent" => machine.messages.loss_percent = value.parse().unwrap_or_default(),
             "duplication_percent" => machine.messages.duplication_percent = value.parse().unwrap_or_default(),
             "delay_ms" => machine.messages.delay_ms = value.parse().unwrap_or_default(),
@@ -91,6 +98,9 @@ mod tests {
         assert_eq!(parse(""), Machine::default());
         let machine = parse("clock_ms=-5000\nsync_ms=30\nfull=yes\nloss_percent=20\ndelay_ms=40\n");
         let messages = Messages { loss_percent: 20, duplication_percent: 0, delay_ms: 40 };
-        assert_eq!(machine, Machine { clock_ms: -5000, sync_ms: 30, full: true, messages });
+        assert_eq!(
+            machine,
+            Machine { clock_ms: -5000, sync_ms: 30, full: true, refuse_writes: false, messages }
+        );
     }
 }

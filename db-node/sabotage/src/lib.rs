@@ -63,6 +63,27 @@ pub fn breaks(promise: Promise) -> bool {
     }
 }
 
+/// Whether fdatasync is skipped and reported as done: `fake-fsync`. Unlike [`Promise::Durability`] it simulates no
+/// loss, so only a real loss of the page cache shows it.
+#[must_use]
+#[inline]
+pub fn fakes_fsync() -> bool {
+    #[cfg(feature = "armed")]
+    return armed::fakes_fsync();
+    #[cfg(not(feature = "armed"))]
+    false
+}
+
+/// Whether this node turns every command away while it looks healthy: `refuse_writes=yes` in its file.
+#[must_use]
+#[inline]
+pub fn refuses_writes() -> bool {
+    #[cfg(feature = "armed")]
+    return armed::machine().refuse_writes;
+    #[cfg(not(feature = "armed"))]
+    false
+}
+
 /// The time of this machine's clock, given the true one: both in milliseconds since the Unix epoch.
 #[must_use]
 #[inline]

@@ -1,0 +1,195 @@
+//! All plans of the command line. [`Kind`] and [`Fault`] are public and exhaustive, so `gray` and `power` are
+//! refinements of `partitions` and `disks`, and a gray fault refines the nearest [`Fault`].
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::ops::Range;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use agora_process::Links;
+use agora_workload::network::Gray;
+use clap::ValueEnum;
+use clap::builder::PossibleValue;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+use rand::{Rng, SeedableRng};
+
+use super::{CustomerNodes, Fault, Kind, Plan, Reach, Step, Target};
+
+/// Longer than the progress check allows writes to stall.
+const GRAY_LASTS: Duration = Duration::from_secs(13);
+const GRAY_PAUSE_MS: Range<u64> = 1_000..2_000;
+/// Time to recover and to acknowledge writes that the next cut can lose.
+const POWER_PAUSE_MS: Range<u64> = 3_000..7_000;
+
+/// A value of `--plan`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PlanName {
+    Basic(Kind),
+    Gray,
+    Power,
+}
+
+impl ValueEnum for PlanName {
+    fn value_variants<'a>() -> &'a [Self] {
+        static ALL: LazyLock<Vec<PlanName>> = LazyLock::new(|| {
+            let basic = Kind::value_variants().iter().copied().map(PlanName::Basic);
+            basic.chain([PlanName::Gray, PlanName::Power]).collect()
+        });
+        &ALL
+    }
+
+    fn to_possible_value(&self) -> Option<PossibleValue> {
+        match self {
+            PlanName::Basic(kind) => kind.to_possible_value(),
+            PlanName::Gray => Some(PossibleValue::new("gray").help(
+                "Degrade processes that still look alive: black holes for large sends, stalled connections, \
+                 one-way and partial partitions, starved CPU",
+            )),
+            PlanName::Power => Some(PossibleValue::new("power").help(
+                "Cut the power of nodes, groups and the whole cluster, losing unsynced data; needs root and \
+                 loop devices",
+            )),
+        }
+    }
+}
+
+impl fmt::Display for PlanName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.to_possible_value().map_or(Ok(()), |value| f.write_str(value.get_name()))
+    }
+}
+
+/// A plan with its refinements.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Schedule {
+    pub name: PlanName,
+    pub plan: Plan,
+    /// One for each step of the plan `gray`; otherwise empty.
+    pub gray: Vec<Gray>,
+}
+
+impl Schedule {
+    pub fn draw(name: PlanName, seed: u64, length: Duration, customer: CustomerNodes, reach: Reach) -> Self {
+        let rng = &mut StdRng::seed_from_u64(seed);
+        let (links, impossible) = (Links::default(), BTreeSet::new());
+        let plan = |kind, steps| Plan { kind, seed, length, reach, links, impossible, steps };
+        let (plan, gray) = match name {
+            PlanName::Basic(kind) => (Plan::draw(kind, seed, length, customer, reach), Vec::new()),
+            PlanName::Power => (plan(Kind::Disks, power_steps(length, rng)), Vec::new()),
+            PlanName::Gray => {
+                let (steps, gray) = gray_steps(length, rng).into_iter().unzip();
+                (plan(Kind::Partitions, steps), gray)
+            }
+        };
+        Schedule { name, plan, gray }
+    }
+
+    /// The plan as a report has it.
+    pub fn to_json(&self) -> serde_json::Result<serde_json::Value> {
+        let mut plan = serde_json::to_value(&self.plan)?;
+        plan["kind"] = self.name.to_string().into();
+        for (index, gray) in self.gray.iter().enumerate() {
+            plan["steps"][index]["gray"] = gray.name().into();
+        }
+        Ok(plan)
+    }
+}
+
+/// Each database, and the frontends, go through all faults side by side, beginning with a black hole.
+fn gray_steps(length: Duration, rng: &mut StdRng) -> Vec<(Step, Gray)> {
+    use Target::{
+        BuyerFrontend, CustomerNode, CustomerSequencer, ProductFollower, ProductLeader, SellerFrontend,
+    };
+    let lanes: [&[Target]; 3] = [
+        &[ProductLeader, ProductLeader, ProductFollower],
+        &[CustomerSequencer, CustomerNode],
+        &[SellerFrontend, BuyerFrontend],
+    ];
+    let mut steps = Vec::new();
+    for targets in lanes {
+        let mut deck = Gray::ALL.to_vec();
+        deck.shuffle(rng);
+        deck.sort_by_key(|gray| *gray == Gray::BlackHole);
+        let mut at = Duration::from_millis(rng.random_range(GRAY_PAUSE_MS)).min(length / 3);
+        for &target in targets.iter().cycle() {
+            if deck.is_empty() {
+                deck.extend(Gray::ALL);
+                deck.shuffle(rng);
+            }
+            let Some(gray) = deck.pop() else { break };
+            let (fault, pick) = (nearest(gray), rng.random());
+            steps.push((Step { at, fault, target, pick, patient: true, lasts: GRAY_LASTS }, gray));
+            at += GRAY_LASTS + Duration::from_millis(rng.random_range(GRAY_PAUSE_MS));
+            if at + GRAY_LASTS > length {
+                break;
+            }
+        }
+    }
+    steps.sort_by_key(|(step, _)| step.at);
+    steps
+}
+
+fn nearest(gray: Gray) -> Fault {
+    match gray {
+        Gray::OneWayIn => Fault::Deafen,
+        Gray::OneWayOut => Fault::Mute,
+        Gray::PartialPartition => Fault::CutLink,
+        Gray::StarvedCpu => Fault::Slow,
+        _ => Fault::BadLinks,
+    }
+}
+
+/// Every other cut hits the whole cluster.
+fn power_steps(length: Duration, rng: &mut StdRng) -> Vec<Step> {
+    let mut parts = [
+        (Fault::KillAll, Target::ProductGroup),
+        (Fault::KillAll, Target::CustomerGroup),
+        (Fault::Kill, Target::Financial),
+        (Fault::Kill, Target::ProductLeader),
+        (Fault::Kill, Target::CustomerMinority),
+    ];
+    parts.shuffle(rng);
+    let cuts = parts.into_iter().cycle().flat_map(|part| [(Fault::KillEverything, Target::Everything), part]);
+    let mut at = Duration::from_millis(rng.random_range(POWER_PAUSE_MS)).min(length / 3);
+    let steps = cuts.map(|(fault, target)| {
+        let step = Step { at, fault, target, pick: rng.random(), patient: true, lasts: Duration::ZERO };
+        at += Duration::from_millis(rng.random_range(POWER_PAUSE_MS));
+        step
+    });
+    steps.take_while(|step| step.at < length).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use agora_process::Role;
+
+    use super::*;
+
+    fn draw(name: PlanName, seed: u64, seconds: u64) -> Schedule {
+        Schedule::draw(name, seed, Duration::from_secs(seconds), CustomerNodes::Spared, Reach::Everything)
+    }
+
+    #[test]
+    fn three_minutes_of_gray_give_each_database_every_fault_one_at_a_time() {
+        for (seed, role) in (0..40).zip([Role::Customer, Role::Product].into_iter().cycle()) {
+            let Schedule { plan, gray, .. } = draw(PlanName::Gray, seed, 180);
+            let own = plan.steps.into_iter().zip(gray).filter(|(step, _)| step.target.role() == Some(role));
+            let (steps, faults): (Vec<_>, Vec<_>) = own.unzip();
+            assert_eq!(faults[0], Gray::BlackHole);
+            assert!(Gray::ALL.iter().all(|fault| faults.contains(fault)), "{faults:?}");
+            assert!(steps.is_sorted_by(|one, next| one.at + one.lasts < next.at));
+            assert!(steps.iter().all(|step| step.lasts > crate::liveness::STALL_MAX));
+        }
+    }
+
+    #[test]
+    fn the_seed_decides_and_the_shortest_plan_has_a_fault() {
+        for name in [PlanName::Gray, PlanName::Power] {
+            assert_eq!(draw(name, 7, 60), draw(name, 7, 60));
+            assert_ne!(draw(name, 7, 60).plan.steps, draw(name, 8, 60).plan.steps);
+            assert!(!draw(name, 7, 1).plan.steps.is_empty());
+        }
+    }
+}

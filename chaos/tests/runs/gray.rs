@@ -1,0 +1,49 @@
+//! The plan `gray`, and the progress check.
+
+use serde_json::Value;
+
+use crate::run::Run;
+use crate::seed;
+
+fn assert_black_holes_outlasted_the_check(report: &Value) {
+    assert_eq!(report["plan"]["kind"], "gray");
+    assert_eq!(report["plan"]["steps"][0]["gray"], "black-hole");
+    for victim in ["the product leader", "the customer sequencer", "a seller frontend"] {
+        let part = format!("{victim}, black-hole");
+        let bar = report["bars"].as_array().unwrap().iter().find(|bar| bar["part"] == part).expect(&part);
+        assert!(bar["undone_ns"].as_f64().unwrap() - bar["from_ns"].as_f64().unwrap() > 12e9, "{bar}");
+    }
+}
+
+#[test]
+fn writes_go_on_under_gray_faults() {
+    assert_black_holes_outlasted_the_check(
+        &Run::start("--plan gray --seconds 60", seed(), None).ends_with(0),
+    );
+}
+
+#[test]
+fn writes_go_on_under_gray_faults_with_tls() {
+    let mut run = Run::start("--plan gray --seconds 45 --tls", seed() + 1, None);
+    assert_black_holes_outlasted_the_check(&run.ends_with(0));
+    assert!(agora_process::ClusterFile::read(&run.data().join("cluster.toml")).unwrap().tls.is_some());
+}
+
+#[cfg(feature = "sabotage")]
+#[test]
+fn a_database_that_looks_healthy_and_commits_nothing_fails_the_progress_check() {
+    let mut run = Run::start("--plan replica-kill --seconds 20 --no-power-cut", seed(), None);
+    run.tool.wait_until_it_says("product term");
+    let directory = run.data().join("sabotage");
+    std::fs::create_dir_all(&directory).unwrap();
+    for node in 1..=5 {
+        std::fs::write(directory.join(format!("customer-{node}")), "refuse_writes=yes").unwrap();
+    }
+    std::thread::sleep(std::time::Duration::from_secs(14));
+    std::fs::remove_dir_all(directory).unwrap();
+    let found = crate::run::violations(&run.ends_with(1));
+    let has = |words: &str| found.iter().any(|violation| violation.contains(words));
+    assert!(found.iter().all(|violation| violation.starts_with("progress: ")), "{found:#?}");
+    assert!(has("customer database acknowledged no") && has("customer database, through"), "{found:#?}");
+    assert!(!has("product database acknowledged no"), "{found:#?}");
+}

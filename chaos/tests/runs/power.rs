@@ -1,0 +1,102 @@
+//! The plan `power`.
+
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::Signal;
+use nix::unistd::geteuid;
+
+use crate::run::Run;
+use crate::seed;
+use crate::tool::Tool;
+
+fn can_mount() -> bool {
+    let works = |program, arguments: &[&str]| {
+        Command::new(program).args(arguments).output().is_ok_and(|output| output.status.success())
+    };
+    let can = works("unshare", &["--mount", "losetup", "--find"]) && works("mkfs.ext4", &["-V"]);
+    if !can {
+        let why = "this test needs root, loop devices and mkfs.ext4";
+        assert!(std::env::var("CI").as_deref() != Ok("true"), "{why}");
+        eprintln!("skipped: {why}");
+    }
+    can
+}
+
+/// The loop devices with an image in this directory.
+fn loop_devices(directory: &Path) -> usize {
+    let images = std::fs::read_dir("/sys/block").unwrap();
+    let images = images.flat_map(|device| std::fs::read_to_string(device?.path().join("loop/backing_file")));
+    // Once its mount namespace is gone, an image's path starts at the root of its file system.
+    images.filter(|image| image.contains(directory.file_name().unwrap().to_str().unwrap())).count()
+}
+
+/// The kernel detaches them in the background.
+fn assert_no_loop_device_stays(directory: &Path) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while loop_devices(directory) > 0 {
+        assert!(Instant::now() < deadline, "loop devices are left in {}", directory.display());
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+#[test]
+fn acknowledged_writes_survive_power_cuts() {
+    if can_mount() {
+        let mut run = Run::start("--plan power --seconds 20", seed(), None);
+        let report = run.ends_with(0);
+        assert_eq!(report["plan"]["kind"], "power");
+        assert_eq!(report["bars"][0]["fault"], "kill-everything");
+        assert_no_loop_device_stays(run.data().parent().unwrap());
+    }
+}
+
+#[cfg(feature = "sabotage")]
+#[test]
+fn a_faked_fsync_survives_killing_everything_but_not_a_power_cut() {
+    if can_mount() {
+        Run::start("--plan replica-kill --seconds 10", seed(), Some("fake-fsync")).ends_with(0);
+        let mut run = Run::start("--plan power --seconds 4 --ready-within 15", seed(), Some("fake-fsync"));
+        let found = crate::run::violations(&run.ends_with(1));
+        // A slow machine causes neither.
+        let is_loss = |violation: &String| {
+            ["corrupt", "prices: ", "units: ", "sessions: "].iter().any(|sign| violation.contains(sign))
+        };
+        assert!(found.iter().any(is_loss), "{found:#?}");
+        assert_no_loop_device_stays(run.data().parent().unwrap());
+    }
+}
+
+#[test]
+fn an_interrupted_or_killed_run_leaves_no_loop_device() {
+    for signal in [Signal::SIGINT, Signal::SIGKILL].into_iter().filter(|_| can_mount()) {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
+        command.args(["run", "--plan", "power", "--seed", &seed().to_string()]);
+        let mut tool = Tool::start(command);
+        tool.wait_until_it_says("processes are ready");
+        let data = tool.files().remove(0);
+        assert_eq!(loop_devices(&data), 11);
+        tool.wait_until_it_says(" is killed");
+        tool.signal(signal);
+        if signal == Signal::SIGINT {
+            assert_eq!(tool.ends_without_a_trace(), Some(2), "{}", tool.output());
+        }
+        assert_no_loop_device_stays(&data);
+    }
+}
+
+#[test]
+fn without_root_it_says_so() {
+    const NOBODY: u32 = 65_534;
+    // By descriptor, because another user may have no access to the build directory.
+    let mut command = Command::new("/proc/self/fd/0");
+    command.arg0("chaos").stdin(std::fs::File::open(env!("CARGO_BIN_EXE_chaos")).unwrap());
+    if geteuid().is_root() {
+        command.uid(NOBODY);
+    }
+    let output = command.args(["run", "--plan", "power"]).output().unwrap();
+    assert_eq!(output.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("needs root"), "{output:?}");
+}

@@ -1,0 +1,49 @@
+//! A run in the background, and its verdict.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::tool::Tool;
+
+pub struct Run {
+    pub tool: Tool,
+    directory: tempfile::TempDir,
+}
+
+impl Run {
+    pub fn start(arguments: &str, seed: u64, sabotage: Option<&str>) -> Run {
+        let directory = tempfile::tempdir().unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
+        command.current_dir(&directory).env("AGORA_SABOTAGE", sabotage.unwrap_or_default());
+        command.args(["run", "--data", "data", "--json", "report.json", "--seed", &seed.to_string()]);
+        command.args(arguments.split(' '));
+        Run { tool: Tool::start(command), directory }
+    }
+
+    pub fn data(&self) -> PathBuf {
+        self.directory.path().join("data")
+    }
+
+    /// Waits for this exit code, and returns the report. With another one, the logs are kept.
+    pub fn ends_with(&mut self, code: i32) -> Value {
+        let ended = self.tool.ends_without_a_trace();
+        println!("{}", self.tool.output());
+        self.directory.disable_cleanup(ended != Some(code));
+        assert_eq!(ended, Some(code), "see {}", self.data().display());
+        serde_json::from_slice(&std::fs::read(self.directory.path().join("report.json")).unwrap()).unwrap()
+    }
+}
+
+/// Each violation as "check: what".
+#[cfg(feature = "sabotage")]
+pub fn violations(report: &Value) -> Vec<String> {
+    let mut all = Vec::new();
+    for check in report["checks"].as_array().unwrap() {
+        for violation in check["violations"].as_array().unwrap() {
+            all.push(format!("{}: {}", check["name"].as_str().unwrap(), violation["what"].as_str().unwrap()));
+        }
+    }
+    all
+}
