@@ -1,26 +1,23 @@
 //! A sled database, with what it takes to rely on one: a sync that a power failure can't undo, errors in the place of panics, and a
 //! start after any crash.
 //!
-//! Two things are left to its users. They write values of about [`PIECE_BYTES`] at most, and sync after [`UNSYNCED_PIECES`] of them.
+//! Two things are left to its users. They write values of about [`PIECE_BYTES`] at most, and sync unless [`Database::has_room`].
 //! And they find out themselves whether all is there, since sled passes over what it can't read of its file.
 
 use std::fs::File;
 use std::io;
 use std::panic::{self, AssertUnwindSafe};
 use std::path::{Path, PathBuf};
-use std::sync::{PoisonError, RwLock};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use crate::error::StorageError;
 use crate::sync::{sync_all, sync_data};
+use crate::sync_window::{SyncWindow, Write};
 
 /// What is written is cut into pieces of this size. sled keeps some sixteen of them in a page, and a page of 128 KiB in a file of its own,
 /// which it never syncs: none may get so large.
 pub(crate) const PIECE_BYTES: usize = 4 << 10;
-/// Pieces that may be appended before the file is synced. sled moves pages that are durable to the end of its file, and writes over
-/// where they were once the system has passed the copies on, which a power failure would take. It has written another segment of
-/// 512 KiB by then; for a piece it writes less than 12 KiB.
-pub(crate) const UNSYNCED_PIECES: u64 = 40;
 
 /// What sled calls the file that a database is in.
 pub(crate) const DATABASE_FILE: &str = "db";
@@ -52,6 +49,7 @@ pub(crate) struct Database {
     sled: RwLock<Option<sled::Db>>,
     /// The file that it is in.
     file: File,
+    window: Mutex<SyncWindow>,
     /// The data directory, for errors.
     home: PathBuf,
     part: &'static Part,
@@ -64,7 +62,9 @@ impl Database {
             return Err(StorageError::damaged(home, format!("its {} is missing", part.name)));
         }
         clear_up(path).map_err(StorageError::io(home, part.to_open))?;
-        Self::start(path, home, part)
+        let database = Self::start(path, home, part)?;
+        *database.window() = SyncWindow::reopened(PIECE_BYTES);
+        Ok(database)
     }
 
     /// An empty database in a directory of its own.
@@ -91,10 +91,33 @@ impl Database {
         };
         let file = File::options().read(true).write(true).open(path.join(DATABASE_FILE));
         let file = file.map_err(StorageError::io(home, part.to_open))?;
-        Ok(Database { sled: Some(sled).into(), file, home: home.into(), part })
+        Ok(Database { sled: Some(sled).into(), file, window: Mutex::default(), home: home.into(), part })
     }
 
-    /// Does something with it, or with one of its trees.
+    fn window(&self) -> MutexGuard<'_, SyncWindow> {
+        self.window.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether this write may precede the next [`Database::sync`].
+    pub(crate) fn has_room(&self, write: Write) -> bool {
+        self.window().has_room(write)
+    }
+
+    /// Inserts or removes one value. One writer at a time.
+    ///
+    /// # Panics
+    /// There is no [room](Database::has_room) for it.
+    pub(crate) fn write<T>(
+        &self,
+        write: Write,
+        act: impl FnOnce(&sled::Db) -> sled::Result<T>,
+    ) -> Result<T, StorageError> {
+        let sled = self.sled.read().unwrap_or_else(PoisonError::into_inner);
+        self.window().record(write);
+        self.carry_out(sled.as_ref(), act)
+    }
+
+    /// Reads from it, or opens one of its trees.
     pub(crate) fn with<T>(&self, act: impl FnOnce(&sled::Db) -> sled::Result<T>) -> Result<T, StorageError> {
         self.carry_out(self.sled.read().unwrap_or_else(PoisonError::into_inner).as_ref(), act)
     }
@@ -116,11 +139,18 @@ impl Database {
     pub(crate) fn sync(&self) -> Result<(), StorageError> {
         let failed = StorageError::io(&self.home, self.part.to_sync);
         agora_sabotage::sync().map_err(&failed)?;
-        self.carry_out(self.sled.write().unwrap_or_else(PoisonError::into_inner).as_ref(), |sled| {
-            sled.flush()
-        })?;
+        let mark = self.flush()?;
         // sled leaves it at having the pages written back, without what else a power failure would take.
-        sync_data(&self.file).inspect_err(|_| forget_unwritten(&self.file)).map_err(failed)
+        sync_data(&self.file).inspect_err(|_| forget_unwritten(&self.file)).map_err(failed)?;
+        self.window().synced(mark);
+        Ok(())
+    }
+
+    #[allow(clippy::readonly_write_lock, reason = "the lock keeps writers out")]
+    fn flush(&self) -> Result<u64, StorageError> {
+        let sled = self.sled.write().unwrap_or_else(PoisonError::into_inner);
+        self.carry_out(sled.as_ref(), |sled| sled.flush())?;
+        Ok(self.window().flushed(&self.file))
     }
 
     /// The length of the file that it is in.

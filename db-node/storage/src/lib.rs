@@ -29,6 +29,7 @@ mod large_file;
 mod log;
 mod state;
 mod sync;
+mod sync_window;
 
 pub use directory::Directory;
 pub use error::StorageError;

@@ -7,14 +7,15 @@
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::segment::{Address, Contents, Medium, SEGMENT_BYTES, Segment, unless_gone};
-use crate::database::{Database, LOG, PIECE_BYTES, UNSYNCED_PIECES};
+use crate::database::{Database, LOG, PIECE_BYTES};
 use crate::error::StorageError;
 use crate::identity::sync_directory;
 use crate::sync::{sync_all, sync_data};
+use crate::sync_window::Write;
 
 const WITNESS: &str = "durable";
 const NEW_WITNESS: &str = "durable.new";
@@ -27,8 +28,6 @@ pub(super) struct SledSegment {
     database: Database,
     /// Held by who syncs.
     witness: Mutex<Witness>,
-    /// Pieces that were written or removed since the last sync.
-    unsynced: AtomicU64,
     /// A write or a sync has failed: nobody knows what is in the database.
     failed: AtomicBool,
 }
@@ -116,7 +115,7 @@ impl SledSegment {
     }
 
     fn over(address: Address, database: Database, witness: Witness) -> SledSegment {
-        SledSegment { address, database, witness: witness.into(), unsynced: 0.into(), failed: false.into() }
+        SledSegment { address, database, witness: witness.into(), failed: false.into() }
     }
 
     fn witness(&self) -> MutexGuard<'_, Witness> {
@@ -124,14 +123,16 @@ impl SledSegment {
     }
 
     /// Writes or removes one piece.
-    fn change<T>(&self, change: impl FnOnce(&sled::Db) -> sled::Result<T>) -> Result<T, StorageError> {
-        if self.unsynced.load(Ordering::Acquire) >= UNSYNCED_PIECES {
+    fn change<T>(
+        &self,
+        write: Write,
+        change: impl FnOnce(&sled::Db) -> sled::Result<T>,
+    ) -> Result<T, StorageError> {
+        if !self.database.has_room(write) {
             // In the middle of a frame, so there is nothing new to witness.
             self.sync(0)?;
         }
-        let changed = self.unless_failed(|| self.database.with(change))?;
-        self.unsynced.fetch_add(1, Ordering::AcqRel);
-        Ok(changed)
+        self.unless_failed(|| self.database.write(write, change))
     }
 
     fn unless_failed<T>(&self, act: impl FnOnce() -> Result<T, StorageError>) -> Result<T, StorageError> {
@@ -177,7 +178,7 @@ impl Segment for SledSegment {
         while let Some((torn, _)) =
             self.database.with(|sled| sled.range(end.to_be_bytes()..).next_back().transpose())?
         {
-            self.change(|sled| sled.remove(torn))?;
+            self.change(Write::Remove, |sled| sled.remove(torn))?;
         }
         self.sync(end)
     }
@@ -189,7 +190,9 @@ impl Segment for SledSegment {
     fn write(&self, frame: &[u8], offset: u64) -> Result<(), StorageError> {
         agora_sabotage::room().map_err(self.address.failed("write the log"))?;
         let mut pieces = (offset..).step_by(PIECE_BYTES).zip(frame.chunks(PIECE_BYTES));
-        pieces.try_for_each(|(at, piece)| self.change(|sled| sled.insert(at.to_be_bytes(), piece)).map(drop))
+        pieces.try_for_each(|(at, piece)| {
+            self.change(Write::Insert(piece.len()), |sled| sled.insert(at.to_be_bytes(), piece)).map(drop)
+        })
     }
 
     fn finish(&self, frame: &[u8], offset: u64) -> Result<(), StorageError> {
@@ -204,9 +207,7 @@ impl Segment for SledSegment {
     fn sync(&self, upto: u64) -> Result<(), StorageError> {
         let mut witness = self.witness();
         self.unless_failed(|| {
-            let covered = self.unsynced.load(Ordering::Acquire);
             self.database.sync()?;
-            self.unsynced.fetch_sub(covered, Ordering::AcqRel);
             witness.note(upto).map_err(self.address.failed("sync the log"))
         })
     }

@@ -13,8 +13,9 @@ use super::block::Block;
 use super::bulk::Bulk;
 use super::newest::newest;
 use super::record;
-use crate::database::{Database, PIECE_BYTES, STATE, UNSYNCED_PIECES};
+use crate::database::{Database, PIECE_BYTES, STATE};
 use crate::error::StorageError;
+use crate::sync_window::Write;
 
 /// Of the tree with the pieces, by their numbers.
 const TREE: &str = "batches";
@@ -25,7 +26,7 @@ const MARKER: &[u8] = b"\0complete";
 /// What a piece has besides its records is hardly ever more.
 const PIECE_HEADER_BYTES: usize = 512;
 /// A batch of so many bytes lies beside sled. In there, too, it could not be written without a sync.
-pub(super) const BULK_BYTES: usize = UNSYNCED_PIECES as usize * PIECE_BYTES;
+pub(super) const BULK_BYTES: usize = 160 << 10;
 /// What a piece says of itself.
 const HAS_POSITION: u8 = 1;
 const IS_EXTENT: u8 = 2;
@@ -81,8 +82,6 @@ struct End {
     /// Of all pieces, one after the other.
     checksum: u32,
     position: Option<Vec<u8>>,
-    /// So many pieces were there at the last sync.
-    synced: u64,
     /// See [`Recent::removals`].
     removals: u64,
     /// A batch could not be appended. Some of it may lie behind the end, so nothing else is written there.
@@ -147,8 +146,20 @@ impl Recent {
     /// Marks it as complete: the base beside it is written. If sled later cuts off the end of a damaged file, the mark goes before
     /// anything that belongs to the base.
     pub(super) fn complete(&self) -> Result<(), StorageError> {
-        let pieces = self.end().pieces.to_be_bytes();
-        self.database.with(|sled| sled.insert(MARKER, &pieces)).map(drop)
+        let end = self.end();
+        let pieces = end.pieces.to_be_bytes();
+        self.write(Write::Insert(pieces.len()), |sled| sled.insert(MARKER, &pieces))
+    }
+
+    fn write<T>(
+        &self,
+        write: Write,
+        act: impl FnOnce(&sled::Db) -> sled::Result<T>,
+    ) -> Result<(), StorageError> {
+        if !self.database.has_room(write) {
+            self.database.sync()?;
+        }
+        self.database.write(write, act).map(drop)
     }
 
     /// The database that is there.
@@ -182,12 +193,11 @@ impl Recent {
                         pieces,
                         checksum,
                         position: position.map(<[u8]>::to_vec),
-                        synced: 0,
                         removals: 1,
                         failed: false,
                     });
                 }
-                (Some(_), Some(_)) => drop(self.database.with(|_| self.tree.remove(&number))?),
+                (Some(_), Some(_)) => self.write(Write::Remove, |_| self.tree.remove(&number))?,
                 _ => return Err(self.not_as_written()),
             }
         }
@@ -237,11 +247,10 @@ impl Recent {
                 Piece { checksum: 0, following, position: end.position.as_deref(), is_extent, records };
             let (bytes, checksum) = piece.to_bytes(end.checksum);
             // Large batches that sled has not synced would be much for the log to make up for after a crash.
-            if is_extent || end.pieces >= end.synced + UNSYNCED_PIECES {
+            if is_extent {
                 self.database.sync()?;
-                end.synced = end.pieces;
             }
-            self.database.with(|_| self.tree.insert(end.pieces.to_be_bytes(), bytes))?;
+            self.write(Write::Insert(bytes.len()), |_| self.tree.insert(end.pieces.to_be_bytes(), bytes))?;
             (end.pieces, end.checksum) = (end.pieces + 1, checksum);
             if following == 0 {
                 return Ok(());
@@ -251,13 +260,9 @@ impl Recent {
 
     /// Makes everything before this call durable. Blocks.
     pub(super) fn sync(&self) -> Result<(), StorageError> {
-        let pieces = self.end().pieces;
         self.database.sync()?;
-        let mut end = self.end();
         // The system tells of an error once: a change that synced at the same time may have been the one that was told.
-        self.check(&end)?;
-        end.synced = end.synced.max(pieces);
-        Ok(())
+        self.check(&self.end())
     }
 
     /// The position that was set last.
@@ -359,10 +364,10 @@ mod tests {
         for round in 0..2000_u32 {
             let mut changes = Changes::default();
             changes.put(&round.to_be_bytes(), Some(&[7; PIECE_BYTES - 100]));
+            let syncs_first = !recent.database.has_room(Write::Insert(changes.bytes()));
             recent.apply(&changes).unwrap();
-            let synced = recent.end().synced;
-            if synced > durable.0 {
-                durable = (synced, length());
+            if syncs_first {
+                durable = (u64::from(round), length());
             }
             if round % 100 == 99 {
                 std::fs::create_dir(&left).unwrap();
@@ -375,6 +380,7 @@ mod tests {
                     .unwrap()
                     .set_len(durable.1)
                     .unwrap();
+                assert!(durable.0 + 40 > u64::from(round));
                 let found = Recent::open(&left, &left).unwrap();
                 let pieces = found.end().pieces;
                 let records = records(&found).unwrap().len();
