@@ -84,7 +84,7 @@ impl<R: Role> Client<R> {
     fn over(transport: Transport) -> Self {
         // Shared, so that a program which makes a client for each call leaves no session behind with each.
         static SESSIONS: LazyLock<SessionPool> = LazyLock::new(SessionPool::default);
-        let (token, sessions) = (Default::default(), SESSIONS.clone());
+        let (token, sessions) = (Default::default(), SESSIONS.child());
         Client { transport, token, key: None, sessions, watch: None, deadline: None, role: PhantomData }
     }
 

@@ -50,6 +50,35 @@ async fn own_keys_are_freed_and_a_late_duplicate_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_user_cannot_acknowledge_the_call_of_another() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = small_cluster(&directory.path().join("data"));
+    let _launcher = Launcher::up(&write(&file, directory.path()));
+    until_version(&file, CLUSTER_VERSION);
+    let mina: SellerClient = sign_up(&file.seller, "mina").await;
+    let ada: BuyerClient = sign_up(&file.buyer, "ada").await;
+    let bob: BuyerClient = sign_up(&file.buyer, "bob").await;
+    let omar: SellerClient = sign_up(&file.seller, "omar").await;
+
+    let call = Sequence::first();
+    let (key, later) = (call.new_key(), Sequence { number: 99, ..call }.new_key());
+    for _attempt in 0..2 {
+        let listed = mina.with_key(&key).register_item(&lamp("Lamp", 5)).await.unwrap();
+        let cart = ada.with_key(&key).add_to_cart(listed.item_id, 1).await.unwrap();
+        assert_eq!((listed.quantity, cart.lines[0].quantity), (5, 1));
+        omar.with_key(&later).register_item(&lamp("Other", 1)).await.unwrap();
+        bob.with_key(&later).add_to_cart(listed.item_id, 1).await.unwrap();
+    }
+
+    // At the retry, the token names no user any more.
+    let (url, key) = (format!("http://{}/v1/session", file.buyer[0].address), call.following().new_key());
+    for _attempt in 0..2 {
+        let logout = reqwest::Client::new().delete(&url).bearer_auth(ada.token().unwrap());
+        assert_eq!(logout.header("Idempotency-Key", &key).send().await.unwrap().status(), 204);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn who_fills_the_table_with_refusals_gets_429_and_nobody_else() {
     let directory = tempfile::tempdir().unwrap();
     let mut file = small_cluster(&directory.path().join("data"));

@@ -14,6 +14,8 @@ use crate::system::Sequence;
 const PREFIX: &str = "agora.seq.";
 /// Idle sessions that a pool keeps. Others are left to their lease.
 const IDLE_MAX: usize = 65_536;
+/// The first 32 bits of a shared session's id.
+const SHARED: u64 = u32::from_be_bytes(*b"shrd") as u64;
 
 impl Sequence {
     /// The first call of a new session.
@@ -33,6 +35,11 @@ impl Sequence {
         u128::from(self.session_high) << 64 | u128::from(self.session_low)
     }
 
+    /// Whether the session belongs to a [shared pool](SessionPool::shared). Others are per user.
+    pub fn is_shared(self) -> bool {
+        self.session_high >> 32 == SHARED
+    }
+
     /// A new idempotency key for this call. The nonce keeps calls apart if a session is ever copied.
     pub fn new_key(self) -> String {
         let nonce: u64 = rand::random();
@@ -40,6 +47,7 @@ impl Sequence {
     }
 
     /// The call that an idempotency key names. `None` for a key that the caller chose.
+    /// A key never names a shared session.
     pub fn of_key(key: &[u8]) -> Option<Self> {
         let purpose = Purpose::of_key(key).map_or("", Purpose::prefix);
         let key = std::str::from_utf8(key).ok()?.strip_prefix(purpose)?.strip_prefix(PREFIX)?;
@@ -48,7 +56,8 @@ impl Sequence {
         let number = u64::from_str_radix(parts.next()?, 16).ok()?;
         let issued_s = u64::from_str_radix(parts.next()?, 16).ok()?;
         let (session_high, session_low) = ((session >> 64) as u64, session as u64);
-        parts.next().map(|_nonce| Sequence { session_high, session_low, number, issued_s })
+        let call = parts.next().map(|_nonce| Sequence { session_high, session_low, number, issued_s });
+        call.filter(|call| !call.is_shared())
     }
 }
 
@@ -59,24 +68,66 @@ fn now_s() -> u64 {
 /// As many sessions as a client has concurrent calls. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct SessionPool {
-    idle: Arc<Mutex<Vec<Sequence>>>,
+    inner: Arc<Pool>,
+    is_shared: bool,
+}
+
+#[derive(Debug, Default)]
+struct Pool {
+    idle: Mutex<Vec<Sequence>>,
+    parent: Option<SessionPool>,
+}
+
+impl Drop for Pool {
+    fn drop(&mut self) {
+        if let Some(parent) = &self.parent {
+            self.idle.get_mut().drain(..).for_each(|last| parent.release(last));
+        }
+    }
 }
 
 impl SessionPool {
     /// A pool that continues the session of a call that was acknowledged elsewhere.
     pub fn resuming(last: Sequence) -> Self {
-        SessionPool { idle: Arc::new(Mutex::new(vec![last])) }
+        let pool = SessionPool::default();
+        pool.release(last);
+        pool
+    }
+
+    /// A pool for a server that calls a database for many users. A call acknowledges the previous one,
+    /// whichever user that was for.
+    pub fn shared() -> Self {
+        SessionPool { is_shared: true, ..SessionPool::default() }
+    }
+
+    /// A pool that borrows this one's sessions until it is dropped. Give each user one: a database keeps
+    /// a record for every user of a session.
+    #[must_use]
+    pub fn child(&self) -> Self {
+        let inner = Arc::new(Pool { idle: Mutex::default(), parent: Some(self.clone()) });
+        SessionPool { inner, is_shared: self.is_shared }
     }
 
     /// Removes an idle session, and returns its last call.
     pub fn take_idle(&self) -> Option<Sequence> {
-        self.idle.lock().pop()
+        let own = self.inner.idle.lock().pop();
+        own.or_else(|| self.inner.parent.as_ref()?.take_idle())
     }
 
     /// Starts a call on an idle session, or on a new one.
     pub fn begin(&self) -> SessionCall {
-        let last = self.take_idle();
-        SessionCall { sequence: last.map_or_else(Sequence::first, Sequence::following), pool: self.clone() }
+        let mut sequence = self.take_idle().map_or_else(Sequence::first, Sequence::following);
+        if self.is_shared {
+            sequence.session_high = SHARED << 32 | (sequence.session_high & u64::from(u32::MAX));
+        }
+        SessionCall { sequence, pool: self.clone() }
+    }
+
+    fn release(&self, last: Sequence) {
+        let mut idle = self.inner.idle.lock();
+        if idle.len() < IDLE_MAX {
+            idle.push(last);
+        }
     }
 }
 
@@ -95,10 +146,7 @@ impl SessionCall {
 
     /// Nobody will retry the call: the session's next one may free its record.
     pub fn acknowledge(self) {
-        let mut idle = self.pool.idle.lock();
-        if idle.len() < IDLE_MAX {
-            idle.push(self.sequence);
-        }
+        self.pool.release(self.sequence);
     }
 }
 
@@ -126,6 +174,24 @@ mod tests {
             key[at] = rng.random_range(b't'..=255);
             assert_eq!(Sequence::of_key(&key), None);
         }
+    }
+
+    #[test]
+    fn no_key_names_a_shared_session() {
+        let call = SessionPool::shared().begin().sequence();
+        assert!(call.following().is_shared());
+        assert_eq!(Sequence::of_key(call.new_key().as_bytes()), None);
+    }
+
+    #[test]
+    fn a_child_pool_keeps_its_sessions_until_it_is_dropped() {
+        let parent = SessionPool::default();
+        let child = parent.child();
+        child.begin().acknowledge();
+        assert_eq!(parent.child().begin().sequence().number, 1);
+        child.begin().acknowledge();
+        drop(child);
+        assert_eq!(parent.child().begin().sequence().number, 3);
     }
 
     #[test]

@@ -8,6 +8,7 @@ import socket
 import ssl
 import struct
 import sys
+import time
 from typing import Any
 
 import jwt
@@ -72,6 +73,16 @@ def trade(seller: Client, buyer: Client) -> None:
     assert seller.call("DisplayItemsForSale")["items"] == []
 
 
+def sessions_are_per_user(buyer: Client, other: Client) -> None:
+    login = LOGIN | {"username": "bob"}
+    other.call("CreateAccount", **login, display_name="Bob")
+    other.session = other.call("Login", **login)["session_id"]
+    first, second = (f"agora.seq.{7:032x}.{n}.{int(time.time()):x}.0" for n in (1, 2))
+    saved = buyer.call("SaveCart", first)
+    other.call("SaveCart", second)
+    assert buyer.call("SaveCart", first) == saved
+
+
 def signed_tokens(buyer: Client) -> None:
     token = buyer.call("Login", "j", **LOGIN, token_format="jwt")["token"]
     assert buyer.call("Login", "j", **LOGIN, token_format="jwt")["token"] == token
@@ -108,6 +119,7 @@ def main() -> None:
         client.call("CreateAccount", **LOGIN, display_name="Zoë")
         client.session = client.call("Login", **LOGIN)["session_id"]
     trade(seller, buyer)
+    sessions_are_per_user(buyer, Client(BUYER))
     signed_tokens(Client(BUYER))
     bad_frames(Client(BUYER))
     buyer.call("LogoutEverywhere")

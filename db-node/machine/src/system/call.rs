@@ -14,6 +14,13 @@ pub struct Call {
     pub header: Header,
 }
 
+impl Call {
+    /// An owner and its complement are two shares of the same user.
+    pub(super) fn user(&self) -> u64 {
+        self.header.owner.min(!self.header.owner)
+    }
+}
+
 /// What is known of a [`Call`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Lookup {

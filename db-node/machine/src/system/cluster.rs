@@ -11,7 +11,9 @@ use crate::ANSWERS_BYTES_MAX;
 pub const FIRST_CLUSTER_VERSION: u32 = 2;
 /// The newest version that this build implements. Raise it for any change by which the same log could give
 /// another state or response, and keep the old behavior for entries that precede the raise.
-pub const CLUSTER_VERSION: u32 = EDITS;
+pub const CLUSTER_VERSION: u32 = USER_SESSIONS;
+/// Makes client sessions per user.
+pub(super) const USER_SESSIONS: u32 = 5;
 /// Adds edits of items and accounts, folded usernames, the login throttle and session eviction.
 pub(super) const EDITS: u32 = 4;
 /// Adds client sessions and the fair deduplication budget.

@@ -20,7 +20,7 @@ use prost::Message;
 
 pub use call::{Call, Lookup};
 pub use cluster::{CLUSTER_VERSION, ClusterState, FIRST_CLUSTER_VERSION, MemberReport};
-use sessions::Sessions;
+use sessions::{SessionId, Sessions};
 use shares::HourlyUsage;
 
 use crate::{
@@ -34,6 +34,7 @@ const SESSIONS: TableId = TableId(242);
 const HORIZON: TableId = TableId(243);
 const USAGE: TableId = TableId(244);
 const SKIPPED: TableId = TableId(245);
+const USER_SESSIONS: TableId = TableId(246);
 
 /// Starts a control entry. No protobuf message starts with 0, so `check` refuses it from clients.
 const CONTROL: &[u8] = b"\0control";
@@ -95,7 +96,7 @@ impl Default for System {
             cluster: Arc::default(),
             time: Table::new(TIME),
             skipped_ms: Table::new(SKIPPED),
-            sessions: Sessions::new(SESSIONS, HORIZON),
+            sessions: Sessions::new(SESSIONS, USER_SESSIONS, HORIZON),
             usage: HourlyUsage::new(USAGE),
         }
     }
@@ -172,6 +173,11 @@ impl System {
             .filter(|_| self.has_client_sessions() && !agora_sabotage::breaks(Promise::OnceOnly))
     }
 
+    fn session_id(&self, call: &Call, sequence: Sequence) -> SessionId {
+        let is_per_user = self.cluster.version >= cluster::USER_SESSIONS && !sequence.is_shared();
+        SessionId { session: sequence.session(), user: is_per_user.then(|| call.user()) }
+    }
+
     /// What is known of a call. `answers` holds the keys that callers chose.
     pub fn look_up(&self, answers: &mut Answers, now: Timestamp, call: &Call) -> Lookup {
         // A session's call is there too if it was first applied by version 2.
@@ -183,7 +189,8 @@ impl System {
             Remembered::New | Remembered::Full => {}
         }
         if let Some(sequence) = self.sequence(call) {
-            return self.sessions.look_up(now, self.date_ms(now) / 1000, call, sequence);
+            let id = self.session_id(call, sequence);
+            return self.sessions.look_up(now, self.date_ms(now) / 1000, id, call, sequence);
         }
         let (used, budget) = (self.dedup_bytes(answers), self.cluster.dedup_budget_bytes);
         if self.usage.shares.admits(call.header.owner, used, budget) { Lookup::New } else { Lookup::Full }
@@ -192,7 +199,7 @@ impl System {
     /// Records the response to a call that was new.
     pub fn record(&mut self, answers: &mut Answers, now: Timestamp, call: &Call, response: &[u8]) {
         if let Some(sequence) = self.sequence(call) {
-            self.sessions.record(now, call, sequence, response);
+            self.sessions.record(now, self.session_id(call, sequence), call, sequence, response);
             return self.sessions.expire(now, self.date_ms(now) / 1000, EXPIRED_ALONG);
         }
         answers.remember(now, call.key, call.fingerprint, response);
@@ -242,7 +249,7 @@ impl System {
             cluster: Arc::clone(&self.cluster),
             time: Timestamp(self.time.get(&()).copied().unwrap_or(0)),
             dedup_bytes: self.dedup_bytes(answers),
-            client_sessions: self.sessions.rows.len() as u64,
+            client_sessions: (self.sessions.rows.len() + self.sessions.user_rows.len()) as u64,
         }
     }
 
@@ -254,6 +261,7 @@ impl System {
         self.sessions.horizon_s.take_changes(changes);
         self.usage.rows.take_changes(changes);
         self.skipped_ms.take_changes(changes);
+        self.sessions.user_rows.take_changes(changes);
     }
 
     /// All records in key order.
@@ -265,11 +273,12 @@ impl System {
             .chain(sessions)
             .chain(self.usage.rows.records())
             .chain(self.skipped_ms.records())
+            .chain(self.sessions.user_rows.records())
     }
 
     /// Whether a table is one of these.
     pub fn owns(table: TableId) -> bool {
-        (CLUSTER..=SKIPPED).contains(&table)
+        (CLUSTER..=USER_SESSIONS).contains(&table)
     }
 
     /// Loads a record. [`System::index`] must follow the last one.
@@ -288,6 +297,7 @@ impl System {
             HORIZON => self.sessions.horizon_s.load(record),
             USAGE => self.usage.rows.load(record),
             SKIPPED => self.skipped_ms.load(record),
+            USER_SESSIONS => self.sessions.user_rows.load(record),
             _ => Err(record.corrupt("not a system table")),
         }
     }

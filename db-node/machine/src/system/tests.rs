@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 
-use agora_proto::key_hash;
+use agora_proto::{SessionPool, key_hash};
 use proptest::prelude::*;
 
 use super::*;
@@ -28,6 +28,11 @@ fn chosen(owner: u64, key: u64) -> Call {
 fn numbered(session: u64, number: u64, issued_ms: u64) -> Call {
     let sequence = Sequence { session_high: 0, session_low: session, number, issued_s: issued_ms / 1000 };
     Call { header: Header { owner: 1, sequence: Some(sequence) }, ..chosen(!session, number) }
+}
+
+/// A call of session 1.
+fn by(owner: u64, number: u64) -> Call {
+    Call { header: Header { owner, ..numbered(1, number, START).header }, ..chosen(owner, number) }
 }
 
 fn answered() -> Lookup {
@@ -58,6 +63,13 @@ impl Subject {
         for member in 0..3 {
             self.report(Report { clock_offset_ms, ..report(member) });
         }
+    }
+
+    fn upgraded(mut self) -> Self {
+        for member in 0..3 {
+            self.report(Report { max_version: cluster::USER_SESSIONS, ..report(member) });
+        }
+        self
     }
 
     fn call(&mut self, call: Call) -> Lookup {
@@ -156,6 +168,53 @@ fn a_session_keeps_only_its_latest_call_and_that_until_the_lease_ends() {
 }
 
 #[test]
+fn from_version_5_a_call_acknowledges_only_those_of_its_user() {
+    for (mut subject, retried) in [(Subject::new(), Lookup::Expired), (Subject::new().upgraded(), answered())]
+    {
+        assert_eq!([by(1, 1), by(2, 2)].map(|call| subject.call(call)), [Lookup::New, Lookup::New]);
+        subject.wait(1);
+        assert_eq!(subject.call(by(1, 1)), retried);
+        assert_eq!(subject.call(by(!1, 3)), Lookup::New);
+        assert_eq!(subject.call(by(1, 1)), Lookup::Expired);
+        subject.wait(25);
+        assert_eq!((subject.call(by(2, 2)), subject.held()), (Lookup::Expired, (0, 0)));
+    }
+}
+
+#[test]
+fn calls_from_before_version_5_are_not_applied_again() {
+    let mut subject = Subject::new();
+    assert_eq!([by(1, 1), by(1, 2)].map(|call| subject.call(call)), [Lookup::New, Lookup::New]);
+    let mut subject = subject.upgraded();
+    assert_eq!(
+        [by(2, 9), by(1, 1), by(1, 2), by(1, 3), by(1, 2)].map(|call| subject.call(call)),
+        [Lookup::New, Lookup::Expired, answered(), Lookup::New, Lookup::Expired]
+    );
+}
+
+#[test]
+fn a_retry_with_another_owner_finds_its_record() {
+    let mut subject = Subject::new().upgraded();
+    let retry = Call { header: by(0, 1).header, ..by(1, 1) };
+    assert_eq!([by(1, 1), retry].map(|call| subject.call(call)), [Lookup::New, answered()]);
+    subject.wait(1);
+    assert_eq!(subject.call(retry), answered());
+}
+
+#[test]
+fn a_shared_session_has_one_row_for_all_users() {
+    let (mut subject, first) = (Subject::new().upgraded(), SessionPool::shared().begin().sequence());
+    for owner in 1..100 {
+        let sequence = Some(Sequence { number: owner, issued_s: START / 1000, ..first });
+        assert_eq!(
+            subject.call(Call { header: Header { owner, sequence }, ..chosen(owner, 0) }),
+            Lookup::New
+        );
+    }
+    assert_eq!(subject.held(), (1, 0));
+}
+
+#[test]
 fn clocks_that_were_ahead_do_not_lock_later_sessions_out() {
     let mut subject = Subject::new();
     assert_eq!(subject.call(numbered(1, 1, START + 13 * HOUR)), Lookup::Expired);
@@ -197,12 +256,18 @@ proptest! {
     fn no_call_is_applied_twice_whatever_the_order_and_the_clocks(
         issued in prop::collection::vec(0..150_u64, 12),
         steps in prop::collection::vec((0..12_u64, 0..15_u64, -40..40_i64), 1..80),
+        upgrade_at in 0..60_usize,
     ) {
         let (mut subject, mut applied) = (Subject::new(), BTreeSet::new());
-        for (call, hours, offset) in steps {
+        for (step, (call, hours, offset)) in steps.into_iter().enumerate() {
+            if step == upgrade_at {
+                subject = subject.upgraded();
+            }
             subject.all_report(offset * HOUR as i64);
             subject.wait(hours);
-            let found = subject.call(numbered(call % 3, call / 3, START + issued[call as usize] * HOUR));
+            let mut attempt = numbered(call % 3, call / 3, START + issued[call as usize] * HOUR);
+            attempt.header.owner = call % 2;
+            let found = subject.call(attempt);
             prop_assert!(found != Lookup::New || applied.insert(call));
         }
     }
