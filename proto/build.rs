@@ -14,9 +14,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "admin",
         "peer",
     ];
-    let descriptors = protox::compile(files.map(|name| format!("agora/{name}.proto")), ["."])?;
+    let path = |name| format!("agora/{name}.proto");
+    let served = protox::compile(files.map(path), ["."])?;
+    // Retired names get Rust types, but stay out of gRPC reflection.
+    let retired = ["retired/broadcast", "retired/raft", "retired/snapshot"];
+    let descriptors = protox::compile(files.into_iter().chain(retired).map(path), ["."])?;
     let out = std::path::PathBuf::from(std::env::var("OUT_DIR")?);
-    std::fs::write(out.join("descriptors.bin"), protox::prost::Message::encode_to_vec(&descriptors))?;
+    std::fs::write(out.join("descriptors.bin"), protox::prost::Message::encode_to_vec(&served))?;
     tonic_prost_build::configure()
         .bytes(".")
         .codec_path("crate::codec::Batching")
