@@ -69,7 +69,7 @@ async fn date_error_ms(buyer: &BuyerClient, item: ItemId) -> i64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clock_step_neither_stops_time_nor_hurries_it() {
     if !agora_sabotage::ARMED {
-        return println!("skipped: setting clocks needs the feature `sabotage`");
+        return crate::skip::skip("setting clocks needs the feature `sabotage`");
     }
     let directory = tempfile::tempdir().unwrap();
     let mut file = small_cluster_of(3, 3, &directory.path().join("data"));

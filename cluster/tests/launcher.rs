@@ -134,8 +134,7 @@ async fn try_to_log_in(launcher: &Launcher) {
 #[test]
 fn a_node_that_gives_up_because_its_disk_is_full_is_started_again() {
     if !agora_sabotage::ARMED {
-        // The disks of this build's processes can't be made to seem full.
-        return;
+        return crate::skip::skip("filling a disk needs the feature `chaos/sabotage`");
     }
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");

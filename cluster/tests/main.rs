@@ -15,7 +15,10 @@ mod moving;
 mod observability;
 mod operator;
 mod protocols;
+mod released;
 mod signals;
+#[path = "../../db-node/tests/skip.rs"]
+mod skip;
 mod tls;
 #[path = "common/tool.rs"]
 mod tool;

@@ -260,10 +260,7 @@ async fn a_node_whose_disk_is_full_ends_with_its_directory_named_and_catches_up_
     let name = nodes.customers()[3].clone();
     let data = nodes.file.data_of(&name);
     let Some(disk) = SmallDisk::mount(&data) else {
-        println!(
-            "SKIPPED: this user may not mount a small file system; the test with a limited file size ran instead"
-        );
-        return;
+        return crate::skip::skip("mounting a tmpfs needs root");
     };
     for name in nodes.customers() {
         nodes.start(Role::Customer, &name);

@@ -1,7 +1,7 @@
 //! Real product nodes whose leader dies, is told to stop, or is paused, and one that loses its disk.
 //!
-//! How long writes wait is printed, and bounded if it is measured often enough: `AGORA_ROUNDS=20 cargo test --release -p
-//! agora-db-node leaders:: -- --nocapture --test-threads=1`.
+//! Failover latency is printed and bounded. A release build has the strict bounds:
+//! `cargo test --release -p agora-db-node leaders:: -- --nocapture --test-threads=1`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,10 +17,7 @@ use tokio::task::JoinHandle;
 
 /// Set to how often it shall be measured.
 const ROUNDS: &str = "AGORA_ROUNDS";
-const ROUNDS_IF_NOT_SET: usize = 2;
-/// From so many rounds on the waits are judged. An ordinary test run makes fewer, beside others that take the processors: what it
-/// measures says little.
-const ROUNDS_TO_JUDGE: usize = 20;
+const ROUNDS_IF_NOT_SET: usize = if cfg!(debug_assertions) { 5 } else { 20 };
 const NODES: usize = 5;
 /// Reads that wait for a leader that is paused.
 const READS: usize = 16;
@@ -53,19 +50,16 @@ const WHEN_KILLED: Limits =
     Limits { median: Duration::from_millis(100), longest: Duration::from_millis(500) };
 const WHEN_TOLD_TO_STOP: Limits =
     Limits { median: Duration::from_millis(30), longest: Duration::from_millis(30) };
+/// For debug builds, which share the CPU with other tests.
+const UNOPTIMIZED: Limits = Limits { median: Duration::from_secs(1), longest: Duration::from_secs(5) };
 
 fn report(what: &str, mut waits: Vec<Duration>, limits: &Limits) {
     waits.sort_unstable();
     let (rounds, median, longest) = (waits.len(), waits[waits.len() / 2], waits[waits.len() - 1]);
     println!("{what}: {rounds} rounds, median {median:?}, longest {longest:?}");
-    if rounds >= ROUNDS_TO_JUDGE {
-        assert!(median <= limits.median, "{what}: the median {median:?} is more than {:?}", limits.median);
-        assert!(
-            longest <= limits.longest,
-            "{what}: the longest {longest:?} is more than {:?}",
-            limits.longest
-        );
-    }
+    let limits = if cfg!(debug_assertions) { &UNOPTIMIZED } else { limits };
+    assert!(median <= limits.median, "{what}: the median {median:?} is more than {:?}", limits.median);
+    assert!(longest <= limits.longest, "{what}: the longest {longest:?} is more than {:?}", limits.longest);
 }
 
 /// Waits until all nodes are ready and follow the same leader; returns its name.

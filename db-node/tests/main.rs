@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may fail")]
 
 mod bad_input;
+mod durability;
 mod faults;
 mod garbage;
 mod leaders;
@@ -9,4 +10,5 @@ mod nodes;
 mod process;
 mod product_faults;
 mod service;
+mod skip;
 mod support;

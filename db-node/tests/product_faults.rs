@@ -438,7 +438,7 @@ async fn a_leader_may_reach_only_one_follower_that_is_well_and_two_not_at_all() 
     cuts.shuffle(&mut random);
     for (cut, fourth) in cuts.into_iter().zip([Fourth::Dead, Fourth::Paused, Fourth::WritesNothing]) {
         if fourth == Fourth::WritesNothing && !agora_sabotage::ARMED {
-            println!("SKIPPED: a disk is slowed down only in builds with the feature `chaos/sabotage`");
+            crate::skip::skip("a disk is slowed down only in builds with the feature `chaos/sabotage`");
             continue;
         }
         let leader = agree_on_readiness(&writers.database).await;
@@ -472,7 +472,7 @@ async fn disks_may_be_slow_or_stand_still() {
     const SLOW: Duration = Duration::from_millis(40);
     const STANDS_STILL: Duration = Duration::from_millis(1500);
     if !agora_sabotage::ARMED {
-        println!("SKIPPED: a disk is slowed down only in builds with the feature `chaos/sabotage`");
+        crate::skip::skip("a disk is slowed down only in builds with the feature `chaos/sabotage`");
         return;
     }
     let (nodes, writers) = at_work().await;
@@ -501,7 +501,7 @@ async fn disks_may_be_slow_or_stand_still() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn disks_that_fill_under_the_leader_and_under_a_follower_cost_no_write() {
     if !agora_sabotage::ARMED {
-        println!("SKIPPED: a disk is filled only in builds with the feature `chaos/sabotage`");
+        crate::skip::skip("a disk is filled only in builds with the feature `chaos/sabotage`");
         return;
     }
     let (mut nodes, writers) = at_work().await;

@@ -268,8 +268,7 @@ async fn a_stock_soap_client_needs_only_the_description() {
     let python = named.clone().unwrap_or_else(|| "python3".into());
     let has_zeep = tokio::process::Command::new(&python).args(["-c", "import zeep"]).output().await;
     if named.is_none() && !has_zeep.is_ok_and(|output| output.status.success()) {
-        eprintln!("skipped: {python} with zeep is not there (pip install zeep, or set AGORA_PYTHON)");
-        return;
+        return crate::skip::skip(&format!("{python} lacks zeep (pip install zeep, or set AGORA_PYTHON)"));
     }
     let data = tempfile::tempdir().unwrap();
     let service = Service::start(data.path(), ALL).await;

@@ -6,3 +6,5 @@ mod cluster;
 mod financial_service;
 mod rest;
 mod saga;
+#[path = "../../db-node/tests/skip.rs"]
+mod skip;

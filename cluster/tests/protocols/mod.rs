@@ -12,7 +12,7 @@ use crate::market::until_version;
 #[test]
 fn a_socket_client_and_pyjwt_work_with_and_without_tls() {
     let Ok(python) = std::env::var("AGORA_PYTHON") else {
-        return eprintln!("skipped: set AGORA_PYTHON to an interpreter that has pyjwt[crypto]");
+        return crate::skip::skip("set AGORA_PYTHON to an interpreter that has pyjwt[crypto]");
     };
     for has_tls in [false, true] {
         let (home, mut ports) = (tempfile::tempdir().unwrap(), FreePorts::claim(2).unwrap());
