@@ -44,9 +44,6 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     let members = member::members(args.database, &file);
     let me = members.iter().find(|(_, (name, _))| *name == args.name).map(|(me, _)| *me);
     let me = me.context("the cluster file gives this node no member id")?;
-    if agora_process::is_launched() {
-        agora_process::let_others_go_first(agora_process::Turn::Last);
-    }
     let runtime = agora_process::runtime()?;
     let result = runtime.block_on(live(args.database, &args.name, me, address, &file));
     // What still runs on blocking threads must not keep a node alive that is done.

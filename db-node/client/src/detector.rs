@@ -52,6 +52,28 @@ pub(crate) async fn monitor(
     }
 }
 
+/// Opens a second stream whenever this one is silent and has had no reply for `timeout`. Returns it if this one
+/// stays silent: then the connection is at fault, not the node.
+pub(crate) async fn when_stalled<T, F: Future<Output = Option<T>>>(
+    pipeline: &Pipeline,
+    timeout: Duration,
+    replace: impl Fn() -> F,
+) -> T {
+    loop {
+        no_reply_for(pipeline, timeout).await;
+        let replies = pipeline.replies();
+        if pipeline.liveness.is_silent()
+            && let Some(replacement) = replace().await
+        {
+            // A node that was paused answers on both streams.
+            sleep(timeout / TICKS).await;
+            if pipeline.replies() == replies {
+                return replacement;
+            }
+        }
+    }
+}
+
 async fn no_reply_for(pipeline: &Pipeline, timeout: Duration) {
     let mut quiet_ticks = 0;
     while quiet_ticks < TICKS {

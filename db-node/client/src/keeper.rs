@@ -1,11 +1,11 @@
-//! The task that keeps a node's stream open: connects, hands replies to their calls, and connects anew when it breaks.
+//! The task that keeps a node's stream open: connects, hands replies to their calls, and connects anew when it breaks or stalls.
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use agora_net::{Address, Dialer};
+use agora_net::{Address, Dialer, HANDSHAKE_TIMEOUT, hedged};
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{Call, Reply};
 use backon::{BackoffBuilder, ExponentialBuilder};
@@ -40,7 +40,7 @@ pub(crate) struct Connector {
 pub(crate) fn endpoint(node: &Node, connect_timeout: Duration) -> Result<Endpoint, tonic::transport::Error> {
     let endpoint = agora_net::endpoint(Address(node.address))?;
     Ok(endpoint
-        .connect_timeout(connect_timeout)
+        .connect_timeout(connect_timeout.max(HANDSHAKE_TIMEOUT))
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES)
@@ -65,13 +65,11 @@ pub(crate) async fn keep(
     let kept = async {
         loop {
             for pause in backoff.build() {
-                match tokio::time::timeout(connector.timeout, open(&node, &connector)).await {
-                    Ok(Ok(stream)) => {
-                        serve(&node, stream, attempt_timeout, &came_up).await;
-                        break;
+                if let Some(mut stream) = connect(&node, &connector).await {
+                    while let Some(next) = serve(&node, &connector, stream, attempt_timeout, &came_up).await {
+                        stream = next;
                     }
-                    Ok(Err(error)) => tracing::debug!(node = node.name, ?error, "can't connect"),
-                    Err(_) => tracing::debug!(node = node.name, "connecting takes too long"),
+                    break;
                 }
                 tokio::time::sleep(pause).await;
             }
@@ -103,6 +101,11 @@ enum OpenError {
     Connect(#[from] tonic::transport::Error),
     #[error("{0}")]
     Refused(#[from] tonic::Status),
+}
+
+async fn connect(node: &Node, connector: &Connector) -> Option<Stream> {
+    let opened = hedged(connector.timeout, || open(node, connector)).await;
+    opened.inspect_err(|error| tracing::debug!(node = node.name, ?error, "can't connect")).ok()
 }
 
 async fn open(node: &Node, connector: &Connector) -> Result<Stream, OpenError> {
@@ -143,20 +146,38 @@ impl tokio_stream::Stream for Together {
     }
 }
 
-async fn serve(node: &Node, stream: Stream, attempt_timeout: Duration, came_up: &Notify) {
+/// Delivers replies until the stream ends. Returns its replacement if it stalled.
+async fn serve(
+    node: &Node,
+    connector: &Connector,
+    stream: Stream,
+    attempt_timeout: Duration,
+    came_up: &Notify,
+) -> Option<Stream> {
     let Stream { pipeline, mut replies, rtt } = stream;
     tracing::debug!(node = node.name, address = %Address(node.address), "connected");
     node.connected(Arc::clone(&pipeline));
     came_up.notify_waiters();
     let monitor = detector::monitor(Arc::clone(&pipeline), attempt_timeout, rtt);
     let _monitor = AbortOnDropHandle::new(tokio::spawn(monitor));
-    loop {
-        match replies.message().await {
-            Ok(Some(reply)) => pipeline.complete(reply),
-            Ok(None) => break tracing::debug!(node = node.name, "the node closed the stream"),
-            Err(status) => break tracing::debug!(node = node.name, %status, "the stream broke"),
+    let deliver = async {
+        loop {
+            match replies.message().await {
+                Ok(Some(reply)) => pipeline.complete(reply),
+                Ok(None) => break tracing::debug!(node = node.name, "the node closed the stream"),
+                Err(status) => break tracing::debug!(node = node.name, %status, "the stream broke"),
+            }
         }
-    }
+    };
+    let replacement = tokio::select! {
+        biased;
+        () = deliver => None,
+        stream = detector::when_stalled(&pipeline, attempt_timeout / 2, || connect(node, connector)) => {
+            tracing::info!(node = node.name, "replacing a stalled connection");
+            Some(stream)
+        }
+    };
     node.disconnected();
     pipeline.close();
+    replacement
 }

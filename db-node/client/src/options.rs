@@ -13,7 +13,7 @@ pub struct Options {
     /// A silent node is left sooner: it is probed after a twentieth of this, and has a tenth plus two round
     /// trips to respond.
     pub attempt_timeout: Duration,
-    /// How long it may take to open a stream to a node.
+    /// How long opening a stream may take before a second attempt starts beside it; at least 2 s.
     pub connect_timeout: Duration,
     /// How long a status may take; one with a checksum may take thirty times as long.
     pub status_timeout: Duration,

@@ -489,3 +489,10 @@ async fn a_frozen_node_is_left_before_the_attempt_times_out() {
     database.execute(&customer::Command::default(), Instant::now() + timeout).await.unwrap();
     assert_eq!(group.calls().iter().sum::<usize>(), 2);
 }
+
+#[tokio::test]
+async fn a_stalled_stream_is_replaced_even_if_its_connection_answers_pings() {
+    let group = Group::start(vec![first(1, Act::Freeze)], "").await;
+    let database = group.database::<Customer>(Options::default());
+    database.execute(&customer::Command::default(), Instant::now() + PATIENCE / 3).await.unwrap();
+}

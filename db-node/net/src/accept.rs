@@ -15,9 +15,8 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use crate::credentials::PROVIDER;
-use crate::{Address, CertRole, Credentials, READ_BUFFER_BYTES, Stream, certificate};
+use crate::{Address, CertRole, Credentials, HANDSHAKE_TIMEOUT, READ_BUFFER_BYTES, Stream, certificate};
 
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Reads bypass a buffer this small. HTTP/1.1 has many connections and small requests.
 const UNBUFFERED: usize = 1;
 const LINGER: Duration = Duration::from_secs(1);

@@ -8,6 +8,7 @@ mod address;
 mod certificate;
 mod credentials;
 mod dial;
+mod hedge;
 mod resolve;
 mod verifier;
 
@@ -18,6 +19,7 @@ pub use address::{Address, AddressError, serde_address};
 pub use certificate::CertRole;
 pub use credentials::{Credentials, PemFiles, TlsError};
 pub use dial::{Dialer, endpoint};
+pub use hedge::{HANDSHAKE_TIMEOUT, hedged};
 
 /// A connection, with or without TLS.
 pub type Stream = Box<dyn Io>;

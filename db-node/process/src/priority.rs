@@ -2,7 +2,7 @@
 //!
 //! A frontend that has more requests than there is time for has to say so at once, and that takes a moment of a processor for
 //! each. What works through what was let in takes all that there is, so it comes later: first the frontends' own part of it, then
-//! databases that share a machine with frontends, and the hashing of passwords.
+//! the hashing of passwords.
 
 /// When a thread gets a processor while others want it, too. It loses nothing while there is time for all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
