@@ -17,7 +17,8 @@ pub enum Start {
 pub struct ClientOptions {
     /// The hard deadline of a call, all of its attempts together.
     pub deadline: Duration,
-    /// How long one attempt waits for the answer of a frontend that lives. Repeats are safe, but cost.
+    /// How long one attempt waits for the answer of a frontend that lives. After a fifth of this without
+    /// progress, the call is also sent on another connection.
     pub attempt_timeout: Duration,
     /// The same for an attempt to purchase: a frontend may take ten seconds for it, because it pays on the way. Whoever waits
     /// less takes a frontend for hung that is well.
@@ -25,7 +26,8 @@ pub struct ClientOptions {
     /// After this long without an answer, and then as often, the frontend is probed. If it stays silent for as
     /// long again plus two round trips, the call is also sent to another one.
     pub check_every: Duration,
-    /// How long one attempt waits for its connection.
+    /// How long one attempt waits for its connection, TLS included. A short timeout discards handshakes that a
+    /// busy frontend has half done; failover does not wait for it.
     pub connect_timeout: Duration,
     /// With which frontend to begin.
     pub start: Start,
@@ -50,7 +52,7 @@ impl Default for ClientOptions {
             attempt_timeout: Duration::from_secs(5),
             purchase_timeout: Duration::from_secs(11),
             check_every: Duration::from_millis(200),
-            connect_timeout: Duration::from_secs(1),
+            connect_timeout: Duration::from_secs(4),
             start: Start::Random,
             backoff_first: Duration::from_millis(20),
             backoff_max: Duration::from_secs(1),

@@ -493,3 +493,42 @@ async fn when_all_frontends_stall_calls_share_a_probe_and_reach_each_only_once()
     assert_eq!(servers.each_ref().map(Server::checks), [1, 1]);
     assert_eq!(servers.each_ref().map(|server| server.seen().len()), [20, 20]);
 }
+
+fn defaults() -> ClientOptions {
+    ClientOptions { start: Start::At(0), ..ClientOptions::default() }
+}
+
+#[tokio::test]
+async fn a_stalled_request_is_hedged_although_its_frontend_answers_probes() {
+    let_time_wait_for_us();
+    for frontends in [1, 2] {
+        let stalled = Server::playing([Step::Hang, Step::ok(CART)]).await;
+        let (other, started) = (Server::playing([Step::ok(CART)]).await, Instant::now());
+        buyer([stalled.url(), other.url()][..frontends].to_vec(), defaults()).clear_cart().await.unwrap();
+        assert!(started.elapsed() < Duration::from_secs(2), "{:?} of virtual time", started.elapsed());
+        assert_one_call(&attempts(&[&stalled, &other]), 2);
+        assert_eq!(other.seen().len(), frontends - 1);
+    }
+}
+
+#[tokio::test]
+async fn when_all_frontends_are_slow_only_a_few_calls_are_hedged() {
+    let_time_wait_for_us();
+    let servers = [Server::playing([Step::Hang]).await, Server::playing([Step::Hang]).await];
+    let client = buyer(servers.iter().map(Server::url).collect(), defaults());
+    let call = |client: BuyerClient| async move { client.clear_cart().await };
+    let _calls: tokio::task::JoinSet<_> = (0..40).map(|_| call(client.sibling())).collect();
+    tokio::time::sleep(Duration::from_millis(1800)).await;
+    assert_eq!(attempts(&servers.each_ref()).len(), 48);
+}
+
+#[tokio::test]
+async fn a_hedged_call_is_certainly_not_done_once_every_attempt_was_refused() {
+    let_time_wait_for_us();
+    let refusal = Step::problem(429, "rate_limited", "slower").retry_after(TOO_LONG_S);
+    let slow = Server::playing([Step::Pause(Duration::from_secs(1), Box::new(refusal.clone()))]).await;
+    let other = Server::playing([refusal]).await;
+    let error = buyer(vec![slow.url(), other.url()], probing()).clear_cart().await.unwrap_err();
+    assert!(matches!(error, Error::Unavailable(_)), "{error:?}");
+    assert_one_call(&attempts(&[&slow, &other]), 2);
+}

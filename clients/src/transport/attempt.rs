@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
+use tokio::sync::Notify;
 
 use super::request::Request;
 use crate::error::{BAD_CERTIFICATE, Error};
@@ -71,13 +72,14 @@ pub(crate) fn headers(request: &Request, token: Option<&str>) -> Result<HeaderMa
     Ok(headers)
 }
 
-/// Sends once. Ends after the timeout at the latest.
+/// Sends once. Ends after the timeout at the latest. Signals `progress` for each part of the response.
 pub(crate) async fn attempt(
     http: &reqwest::Client,
     frontend: &str,
     request: &Request,
     headers: &HeaderMap,
     timeout: Duration,
+    progress: &Notify,
 ) -> Outcome {
     let url = format!("{frontend}/v1{}", request.path);
     let mut builder = http.request(request.method.clone(), url).headers(headers.clone()).timeout(timeout);
@@ -88,16 +90,17 @@ pub(crate) async fn attempt(
         builder = builder.body(body.clone());
     }
     match builder.send().await {
-        Ok(response) => read(frontend, response).await,
+        Ok(response) => read(frontend, response, progress).await,
         Err(error) => Outcome::Failed(unreachable(frontend, &error)),
     }
 }
 
-async fn read(frontend: &str, mut response: reqwest::Response) -> Outcome {
+async fn read(frontend: &str, mut response: reqwest::Response, progress: &Notify) -> Outcome {
     let status = response.status().as_u16();
     let retry_after = retry_after(response.headers());
     let mut body = Vec::new();
     loop {
+        progress.notify_waiters();
         match response.chunk().await {
             Ok(Some(chunk)) if body.len() + chunk.len() > ANSWER_BYTES_MAX => {
                 let reason = format!("{frontend} answers more than {ANSWER_BYTES_MAX} bytes");

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use rand::Rng;
 use reqwest::header::HeaderMap;
+use tokio::sync::{Notify, SemaphorePermit};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::attempt::{Effect, Failed, Fault, Outcome, attempt, headers};
@@ -21,6 +22,8 @@ use crate::options::{ClientOptions, Start};
 
 /// How long a frontend that can't serve now is left alone when it does not say.
 const BUSY_DEFAULT: Duration = Duration::from_millis(100);
+/// A request is stalled after this fraction of its timeout without progress.
+const STALL_DIVISOR: u32 = 5;
 
 /// A way to the marketplace over several frontends. Clones share everything.
 #[derive(Clone, Debug)]
@@ -110,40 +113,45 @@ impl Transport {
         token: Option<&str>,
         deadline: Duration,
     ) -> Result<Answer, Error> {
-        let headers = headers(request, token)?;
+        let (headers, progress) = (headers(request, token)?, Notify::new());
         let (mut run, mut late) = (Run::new(self, request, deadline), Late::default());
         let mut ended = loop {
             let step = tokio::select! {
                 biased;
                 Some(reply) = late.reply() => break Ok(reply),
-                step = self.step(&mut run, request, &headers) => step,
+                step = self.step(&mut run, request, &headers, &progress) => step,
             };
             match step {
                 Ok(Step::Answered(reply)) => break Ok(reply),
                 Ok(Step::Silent(index, attempt)) => late.add(index, attempt),
                 Ok(Step::Failed) => {}
-                Err(error) => break Err(error),
+                Err(GiveUp) => break Err(GiveUp),
             }
         };
         // A hedge must not fail a call that an earlier attempt still serves.
         if !ended.as_ref().is_ok_and(|reply| run.key.is_none() || reply.is_conclusive()) {
             ended = late.reply().await.map_or(ended, Ok);
         }
-        let Reply { frontend, status, body } = ended?;
+        for refused in late.refused {
+            run.in_doubt -= 1;
+            run.note_refusal(&refused);
+        }
+        let Reply { frontend, status, body } = ended.map_err(|GiveUp| run.error())?;
         self.frontends.served(frontend);
         self.preferred.store(frontend, Ordering::Relaxed);
         self.budget.succeeded(Instant::now());
-        let repeated = run.key.filter(|_| run.perhaps_done).map(str::to_owned);
+        let repeated = run.key.filter(|_| run.perhaps_done()).map(str::to_owned);
         Ok(Answer { status, body, repeated })
     }
 
     /// Makes the next attempt of a call.
     async fn step<'a>(
         &'a self,
-        run: &mut Run<'_>,
+        run: &mut Run<'a>,
         request: &'a Request,
         headers: &'a HeaderMap,
-    ) -> Result<Step<'a>, Error> {
+        progress: &'a Notify,
+    ) -> Result<Step<'a>, GiveUp> {
         let silent = (0..self.frontends.len()).filter(|index| self.frontends.detector(*index).is_silent());
         silent.for_each(|index| self.probe(index));
         let index = run.next_turn().await?;
@@ -153,19 +161,21 @@ impl Transport {
         };
         let left = run.deadline.saturating_duration_since(Instant::now());
         let url = self.frontends.url(index);
-        let mut in_flight = Box::pin(attempt(&self.http, url, request, headers, left.min(patience)));
+        let mut in_flight =
+            Box::pin(attempt(&self.http, url, request, headers, left.min(patience), progress));
         tokio::select! {
             biased;
-            outcome = &mut in_flight => match outcome {
+            outcome = &mut in_flight => return match outcome {
                 Outcome::Answered { status, body } => Ok(Step::Answered(Reply { frontend: index, status, body })),
                 Outcome::Failed(failed) => run.failed(index, failed).map(|()| Step::Failed),
             },
-            () = self.until_hedge(index) => {
-                let reason = format!("{url} does not answer in time");
-                run.failed(index, Failed { reason, effect: Effect::Perhaps, fault: Fault::Frontend })?;
-                Ok(Step::Silent(index, in_flight))
-            }
+            () = self.until_hedge(index) => {}
+            () = run.until_stalled(index, patience / STALL_DIVISOR, progress) => {}
         }
+        run.hedged.insert(index);
+        let reason = format!("{url} does not answer in time");
+        run.failed(index, Failed { reason, effect: Effect::Perhaps, fault: Fault::Frontend })?;
+        Ok(Step::Silent(index, in_flight))
     }
 
     /// Waits until this frontend is silent while another one is worth trying.
@@ -190,6 +200,9 @@ enum Step<'a> {
     Silent(usize, InFlight<'a>),
 }
 
+/// No further attempt is worth making.
+struct GiveUp;
+
 /// The attempts of one call.
 struct Run<'a> {
     transport: &'a Transport,
@@ -198,8 +211,11 @@ struct Run<'a> {
     key: Option<&'a str>,
     backoff: Backoff,
     attempts: u32,
-    /// Some attempt may have taken effect. Never unset.
-    perhaps_done: bool,
+    /// Attempts that may have taken effect.
+    in_doubt: usize,
+    /// The frontends at which an attempt was left in flight.
+    hedged: BTreeSet<usize>,
+    hedging: Option<SemaphorePermit<'a>>,
     stumbles: usize,
     /// Frontends whose certificate was refused. Once that is all of them, waiting does not help.
     untrusted: BTreeSet<usize>,
@@ -222,7 +238,9 @@ impl<'a> Run<'a> {
             key: request.key.as_deref(),
             backoff: Backoff::new(transport.options.backoff_first, transport.options.backoff_max),
             attempts: 0,
-            perhaps_done: false,
+            in_doubt: 0,
+            hedged: BTreeSet::new(),
+            hedging: None,
             stumbles: 0,
             untrusted: BTreeSet::new(),
             moves: false,
@@ -233,7 +251,7 @@ impl<'a> Run<'a> {
     }
 
     /// Waits until an attempt may be made, and says at which frontend. An error when that is not before the deadline.
-    async fn next_turn(&mut self) -> Result<usize, Error> {
+    async fn next_turn(&mut self) -> Result<usize, GiveUp> {
         let now = Instant::now();
         let preferred = self.transport.preferred.load(Ordering::Relaxed);
         let choice = self.transport.frontends.choose(preferred, now, &mut rand::rng());
@@ -244,7 +262,7 @@ impl<'a> Run<'a> {
             at = at.max(now + token.wait);
         }
         if at >= self.deadline && repeat {
-            return Err(self.give_up());
+            return Err(GiveUp);
         }
         // No call fails untried: if all that is known speaks against it, that may be out of date.
         let at = if at >= self.deadline { now } else { at };
@@ -258,9 +276,23 @@ impl<'a> Run<'a> {
         Ok(choice.index)
     }
 
-    fn failed(&mut self, index: usize, failed: Failed) -> Result<(), Error> {
-        let frontends = &self.transport.frontends;
-        tracing::debug!(reason = failed.reason, effect = ?failed.effect, attempt = self.attempts, "an attempt failed");
+    /// Waits until a request has made no progress for this long, and may be hedged. Probes miss that: they are
+    /// small, take another connection, and need no database.
+    async fn until_stalled(&mut self, index: usize, limit: Duration, progress: &Notify) {
+        if self.hedged.contains(&index) {
+            return std::future::pending().await;
+        }
+        while timeout(limit, progress.notified()).await.is_ok() {}
+        if self.hedging.is_none() {
+            self.hedging = self.transport.frontends.hedges.acquire().await.ok();
+        }
+    }
+
+    fn perhaps_done(&self) -> bool {
+        self.key.is_some() && self.in_doubt > 0
+    }
+
+    fn note_refusal(&mut self, failed: &Failed) {
         let code = match (failed.fault, failed.effect) {
             (Fault::SlowDown { .. }, _) => Some("rate_limited"),
             (Fault::Busy { .. }, Effect::None) => Some("unavailable"),
@@ -269,8 +301,14 @@ impl<'a> Run<'a> {
         if let Some(code) = code {
             self.refusal = Some((failed.reason.clone(), code));
         }
+    }
+
+    fn failed(&mut self, index: usize, failed: Failed) -> Result<(), GiveUp> {
+        let frontends = &self.transport.frontends;
+        tracing::debug!(reason = failed.reason, effect = ?failed.effect, attempt = self.attempts, "an attempt failed");
+        self.note_refusal(&failed);
         self.reason = failed.reason;
-        self.perhaps_done |= self.key.is_some() && failed.effect == Effect::Perhaps;
+        self.in_doubt += usize::from(failed.effect == Effect::Perhaps);
         self.moves = false;
         let (now, mut rng) = (Instant::now(), rand::rng());
         let bounded =
@@ -281,7 +319,7 @@ impl<'a> Run<'a> {
                     && self.untrusted.insert(index)
                     && self.untrusted.len() == frontends.len()
                 {
-                    return Err(self.give_up());
+                    return Err(GiveUp);
                 }
                 frontends.failed(index, now, &mut rng);
                 // Another one that is well is tried at once: this failure says nothing about it.
@@ -300,7 +338,7 @@ impl<'a> Run<'a> {
             Fault::Internal => {
                 self.stumbles += 1;
                 if self.stumbles >= frontends.len().max(2) {
-                    return Err(self.give_up());
+                    return Err(GiveUp);
                 }
                 frontends.busy(index, now + BUSY_DEFAULT);
                 self.not_before = Some(now + self.backoff.next(&mut rng));
@@ -309,10 +347,10 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    fn give_up(&self) -> Error {
+    fn error(&self) -> Error {
         // That the last try was cut short by the deadline tells less than what was said before.
         let (reason, code) = match &self.refusal {
-            Some((reason, code)) if !self.perhaps_done => (reason, Some(*code)),
+            Some((reason, code)) if !self.perhaps_done() => (reason, Some(*code)),
             _ => (&self.reason, None),
         };
         let failure = Failure {
@@ -322,6 +360,6 @@ impl<'a> Run<'a> {
             elapsed: self.started.elapsed(),
             key: self.key.map(str::to_owned),
         };
-        if self.perhaps_done { Error::OutcomeUnknown(failure) } else { Error::Unavailable(failure) }
+        if self.perhaps_done() { Error::OutcomeUnknown(failure) } else { Error::Unavailable(failure) }
     }
 }

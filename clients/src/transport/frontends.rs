@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rand::Rng;
 use rand::seq::IteratorRandom;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::detector::Detector;
@@ -16,10 +17,13 @@ use crate::error::Error;
 const AVOID_FIRST: Duration = Duration::from_millis(100);
 /// …up to this.
 const AVOID_MAX: Duration = Duration::from_secs(2);
+/// Calls that may hedge a stalled request at a time. Under overload all requests look stalled.
+const HEDGES_MAX: usize = 8;
 
 #[derive(Debug)]
 pub(crate) struct Frontends {
     members: Vec<Frontend>,
+    pub hedges: Semaphore,
 }
 
 #[derive(Debug)]
@@ -55,7 +59,7 @@ impl Frontends {
         if members.is_empty() {
             return Err(Error::Configuration("no server is given".into()));
         }
-        Ok(Frontends { members })
+        Ok(Frontends { members, hedges: Semaphore::new(HEDGES_MAX) })
     }
 
     pub fn len(&self) -> usize {

@@ -1,10 +1,10 @@
-//! Attempts left in flight at silent frontends. Their answers still count, so a false suspicion costs a
+//! Attempts left in flight by a hedge. Their answers still count, so a false suspicion costs a
 //! duplicate request but no error.
 
 use std::pin::Pin;
 use std::task::Poll;
 
-use super::attempt::Outcome;
+use super::attempt::{Effect, Failed, Outcome};
 use crate::model::Problem;
 
 pub(super) type InFlight<'a> = Pin<Box<dyn Future<Output = Outcome> + Send + 'a>>;
@@ -24,13 +24,17 @@ impl Reply {
 }
 
 #[derive(Default)]
-pub(super) struct Late<'a>(Vec<(usize, InFlight<'a>)>);
+pub(super) struct Late<'a> {
+    in_flight: Vec<(usize, InFlight<'a>)>,
+    /// Those that turned out to have had no effect.
+    pub refused: Vec<Failed>,
+}
 
 impl<'a> Late<'a> {
     pub fn add(&mut self, frontend: usize, attempt: InFlight<'a>) {
         // One for each frontend bounds the connections of a call; the oldest is the likeliest to be answered.
-        if self.0.iter().all(|(other, _)| *other != frontend) {
-            self.0.push((frontend, attempt));
+        if self.in_flight.iter().all(|(other, _)| *other != frontend) {
+            self.in_flight.push((frontend, attempt));
         }
     }
 
@@ -38,14 +42,19 @@ impl<'a> Late<'a> {
     pub async fn reply(&mut self) -> Option<Reply> {
         std::future::poll_fn(|context| {
             let mut first = None;
-            self.0.retain_mut(|(frontend, attempt)| {
+            self.in_flight.retain_mut(|(frontend, attempt)| {
                 let Poll::Ready(outcome) = attempt.as_mut().poll(context) else { return true };
-                if let (Outcome::Answered { status, body }, None) = (outcome, &first) {
-                    first = Some(Reply { frontend: *frontend, status, body }).filter(Reply::is_conclusive);
+                match outcome {
+                    Outcome::Answered { status, body } if first.is_none() => {
+                        first =
+                            Some(Reply { frontend: *frontend, status, body }).filter(Reply::is_conclusive);
+                    }
+                    Outcome::Failed(failed) if failed.effect == Effect::None => self.refused.push(failed),
+                    _ => {}
                 }
                 false
             });
-            if first.is_some() || self.0.is_empty() { Poll::Ready(first) } else { Poll::Pending }
+            if first.is_some() || self.in_flight.is_empty() { Poll::Ready(first) } else { Poll::Pending }
         })
         .await
     }
