@@ -45,6 +45,8 @@ pub(crate) struct Change {
     announces: Option<Epoch>,
     /// How often it came to nothing since the last epoch began, also if nobody agreed.
     failures: u32,
+    /// The stall for which `failures` was last reset.
+    stall: Option<Duration>,
     /// How often an epoch was promised since then, and did not begin.
     never_began: u32,
     /// When the change that is under way last moved on.
@@ -84,6 +86,7 @@ impl Change {
             set_aside: None,
             announces: None,
             failures: 0,
+            stall: None,
             never_began: 0,
             moved: now,
             caught_up_since: None,
@@ -135,6 +138,11 @@ impl Member {
     fn look_for_reasons(&mut self) {
         let now = self.now.monotonic;
         self.note_whether_caught_up();
+        let stall = self.stalled_since();
+        if std::mem::replace(&mut self.change.stall, stall) != stall && stall.is_some() {
+            // A stall must not wait out the backoff of reasons that no majority shares.
+            (self.change.want, self.change.question, self.change.failures) = (None, None, 0);
+        }
         let Some(reason) = self.reason().filter(|_| !self.is_learner()) else {
             self.change.want = None;
             // What came to nothing was for a reason that has passed, and says nothing of the next one.

@@ -19,8 +19,12 @@ impl Member {
         let silent = || roster().find(|seat| self.is_silent(seat.member));
         let unhealthy = || roster().find(|seat| self.should_leave_for_health(seat.member));
         let lost = || roster().find(|seat| self.speaks_from_another_disk(seat.member));
+        // In a partial partition each member may miss another peer, but all see the stall. It takes turns with the
+        // other reasons, which a member that lags can agree to.
+        let stalled = || self.stalled_since().filter(|_| self.change.failures.is_multiple_of(2));
         gone()
             .or_else(|| lost().map(|seat| Reason::DiskLost { member: seat.member }))
+            .or_else(|| stalled().and_then(|_| self.blame_next_owner()))
             .or_else(|| silent().map(|seat| Reason::Silent { member: seat.member }))
             .or_else(|| unhealthy().map(|seat| Reason::Unhealthy { member: seat.member }))
             .or_else(|| self.slot_held_up())
@@ -81,11 +85,23 @@ impl Member {
 
     fn slot_held_up(&self) -> Option<Reason> {
         let since = self.sequencing.turn_since()?;
+        let is_late = self.now.monotonic >= since + self.config.timing.hold_up;
+        let is_a_gap = self.highest_known() > self.log.last();
+        self.blame_next_owner().filter(|_| is_late && !is_a_gap)
+    }
+
+    fn blame_next_owner(&self) -> Option<Reason> {
         let slot = self.log.last().next();
         let member = self.owner(slot).member;
-        let is_late = self.now.monotonic >= since + self.config.timing.hold_up;
-        let is_a_gap = self.highest_known() >= slot;
-        (is_late && member != self.me && !is_a_gap).then_some(Reason::HoldsUpSlot { member, slot })
+        (member != self.me).then_some(Reason::HoldsUpSlot { member, slot })
+    }
+
+    /// Since when requests have waited for the next slot, if that is longer than it takes to remove a dead owner.
+    /// A gap counts too: the only member that has the slot may not hear NACKs.
+    pub(super) fn stalled_since(&self) -> Option<Duration> {
+        let timing = &self.config.timing;
+        let limit = timing.hold_up.max(timing.silence.saturating_add(timing.change_timeout));
+        self.sequencing.turn_since().filter(|since| self.now.monotonic.saturating_sub(*since) >= limit)
     }
 
     fn wants_in(&self) -> Option<Reason> {

@@ -81,7 +81,7 @@ impl Member {
         if self.is_empty() {
             return;
         }
-        let opinion = match self.is_bound_against(from) {
+        let opinion = match self.is_bound_against(from, reason) {
             true => Opinion::Disagree,
             false => self.opinion(from, envelope, reason, last),
         };
@@ -99,11 +99,16 @@ impl Member {
         self.now.monotonic < agreed.until && !self.is_silent(agreed.with)
     }
 
-    /// It agreed with someone else just now, or is on its own way to an epoch; of two that ask, the lower one goes first.
-    fn is_bound_against(&self, asker: MemberId) -> bool {
+    /// It agreed with someone else just now, or is on its own way to an epoch; of two that ask, one that reports a stall
+    /// goes first, then the lower one.
+    fn is_bound_against(&self, asker: MemberId, reason: Reason) -> bool {
         let with_other =
             self.change.agreed.is_some_and(|agreed| agreed.with != asker && self.still_holds(agreed));
-        let goes_first = self.change.question.is_some() && self.me < asker;
+        let is_stall = |reason| matches!(reason, Reason::HoldsUpSlot { .. });
+        let goes_first = self
+            .change
+            .question
+            .is_some_and(|own| self.me < asker && (is_stall(own.reason) || !is_stall(reason)));
         with_other || goes_first || self.change.preparation.is_some()
     }
 

@@ -6,6 +6,7 @@ mod broken_rules;
 mod clock;
 mod half_connected;
 mod lost_disks;
+mod partial_partitions;
 mod scenarios;
 mod shrink;
 mod simulate;
