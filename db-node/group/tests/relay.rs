@@ -41,6 +41,7 @@ type Bottleneck = Arc<Mutex<Limits>>;
 struct Limits {
     per_byte: Duration,
     break_after: Option<usize>,
+    mtu: Option<usize>,
 }
 
 const PACKET_BYTES: usize = 4096;
@@ -72,6 +73,14 @@ impl Network {
     pub async fn break_after(&self, bytes: usize) {
         for bottleneck in self.relays.iter().flat_map(|relay| &relay.bottlenecks) {
             bottleneck.lock().await.break_after = Some(bytes);
+        }
+    }
+
+    /// From now on each new or open connection of this member stalls for good at a larger send.
+    pub async fn set_mtu(&self, member: usize, mtu: Option<usize>) {
+        let relays = self.relays.iter().filter(|relay| [relay.from, relay.to].contains(&member));
+        for bottleneck in relays.flat_map(|relay| &relay.bottlenecks) {
+            bottleneck.lock().await.mtu = mtu;
         }
     }
 
@@ -153,6 +162,10 @@ async fn carry(
         total += count;
         if limits.break_after.is_some_and(|most| total > most) {
             return;
+        }
+        if limits.mtu.is_some_and(|mtu| count > mtu) {
+            drop(limits);
+            return std::future::pending().await;
         }
         if !limits.per_byte.is_zero() {
             tokio::time::sleep(limits.per_byte * u32::try_from(count).unwrap()).await;

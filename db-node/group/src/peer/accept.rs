@@ -1,14 +1,14 @@
 //! Serves the streams that peers open: admits them, and hands their payloads to the protocol.
 
 use std::sync::Arc;
-use std::time::Duration;
 
+use agora_net::HANDSHAKE_TIMEOUT;
 use agora_proto::peer::packet::Body;
 use agora_proto::peer::peer_server::{Peer, PeerServer};
 use agora_proto::peer::{Hello, Packet};
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
-use futures::stream::{BoxStream, StreamExt, TryStreamExt};
+use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::unconstrained;
@@ -18,12 +18,11 @@ use tonic::service::RoutesBuilder;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::complaints::Complaints;
-use super::dial::PACKET_BYTES_MAX;
+use super::framing::{ECHO, FRAGMENT_BYTES, PAYLOAD_BYTES_MAX, PROGRESS, Reassembler, Splitter, VERSION};
 use super::links::Links;
 use super::node_id::NodeId;
 use crate::runtime;
 
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Requests in flight on one stream. Beyond it, the stream is not read.
 const IN_FLIGHT: usize = 512;
 const QUEUED_REPLIES: usize = 256;
@@ -75,15 +74,20 @@ impl PeerService {
     }
 
     pub(crate) fn server(&self) -> PeerServer<PeerService> {
-        PeerServer::new(self.clone()).max_decoding_message_size(PACKET_BYTES_MAX)
+        PeerServer::new(self.clone()).max_decoding_message_size(PAYLOAD_BYTES_MAX)
     }
 
     /// Serves a stream until it ends or this node stops.
     pub(crate) fn accept(&self, packets: Packets) -> Packets {
         let ((replies, outgoing), service) = (mpsc::channel(QUEUED_REPLIES), self.clone());
+        let splitter = Splitter::default();
+        let fragments = ReceiverStream::new(outgoing).map_ok({
+            let splitter = splitter.clone();
+            move |reply| stream::iter(splitter.split(reply).map(Ok))
+        });
         runtime::spawn(self.links.stop().run_until_cancelled_owned(async move {
             let served = runtime::select! {
-                served = service.serve(packets, &replies) => served,
+                served = service.serve(packets, &replies, &splitter) => served,
                 // A blocked handler must not keep the streams that peers have given up.
                 () = replies.closed() => Ok(()),
             };
@@ -93,12 +97,17 @@ impl PeerService {
                 let _ = replies.send(Err(status)).await;
             }
         }));
-        ReceiverStream::new(outgoing).boxed()
+        fragments.try_flatten().boxed()
     }
 
-    async fn serve(&self, mut packets: Packets, replies: &ReplyQueue) -> Result<(), Status> {
+    async fn serve(
+        &self,
+        mut packets: Packets,
+        replies: &ReplyQueue,
+        splitter: &Splitter,
+    ) -> Result<(), Status> {
         let first = timeout(HANDSHAKE_TIMEOUT, packets.try_next()).await.unwrap_or(Ok(None))?;
-        let Some(Body::Hello(hello)) = first.and_then(|packet| packet.body) else {
+        let Some(Packet { id: version, body: Some(Body::Hello(hello)) }) = first else {
             return Err(Status::failed_precondition("the first packet must be a hello"));
         };
         let from = NodeId::from(hello.from);
@@ -113,17 +122,34 @@ impl PeerService {
             replies: replies.clone(),
             complaints: Mutex::default(),
         });
+        let wants_progress = splitter.negotiate(version);
+        let (mut reassembler, mut unacknowledged) = (Reassembler::default(), 0);
         while let Some(Packet { id, body }) = packets.try_next().await? {
-            match body {
+            let part = match body {
                 Some(Body::Hello(hello)) if hello.from == from.to_bits() => {
-                    if !self.admits(hello, replies).await {
-                        break;
+                    match self.admits(hello, replies).await {
+                        true => continue,
+                        false => break,
                     }
                 }
-                Some(Body::Payload(payload)) if id == 0 => {
+                Some(Body::Payload(part)) => part,
+                _ => return Err(Status::invalid_argument("an unexpected packet")),
+            };
+            unacknowledged += part.len();
+            if wants_progress && unacknowledged >= FRAGMENT_BYTES / 2 {
+                unacknowledged = 0;
+                // If the queue is full, its replies show progress as well.
+                let _ = replies.try_send(Ok(PROGRESS));
+            }
+            match (id, reassembler.push(id, part).map_err(Status::invalid_argument)?) {
+                (_, None) => {}
+                (0, Some(payload)) => {
                     self.handler.message(from, payload).await.map_err(Status::invalid_argument)?
                 }
-                Some(Body::Payload(payload)) => {
+                (ECHO, Some(payload)) if payload.len() <= FRAGMENT_BYTES => {
+                    let _ = replies.send(Ok(Packet { id, body: Some(Body::Payload(payload)) })).await;
+                }
+                (_, Some(payload)) => {
                     let permit = Arc::clone(&in_flight).acquire_owned().await;
                     let mut respond =
                         Box::pin(Arc::clone(&caller).respond(id, payload).map(|()| drop(permit)));
@@ -131,7 +157,6 @@ impl PeerService {
                         runtime::spawn(self.links.stop().run_until_cancelled_owned(respond));
                     }
                 }
-                _ => return Err(Status::invalid_argument("an unexpected packet")),
             }
         }
         Ok(())
@@ -140,7 +165,8 @@ impl PeerService {
     async fn admits(&self, hello: Hello, replies: &ReplyQueue) -> bool {
         let reply = self.links.handshake().reply(hello);
         let is_admitted = reply.refused_because.is_empty();
-        replies.send(Ok(Packet { id: 0, body: Some(Body::HelloReply(reply)) })).await.is_ok() && is_admitted
+        replies.send(Ok(Packet { id: VERSION, body: Some(Body::HelloReply(reply)) })).await.is_ok()
+            && is_admitted
     }
 }
 

@@ -9,8 +9,7 @@ use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
 use tonic::{Code, Status};
 
-/// Far above what the protocols put into one packet.
-pub(super) const PACKET_BYTES_MAX: usize = 64 << 20;
+use super::framing::PAYLOAD_BYTES_MAX;
 
 /// One of the two connections of a link, which keep data from blocking heartbeats at the head of the line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +18,10 @@ pub(crate) enum Lane {
     Control,
     /// Commands, log entries and snapshots.
     Bulk,
+}
+
+impl Lane {
+    pub(super) const BOTH: [Lane; 2] = [Lane::Control, Lane::Bulk];
 }
 
 pub(crate) type Packets = BoxStream<'static, Packet>;
@@ -50,7 +53,7 @@ impl Dial for Tcp {
         Box::pin(async move {
             let endpoint = agora_net::endpoint(Address(address)).map_err(|error| error.to_string())?;
             let channel = dialer.connect(endpoint).await.map_err(|error| chain(&error))?;
-            let mut client = PeerClient::new(channel).max_decoding_message_size(PACKET_BYTES_MAX);
+            let mut client = PeerClient::new(channel).max_decoding_message_size(PAYLOAD_BYTES_MAX);
             // Boxed, because rustc can't prove this future `Send` inside another.
             let opened = FutureExt::boxed(client.link(packets));
             Ok(opened.await.map_err(describe)?.into_inner().map_err(describe).boxed())

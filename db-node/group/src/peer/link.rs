@@ -1,36 +1,40 @@
-//! Keeps one peer connected. If either lane breaks, both reconnect.
+//! Keeps one peer connected. If either lane breaks or stalls, both reconnect.
 //!
-//! The handshake is repeated as the keepalive, and also samples the round-trip time and the peer's clock.
+//! A link is up only once full-size packets have crossed it. So a path that carries heartbeats but no data looks
+//! to the protocols like a partition, which they handle.
+//!
+//! The handshake is repeated as the control lane's keepalive, and also samples the round-trip time and the peer's clock.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_net::Address;
+use agora_net::{Address, HANDSHAKE_TIMEOUT, hedged};
+use agora_proto::peer::HelloReply;
 use agora_proto::peer::packet::Body;
-use agora_proto::peer::{HelloReply, Packet};
-use futures::future::try_join;
-use futures::stream::{self, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
-use tokio_stream::wrappers::ReceiverStream;
 
 use super::clock::Heard;
 use super::connection::{Connection, LinkError, SendQueue};
-use super::dial::{Dial, Lane, Replies};
+use super::dial::{Dial, Lane};
+use super::framing::ECHO;
 use super::handshake::Handshake;
 use super::node_id::NodeId;
+use super::stream::{JUMBO_PROBE_BYTES, PROBE_BYTES, Stream};
 use super::timing::{RttSamples, Timers, Timing};
+use super::watchdog::{TICK, Verdict, Watchdog};
 use crate::runtime;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// After this time an attempt to connect is reported, and hedged.
+pub(super) const CONNECT_OVERDUE: Duration = Duration::from_secs(2);
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(300);
-/// The interval and the timeout of keepalives. On the bulk lane they queue behind data.
-const CONTROL_KEEPALIVE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(4));
-const BULK_KEEPALIVE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(60));
+
+pub(super) const NO_ANSWER: &str = "the peer does not answer";
+const BLACK_HOLE: &str = "small packets pass, but large ones do not: check the path's MTU";
 
 /// What all links of a node share.
 pub(super) struct Local {
@@ -52,6 +56,8 @@ pub(super) struct LinkState {
     pub(super) connection: Option<Connection>,
     pub(super) last_peer: Option<NodeId>,
     pub(super) last_reply: Option<Instant>,
+    /// When the last connection ended, or the link was made.
+    pub(super) down_since: Option<Instant>,
     pub(super) clock: Option<Heard>,
     pub(super) timers: Option<Timers>,
     /// Why the last attempt failed, until one succeeds.
@@ -68,10 +74,10 @@ pub(super) enum Closed {
 }
 
 /// One lane, after the handshake.
-pub(super) struct Stream {
+pub(super) struct Opened {
     pub(super) peer: NodeId,
-    keepalives: mpsc::Sender<Packet>,
-    replies: Replies,
+    queue: SendQueue,
+    stream: Stream,
 }
 
 /// Closes the connection however its task ends.
@@ -79,14 +85,17 @@ struct Connected<'a>(&'a Link);
 
 impl Drop for Connected<'_> {
     fn drop(&mut self) {
-        self.0.state.lock().connection = None;
+        let mut state = self.0.state.lock();
+        (state.connection, state.down_since) = (None, Some(Instant::now()));
+        drop(state);
         self.0.local.changes.send_replace(());
     }
 }
 
 impl Link {
     pub(super) fn new(local: Arc<Local>, member: usize, address: SocketAddr) -> Link {
-        Link { local, member, address, state: Mutex::default() }
+        let state = LinkState { down_since: Some(Instant::now()), ..LinkState::default() };
+        Link { local, member, address, state: Mutex::new(state) }
     }
 
     /// Who is connected, if anyone.
@@ -96,42 +105,55 @@ impl Link {
 
     /// Connects, and reconnects until it is dropped.
     pub(super) async fn run(self: Arc<Self>) {
-        let (peer, address, mut backoff) = (self.member, Address(self.address), BACKOFF_MIN);
+        let (mut watchdog, mut backoff) = (Watchdog::default(), BACKOFF_MIN);
         loop {
-            let closed = self.connect_and_serve().await;
-            self.local.handshake.hooks.disconnected(peer);
-            let before = self.state.lock().closed.replace(closed.clone());
-            match &closed {
-                _ if before.as_ref() == Some(&closed) => {}
-                Closed::Refused(why) => tracing::error!(peer, %address, why, "a peer refuses this node"),
-                Closed::Network(why) => {
-                    tracing::info!(peer, %address, why, "no connection to a peer; retrying")
-                }
-            }
-            backoff = before.map_or(BACKOFF_MIN, |_| (backoff * 2).min(BACKOFF_MAX));
+            let Err(closed) = self.connect_and_serve(&mut watchdog).await;
+            let was_up = self.state.lock().closed.is_none();
+            self.report(closed);
+            backoff = if was_up { BACKOFF_MIN } else { (backoff * 2).min(BACKOFF_MAX) };
             sleep(backoff / 2 + runtime::random_below(backoff / 2)).await;
         }
     }
 
-    pub(super) async fn connect(&self, lane: Lane) -> Result<(SendQueue, Stream), Closed> {
-        let ((queue, packets), (keepalives, hellos)) = (SendQueue::new(), mpsc::channel(1));
-        let packets =
-            stream::iter([self.hello()]).chain(stream::select(ReceiverStream::new(hellos), packets));
-        let connecting = async {
-            let mut replies = self.local.dial.dial(self.member, self.address, lane, packets.boxed()).await?;
-            match replies.try_next().await?.and_then(|packet| packet.body) {
-                Some(Body::HelloReply(reply)) => Ok((reply, replies)),
-                _ => Err("the peer sent no handshake".to_string()),
-            }
-        };
-        let connected = timeout(CONNECT_TIMEOUT, connecting).await;
-        let (reply, replies) =
-            connected.unwrap_or(Err("the peer does not answer".into())).map_err(Closed::Network)?;
-        Ok((queue, Stream { peer: self.admit(lane, reply)?, keepalives, replies }))
+    fn report(&self, closed: Closed) {
+        let (peer, address) = (self.member, Address(self.address));
+        self.local.handshake.hooks.disconnected(peer);
+        let before = self.state.lock().closed.replace(closed.clone());
+        match &closed {
+            _ if before.as_ref() == Some(&closed) => {}
+            Closed::Refused(why) => tracing::error!(peer, %address, why, "a peer refuses this node"),
+            Closed::Network(why) => tracing::info!(peer, %address, why, "no connection to a peer; retrying"),
+        }
     }
 
-    fn hello(&self) -> Packet {
-        Packet { id: 0, body: Some(Body::Hello(self.local.handshake.hello(self.member))) }
+    /// Waits for a step of connecting, and reports this cause if it is overdue.
+    async fn step<T>(&self, cause: &str, step: impl Future<Output = T>) -> T {
+        let mut step = std::pin::pin!(step);
+        if let Ok(done) = timeout(CONNECT_OVERDUE, &mut step).await {
+            return done;
+        }
+        self.report(Closed::Network(cause.into()));
+        step.await
+    }
+
+    pub(super) async fn open(&self, lane: Lane) -> Result<Opened, Closed> {
+        let dial = |packets| self.local.dial.dial(self.member, self.address, lane, packets);
+        let opened = Stream::open(self.local.handshake.hello(self.member), dial).await;
+        let (stream, queue, reply) = opened.map_err(Closed::Network)?;
+        Ok(Opened { peer: self.admit(lane, reply)?, queue, stream })
+    }
+
+    async fn open_bulk(&self) -> Result<Opened, Closed> {
+        let attempt = || async {
+            let mut bulk = self.step(NO_ANSWER, self.open(Lane::Bulk)).await?;
+            self.step(BLACK_HOLE, bulk.stream.probe(PROBE_BYTES)).await.map_err(Closed::Network)?;
+            Ok(bulk)
+        };
+        let mut bulk = hedged(CONNECT_OVERDUE, attempt).await?;
+        // Not hedged: copies of this one would congest a slow link.
+        let probed = timeout(HANDSHAKE_TIMEOUT, bulk.stream.probe(JUMBO_PROBE_BYTES)).await;
+        probed.unwrap_or(Err(BLACK_HOLE.into())).map_err(Closed::Network)?;
+        Ok(bulk)
     }
 
     fn admit(&self, lane: Lane, reply: HelloReply) -> Result<NodeId, Closed> {
@@ -143,76 +165,86 @@ impl Link {
         Ok(peer)
     }
 
-    async fn connect_and_serve(&self) -> Closed {
-        let lanes = try_join(self.connect(Lane::Control), self.connect(Lane::Bulk)).await;
-        let ((control_queue, control), (bulk_queue, bulk)) = match lanes {
-            Ok(lanes) => lanes,
-            Err(closed) => return closed,
-        };
+    async fn connect_and_serve(&self, watchdog: &mut Watchdog) -> Result<Infallible, Closed> {
+        // In turn, so that a peer that is down or refuses costs one handshake.
+        let bulk = self.open_bulk().await?;
+        let control = hedged(CONNECT_OVERDUE, || self.step(NO_ANSWER, self.open(Lane::Control))).await?;
         if control.peer != bulk.peer {
-            return Closed::Network("the peer changed its disk during the handshake".into());
+            return Err(Closed::Network("the peer changed its disk during the handshake".into()));
         }
         let _connected = Connected(self);
         {
             let mut state = self.state.lock();
-            state.connection = Some(Connection::new(control.peer, control_queue, bulk_queue));
-            (state.last_peer, state.closed) = (Some(control.peer), None);
+            state.connection = Some(Connection::new(control.peer, control.queue, bulk.queue));
+            (state.last_peer, state.closed, state.down_since) = (Some(control.peer), None, None);
         }
         tracing::info!(peer = self.member, address = %Address(self.address), "connected to a peer");
         self.local.changes.send_replace(());
-        runtime::select! {
-            closed = self.serve(Lane::Control, control) => closed,
-            closed = self.serve(Lane::Bulk, bulk) => closed,
-        }
-    }
-
-    /// Delivers the replies of a lane and keeps it alive.
-    async fn serve(&self, lane: Lane, mut stream: Stream) -> Closed {
-        let (interval, limit) = if lane == Lane::Bulk { BULK_KEEPALIVE } else { CONTROL_KEEPALIVE };
-        let limit = limit.max(self.local.timing.failure_timeout.unwrap_or_default());
-        let (mut timer, mut sent_at) = (pin!(sleep(Duration::ZERO)), None);
+        watchdog.reconnected();
+        let (mut control, mut bulk) = (control.stream, bulk.stream);
+        let mut tick = std::pin::pin!(sleep(Duration::ZERO));
         loop {
-            let packet = tokio::select! {
-                biased;
-                packet = stream.replies.next() => packet,
-                () = &mut timer => {
-                    if sent_at.replace(Instant::now()).is_some() || stream.keepalives.try_send(self.hello()).is_err() {
-                        return Closed::Network("the keepalive timed out".into());
-                    }
-                    timer.as_mut().reset(Instant::now() + limit);
-                    continue;
+            runtime::select! {
+                reply = control.next() => self.receive(Lane::Control, &mut control, reply)?,
+                reply = bulk.next() => self.receive(Lane::Bulk, &mut bulk, reply)?,
+                () = &mut tick => {
+                    self.watch(watchdog, [&mut control, &mut bulk])?;
+                    tick.as_mut().reset(Instant::now() + TICK);
                 },
-            };
-            match packet.unwrap_or_else(|| Err("the peer closed the stream".into())) {
-                Ok(Packet { body: Some(Body::HelloReply(reply)), .. }) => {
-                    if let Err(refused) = self.admit(lane, reply) {
-                        return refused;
-                    }
-                    if let (Some(sent_at), Lane::Control) = (sent_at.take(), lane) {
-                        metrics::histogram!("agora_peer_rtt_seconds", "peer" => self.member.to_string())
-                            .record(sent_at.elapsed());
-                        let mut state = self.state.lock();
-                        state.samples.add(sent_at.elapsed());
-                        state.timers = Some(state.samples.timers(self.local.timing));
-                    }
-                    timer.as_mut().reset(Instant::now() + interval);
-                }
-                Ok(packet) => self.deliver(packet),
-                Err(why) => return Closed::Network(why),
             }
         }
     }
 
-    fn deliver(&self, packet: Packet) {
-        let reply = match packet.body {
-            Some(Body::Payload(payload)) => Ok(payload),
-            Some(Body::Failed(why)) => Err(LinkError::Failed(why)),
-            _ => Err(LinkError::unexpected_reply()),
+    fn watch(&self, watchdog: &mut Watchdog, mut streams: [&mut Stream; 2]) -> Result<(), Closed> {
+        let measured = self.state.lock().timers.map(|timers| timers.failure_timeout);
+        let failure_timeout = measured.or(self.local.timing.failure_timeout).unwrap_or_default();
+        let verdicts =
+            watchdog.tick(streams.each_mut().map(|stream| stream.take_activity()), failure_timeout);
+        for ((stream, verdict), lane) in streams.into_iter().zip(verdicts).zip(Lane::BOTH) {
+            match verdict {
+                Verdict::Wait => {}
+                Verdict::SendKeepalive => {
+                    stream.send_keepalive(lane, || self.local.handshake.hello(self.member))
+                }
+                Verdict::Stalled => return Err(Closed::Network("the connection stalled".into())),
+            }
+        }
+        Ok(())
+    }
+
+    fn receive(
+        &self,
+        lane: Lane,
+        stream: &mut Stream,
+        reply: Result<(u64, Body), String>,
+    ) -> Result<(), Closed> {
+        let (id, reply) = match reply.map_err(Closed::Network)? {
+            (_, Body::HelloReply(reply)) => {
+                if let (Some(rtt), Lane::Control) = (stream.keepalive_answered(), lane) {
+                    self.sample(rtt);
+                }
+                return self.admit(lane, reply).map(drop);
+            }
+            (ECHO, _) => {
+                stream.keepalive_answered();
+                return Ok(());
+            }
+            (id, Body::Payload(payload)) => (id, Ok(payload)),
+            (id, Body::Failed(why)) => (id, Err(LinkError::Failed(why))),
+            (id, Body::Hello(_)) => (id, Err(LinkError::unexpected_reply())),
         };
         let mut state = self.state.lock();
         state.last_reply = Some(Instant::now());
         if let Some(connection) = &state.connection {
-            connection.complete(packet.id, reply);
+            connection.complete(id, reply);
         }
+        Ok(())
+    }
+
+    fn sample(&self, rtt: Duration) {
+        metrics::histogram!("agora_peer_rtt_seconds", "peer" => self.member.to_string()).record(rtt);
+        let mut state = self.state.lock();
+        state.samples.add(rtt);
+        state.timers = Some(state.samples.timers(self.local.timing));
     }
 }

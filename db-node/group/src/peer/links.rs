@@ -9,12 +9,13 @@ use agora_net::Address;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
+use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::connection::LinkError;
 use super::dial::{Dial, Lane};
 use super::handshake::Handshake;
-use super::link::{Closed, Link, LinkState, Local};
+use super::link::{CONNECT_OVERDUE, Closed, Link, LinkState, Local, NO_ANSWER};
 use super::node_id::NodeId;
 use super::timing::{RttSamples, Timers, Timing};
 use crate::runtime;
@@ -121,8 +122,8 @@ impl Links {
 
     /// Asks who is at an address, over a connection of its own.
     pub(crate) async fn who_is_at(&self, member: usize, address: SocketAddr) -> Result<NodeId, String> {
-        let connected = self.link(member, address).connect(Lane::Control).await;
-        connected.map(|(_, stream)| stream.peer).map_err(|closed| closed.to_string())
+        let opened = timeout(CONNECT_OVERDUE, self.link(member, address).open(Lane::Control)).await;
+        opened.map_err(|_| NO_ANSWER)?.map(|opened| opened.peer).map_err(|closed| closed.to_string())
     }
 
     /// The connected peers and their addresses.
@@ -158,6 +159,18 @@ impl Links {
                     && !self.0.incoming.lock().contains_key(&node.seat())
             }
         }
+    }
+
+    /// For how long this node has had no connection to that one.
+    pub(crate) fn down_for(&self, node: NodeId) -> Duration {
+        self.of(node.seat(), |link| link.down_since).map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// The members whose links are down, and why.
+    pub(crate) fn unreachable(&self) -> Vec<(usize, String)> {
+        let links = self.0.by_member.read();
+        let why = |link: &Link| link.state.lock().closed.as_ref().map(Closed::to_string);
+        links.iter().filter_map(|(member, (link, _))| Some((*member, why(link)?))).collect()
     }
 
     /// The time since a node last replied to a request.

@@ -7,8 +7,10 @@
 //! | `accept` | serves the streams that peers open |
 //! | `links` | all links of a node, and the failure detector |
 //! | `link` | keeps one peer connected: handshake, keepalive, reconnects |
+//! | `stream`, `watchdog` | the dialer's end of a lane; stall detection |
 //! | `connection` | send queues, and the requests in flight |
 //! | `dial`, `handshake` | opens a stream; decides who is admitted |
+//! | `framing` | fragments and their acknowledgements |
 //! | `timing`, `clock` | timers from measured round trips; the peers' clocks |
 
 mod accept;
@@ -16,11 +18,14 @@ pub(crate) mod clock;
 mod complaints;
 mod connection;
 mod dial;
+pub(crate) mod framing;
 mod handshake;
 mod link;
 mod links;
 mod node_id;
+mod stream;
 mod timing;
+mod watchdog;
 
 pub(crate) use accept::Handler;
 pub use accept::PeerService;

@@ -33,7 +33,7 @@ pub(crate) fn openraft(cluster: &str, timers: Timers) -> Config {
         quorum_loss_probe_interval: Some(2 * lease_ms),
         // A restarted leader would skip the pre-vote, and could depose its successor.
         enable_leader_restore: Some(false),
-        // Otherwise a follower that was given an old copy of its disk never catches up.
+        // Otherwise a follower with an old copy of its disk stops the leader. `reconcile` demotes it instead.
         allow_log_reversion: Some(true),
         max_payload_entries: APPEND_ENTRIES,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),

@@ -58,7 +58,7 @@ impl Service {
             Request::Vote(request) => {
                 let request = wire::vote_request(request).map_err(|malformed| malformed.0)?;
                 validate::campaigns(from, &request)?;
-                let reply = self.view.raft.vote(request).await.map_err(|error| error.to_string())?;
+                let reply = self.election.vote(request).await.map_err(|error| error.to_string())?;
                 Ok(Reply::Vote(wire::vote_reply_to_pb(&reply)))
             }
             Request::Snapshot(chunk) => {
@@ -110,6 +110,7 @@ impl Service {
         let listening = self.view.listen(request.vote);
         if let (Some(_), Some(committed)) = (&listening, committed) {
             self.view.note_committed(committed.index);
+            self.election.note_committed(committed);
         }
         // openraft acknowledges heartbeats without the disk, so CheckQuorum would count a follower that can commit nothing.
         if request.entries.is_empty() && self.log.health().is_stalled() {

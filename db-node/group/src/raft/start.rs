@@ -379,7 +379,7 @@ pub(crate) async fn start_loaded(
     background.spawn(election.clone().run());
     background.spawn(bootstrap::run(view.clone(), members.clone()));
     background.spawn(address_book::follow(view.clone(), members));
-    background.spawn(reconcile::run(view.clone(), roster.clone()));
+    background.spawn(reconcile::run(view.clone(), roster.clone(), Arc::clone(&followers)));
     background.spawn(report.run());
     let (kind, sink) = (replica.kind(), Sink::new(scratch));
     let snapshots =

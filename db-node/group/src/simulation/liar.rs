@@ -36,14 +36,14 @@ const LIVES: usize = 4;
 const MESSAGES: usize = 60;
 
 /// A stream to a member in the name of a peer.
-struct Stream {
+pub(super) struct Stream {
     requests: mpsc::Sender<Packet>,
     replies: Replies,
 }
 
 impl Stream {
     /// With the id of the member.
-    async fn open(world: &World, from: u64, to: usize) -> (Stream, u64) {
+    pub(super) async fn open(world: &World, from: u64, to: usize) -> (Stream, u64) {
         // A network of its own: nothing is cut there, and nobody holds the member to what it says.
         let network = Network::default();
         network.listen(to, world.network.service(to).unwrap());
@@ -63,7 +63,7 @@ impl Stream {
     }
 
     /// `None` if the request fails.
-    async fn ask(&mut self, request: Request) -> Option<Reply> {
+    pub(super) async fn ask(&mut self, request: Request) -> Option<Reply> {
         let payload = pb::RaftRequest { body: Some(request) }.encode_to_vec().into();
         let Body::Payload(reply) = self.exchange(Body::Payload(payload)).await else { return None };
         pb::RaftReply::decode(reply).unwrap().body

@@ -23,6 +23,7 @@ use tonic::Status;
 
 use super::executor;
 use super::receipts::{Receipts, Tap};
+use crate::peer::framing::ECHO;
 use crate::peer::{Dial, Lane, Packets, PeerService, Replies};
 
 /// How long a message takes at most, on a good day and on a bad one.
@@ -34,6 +35,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(7);
 const SILENCE_MAX: Duration = Duration::from_secs(4);
 const SILENCE_TICK: Duration = Duration::from_millis(200);
 const QUEUE: usize = 256;
+const MTU: usize = 1400;
 
 /// Changes a reply.
 pub(super) type Forgery = Box<dyn Fn(&mut pb::raft_reply::Body) + Send>;
@@ -52,6 +54,12 @@ struct State {
     muzzled: BTreeSet<usize>,
     /// From whom to whom requests on the bulk lane are lost.
     withheld: BTreeSet<(usize, usize)>,
+    /// From whom to whom a stream stalls for good at its first packet above the MTU.
+    black_holes: BTreeSet<(usize, usize)>,
+    /// Streams that this member had opened to that one by then are stalled for good.
+    stalled: Vec<(usize, usize, Lane, Instant)>,
+    /// How many streams were opened.
+    dials: usize,
     day: usize,
     /// What each message takes besides.
     distance: Duration,
@@ -102,7 +110,21 @@ impl Network {
         self.0.lock().withheld.insert((from, to));
     }
 
+    pub(super) fn black_hole(&self, from: usize, to: usize) {
+        self.0.lock().black_holes.insert((from, to));
+    }
+
+    /// Stalls the stream that is open now. A new one works.
+    pub(super) fn stall(&self, from: usize, to: usize, lane: Lane) {
+        self.0.lock().stalled.push((from, to, lane, Instant::now()));
+    }
+
+    pub(super) fn dials(&self) -> usize {
+        self.0.lock().dials
+    }
+
     pub(super) fn mend(&self) {
+        self.0.lock().black_holes.clear();
         self.0.lock().withheld.clear();
         self.0.lock().cut.clear();
     }
@@ -184,6 +206,7 @@ impl Dial for From {
     ) -> BoxFuture<'static, Result<Replies, String>> {
         let (network, from) = (self.network.clone(), self.at);
         Box::pin(async move {
+            network.0.lock().dials += 1;
             network.travel(from, to).await;
             network.travel(to, from).await;
             let service = network.service(to).ok_or_else(|| "nobody listens".to_string())?;
@@ -209,12 +232,17 @@ impl Dial for From {
                         let mut reply = reply.map_err(|status| status.to_string())?;
                         let mut state = state.lock();
                         tap.lock().reply(&reply, &mut state.receipts);
-                        if let (Some(forge), Some(body)) = (state.forged.get(&to), &mut reply.body) {
+                        if let (Some(forge), Some(body)) = (state.forged.get(&to), &mut reply.body)
+                            && reply.id != ECHO
+                        {
                             forge(body);
                         }
                         Ok(reply)
                     };
-                    back.carry(answers, to_link, carried, |_| 0).await;
+                    back.carry(answers, to_link, carried, |reply| {
+                        reply.as_ref().map_or(0, Message::encoded_len)
+                    })
+                    .await;
                 }
             });
             executor::spawn_on(None, give_up(network, (from, to), broken));
@@ -238,6 +266,14 @@ impl Pipe {
         let state = self.network.0.lock();
         let is_withheld = |lane| lane == Lane::Bulk && state.withheld.contains(&(self.from, self.to));
         self.asks.is_some_and(|lane| state.muzzled.contains(&self.from) || is_withheld(lane))
+    }
+
+    fn stalls(&self, opened: Instant, bytes: usize) -> bool {
+        let state = self.network.0.lock();
+        let is_this =
+            |&(from, to, lane, at)| (from, to, Some(lane)) == (self.from, self.to, self.asks) && opened <= at;
+        state.stalled.iter().any(is_this)
+            || (bytes > MTU && state.black_holes.contains(&(self.from, self.to)))
     }
 
     async fn carry<A, B>(
@@ -265,14 +301,19 @@ impl Pipe {
         bytes: fn(&A) -> usize,
     ) {
         // Messages travel at the same time, and arrive in order.
-        let sent = from.enumerate();
-        // The handshake always passes.
-        let sent = sent.filter_map(|(number, one)| ready((number == 0 || !self.loses()).then_some(one)));
+        let (sent, opened) = (from.enumerate(), Instant::now());
+        // The handshake always passes, with its two probes on the bulk lane.
+        let handshake = if self.asks == Some(Lane::Bulk) { 3 } else { 1 };
+        let sent =
+            sent.filter_map(|(number, one)| ready((number < handshake || !self.loses()).then_some(one)));
         let travel = |one| sleep_until(self.network.arrival()).map(|()| one);
         let mut arriving = sent.map(travel).buffered(QUEUE);
         while let Some(one) = arriving.next().await {
             self.network.until_connected(self.from, self.to).await;
-            let each_byte = self.network.0.lock().narrow.get(&self.to).copied();
+            if self.stalls(opened, bytes(&one)) {
+                return to.closed().await;
+            }
+            let each_byte = self.asks.and(self.network.0.lock().narrow.get(&self.to).copied());
             if let Some(each_byte) = each_byte {
                 sleep(each_byte * u32::try_from(bytes(&one)).unwrap()).await;
             }

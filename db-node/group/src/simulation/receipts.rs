@@ -11,7 +11,10 @@ use agora_proto::raft as pb;
 use agora_proto::raft::append_reply::Outcome;
 use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
+use bytes::Bytes;
 use prost::Message;
+
+use crate::peer::framing::{ECHO, Reassembler};
 
 /// A leader's term and id.
 type Leader = (u64, u64);
@@ -30,6 +33,14 @@ pub(super) struct Receipts {
 pub(super) struct Tap {
     follower: u64,
     asked: BTreeMap<u64, Append>,
+    requests: Reassembler,
+    replies: Reassembler,
+}
+
+/// The Raft message that this packet completes, if any.
+fn message(reassembler: &mut Reassembler, packet: &Packet) -> Option<Bytes> {
+    let Some(Body::Payload(part)) = &packet.body else { return None };
+    reassembler.push(packet.id, part.clone()).unwrap().filter(|_| packet.id != ECHO)
 }
 
 struct Append {
@@ -41,8 +52,8 @@ struct Append {
 
 impl Tap {
     pub(super) fn request(&mut self, request: &Packet, receipts: &Receipts) {
-        let Some(Body::Payload(payload)) = &request.body else { return };
-        let Some(Request::Append(append)) = pb::RaftRequest::decode(payload.clone()).unwrap().body else {
+        let Some(payload) = message(&mut self.requests, request) else { return };
+        let Some(Request::Append(append)) = pb::RaftRequest::decode(payload).unwrap().body else {
             return;
         };
         let leader = append.vote.map(|vote| (vote.term, vote.node)).unwrap();
@@ -56,8 +67,9 @@ impl Tap {
     pub(super) fn reply(&mut self, reply: &Packet, receipts: &mut Receipts) {
         let body = match &reply.body {
             Some(Body::HelloReply(welcome)) => return self.follower = welcome.node,
-            Some(Body::Payload(payload)) => pb::RaftReply::decode(payload.clone()).unwrap().body,
-            _ => None,
+            _ => {
+                message(&mut self.replies, reply).and_then(|whole| pb::RaftReply::decode(whole).unwrap().body)
+            }
         };
         if let (Some(Reply::Append(reply)), Some(asked)) = (body, self.asked.remove(&reply.id)) {
             match (&reply.outcome, asked) {

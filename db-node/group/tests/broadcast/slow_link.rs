@@ -57,3 +57,23 @@ async fn a_snapshot_resumes_over_connections_that_carry_a_quarter_of_it() {
     let carried = completes_the_quorum(group, &key).await;
     assert!((8_000_000..12_000_000).contains(&carried), "{carried} bytes");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_go_on_without_a_member_behind_a_black_hole_and_it_returns() {
+    let (group, key) = (Group::start_relayed(3, Bounds::default()).await, "x".repeat(2000));
+    for member in 0..3 {
+        group.add(member, "a", 1).await;
+    }
+    group.network.set_mtu(BEHIND, Some(1400)).await;
+    let trapped = group.handle(BEHIND);
+    let writes = async {
+        for count in 1..=30 {
+            let _never_arrives = trapped.execute(crate::support::add(&"y".repeat(2000), 1));
+            assert_eq!(group.add(0, &key, 1).await, Outcome::Done(count));
+        }
+        group.until(BEHIND, "out of service", |status| status.not_ready_because.is_some()).await;
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(30), writes).await.unwrap();
+    group.network.set_mtu(BEHIND, None).await;
+    assert_eq!(group.value(BEHIND, &key).await, 30);
+}

@@ -1,7 +1,7 @@
 //! The election timer: when to start openraft's pre-vote, and when to take part in another node's.
 //!
 //! openraft's own timer is fixed. This one fires at once when the connections to the leader break, and waits longer while disks are slow
-//! or elections fail. It affects liveness only: openraft decides every vote, and reads do not rely on the lease that is dropped here.
+//! or elections fail. It only ever withholds votes: openraft grants them, and reads do not rely on the lease that is dropped here.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::raft::log::store::LogStore;
-use crate::raft::types::{LogId, NodeId, TypeConfig, VoteRequest};
+use crate::raft::types::{LogId, NodeId, TypeConfig, Vote, VoteRequest, VoteResponse};
 use crate::raft::view::View;
 use crate::raft::wire;
 use crate::runtime;
@@ -28,12 +28,16 @@ const VOTE_GRACE: Duration = Duration::from_millis(250);
 const VOTE_GRACE_WRITES: u32 = 3;
 /// Of both backoffs: between pre-votes, and between elections.
 const DOUBLINGS_MAX: u32 = 4;
+/// A leader that is heard, but can't be called for this many failure timeouts, is suspected too.
+const UNREACHABLE_TIMEOUTS: u32 = 2;
 
 #[derive(Clone)]
 pub(crate) struct ElectionTimer {
     view: View,
     log: LogStore,
     backed: Arc<Mutex<Option<Candidacy>>>,
+    /// The latest entry that a leader has announced as committed.
+    committed: Arc<Mutex<Option<LogId>>>,
 }
 
 struct Candidacy {
@@ -44,7 +48,17 @@ struct Candidacy {
 
 impl ElectionTimer {
     pub(crate) fn new(view: View, log: LogStore) -> ElectionTimer {
-        ElectionTimer { view, log, backed: Arc::default() }
+        ElectionTimer { view, log, backed: Arc::default(), committed: Arc::default() }
+    }
+
+    pub(crate) fn note_committed(&self, id: LogId) {
+        let mut committed = self.committed.lock();
+        *committed = Some(id).max(*committed);
+    }
+
+    /// Such a candidate could win only by the vote of a disk that was rolled back.
+    fn lacks_committed(&self, last: Option<LogId>) -> bool {
+        last < *self.committed.lock()
     }
 
     /// Campaigns whenever the leader is suspected, until openraft stops.
@@ -97,14 +111,24 @@ impl ElectionTimer {
     fn suspects_leader(&self, grace: Duration) -> bool {
         let health = self.log.health();
         let Some(vote_age) = self.log.vote_age().filter(|_| !health.is_stalled()) else { return false };
-        // The log has a new vote before the view shows it.
-        match self.log.vote().filter(|vote| vote.committed).map(|vote| vote.leader_id.node_id) {
-            Some(leader) if leader != self.view.me => {
-                self.view.links.is_dead(leader)
-                    || self.view.silence() >= health.extend(self.view.links.failure_timeout(leader))
-            }
-            _ => vote_age >= grace + self.rtt() + health.last_latency() * VOTE_GRACE_WRITES,
+        match self.followed() {
+            Some(vote) => self.suspects(vote.leader_id.node_id),
+            None => vote_age >= grace + self.rtt() + health.last_latency() * VOTE_GRACE_WRITES,
         }
+    }
+
+    /// The vote of the leader that this node follows. The log has a new vote before the view shows it.
+    fn followed(&self) -> Option<Vote> {
+        self.log.vote().filter(|vote| vote.committed && vote.leader_id.node_id != self.view.me)
+    }
+
+    fn suspects(&self, leader: NodeId) -> bool {
+        let links = &self.view.links;
+        let timeout = self.log.health().extend(links.failure_timeout(leader));
+        let unreachable_for = links.down_for(leader).min(self.view.since_leader_change());
+        links.is_dead(leader)
+            || self.view.silence() >= timeout
+            || unreachable_for >= timeout * UNREACHABLE_TIMEOUTS
     }
 
     fn rtt(&self) -> Duration {
@@ -122,6 +146,9 @@ impl ElectionTimer {
 
     /// Backs a candidate with this log, unless one that is as good has just been backed.
     fn back(&self, node: NodeId, last: Option<LogId>) -> bool {
+        if self.lacks_committed(last) {
+            return false;
+        }
         let mut backed = self.backed.lock();
         backed.take_if(|backed| backed.since.elapsed() >= BACKS_FOR + self.rtt() || backed.last < last);
         backed.get_or_insert(Candidacy { node, last, since: Instant::now() }).node == node
@@ -129,11 +156,26 @@ impl ElectionTimer {
 
     /// Ends the lease during which openraft rejects all candidates: on any node but its target, that is all a transfer request does.
     async fn drop_lease(&self) -> Result<(), RaftError<TypeConfig>> {
-        let followed =
-            self.log.vote().filter(|vote| vote.committed && vote.leader_id.node_id != self.view.me);
-        let Some(vote) = followed else { return Ok(()) };
+        let Some(vote) = self.followed() else { return Ok(()) };
         let request = TransferLeaderRequest::new(vote, vote.leader_id.node_id, None);
         self.view.raft.handle_transfer_leader(request).await.map(drop).map_err(RaftError::Fatal)
+    }
+
+    /// Passes a peer's vote request to openraft, or rejects it.
+    ///
+    /// openraft does not renew a dropped lease within its term, so leader stickiness (Ongaro's dissertation, 4.2.3)
+    /// is enforced here, with openraft's two exceptions: the leader itself, and the successor that it chose.
+    pub(crate) async fn vote(&self, request: VoteRequest) -> Result<VoteResponse, RaftError<TypeConfig>> {
+        let is_disruptive = self.followed().is_some_and(|followed| {
+            let leader = followed.leader_id.node_id;
+            let is_authorized = request.vote.leader_id.node_id == leader
+                || request.leadership_transfer_from == Some(followed);
+            !is_authorized && !self.suspects(leader)
+        });
+        match self.log.vote().filter(|_| is_disruptive || self.lacks_committed(request.last_log_id)) {
+            Some(own) => Ok(VoteResponse::new(own, self.log.last(), false)),
+            None => self.view.raft.vote(request).await,
+        }
     }
 
     /// Passes a peer's pre-vote to openraft, or abstains.

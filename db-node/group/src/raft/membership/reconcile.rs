@@ -7,14 +7,19 @@
 //!
 //! That holds for seats that the membership has. A node in any other seat is nobody's, whatever cluster files say, until
 //! somebody has it added (see `roster`); from then on it is a learner like others.
+//!
+//! A voter whose disk was rolled back is treated as if it were wiped: its vote goes to a placeholder that never
+//! answers. From there the same steps promote it again, under any leader.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::ChangeMembers;
 use tokio::time::{sleep, timeout};
 
 use super::roster::Roster;
+use crate::raft::network::Followers;
 use crate::raft::quorum::has_caught_up;
 use crate::raft::types::{Member, Membership, NodeId};
 use crate::raft::view::View;
@@ -33,22 +38,26 @@ enum Step {
     TakeIn(NodeId, Member),
     /// Make these the voters: one of them is new, and has caught up.
     Replace(BTreeSet<NodeId>),
+    /// Make a voter a learner.
+    Demote(NodeId, Member),
     /// Forget learners that are gone.
     Forget(BTreeSet<NodeId>),
 }
 
 /// Looks after the membership while this node leads, until openraft stops.
-pub(crate) async fn run(view: View, roster: Roster) {
+pub(crate) async fn run(view: View, roster: Roster, followers: Arc<Followers>) {
     loop {
         sleep(INTERVAL).await;
         if view.metrics().running_state.is_err() {
             return;
         }
+        let voters: BTreeSet<NodeId> = view.metrics().membership_config.voter_ids().collect();
+        followers.rolled_back.lock().retain(|node| voters.contains(node));
         if !view.leads() {
             continue;
         }
         let _one_at_a_time = roster.one_at_a_time().await;
-        if let Some(step) = look(&view) {
+        if let Some(step) = look(&view, &followers) {
             tracing::info!(?step, "changing the group's membership");
             if matches!(&step, Step::Finish(voters) if !voters.contains(&view.me)) {
                 // One that is to go has become leader meanwhile. Who stays is to finish it.
@@ -64,11 +73,18 @@ pub(crate) async fn run(view: View, roster: Roster) {
     }
 }
 
-fn look(view: &View) -> Option<Step> {
+fn look(view: &View, followers: &Followers) -> Option<Step> {
     let present = view.links.present();
+    let rolled_back = followers.rolled_back.lock().first().copied();
     let metrics = view.metrics();
     metrics.replication.as_ref()?;
-    next_step(metrics.membership_config.membership(), &present, |node| has_caught_up(&metrics, node))
+    let membership = metrics.membership_config.membership();
+    if let (Some(node), [voters]) = (rolled_back, membership.get_joint_config().as_slice())
+        && voters.contains(&node)
+    {
+        return Some(Step::Demote(node, membership.get_node(&node)?.clone()));
+    }
+    next_step(membership, &present, |node| has_caught_up(&metrics, node))
 }
 
 /// What to do next, given which peers are there, and where.
@@ -114,6 +130,11 @@ async fn take(view: &View, step: Step) -> Result<(), String> {
             view.raft.change_membership(ChangeMembers::ReplaceAllVoters(voters), false).await
         }
         Step::TakeIn(node, about) => view.raft.add_learner(node, about, false).await,
+        Step::Demote(node, about) => {
+            let placeholder = ChangeMembers::AddVoters([(NodeId::new(node.seat(), 0), about)].into());
+            let swap = ChangeMembers::Batch(vec![placeholder, ChangeMembers::RemoveVoters([node].into())]);
+            view.raft.change_membership(swap, true).await
+        }
         Step::Forget(nodes) => view.raft.change_membership(ChangeMembers::RemoveNodes(nodes), true).await,
     };
     changed.map(drop).map_err(|error| error.to_string())

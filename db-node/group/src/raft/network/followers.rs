@@ -1,6 +1,6 @@
-//! What replication and log compaction tell each other about followers.
+//! What replication, log compaction and membership tell each other about followers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -13,6 +13,8 @@ pub(crate) struct Followers {
     by_id: Mutex<BTreeMap<NodeId, Arc<Follower>>>,
     /// Entries below this index are to be purged, whoever still needs them.
     pub(crate) retained_from: AtomicU64,
+    /// Voters that lost entries they had acknowledged. They are sent nothing until they are learners.
+    pub(crate) rolled_back: Mutex<BTreeSet<NodeId>>,
 }
 
 #[derive(Debug, Default)]

@@ -81,6 +81,7 @@ impl Installer {
         vote: Vote,
         snapshot: Snapshot,
     ) -> Result<Vote, LinkError> {
+        peer.check_not_rolled_back()?;
         let links = &peer.network.links;
         peer.follower.refuses_snapshots.store(false, Ordering::Relaxed);
         if !links.is_up(peer.target) && self.upload.is_none() {

@@ -60,6 +60,7 @@ impl Peer {
         if is_stalled || request.entries.first().is_some_and(|entry| entry.log_id.index < retained_from) {
             return Err(LinkError::Down);
         }
+        self.check_not_rolled_back()?;
         let (vote, prev) = (request.vote, request.prev_log_id);
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
         let prev_was_acknowledged = *self.follower.acknowledged.lock() >= Some((vote, prev));
@@ -78,13 +79,23 @@ impl Peer {
                 Err(AppendError::HigherVote(higher)) => self.check_vote(*higher)?,
                 Err(AppendError::Conflict { .. }) if prev_was_acknowledged && acknowledged.is_some() => {
                     *acknowledged = None;
-                    tracing::error!(peer = %self.target, "a follower lost entries that it had acknowledged; resending them. Was an old copy of its \
+                    followers.rolled_back.lock().insert(self.target);
+                    tracing::error!(peer = %self.target, "a follower lost entries that it had acknowledged, and rejoins as a learner. Was an old copy of its \
                      data restored? A node that has lost data must start with an empty directory");
                 }
                 _ => {}
             }
             Ok(result)
         }))
+    }
+
+    /// It may also have forgotten a vote for a later leader, so its acknowledgements must not make a quorum.
+    pub(super) fn check_not_rolled_back(&self) -> Result<(), LinkError> {
+        if self.network.followers.rolled_back.lock().contains(&self.target) {
+            Err(LinkError::Down)
+        } else {
+            Ok(())
+        }
     }
 
     pub(super) async fn vote(&self, request: &VoteRequest) -> Result<VoteResponse, LinkError> {

@@ -67,7 +67,7 @@ impl ReadIndex {
         }
     }
 
-    /// Whether a quorum confirms the leader before any voter denies it. `None` if too few are connected.
+    /// Whether a quorum confirms the leader. `None` if that depends on voters that are not connected.
     async fn ask_voters(&self, vote: Vote, membership: &Membership) -> Option<bool> {
         // The vote is this node's own, and the leader confirms by giving an index.
         let mut confirmed = BTreeSet::from([self.view.me, vote.leader_id.node_id]);
@@ -77,12 +77,15 @@ impl ReadIndex {
         };
         let mut replies: FuturesUnordered<_> =
             membership.voter_ids().filter(|voter| !confirmed.contains(voter)).map(ask).collect();
+        // A failed candidate denies a leader that all others follow, so one denial decides nothing.
+        let mut possible: BTreeSet<NodeId> = membership.voter_ids().collect();
         while !is_majority(membership, &confirmed) {
             if let (voter, Ok(Reply::ConfirmLeader(reply))) = replies.next().await? {
-                if !reply.confirmed {
+                if reply.confirmed {
+                    confirmed.insert(voter);
+                } else if possible.remove(&voter) && !is_majority(membership, &possible) {
                     return Some(false);
                 }
-                confirmed.insert(voter);
             }
         }
         Some(true)

@@ -1,0 +1,118 @@
+//! Stall detection for the two lanes of a link. It does no I/O, and counts ticks, so a pause of this process is one tick.
+//!
+//! A lane is *silent* while a keepalive is in flight and nothing at all arrives on it. If the other lane answers
+//! meanwhile, the peer runs and the connection is at fault. If both are silent, the peer may only be starved, and a
+//! new handshake would add to its load, so that silence counts for less.
+
+use std::time::Duration;
+
+use super::dial::Lane;
+
+pub(super) const TICK: Duration = Duration::from_millis(100);
+/// A fragment crosses a link of 256 kbit/s in this time.
+const STALL_MIN: Duration = Duration::from_millis(600);
+const STALL_MAX: Duration = Duration::from_secs(60);
+/// How much longer both lanes may be silent than one.
+const BOTH_SILENT: u32 = 4;
+/// Halves the remembered silence in 35 healthy ticks.
+const DECAY: f64 = 0.98;
+const KEEPALIVE: Duration = Duration::from_millis(500);
+
+/// What happened on a lane since the last tick.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Activity {
+    pub(super) sent: bool,
+    pub(super) received: bool,
+    pub(super) keepalive_in_flight: bool,
+    /// Version 1 acknowledges no fragments, so a slow transfer looks like silence.
+    pub(super) hides_progress: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Wait,
+    SendKeepalive,
+    Stalled,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Watched {
+    silence: Duration,
+    next_keepalive: Duration,
+}
+
+/// Outlives connections: if a link is too slow for the timeout, the next connection gets twice as long.
+#[derive(Debug, Default)]
+pub(super) struct Watchdog {
+    lanes: [Watched; 2],
+    longest_silence: Duration,
+}
+
+impl Watchdog {
+    pub(super) fn reconnected(&mut self) {
+        let silences = std::mem::take(&mut self.lanes).map(|lane| lane.silence);
+        self.longest_silence = silences.into_iter().fold(self.longest_silence, Duration::max);
+    }
+
+    /// Both arrays are in the order of [`Lane::BOTH`].
+    pub(super) fn tick(&mut self, activity: [Activity; 2], failure_timeout: Duration) -> [Verdict; 2] {
+        let any_received = activity.iter().any(|lane| lane.received);
+        for (lane, activity) in self.lanes.iter_mut().zip(activity) {
+            if activity.keepalive_in_flight && !activity.received {
+                lane.silence += if any_received { TICK } else { TICK / BOTH_SILENT };
+            } else {
+                self.longest_silence = self.longest_silence.max(std::mem::take(&mut lane.silence));
+            }
+        }
+        let any_silent = self.lanes.iter().any(|lane| !lane.silence.is_zero());
+        if !any_silent {
+            self.longest_silence = self.longest_silence.mul_f64(DECAY);
+        }
+        let timeout = failure_timeout.max(2 * self.longest_silence).clamp(STALL_MIN, STALL_MAX);
+        Lane::BOTH.map(|which| {
+            let (lane, activity) = (&mut self.lanes[which as usize], activity[which as usize]);
+            let is_bulk = which == Lane::Bulk;
+            let is_urgent = any_silent || (is_bulk && activity.sent);
+            lane.next_keepalive =
+                if is_urgent { Duration::ZERO } else { lane.next_keepalive.saturating_sub(TICK) };
+            if lane.silence >= if is_bulk && activity.hides_progress { STALL_MAX } else { timeout } {
+                Verdict::Stalled
+            } else if activity.keepalive_in_flight || !lane.next_keepalive.is_zero() {
+                Verdict::Wait
+            } else {
+                lane.next_keepalive = KEEPALIVE;
+                Verdict::SendKeepalive
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SILENT: Activity =
+        Activity { sent: true, received: false, keepalive_in_flight: true, hides_progress: false };
+    const MOVING: Activity = Activity { received: true, ..SILENT };
+
+    fn ticks_to_stall(watchdog: &mut Watchdog, activity: [Activity; 2]) -> Option<u32> {
+        watchdog.reconnected();
+        (1..1000).find(|_| watchdog.tick(activity, Duration::ZERO).contains(&Verdict::Stalled))
+    }
+
+    #[test]
+    fn one_silent_lane_stalls_sooner_than_two_and_progress_never_does() {
+        let old_peer = Activity { hides_progress: true, ..SILENT };
+        let cases = [[MOVING, SILENT], [SILENT, MOVING], [SILENT; 2], [MOVING, old_peer], [MOVING; 2]];
+        let ticks = cases.map(|activity| ticks_to_stall(&mut Watchdog::default(), activity));
+        assert_eq!(ticks, [Some(6), Some(6), Some(24), Some(600), None]);
+    }
+
+    #[test]
+    fn the_timeout_doubles_with_each_stall_and_recovers() {
+        let mut watchdog = Watchdog::default();
+        let ticks = [SILENT, SILENT, SILENT, MOVING, SILENT]
+            .map(|bulk| ticks_to_stall(&mut watchdog, [MOVING, bulk]));
+        assert_eq!(ticks, [Some(6), Some(12), Some(24), None, Some(6)]);
+    }
+}

@@ -1,0 +1,121 @@
+//! Who may vote, and whose vote counts.
+
+use std::time::Duration;
+
+use agora_proto::raft as pb;
+use agora_proto::raft::raft_reply::Body as Reply;
+use agora_proto::raft::raft_request::Body as Request;
+use tokio::time::{sleep, timeout};
+
+use super::executor;
+use super::liar::Stream;
+use super::tests::{PATIENCE, QUIET, is_written, with_a_leader};
+use super::world::World;
+use crate::status::Protocol;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Asks for a vote in the next term, in the name of a candidate with the longest log.
+async fn grants_vote(world: &World, candidate: usize, voter: usize) -> bool {
+    let (_, node) = Stream::open(world, u64::MAX, candidate).await;
+    let term = world.term(voter).unwrap() + 1;
+    let request = pb::VoteRequest {
+        vote: Some(pb::Vote { term, node, committed: false }),
+        last: Some(pb::LogId { term, node, index: 1000 }),
+        transfer_from: None,
+    };
+    let reply = Stream::open(world, node, voter).await.0.ask(Request::Vote(request)).await;
+    matches!(reply, Some(Reply::Vote(reply)) if reply.granted)
+}
+
+#[test]
+fn one_voter_with_a_higher_vote_does_not_veto_reads() {
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(5).await;
+        let [candidate, reader, others @ ..] = [1, 2, 3, 4].map(|next| (leader + next) % 5);
+        let deny = |reply: &mut Reply| {
+            if let Reply::ConfirmLeader(reply) = reply {
+                reply.confirmed = false;
+            }
+        };
+        world.network.forge(candidate, Some(Box::new(deny)));
+        // The denial always comes first.
+        others.into_iter().for_each(|at| world.network.narrow(at, 4000));
+        let read = timeout(SECOND, world.handle(reader).unwrap().query("a".into())).await;
+        assert!(matches!(read, Ok(Ok(_))), "{read:?}");
+    });
+}
+
+#[test]
+fn a_follower_that_hears_its_leader_again_grants_no_vote() {
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(3).await;
+        let ([voter, candidate], term) = ([1, 2].map(|next| (leader + next) % 3), world.term(leader));
+        world.network.cut(leader, voter);
+        sleep(SECOND / 2).await;
+        world.network.mend();
+        sleep(SECOND).await;
+        assert!(!grants_vote(&world, candidate, voter).await);
+        sleep(SECOND).await;
+        assert_eq!((world.leads(leader), world.term(leader)), (true, term));
+    });
+}
+
+/// Restarts a follower on a copy of its disk from before a write.
+async fn roll_back(world: &World, leader: usize, follower: usize) {
+    let old = {
+        let member = &world.members.borrow()[follower];
+        (member.log.copy(), member.state.copy())
+    };
+    is_written(world, leader, PATIENCE).await;
+    sleep(SECOND).await;
+    world.kill(follower);
+    {
+        let member = &mut world.members.borrow_mut()[follower];
+        (member.log, member.state) = old;
+    }
+    world.start(follower).await;
+}
+
+#[test]
+fn a_follower_whose_disk_was_rolled_back_rejoins_as_a_learner() {
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(3).await;
+        let follower = (leader + 1) % 3;
+        roll_back(&world, leader, follower).await;
+        let is_learner = || {
+            let protocol = world.handle(leader).unwrap().status().protocol;
+            matches!(protocol, Some(Protocol::Raft { learners, .. }) if learners == [follower])
+        };
+        let demoted = async {
+            while !is_learner() {
+                sleep(SECOND / 100).await;
+            }
+        };
+        timeout(3 * SECOND, demoted).await.unwrap();
+        assert!(world.network.broken_receipt().is_some());
+        world.settle().await;
+        assert!(!is_learner());
+    });
+}
+
+#[test]
+fn a_follower_whose_disk_was_rolled_back_elects_nobody_who_lacks_what_it_lost() {
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(3).await;
+        let [follower, stale] = [1, 2].map(|next| (leader + next) % 3);
+        world.kill(stale);
+        roll_back(&world, leader, follower).await;
+        world.network.withhold_entries(leader, follower);
+        sleep(SECOND / 2).await;
+        assert!(world.network.broken_receipt().is_some());
+        world.kill(leader);
+        world.start(stale).await;
+        sleep(5 * SECOND).await;
+        assert!(!world.leads(follower) && !world.leads(stale), "an acknowledged write is lost");
+        world.network.mend();
+        world.network.broken_receipt();
+        world.start(leader).await;
+        world.settle().await;
+    });
+}
