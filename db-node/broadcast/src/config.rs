@@ -108,7 +108,8 @@ pub struct Timing {
     pub change_stagger: Duration,
     /// An unanswered question, Prepare or AskEpoch is repeated after this.
     pub change_retry: Duration,
-    /// A coordinator with a majority of promises waits this long for those that are believed alive.
+    /// A coordinator with a majority of promises waits this long for those that are believed alive. A healthy member of the
+    /// roster gets at least 40% of `change_timeout`.
     pub promise_grace: Duration,
     /// A coordinator gives up after this; a promised epoch that did not begin within it never began. Longer where disks are
     /// slow, and after such failures.

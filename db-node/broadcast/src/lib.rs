@@ -43,5 +43,5 @@ pub use port::{
     Request, Sequence, Write,
 };
 pub use rules::Rule;
-pub use status::{CatchUp, Counters, Means, Outside, Standing, Status};
+pub use status::{CatchUp, Counters, LeftOut, Means, Outside, Standing, Status};
 pub use time_base::TimeBase;

@@ -19,7 +19,7 @@ use crate::port::{Base, Durable, Input, Now, Output};
 use crate::random::Random;
 use crate::reads::Reads;
 use crate::sequencing::Sequencing;
-use crate::status::Counters;
+use crate::status::{Counters, LeftOut};
 use crate::time_base::TimeBase;
 use crate::turns::Turns;
 
@@ -40,6 +40,8 @@ pub struct Member {
     pub(crate) prepared: Option<(Epoch, Reason)>,
     /// Why the accepted epoch was begun; none if that is not known (any more). Only told.
     pub(crate) why: Option<Reason>,
+    /// The last epoch whose roster this member chose, and whom it left out. For diagnostics only.
+    pub(crate) left_out: Option<(Epoch, Vec<(MemberId, LeftOut)>)>,
     pub(crate) random: Random,
     /// Never below `accepted`. While it is above, nothing is stored, acknowledged or assigned.
     pub(crate) promised: Epoch,
@@ -94,6 +96,7 @@ impl Member {
             counters: Counters::default(),
             prepared: None,
             why: None,
+            left_out: None,
             random: Random::new(config.seed ^ (u64::from(config.me.0) << 32) ^ durable.incarnation.0),
             promised: durable.promised.max(durable.accepted),
             accepted: durable.accepted,

@@ -13,6 +13,7 @@ impl Hash for Member {
             counters: _,
             prepared: _,
             why: _,
+            left_out: _,
             me,
             disk_id,
             incarnation,

@@ -95,6 +95,28 @@ pub enum Outside {
     Waits,
 }
 
+/// Why a coordinator left a member out of the roster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LeftOut {
+    /// The epoch began in order to remove it.
+    Blamed,
+    /// It was not heard from.
+    Silent,
+    /// It seemed alive, but its promise missed the grace period.
+    Late,
+    /// Its disk is not a voter's yet.
+    Learner,
+    /// Its disk is slow, or its clock skewed.
+    Unhealthy(Health),
+    /// It restarted after its promise.
+    Restarted,
+    /// Its log is too short.
+    Lagging,
+    /// It was removed recently, and its backoff has not ended.
+    BackingOff,
+}
+
 /// How far a member that catches up is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CatchUp {
@@ -177,6 +199,27 @@ impl Member {
     #[must_use]
     pub fn prepared(&self) -> Option<(Epoch, Reason)> {
         self.prepared
+    }
+
+    /// Why a member is not in the accepted epoch's roster. Only the coordinator knows every cause.
+    #[must_use]
+    pub fn left_out(&self, member: MemberId) -> Option<LeftOut> {
+        if self.roster.iter().any(|entry| entry.member == member) {
+            return None;
+        }
+        match &self.left_out {
+            Some((epoch, all)) if *epoch == self.accepted => {
+                all.iter().find(|(other, _)| *other == member).map(|(_, why)| *why)
+            }
+            _ => (self.why?.blamed() == Some(member)).then_some(LeftOut::Blamed),
+        }
+    }
+
+    /// The first slot of the accepted epoch, unless the log no longer reaches back to it.
+    #[must_use]
+    pub fn first_slot_of_epoch(&self) -> Option<Slot> {
+        let base = self.log.base();
+        (base.epoch < self.accepted || base.slot == Slot(0)).then(|| self.log.floor_of(self.accepted).next())
     }
 
     fn outside(&self) -> Option<Outside> {

@@ -13,6 +13,7 @@ use crate::members::MemberList;
 use crate::message::{Body, Health, Reason};
 use crate::port::Write;
 use crate::rules::Rule;
+use crate::status::LeftOut;
 
 use super::transition::{Role, Start};
 
@@ -27,6 +28,8 @@ pub(crate) struct Preparation {
     retry: Duration,
     ends: Duration,
     grace: Duration,
+    /// The longest grace of those whose promise is missing.
+    wait: Duration,
 }
 
 /// What a member promised with.
@@ -43,7 +46,7 @@ pub(crate) struct Promised {
 
 impl Preparation {
     pub(super) fn due(&self) -> Duration {
-        let decide = self.majority_since.map(|since| since + self.grace);
+        let decide = self.majority_since.map(|since| since + self.wait);
         decide.into_iter().fold(self.retry.min(self.ends), Duration::min)
     }
 
@@ -76,6 +79,7 @@ impl Member {
             retry: now + timing.change_retry,
             ends: now + timeout,
             grace,
+            wait: grace,
         });
         self.prepared = Some((epoch, reason));
         self.counters.epochs_prepared += 1;
@@ -203,21 +207,32 @@ impl Member {
         if self.promises_that_count(preparation) < majority || !self.has_roster(preparation) {
             return;
         }
-        let grace_ends = preparation.majority_since.unwrap_or(now) + preparation.grace;
-        let grace_ends = grace_ends.min(preparation.ends);
         let is_expected = |member: &MemberId| {
             self.peers.get(*member).group == self.list().group
                 && self.counts(*member)
                 && !self.is_silent(*member)
                 && preparation.reason.blamed() != Some(*member)
         };
-        let is_complete = self.peer_ids().filter(is_expected).all(|member| answered & bit(member) != 0);
-        if is_complete || now >= grace_ends {
+        let missing = self.peer_ids().filter(is_expected).filter(|member| answered & bit(*member) == 0);
+        let wait = missing.map(|member| self.grace_for(member, preparation)).max().unwrap_or_default();
+        if now >= preparation.ends.min(preparation.majority_since.unwrap_or(now) + wait) {
             if let Some(preparation) = self.change.preparation.take() {
                 self.decide(&preparation);
             }
         } else if let Some(preparation) = &mut self.change.preparation {
             preparation.majority_since.get_or_insert(now);
+            preparation.wait = wait;
+        }
+    }
+
+    /// Dropping a healthy sequencer for one slow fsync would cost it a backoff, and the group a second epoch change. So it gets
+    /// longer, but less than half the change's timeout, after which peers would back another coordinator.
+    fn grace_for(&self, member: MemberId, preparation: &Preparation) -> Duration {
+        let entry = RosterEntry { member, incarnation: self.known_incarnation(member) };
+        if self.roster.contains(&entry) && self.health_of(member) == Health::Healthy {
+            preparation.grace.max(self.config.timing.change_timeout / 5 * 2)
+        } else {
+            preparation.grace
         }
     }
 
@@ -257,6 +272,8 @@ impl Member {
             why: Some(preparation.reason),
             role: Role::Coordinator,
         };
+        let unfit = |member| Some((member, self.why_unfit(member, preparation, best)?));
+        self.left_out = Some((preparation.epoch, self.member_ids().filter_map(unfit).collect()));
         self.begin_transition(start);
     }
 
@@ -265,32 +282,49 @@ impl Member {
         self.best(preparation).is_some_and(|best| !self.choose_roster(preparation, best).is_empty())
     }
 
+    /// The fit members; if there are none, all voters that promised.
     fn choose_roster(&self, preparation: &Preparation, best: &Promised) -> Vec<RosterEntry> {
-        let longest = best.history.last();
-        // Whose seat is not committed yet goes by an incarnation that another disk may have had.
-        let has_seat = |(member, promised): &(MemberId, &Promised)| {
-            best.members.names(*member, promised.disk)
-                && best.members.seat(*member).generation == promised.incarnation.generation()
+        let those = |wanted: fn(Option<LeftOut>) -> bool| -> Vec<RosterEntry> {
+            preparation
+                .given()
+                .filter(|(member, _)| wanted(self.why_unfit(*member, preparation, best)))
+                .map(|(member, promised)| RosterEntry { member, incarnation: promised.incarnation })
+                .collect()
         };
-        let promises = || preparation.given().filter(has_seat);
-        let seat = |(member, promised): (MemberId, &Promised)| RosterEntry {
-            member,
-            incarnation: promised.incarnation,
+        let fit = those(|why| why.is_none());
+        if fit.is_empty() { those(|why| why != Some(LeftOut::Learner)) } else { fit }
+    }
+
+    fn why_unfit(&self, member: MemberId, preparation: &Preparation, best: &Promised) -> Option<LeftOut> {
+        let is_blamed = preparation.reason.blamed() == Some(member);
+        let Some(promised) = &preparation.promises[usize::from(member.0)] else {
+            return Some(if is_blamed {
+                LeftOut::Blamed
+            } else if self.is_silent(member) {
+                LeftOut::Silent
+            } else if self.speaks_from_another_disk(member) {
+                LeftOut::Learner
+            } else {
+                LeftOut::Late
+            });
         };
-        let is_kept_out = |member: MemberId| {
-            // A majority has agreed to take it in.
-            let is_asked_in = member == self.me && preparation.reason == Reason::WantsIn;
-            let was_in = self.roster.iter().any(|seat| seat.member == member);
-            !was_in && !is_asked_in && self.peers.get(member).exclusion.holds(self.now.monotonic)
-        };
-        let is_fit = |(member, promised): &(MemberId, &Promised)| {
-            promised.health == Health::Healthy
-                && preparation.reason.blamed() != Some(*member)
-                && promised.incarnation == self.known_incarnation(*member)
-                && !self.lags(promised.history.last(), longest)
-                && !is_kept_out(*member)
-        };
-        let fit: Vec<RosterEntry> = promises().filter(is_fit).map(seat).collect();
-        if fit.is_empty() { promises().map(seat).collect() } else { fit }
+        // Until its membership is committed, it goes by an incarnation that another disk may have had.
+        let is_voter = best.members.names(member, promised.disk)
+            && best.members.seat(member).generation == promised.incarnation.generation();
+        // A majority has agreed to take it in.
+        let is_asked_in = member == self.me && preparation.reason == Reason::WantsIn;
+        let was_in = self.roster.iter().any(|entry| entry.member == member);
+        let is_kept_out =
+            !was_in && !is_asked_in && self.peers.get(member).exclusion.holds(self.now.monotonic);
+        // `choose_roster` relies on `Learner` coming first.
+        let causes = [
+            (!is_voter, LeftOut::Learner),
+            (promised.health != Health::Healthy, LeftOut::Unhealthy(promised.health)),
+            (is_blamed, LeftOut::Blamed),
+            (promised.incarnation != self.known_incarnation(member), LeftOut::Restarted),
+            (self.lags(promised.history.last(), best.history.last()), LeftOut::Lagging),
+            (is_kept_out, LeftOut::BackingOff),
+        ];
+        causes.into_iter().find_map(|(applies, why)| applies.then_some(why))
     }
 }

@@ -384,6 +384,7 @@ scenarios![
     a_member_that_is_not_heard_is_put_out,
     an_owner_that_lives_but_holds_up_its_slot_is_put_out,
     an_owner_that_is_always_late_is_put_out,
+    one_slow_fsync_during_an_epoch_change_costs_no_turn,
     nobody_is_put_out_where_all_are_late,
     messages_lost_now_and_then_put_nobody_out,
     requests_of_who_takes_no_turns_come_with_their_slot,
