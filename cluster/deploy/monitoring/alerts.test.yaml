@@ -175,3 +175,13 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, database: product}
             exp_annotations: {summary: "No majority is ready. `agora status` says what to restart."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_certificate_reload_failed', values: '0x30 1x30'}
+    alert_rule_test:
+      - {alertname: AgoraCertificateRejected, eval_time: 30m}
+      - alertname: AgoraCertificateRejected
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "New TLS files were rejected; the log says why."}

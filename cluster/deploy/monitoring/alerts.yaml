@@ -80,3 +80,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The certificate expires within 14 days."}
+      - alert: AgoraCertificateRejected
+        expr: agora_certificate_reload_failed == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "New TLS files were rejected; the log says why."}

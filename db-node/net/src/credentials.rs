@@ -9,17 +9,19 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rustls::RootCertStore;
-use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::client::{WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 
 use crate::certificate::{self, CertRole};
+use crate::requirements::{self, Usage, Validity};
 
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+const REMINDER_INTERVAL: Duration = Duration::from_secs(86_400);
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 #[allow(deprecated, reason = "ring lacks post-quantum key exchange, but builds far faster than aws-lc")]
@@ -67,6 +69,10 @@ pub(crate) struct Loaded {
     pub key: Arc<CertifiedKey>,
     pub servers: Arc<WebPkiServerVerifier>,
     pub clients: Arc<dyn ClientCertVerifier>,
+    roots: Arc<RootCertStore>,
+    authorities: Vec<CertificateDer<'static>>,
+    /// What every load is checked against, if it is known.
+    usage: Option<Usage>,
 }
 
 impl Loaded {
@@ -74,17 +80,71 @@ impl Loaded {
         CertRole::of(self.key.cert.first()?)
     }
 
-    /// Verifies the certificate as a peer with the same CAs would.
-    fn verify(&self) -> Result<(), rustls::Error> {
-        let (leaf, chain) = self.key.cert.split_first().ok_or(rustls::Error::NoCertificatesPresented)?;
-        self.clients.verify_client_cert(leaf, chain, UnixTime::now()).map(drop)
+    fn validity(&self) -> Validity {
+        self.judge(&self.key.cert, self.usage.unwrap_or(Usage::Client))
+    }
+
+    /// Judges a chain as a peer with these CAs would.
+    pub fn judge(&self, chain: &[CertificateDer<'_>], usage: Usage) -> Validity {
+        let Some((leaf, intermediates)) = chain.split_first() else {
+            return Validity::Invalid("there is no certificate".into());
+        };
+        let verified = usage.check(leaf).and_then(|()| {
+            self.verify(leaf, intermediates, usage).map_err(|error| requirements::explain(&error))
+        });
+        match (requirements::period("the certificate", leaf), verified) {
+            (Validity::Invalid(why), _) | (_, Err(why)) => return Validity::Invalid(why),
+            (Validity::Expiring(when), _) => return Validity::Expiring(when),
+            (Validity::Valid, Ok(())) => {}
+        }
+        // rustls ignores the dates of a root, but other clients do not.
+        let roots = self.authorities.iter().filter(|_| usage != Usage::Public);
+        for issuer in intermediates.iter().chain(roots) {
+            if let Validity::Expiring(when) | Validity::Invalid(when) =
+                requirements::period("a CA certificate", issuer)
+            {
+                return Validity::Expiring(when);
+            }
+        }
+        Validity::Valid
+    }
+
+    fn verify(
+        &self,
+        leaf: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        usage: Usage,
+    ) -> Result<(), rustls::Error> {
+        if usage.needs_client_auth() {
+            self.clients.verify_client_cert(leaf, chain, UnixTime::now())?;
+        }
+        if let Usage::Process(..) = usage {
+            let (leaf, algorithms) = (leaf.try_into()?, PROVIDER.signature_verification_algorithms.all);
+            verify_server_cert_signed_by_trust_anchor(
+                &leaf,
+                &self.roots,
+                chain,
+                UnixTime::now(),
+                algorithms,
+            )?;
+        }
+        Ok(())
     }
 
     /// A certificate that peers accept must not give way to one that they would refuse.
     fn may_replace(&self, previous: &Loaded) -> Result<(), String> {
-        let (Some(role), Ok(())) = (previous.role(), previous.verify()) else { return Ok(()) };
-        self.verify().map_err(|error| error.to_string())?;
-        certificate::require(self.role(), &[role]).map_err(|why| format!("the {why}"))
+        match (previous.validity(), self.validity()) {
+            (Validity::Invalid(_), _) => return Ok(()),
+            (_, Validity::Invalid(why)) => return Err(why),
+            _ => {}
+        }
+        match (self.key.cert.first().zip(previous.key.cert.first()), previous.role()) {
+            (Some((new, old)), _) if self.usage == Some(Usage::Public) => {
+                requirements::keeps_a_host(new, old)
+            }
+            (_, Some(role)) => certificate::require(self.role(), &[role]).map_err(|why| format!("the {why}")),
+            (_, None) => Ok(()),
+        }
     }
 }
 
@@ -100,8 +160,21 @@ impl Credentials {
     /// # Errors
     /// One is unreadable or malformed, or the key is not the certificate's.
     pub fn load(files: PemFiles) -> Result<Self, TlsError> {
+        Self::open(files, None)
+    }
+
+    /// Reads the files, and checks the certificate for this usage, now and at each reload. Its dates and its
+    /// issuer are left to [`Credentials::validity`], so that a process can start and wait for a renewal.
+    ///
+    /// # Errors
+    /// As [`Credentials::load`], or the role, the host or the extended key usage is wrong.
+    pub fn load_for(files: PemFiles, usage: Usage) -> Result<Self, TlsError> {
+        Self::open(files, Some(usage))
+    }
+
+    fn open(files: PemFiles, usage: Option<Usage>) -> Result<Self, TlsError> {
         let contents = files.read()?;
-        let loaded = files.parse(&contents, None)?.into();
+        let loaded = files.parse(&contents, usage, None)?.into();
         let state = State { checked: Instant::now(), contents: Ok(contents), is_rejected: false, loaded };
         Ok(Credentials { files: files.into(), state: Arc::new(state.into()) })
     }
@@ -127,16 +200,31 @@ impl Credentials {
 
     /// Whether the certificate names this host.
     pub fn is_valid_for(&self, host: &str) -> bool {
-        let current = self.current();
-        let leaf = current.key.end_entity_cert().and_then(ParsedCertificate::try_from);
-        matches!((leaf, ServerName::try_from(host)), (Ok(leaf), Ok(name)) if verify_server_name(&leaf, &name).is_ok())
+        self.current().key.cert.first().is_some_and(|leaf| requirements::names_host(leaf, host))
     }
 
-    /// Keeps reloading while there are no handshakes, so that the expiry metric follows a renewal.
+    /// Whether peers with the same CAs accept the certificate now.
+    pub fn validity(&self) -> Validity {
+        self.current().validity()
+    }
+
+    /// Keeps reloading while there are no handshakes, so that the expiry metric follows a renewal. Logs an
+    /// invalid or expiring certificate at once, and then daily.
     pub async fn watch(self) {
+        let (mut last, mut logged) = (Validity::Valid, Instant::now());
         loop {
+            let (validity, cert) = (self.validity(), self.files.cert.display().to_string());
+            if validity != last || logged.elapsed() >= REMINDER_INTERVAL {
+                match &validity {
+                    Validity::Valid => {}
+                    Validity::Expiring(when) => tracing::warn!(cert, "{when}: renew it"),
+                    Validity::Invalid(why) => tracing::error!(cert, "{why}: new connections will fail"),
+                }
+                (last, logged) = (validity, Instant::now());
+            }
+            let is_rejected = self.state.lock().is_rejected;
+            metrics::gauge!("agora_certificate_reload_failed", "file" => cert).set(u8::from(is_rejected));
             tokio::time::sleep(2 * RELOAD_INTERVAL).await;
-            self.current();
         }
     }
 
@@ -149,7 +237,9 @@ impl Credentials {
             let is_new = contents != state.contents;
             if is_new || state.is_rejected {
                 state.contents = contents.clone();
-                let parsed = contents.and_then(|contents| self.files.parse(&contents, Some(&state.loaded)));
+                let parsed = contents.and_then(|contents| {
+                    self.files.parse(&contents, state.loaded.usage, Some(&state.loaded))
+                });
                 state.is_rejected = parsed.is_err();
                 match parsed {
                     Ok(loaded) => {
@@ -170,7 +260,12 @@ impl PemFiles {
         Ok([read(&self.ca)?, read(&self.cert)?, read(&self.key)?])
     }
 
-    fn parse(&self, [ca, cert, key]: &[Vec<u8>; 3], previous: Option<&Loaded>) -> Result<Loaded, TlsError> {
+    fn parse(
+        &self,
+        [ca, cert, key]: &[Vec<u8>; 3],
+        usage: Option<Usage>,
+        previous: Option<&Loaded>,
+    ) -> Result<Loaded, TlsError> {
         let (authorities, chain) = (certificates(&self.ca, ca)?, certificates(&self.cert, cert)?);
         let mut roots = RootCertStore::empty();
         for authority in &authorities {
@@ -187,13 +282,16 @@ impl PemFiles {
         })?;
         let (roots, bad_ca) = (Arc::new(roots), |error| unusable(&self.ca, error));
         let servers = WebPkiServerVerifier::builder_with_provider(roots.clone(), PROVIDER.clone()).build();
-        let clients = WebPkiClientVerifier::builder_with_provider(roots, PROVIDER.clone()).build();
+        let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), PROVIDER.clone()).build();
         let (servers, clients) = (servers.map_err(bad_ca)?, clients.map_err(bad_ca)?);
-        let loaded = Loaded { key: key.into(), servers, clients };
+        if let Some((usage, leaf)) = usage.zip(key.cert.first()) {
+            usage.check(leaf).map_err(|why| unusable(&self.cert, why))?;
+        }
+        let loaded = Loaded { key: key.into(), servers, clients, roots, authorities, usage };
         if let Some(previous) = previous {
             loaded.may_replace(previous).map_err(|why| unusable(&self.cert, why))?;
         }
-        publish_expiry(&self.ca, &authorities);
+        publish_expiry(&self.ca, &loaded.authorities);
         publish_expiry(&self.cert, &loaded.key.cert);
         Ok(loaded)
     }

@@ -9,6 +9,8 @@ mod certificate;
 mod credentials;
 mod dial;
 mod hedge;
+mod inspect;
+mod requirements;
 mod resolve;
 mod verifier;
 
@@ -20,6 +22,7 @@ pub use certificate::CertRole;
 pub use credentials::{Credentials, PemFiles, TlsError};
 pub use dial::{Dialer, endpoint};
 pub use hedge::{HANDSHAKE_TIMEOUT, hedged};
+pub use requirements::{Usage, Validity};
 
 /// A connection, with or without TLS.
 pub type Stream = Box<dyn Io>;

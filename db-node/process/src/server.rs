@@ -46,9 +46,11 @@ impl Server {
         if is_node || role == Role::Financial {
             tokio::spawn(sample_free_space(file.data_of(name)));
         }
-        let credentials = file.credentials(name)?;
+        let mut loaded =
+            file.certificates(name).into_iter().map(|(files, usage)| Credentials::load_for(files, usage));
+        let (credentials, public) = (loaded.next().transpose()?, loaded.next().transpose()?);
         let acceptor = match &credentials {
-            Some(own) => acceptor(file, role, name, own.clone())?,
+            Some(own) => acceptor(role, own.clone(), public),
             None => Acceptor::Plain,
         };
         let listener = listen(file.listen_address(name, address)).await?;
@@ -60,24 +62,18 @@ impl Server {
     }
 }
 
-fn acceptor(file: &ClusterFile, role: Role, name: &str, own: Credentials) -> anyhow::Result<Acceptor> {
-    own.require(role.into())?;
-    tokio::spawn(own.clone().watch());
+fn acceptor(role: Role, own: Credentials, public: Option<Credentials>) -> Acceptor {
+    for credentials in public.iter().chain([&own]) {
+        tokio::spawn(credentials.clone().watch());
+    }
     for stage in ["handshake", "role"] {
         metrics::counter!("agora_tls_refusals_total", "stage" => stage).increment(0);
     }
-    Ok(match role {
+    match role {
         Role::Customer | Role::Product => Acceptor::Grpc(own),
         Role::Financial => Acceptor::MutualHttps(own),
-        Role::Buyer | Role::Seller => {
-            let files = file.tls.as_ref().and_then(|tls| tls.public_files(name));
-            let public = files.map(Credentials::load).transpose()?;
-            if let Some(public) = &public {
-                tokio::spawn(public.clone().watch());
-            }
-            Acceptor::Https { internal: own, public }
-        }
-    })
+        Role::Buyer | Role::Seller => Acceptor::Https { internal: own, public },
+    }
 }
 
 async fn sample_free_space(directory: PathBuf) {

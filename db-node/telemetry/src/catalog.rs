@@ -15,6 +15,7 @@ const GAUGES: &[(&str, &str)] = &[
     ("agora_applied_position", "Last log index or slot applied"),
     ("agora_apply_lag_entries", "Entries committed but not yet applied here"),
     ("agora_certificate_expiry_timestamp_seconds", "Earliest expiry in a loaded PEM file"),
+    ("agora_certificate_reload_failed", "1 while changed TLS files are rejected"),
     ("agora_client_sessions", "Client sessions in the deduplication table"),
     ("agora_cluster_version", "Cluster version in force"),
     ("agora_committed_position", "Last log index or slot known to be committed"),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use agora_net::{Address, CertRole, Credentials, PemFiles, TlsError};
+use agora_net::{Address, CertRole, Credentials, PemFiles, TlsError, Usage};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
@@ -43,7 +43,7 @@ impl Tls {
         self.expand(name, &self.cert, &self.key)
     }
 
-    pub(crate) fn public_files(&self, name: &str) -> Option<PemFiles> {
+    fn public_files(&self, name: &str) -> Option<PemFiles> {
         Some(self.expand(name, self.public_cert.as_ref()?, self.public_key.as_ref()?))
     }
 
@@ -129,6 +129,18 @@ impl ClusterFile {
     /// Its files can't be used.
     pub fn credentials(&self, name: &str) -> Result<Option<Credentials>, TlsError> {
         self.tls.as_ref().map(|tls| Credentials::load(tls.files(name))).transpose()
+    }
+
+    /// The certificates that a process or [`Tls::ADMIN`] uses: none without TLS, or else its own, followed by a
+    /// frontend's public one.
+    pub fn certificates(&self, name: &str) -> Vec<(PemFiles, Usage)> {
+        let Some(tls) = &self.tls else { return Vec::new() };
+        let Some((role, _, address)) = self.processes().find(|(_, other, _)| *other == name) else {
+            return vec![(tls.files(name), Usage::Client)];
+        };
+        let own = (tls.files(name), Usage::Process(role.into(), Address(address)));
+        let public = tls.public_files(name).filter(|_| matches!(role, Role::Buyer | Role::Seller));
+        std::iter::once(own).chain(public.map(|files| (files, Usage::Public))).collect()
     }
 
     /// The base URL of the process at this address.
