@@ -89,6 +89,7 @@ async fn live(
     };
     let service = Service::new(group, options);
     routes.add_service(service.server());
+    routes.add_service(service.diagnostics());
     routes.add_service(service.admin(file.cluster.clone(), barrier_query(kind).into()));
     let routes = access::guard(routes.routes().into_axum_router().merge(probes.http()), kind.role().into());
     tracing::info!(node = name, address = %Address(address), database = kind.name(), "serving");

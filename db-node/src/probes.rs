@@ -60,6 +60,7 @@ impl Probes {
                 .register_encoded_file_descriptor_set(agora_proto::FILE_DESCRIPTOR_SET)
                 .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
                 .with_service_name("agora.v1.admin.Admin")
+                .with_service_name("agora.v1.admin.Diagnostics")
                 .with_service_name("agora.v1.database.Database")
                 .with_service_name("grpc.health.v1.Health")
         };

@@ -9,6 +9,7 @@ use agora_machine::{Malformed, Summary};
 use bytes::Bytes;
 use tokio::sync::{Mutex, Semaphore, mpsc, oneshot, watch};
 
+use crate::diagnostics::Diagnostics;
 use crate::log_clock::LogClock;
 use crate::machine::FrozenState;
 use crate::runtime;
@@ -17,6 +18,9 @@ use crate::status::GroupStatus;
 /// Checksums that may be asked for at a time. They are computed one after the other: each walks the whole state, on a
 /// thread that applying may need.
 const CHECKSUMS: usize = 16;
+/// No protobuf message starts with 0, so every cluster version commits this entry and then refuses it. It
+/// spans several packets, to fail where an MTU is wrong.
+static NO_OP: [u8; 4096] = [0; 4096];
 
 /// Why a group did not answer. A refusal by the state machine is an answer, not a failure.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -114,6 +118,7 @@ pub struct GroupHandle {
     checksum_places: Arc<Semaphore>,
     /// Held while one is computed.
     checksum_turn: Arc<Mutex<()>>,
+    diagnostics: watch::Receiver<Diagnostics>,
     clock: LogClock,
     snapshot: Option<TakeSnapshot>,
 }
@@ -137,6 +142,7 @@ impl GroupHandle {
             checksum,
             checksum_places,
             checksum_turn,
+            diagnostics: watch::Sender::default().subscribe(),
             clock: LogClock::default(),
             snapshot: None,
         }
@@ -144,6 +150,20 @@ impl GroupHandle {
 
     pub(crate) fn with_state(self, clock: LogClock, snapshot: TakeSnapshot) -> Self {
         GroupHandle { clock, snapshot: Some(snapshot), ..self }
+    }
+
+    pub(crate) fn with_diagnostics(self, diagnostics: watch::Receiver<Diagnostics>) -> Self {
+        GroupHandle { diagnostics, ..self }
+    }
+
+    /// The latest epochs or terms, and the links that are down.
+    pub fn diagnostics(&self) -> Diagnostics {
+        self.diagnostics.borrow().clone()
+    }
+
+    /// Replicates an entry that only advances log time. Any response shows that the group commits.
+    pub fn execute_no_op(&self) -> Answer {
+        self.execute_unchecked(Bytes::from_static(&NO_OP))
     }
 
     pub(crate) fn clock(&self) -> LogClock {

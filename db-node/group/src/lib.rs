@@ -8,6 +8,7 @@
 
 pub mod broadcast;
 mod compactor;
+mod diagnostics;
 mod handle;
 mod id_floor;
 mod log_clock;
@@ -27,6 +28,7 @@ mod state_disk;
 mod status;
 mod wal;
 
+pub use diagnostics::{Diagnostics, Era};
 pub use handle::{Answer, Command, Failure, GroupHandle, Query};
 pub use machine::{FrozenState, MachineKind};
 pub use peer::{PeerOptions, Timing};

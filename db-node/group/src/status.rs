@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use tokio::sync::watch;
 
+use crate::diagnostics::{Diagnostics, Era};
 use crate::peer::Links;
 
 /// What a node knows of its group; `applied`, `last` and `first` are slots or log indexes.
@@ -107,6 +108,7 @@ pub(crate) enum Quorum {
 /// Publishes a protocol's status, and adds the causes that an operator has to act on.
 pub(crate) struct Publisher {
     status: watch::Sender<GroupStatus>,
+    diagnostics: watch::Sender<Diagnostics>,
     links: Links,
     directory: String,
 }
@@ -117,7 +119,16 @@ impl Publisher {
             not_ready_because: Some("it is starting".into()),
             ..GroupStatus::default()
         });
-        (Publisher { status, links, directory }, published)
+        (Publisher { status, diagnostics: watch::Sender::default(), links, directory }, published)
+    }
+
+    pub(crate) fn diagnostics(&self) -> watch::Receiver<Diagnostics> {
+        self.diagnostics.subscribe()
+    }
+
+    /// Call it before publishing the era's first status, so that whoever sees that status finds the record.
+    pub(crate) fn record(&self, era: Era) {
+        self.diagnostics.send_modify(|diagnostics| diagnostics.record(era));
     }
 
     pub(crate) fn publish(&self, mut status: GroupStatus, quorum: Quorum) {

@@ -4,6 +4,7 @@
 //! the marketplace, nor of how the group replicates.
 
 mod admin;
+mod diagnostics;
 mod gate;
 mod meter;
 mod pipeline;

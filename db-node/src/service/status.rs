@@ -52,7 +52,7 @@ fn describe_system(system: &Summary, names: &BTreeMap<usize, String>) -> SystemS
 }
 
 /// Who was added since this node has read its cluster file is called as the group says.
-fn known_names(status: &GroupStatus, file: &BTreeMap<usize, String>) -> BTreeMap<usize, String> {
+pub(super) fn known_names(status: &GroupStatus, file: &BTreeMap<usize, String>) -> BTreeMap<usize, String> {
     let mut names = file.clone();
     if let Some(Protocol::Raft { members, .. }) = &status.protocol {
         let named = members.iter().filter(|member| !member.name.is_empty());

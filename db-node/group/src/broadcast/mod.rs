@@ -229,6 +229,7 @@ pub fn start_with(
     let links = Links::new(handshake, Arc::new(Tcp(peers.dialer)), peers.timing, stop.clone());
     let outbox = Outbox::new(links.clone(), options.me, members.into(), &options.faults);
     let (publisher, status_out) = Publisher::new(links.clone(), path);
+    let diagnostics = publisher.diagnostics();
     let status = StatusReport::new(names, whereabouts.clone(), publisher);
     let (snapshots, wanted) = mpsc::channel(1);
     let fetcher = Fetcher { links: links.clone(), sink, applier: applier.clone(), events: events_in.clone() };
@@ -250,7 +251,7 @@ pub fn start_with(
     let driver = Driver::new(member, waiting, clock, applied, inputs, outlets);
 
     let group = GroupHandle::new(kind.check, commands_in, queries_in, status_out, checksum(&replica));
-    let group = replica.attach(group, |position| position::slot(position).0);
+    let group = replica.attach(group.with_diagnostics(diagnostics), |position| position::slot(position).0);
     let maintenance = maintenance::run(replica, group.clone(), options.me, stop.clone());
     let tasks = vec![
         maintenance.boxed(),

@@ -7,11 +7,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agora_broadcast::{
-    CatchUp, Epoch, Health, Means, Member, MemberId, MemberList, Outside, Reason, Slot, Standing, Status,
+    CatchUp, Epoch, Health, LeftOut, Means, Member, MemberId, MemberList, Outside, Reason, Slot, Standing,
+    Status,
 };
 use agora_net::Address;
 
 use super::whereabouts::Whereabouts;
+use crate::diagnostics::Era;
 use crate::status::{GroupStatus, MovedMember, Protocol, Publisher, Quorum};
 
 /// A status is at most this old while the group works.
@@ -58,6 +60,9 @@ impl StatusReport {
         }
         self.told = Some(Instant::now());
         let status = member.status();
+        if !is_same_epoch && status.epoch.counter > 0 {
+            self.publisher.record(self.era(member, &status));
+        }
         self.log_epoch(&status);
         self.log_changes(&status, dropped);
         let quorum = match status.standing {
@@ -67,6 +72,31 @@ impl StatusReport {
             _ => Quorum::NotMissing,
         };
         self.publisher.publish(self.group_status(&status, applied), quorum);
+    }
+
+    fn era(&self, member: &Member, status: &Status) -> Era {
+        let roster: Vec<usize> = status.roster.iter().map(|entry| entry.member.0.into()).collect();
+        let absent = (0..).take(self.names.len()).filter(|id: &u16| !roster.contains(&usize::from(*id)));
+        let cause = |id| member.left_out(MemberId(id)).map_or("", |cause| left_out(cause, status.why));
+        Era {
+            number: status.epoch.counter,
+            leader: status.epoch.coordinator.0.into(),
+            reason: match status.why {
+                Some(Reason::WantsIn) => {
+                    Some(format!("{} asked to rejoin", self.name(status.epoch.coordinator)))
+                }
+                Some(Reason::NeverBegan { promised }) => Some(format!(
+                    "{} did not start epoch {} in time",
+                    self.name(promised.coordinator),
+                    promised.counter
+                )),
+                None if status.epoch == Epoch::FOUNDING => Some("the group was bootstrapped".into()),
+                _ => self.epoch_reason(status),
+            },
+            left_out: absent.map(|id| (id.into(), cause(id).to_owned())).collect(),
+            roster,
+            first_slot: member.first_slot_of_epoch().map(|slot| slot.0),
+        }
     }
 
     fn log_preparation(&mut self, member: &Member) {
@@ -195,6 +225,24 @@ impl StatusReport {
                 moved: self.moved(),
             }),
         }
+    }
+}
+
+fn left_out(cause: LeftOut, epoch_reason: Option<Reason>) -> &'static str {
+    match (cause, epoch_reason) {
+        (LeftOut::Silent, _) | (LeftOut::Blamed, Some(Reason::Silent { .. })) => "silent",
+        (LeftOut::Learner, _) | (LeftOut::Blamed, Some(Reason::DiskLost { .. })) => {
+            "new disk, not a voter yet"
+        }
+        (LeftOut::Blamed, Some(Reason::HoldsUpSlot { .. })) => "stalled its slot",
+        (LeftOut::Blamed, Some(Reason::Slow { .. })) => "slow to take its turns",
+        (LeftOut::Late, _) => "its promise was late",
+        (LeftOut::Unhealthy(Health::SlowDisk), _) => "slow disk",
+        (LeftOut::Unhealthy(Health::SkewedClock), _) => "skewed clock",
+        (LeftOut::Restarted, _) => "restarted",
+        (LeftOut::Lagging, _) => "catching up",
+        (LeftOut::BackingOff, _) => "backing off after its last removal",
+        _ => "not healthy",
     }
 }
 
