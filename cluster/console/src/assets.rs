@@ -15,6 +15,7 @@ pub async fn serve(uri: Uri) -> Response {
         "/charts.js" => (SCRIPT, include_str!("../web/charts.js")),
         "/controls.js" => (SCRIPT, include_str!("../web/controls.js")),
         "/dom.js" => (SCRIPT, include_str!("../web/dom.js")),
+        "/eras.js" => (SCRIPT, include_str!("../web/eras.js")),
         "/main.js" => (SCRIPT, include_str!("../web/main.js")),
         "/processes.js" => (SCRIPT, include_str!("../web/processes.js")),
         "/ring.js" => (SCRIPT, include_str!("../web/ring.js")),

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use agora_process::{ClusterFile, Role};
+use agora_proto::admin::Era;
 use agora_proto::database::StatusReply;
 use async_trait::async_trait;
 use serde::Serialize;
@@ -26,6 +27,10 @@ pub trait Observer: Send + Sync {
     fn file(&self) -> Arc<ClusterFile>;
     /// A database node's status, `None` from any other live process, or why there was no response.
     async fn probe(&self, target: &Target) -> Result<Option<StatusReply>, String>;
+    /// A database node's latest epochs or terms, oldest first; none if it does not report them.
+    async fn eras(&self, _target: &Target) -> Vec<Era> {
+        Vec::new()
+    }
     /// A frontend's metrics, in Prometheus's text format.
     async fn metrics(&self, target: &Target) -> Option<String>;
 }

@@ -8,6 +8,7 @@ use serde_json::json;
 use tokio::sync::{Notify, watch};
 
 use crate::backend::Finding;
+use crate::eras::Eras;
 use crate::events::Tone;
 use crate::slots::Slot;
 use crate::topology::Topology;
@@ -22,7 +23,10 @@ pub struct View {
     pub mode: &'static str,
     /// `None` while the cluster is not being polled.
     pub topology: Option<Topology>,
-    pub slots: VecDeque<Slot>,
+    pub slots: Vec<Slot>,
+    pub eras: Eras,
+    /// What the scenario buttons wait for.
+    pub awaited: Option<String>,
     pub customers: Option<u16>,
     /// The scenario or audit in flight.
     pub running: Option<String>,

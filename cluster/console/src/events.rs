@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use agora_process::Role;
 use serde::Serialize;
 
+use crate::eras::{Era, Eras};
 use crate::probes::State;
-use crate::topology::{Process, Topology};
+use crate::topology::{Process, Ring, Topology};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -35,7 +36,7 @@ impl Announcer {
         self.observed.clear();
     }
 
-    pub fn news(&mut self, now: &Topology) -> Vec<(Tone, String)> {
+    pub fn news(&mut self, now: &Topology, eras: &Eras) -> Vec<(Tone, String)> {
         self.states.retain(|name, _| now.processes.iter().any(|process| process.name == *name));
         self.observed.retain(|name| now.processes.iter().any(|process| process.name == *name));
         let mut news: Vec<_> = now.processes.iter().filter_map(|process| self.process(process)).collect();
@@ -53,17 +54,32 @@ impl Announcer {
         if let Some((name, term)) = now.leader.clone().zip(now.term)
             && self.leader.replace((name.clone(), term)) != self.leader
         {
-            news.push((Tone::Info, format!("{name} is the leader in term {term}.")));
+            let era = eras.terms.iter().find(|era| era.number == term && era.leader == name);
+            let explanation = era.map_or(".".into(), Era::explanation);
+            news.push((Tone::Info, format!("{name} is the leader in term {term}{explanation}")));
         }
-        if let Some(ring) = &now.ring
-            && self.epoch.replace(ring.epoch) != self.epoch
-        {
-            news.push((
-                Tone::Info,
-                format!("The sequencer ring has {} nodes in epoch {}.", ring.roster.len(), ring.epoch),
-            ));
+        if let Some(ring) = &now.ring {
+            news.extend(self.epochs(ring, &eras.epochs).into_iter().map(|text| (Tone::Info, text)));
         }
         news
+    }
+
+    /// Includes the epochs that came and went between two probes.
+    fn epochs(&mut self, ring: &Ring, epochs: &[Era]) -> Vec<String> {
+        // A restarted node is briefly ready in its old epoch.
+        if self.epoch > Some(ring.epoch) && epochs.iter().any(|era| Some(era.number) == self.epoch) {
+            return Vec::new();
+        }
+        let first = self.epoch.replace(ring.epoch).map_or(ring.epoch, |last| last.saturating_add(1));
+        let size = |roster: &[String], epoch| {
+            format!("The sequencer ring has {} nodes in epoch {epoch}.", roster.len())
+        };
+        let explain = |era: &Era| {
+            format!("{} {} began it{}", size(&era.roster, era.number), era.leader, era.explanation())
+        };
+        let new = epochs.iter().filter(|era| (first..=ring.epoch).contains(&era.number));
+        let is_unexplained = first <= ring.epoch && epochs.iter().all(|era| era.number != ring.epoch);
+        new.map(explain).chain(is_unexplained.then(|| size(&ring.roster, ring.epoch))).collect()
     }
 
     fn process(&mut self, Process { name, state, .. }: &Process) -> Option<(Tone, String)> {

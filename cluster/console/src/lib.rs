@@ -8,6 +8,7 @@ mod actions;
 mod assets;
 mod backend;
 mod board;
+mod eras;
 mod events;
 mod guard;
 mod load;

@@ -7,6 +7,7 @@ use crate::backend::{Launcher, Observer};
 use crate::board::Board;
 use crate::events::Announcer;
 use crate::probes::{Probe, State, retarget};
+use crate::scenario;
 use crate::slots::Slots;
 use crate::topology::Topology;
 
@@ -36,6 +37,7 @@ async fn poll(
 ) {
     let (mut probes, mut slots) = (Vec::<Probe>::new(), Slots::default());
     let (mut shown, mut changed) = (Topology::default(), Instant::now());
+    let mut eras = board.read(|view| view.eras.clone());
     for tick in (0_u64..).take_while(|_| board.is_watched()) {
         let (file, is_frame) = (observer.file(), tick.is_multiple_of(FRAME_TICKS));
         if is_frame {
@@ -55,15 +57,17 @@ async fn poll(
         tokio::time::sleep(TICK).await;
         collect(&mut probes, launcher, board);
         let now = Topology::of(&probes, &file);
-        now.ring.iter().for_each(|ring| slots.observe(ring));
         if !now.is_like(&shown) {
             changed = Instant::now();
         } else if !is_frame {
             continue;
         }
         shown = now.clone();
+        eras.observe(&probes);
+        now.ring.iter().for_each(|ring| slots.observe(ring, &eras.epochs));
         board.update(|view| {
-            announcer.news(&now).into_iter().for_each(|(tone, text)| view.log(tone, text));
+            announcer.news(&now, &eras).into_iter().for_each(|(tone, text)| view.log(tone, text));
+            (view.eras, view.awaited) = (eras.clone(), scenario::awaited(&now));
             (view.topology, view.slots) = (Some(now), slots.recent.clone());
         });
     }

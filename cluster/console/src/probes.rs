@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use agora_net::Address;
 use agora_process::{ClusterFile, Role};
+use agora_proto::admin::Era;
 use agora_proto::database::status_reply::Group;
 use agora_proto::database::{BroadcastStatus, RaftStatus, StatusReply};
 use futures::FutureExt;
@@ -38,6 +39,8 @@ impl State {
 }
 
 type Response = Result<Option<StatusReply>, String>;
+/// With the eras, if they have changed.
+type Probing = AbortOnDropHandle<(Response, Vec<Era>)>;
 
 /// What is known of one process.
 pub struct Probe {
@@ -45,11 +48,12 @@ pub struct Probe {
     pub life: Option<Life>,
     pub is_isolated: bool,
     pub response: Option<Response>,
+    pub eras: Vec<Era>,
     pub unready_since: Option<Instant>,
     is_starting: bool,
     failures: u32,
     round_trip: Duration,
-    in_flight: Option<(Instant, AbortOnDropHandle<Response>)>,
+    in_flight: Option<(Instant, Probing)>,
 }
 
 impl Probe {
@@ -59,6 +63,7 @@ impl Probe {
             life: None,
             is_isolated: false,
             response: None,
+            eras: Vec::new(),
             unready_since: None,
             is_starting: false,
             failures: 0,
@@ -70,7 +75,12 @@ impl Probe {
     pub fn send(&mut self, observer: &Arc<dyn Observer>) {
         if self.in_flight.is_none() && matches!(self.life, None | Some(Life::Running(_))) {
             let (observer, target) = (Arc::clone(observer), self.target.clone());
-            let task = tokio::spawn(async move { observer.probe(&target).await });
+            let known = self.eras.last().map(|era| (era.number, era.leader.clone()));
+            let task = tokio::spawn(async move {
+                let response = observer.probe(&target).await;
+                let is_new = current_era(&response).is_some_and(|era| Some(era) != known);
+                (response, if is_new { observer.eras(&target).await } else { Vec::new() })
+            });
             self.in_flight = Some((Instant::now(), AbortOnDropHandle::new(task)));
         }
     }
@@ -82,7 +92,10 @@ impl Probe {
         }
         let Some((sent, task)) = &mut self.in_flight else { return };
         let Some(done) = task.now_or_never() else { return };
-        let response = done.unwrap_or_else(|error| Err(error.to_string()));
+        let (response, eras) = done.unwrap_or_else(|error| (Err(error.to_string()), Vec::new()));
+        if !eras.is_empty() || response.is_err() {
+            self.eras = eras;
+        }
         self.failures = if response.is_ok() { 0 } else { self.failures.saturating_add(1) };
         // Responses are collected a tick late, so a short round trip can't be told from none.
         self.round_trip = Some(sent.elapsed()).filter(|took| *took >= SLOW_AFTER).unwrap_or_default();
@@ -127,6 +140,13 @@ impl Probe {
             Group::Raft(_) => None,
         }
     }
+}
+
+fn current_era(response: &Response) -> Option<(u64, String)> {
+    Some(match response.as_ref().ok()?.as_ref()?.group.as_ref()? {
+        Group::Raft(raft) => (raft.term, raft.leader.clone()),
+        Group::Broadcast(group) => (group.epoch_counter, group.epoch_coordinator.clone()),
+    })
 }
 
 /// Follows the membership: the file's processes, and the moves and additions that only the groups know of.

@@ -1,4 +1,4 @@
-//! The benchmark's scenarios 1 to 4 under the demo's load: kill, measure, restart.
+//! The benchmark's scenarios 1 to 4, and a sequencer's crash, under the demo's load: kill, measure, restart.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,21 @@ use futures::future::{join_all, try_join_all};
 
 use crate::backend::{Finding, Launcher, Signal};
 use crate::load::Load;
+use crate::probes::State;
 use crate::topology::Topology;
+
+/// What must happen before a scenario starts, so that it measures one fault only.
+pub fn awaited(topology: &Topology) -> Option<String> {
+    let all = || topology.processes.iter();
+    if let Some(process) = all().find(|it| !matches!(it.state, State::Up | State::Slow)) {
+        return Some(format!("{} to come back", process.name));
+    }
+    let (Some(ring), Some(_)) = (&topology.ring, &topology.leader) else {
+        return Some("an election to end".into());
+    };
+    let outside = all().find(|it| it.role == Role::Customer && !ring.roster.contains(&it.name))?;
+    Some(format!("{} to rejoin the ring", outside.name))
+}
 
 /// Whom a scenario kills, if the cluster is fit for it.
 pub fn victims(number: u8, topology: &Topology) -> anyhow::Result<Vec<String>> {
@@ -23,10 +37,11 @@ pub fn victims(number: u8, topology: &Topology) -> anyhow::Result<Vec<String>> {
         2 => vec![first(Role::Seller), first(Role::Buyer)],
         3 => vec![topology.leader.as_ref().and(first(Role::Product))],
         4 => vec![topology.leader.clone()],
-        _ => bail!("there are scenarios 1 to 4"),
+        5 => vec![topology.ring.as_ref().map(|ring| ring.next_owner.clone())],
+        _ => bail!("there are scenarios 1 to 5"),
     };
-    if let Some(process) = topology.processes.iter().find(|process| !process.state.is_live()) {
-        bail!("a scenario needs every process: bring {} back first", process.name);
+    if let Some(awaited) = awaited(topology) {
+        bail!("a scenario needs every process: waiting for {awaited}");
     }
     victims.into_iter().collect::<Option<_>>().context("an election is in progress: try again")
 }

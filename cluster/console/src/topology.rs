@@ -179,6 +179,7 @@ mod tests {
 
     use super::*;
     use crate::backend::Target;
+    use crate::eras::Eras;
     use crate::events::{Announcer, Tone};
 
     /// Product nodes 1, 2, ... with these roles and terms. Nodes 1 to 3 vote.
@@ -242,12 +243,15 @@ mod tests {
     #[test]
     fn a_fault_from_before_the_page_opened_is_not_marked_as_new() {
         let (mut probes, mut announcer) = (nodes(&[("follower", 1); 5]), Announcer::default());
-        assert_eq!(announcer.news(&topology(&probes)), []);
+        assert_eq!(announcer.news(&topology(&probes), &Eras::default()), []);
         announcer.pause();
         probes[3].collect(Some(Life::Dead));
         let old = "p4 is down (since an unknown time).";
-        assert_eq!(announcer.news(&topology(&probes)), [(Tone::Info, old.into())]);
+        assert_eq!(announcer.news(&topology(&probes), &Eras::default()), [(Tone::Info, old.into())]);
         probes[4].collect(Some(Life::Dead));
-        assert_eq!(announcer.news(&topology(&probes)), [(Tone::Fault, "p5 is down.".into())]);
+        assert_eq!(
+            announcer.news(&topology(&probes), &Eras::default()),
+            [(Tone::Fault, "p5 is down.".into())]
+        );
     }
 }

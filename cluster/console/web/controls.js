@@ -22,11 +22,13 @@ const ACTIONS = [
   },
 ];
 const CHECKS = [
-  ...["No failure", "Kill frontends", "Kill a follower", "Kill the leader"].map((label, index) => ({
-    name: `Scenario ${index + 1}`,
-    label: `${index + 1} · ${label}`,
-    action: { action: "scenario", number: index + 1 },
-  })),
+  ...["No failure", "Kill frontends", "Kill a follower", "Kill the leader", "Kill the sequencer"].map(
+    (label, index) => ({
+      name: `Scenario ${index + 1}`,
+      label: `${index + 1} · ${label}`,
+      action: { action: "scenario", number: index + 1 },
+    }),
+  ),
   { name: "Audit", label: "Run the audit", action: { action: "audit" } },
 ];
 
@@ -91,12 +93,13 @@ export function renderControls(view) {
   byId("controls").hidden = !mayAct(view);
   byId("load-label").hidden = !isDemo;
   fill(byId("controls-title"), isDemo ? "Failover scenarios" : "Stock, purchases and charges");
+  fill(byId("awaited"), isDemo && view.awaited && !view.running ? `Waiting for ${view.awaited}` : "");
   if (!isDragging) load.valueAsNumber = view.customers ?? 0;
   fill(byId("customers"), load.value);
   for (const { name, box, button, result } of checks) {
     box.hidden = !isDemo && name !== "Audit";
     // Unlike `disabled`, this keeps the focus.
-    button.ariaDisabled = String(view.running !== null);
+    button.ariaDisabled = String(view.running !== null || (name !== "Audit" && view.awaited !== null));
     const finding = view.findings[name];
     if (finding) {
       const [tone, sign] = finding.passed ? ["good", "✓"] : ["fault", "✕"];

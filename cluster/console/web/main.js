@@ -5,6 +5,7 @@ import { subscribe } from "./api.js";
 import { renderCharts } from "./charts.js";
 import { mayAct, renderControls, select } from "./controls.js";
 import { byId, clock, fill, html } from "./dom.js";
+import { renderEras } from "./eras.js";
 import { renderProcesses } from "./processes.js";
 import { renderRing } from "./ring.js";
 
@@ -27,6 +28,7 @@ function render(frame) {
   renderOutages(view.topology);
   renderProcesses(view.topology, (name) => select(name, view));
   renderRing(view.topology, view.slots);
+  renderEras(view);
   renderControls(view);
   renderEvents(frame.events, last?.events.at(-1));
   last = frame;

@@ -30,6 +30,9 @@ export function badge(tag, name, topology) {
   return html(tag, `owner owner-${index % COLOURS}`, String(index + 1));
 }
 
+/** @param {number} epoch */
+const boundary = (epoch) => html("li", "boundary", html("b", "", `Epoch ${epoch}`));
+
 /**
  * @param {Topology} topology
  * @param {Slot[]} slots
@@ -40,13 +43,14 @@ export function renderRing(topology, slots) {
   fill(byId("ring"), svg("polygon", { points }));
   fill(byId("epoch"), ring ? `Epoch ${ring.epoch}` : "No ring");
   fill(byId("roster"), ring ? `${ring.roster.length} of ${members(topology).length} nodes` : "");
-  const cells = slots.map(({ slot, epoch, owner }) =>
-    Object.assign(badge("li", owner, topology), { title: `Slot ${slot}: ${owner}, epoch ${epoch}` }),
-  );
-  fill(byId("slots"), ...cells);
+  const cells = slots.flatMap(({ slot, epoch, owner }, index) => {
+    const [cell, before] = [badge("li", owner, topology), slots[index - 1]];
+    cell.title = `Slot ${slot}: ${owner}, epoch ${epoch}`;
+    if (before && before.epoch !== epoch) return [boundary(epoch), cell];
+    return before && before.slot + 1 < slot ? [html("li", "muted", "…"), cell] : [cell];
+  });
   const last = slots.at(-1);
-  fill(
-    byId("slots-caption"),
-    last ? `Owners of the last slots, up to ${count(last.slot)}` : "No writes seen yet",
-  );
+  if (ring && last && last.epoch < ring.epoch) cells.push(boundary(ring.epoch));
+  fill(byId("slots"), ...cells);
+  fill(byId("slots-caption"), last ? `Slot owners, up to ${count(last.slot)}` : "No writes seen yet");
 }

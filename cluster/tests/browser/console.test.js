@@ -62,7 +62,7 @@ test("actions need the token, the console's Host and its Origin, and valid input
     [403, load, { origin: "http://127.0.0.1:1" }],
     [403, load, { origin: "null" }],
     [409, { action: "load", customers: 65 }],
-    [409, { action: "scenario", number: 5 }],
+    [409, { action: "scenario", number: 6 }],
     [409, { action: "isolate", process: "nobody" }],
     [409, { action: "wipe", process: "financial" }],
     [422, { action: "dance" }],
@@ -93,17 +93,39 @@ test("the demo survives what its page does to it", async (t) => {
     await sees(page, tile(leader), "down");
     const next = await page.getAttribute(`.leader:not(${tile(leader)})`, "data-name");
     await sees(page, "#events", `${next} is the leader in term`);
+    await sees(page, "#terms li", new RegExp(`won by product-.*because .*${leader}.*Left out: .*${leader}`));
     await sees(page, "#rate-chart .marker", leader);
+    await sees(page, "#awaited", `Waiting for ${leader} to come back`);
+    assert.equal(await page.locator('#checks [aria-disabled="true"]').count(), 5);
+    assert.equal(await post(demo.url, { action: "scenario", number: 1 }), 409);
     await act(page, leader, "Restart");
     await sees(page, "#events", `${leader} is back`);
     await healthy(page);
   });
 
   await t.test("a scenario shows its gap, and restarts its victims", async () => {
-    await page.getByRole("button", { name: "Kill frontends" }).press("Enter");
+    await page.getByRole("button", { name: "Kill frontends", disabled: false }).press("Enter");
     await sees(page, '[aria-label="Scenario 2"]', /Gap [1-9]\d* ms/);
     await sees(page, "#events", "buyer-1 is down");
     await healthy(page);
+  });
+
+  await t.test("a sequencer's crash is explained, and the buttons wait until it has rejoined", async () => {
+    await page.getByRole("button", { name: "Kill the sequencer" }).click();
+    const victim = await page.getAttribute('#customer [data-state="dead"]', "data-name");
+    const why = `because customer-\\d .* Left out: .*${victim}`;
+    await sees(
+      page,
+      "#epochs li",
+      new RegExp(`coordinated by customer-\\d, from slot .*${why} \\(silent\\)`),
+    );
+    await sees(page, "#events p", new RegExp(`customer-\\d began it, ${why}`));
+    await sees(page, `#slots .owner + .boundary + .owner:not([title*="${victim}"])`);
+    const whenEnabled = await page.waitForFunction(
+      () => !document.querySelector('#checks [aria-disabled="true"]') && document.body.textContent,
+    );
+    assert.match(await whenEnabled.jsonValue(), /19 of 19 up.*5 of 5 nodes/s);
+    await sees(page, '[aria-label="Scenario 5"]', /Gap [1-9]\d* ms/);
   });
 
   await t.test("a lost quorum says what brings it back", async () => {
@@ -139,6 +161,7 @@ test("a read-only console shows faults and traffic, marks stale data and reconne
   t.after(() => watcher.child.kill("SIGKILL"));
   const page = await openPage(t, browser, watcher.url, { viewport: { width: 375, height: 700 } });
   await sees(page, "#rate", /^[1-9]/);
+  await sees(page, "#epochs", "Began because");
   assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 375);
   assert.equal(await post(watcher.url, { action: "kill", process: "buyer-4" }), 403);
   await page.click(tile("buyer-4"));
