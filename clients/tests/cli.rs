@@ -551,3 +551,17 @@ async fn a_commands_own_options_come_before_those_of_all_commands() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_purchase_says_that_payments_are_down() {
+    let home = Home::logged_in().await;
+    let down = Step::problem(503, "unavailable", "the financial service is unavailable; nothing was bought");
+    let buy = "buy --card-name Ada --card-number 4111111111111111 --expiry 12/2099 --security-code 123";
+    let buy: Vec<_> = ["--timeout", TIMEOUT_S].into_iter().chain(buy.split(' ')).collect();
+    let says = async |steps: Vec<Step>, wanted: &str| {
+        let server = Server::playing(steps).await;
+        let output = home.run("buyer", &server.url(), &buy).await;
+        assert!(code(&output) == 3 && stderr(&output).contains(wanted), "{}", stderr(&output));
+    };
+    says(vec![down.retry_after(RETRY_AFTER_S)], "Payments are down. Nothing was bought").await;
+}

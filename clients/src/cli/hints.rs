@@ -5,6 +5,9 @@ use super::program::Texts;
 use crate::Error;
 use crate::error::BAD_CERTIFICATE;
 
+/// How frontends word it. The code is `unavailable` whichever service is down.
+const PAYMENTS_DOWN: &str = "the financial service is unavailable";
+
 /// The next step for someone who sees this error.
 pub(super) fn hint(error: &CliError, texts: &Texts) -> Option<String> {
     let name = texts.name;
@@ -16,6 +19,12 @@ pub(super) fn hint(error: &CliError, texts: &Texts) -> Option<String> {
         }
         CliError::Call(Error::Unavailable(failure)) if failure.code == Some("rate_limited") => {
             Some("Nothing was done. Try again later.".to_owned())
+        }
+        CliError::Call(Error::Unavailable(failure) | Error::OutcomeUnknown(failure))
+            if failure.reason.contains(PAYMENTS_DOWN) =>
+        {
+            let unchanged = "Nothing was bought, and the cart is unchanged. Try again later.";
+            Some(format!("Payments are down. {}", error.key().map_or(unchanged.to_owned(), make_sure)))
         }
         CliError::Unfinished(_) => Some("Run it again to import the rest; no stock is doubled.".to_owned()),
         CliError::NotLoggedIn => refusal("missing_token", None, name),
