@@ -12,6 +12,10 @@ impl Access {
         file.credentials(Tls::ADMIN).map(Access).map_err(|error| ClusterFileError::Invalid(error.to_string()))
     }
 
+    pub fn credentials(&self) -> Option<&Credentials> {
+        self.0.as_ref()
+    }
+
     pub fn dialer(&self, server: Role) -> Dialer {
         Dialer::new(self.0.as_ref(), server.into())
     }

@@ -6,7 +6,7 @@ use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use agora_net::{Address, CertRole, Credentials, PemFiles};
+use agora_net::{Address, CertRole, Credentials, PemFiles, Validity};
 use agora_process::{ClusterFile, ClusterFileError, Tls};
 use anyhow::{Context, ensure};
 use rcgen::{
@@ -128,6 +128,19 @@ pub(crate) fn provide(
     issued.map_err(|why| {
         ClusterFileError::Invalid(format!("{name} needs a certificate for {host} in {path}: {why:#}"))
     })
+}
+
+/// Judges the files of a process, or of the admin, as a start would find them.
+pub(crate) fn on_disk(file: &ClusterFile, name: &str) -> Vec<Validity> {
+    let judge = |(files, usage): (PemFiles, _)| {
+        let path = files.cert.display().to_string();
+        match Credentials::load_for(files, usage).map(|credentials| credentials.validity()) {
+            Ok(Validity::Invalid(why)) => Validity::Invalid(format!("can't use {path} for TLS: {why}")),
+            Ok(validity) => validity,
+            Err(error) => Validity::Invalid(error.to_string()),
+        }
+    };
+    file.certificates(name).into_iter().map(judge).collect()
 }
 
 fn params(name: &str, days: u16) -> CertificateParams {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use agora_console::{Console, Finding, Launcher, Life, Mode, Observer, Signal, Target};
 use agora_process::{ClusterFile, Role};
+use agora_proto::admin::Era;
 use agora_proto::database::StatusReply;
 use anyhow::Context;
 use async_trait::async_trait;
@@ -68,6 +69,10 @@ impl Observer for Probing {
             // `/readyz` would cost both databases a quorum read.
             role => self.prober.http_ready(role, target.address, "healthz").await.map(|()| None),
         }
+    }
+
+    async fn eras(&self, target: &Target) -> Vec<Era> {
+        self.prober.inspect(target.role, target.address).await.unwrap_or_default().eras
     }
 
     async fn metrics(&self, target: &Target) -> Option<String> {

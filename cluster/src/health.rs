@@ -3,6 +3,7 @@
 use agora_process::Role;
 use serde::Serialize;
 
+use crate::checkup::Checkup;
 use crate::status::{ClusterStatus, Condition, ProcessStatus};
 
 /// Its value is the exit status of `health`.
@@ -20,30 +21,39 @@ pub(crate) struct Health {
     pub level: Level,
     /// Causes only, the worst first.
     pub problems: Vec<String>,
+    /// What needs attention soon. It does not affect the level.
+    pub warnings: Vec<String>,
 }
 
 impl Health {
-    pub fn of(status: &ClusterStatus) -> Self {
+    pub fn of(status: &ClusterStatus, checkup: &Checkup) -> Self {
+        let stalls = [Role::Customer, Role::Product].map(|role| stall(status, checkup, role));
         let databases = [Role::Customer, Role::Product].map(|role| database(status, role));
         let tiers = [Role::Financial, Role::Seller, Role::Buyer].map(|role| tier(status, role));
-        let mut found: Vec<_> = databases.into_iter().chain(tiers).flatten().collect();
+        let mut found: Vec<_> = stalls.into_iter().chain(databases).chain(tiers).flatten().collect();
+        found.extend(checkup.problems().into_iter().map(|problem| (Level::Degraded, problem)));
         found.sort_by_key(|(level, _)| std::cmp::Reverse(*level));
         let level = found.first().map_or(Level::Healthy, |(level, _)| *level);
-        Health { level, problems: found.into_iter().map(|(_, problem)| problem).collect() }
+        Health {
+            level,
+            problems: found.into_iter().map(|(_, problem)| problem).collect(),
+            warnings: checkup.warnings(),
+        }
     }
 
     /// Nobody could be asked. `Degraded` would claim that the cluster serves.
     pub fn unknown(error: anyhow::Error) -> Self {
-        Health { level: Level::Unavailable, problems: vec![format!("{error:#}")] }
+        Health { level: Level::Unavailable, problems: vec![format!("{error:#}")], warnings: Vec::new() }
     }
 
-    pub fn lines(&self) -> impl Iterator<Item = &str> {
+    pub fn lines(&self) -> impl Iterator<Item = String> {
         let verdict = match self.level {
             Level::Healthy => "healthy: all processes are ready",
             Level::Degraded => "DEGRADED, but serving",
             Level::Unavailable => "UNAVAILABLE",
         };
-        std::iter::once(verdict).chain(self.problems.iter().map(String::as_str))
+        let warnings = self.warnings.iter().map(|warning| format!("warning: {warning}"));
+        std::iter::once(verdict.to_owned()).chain(self.problems.clone()).chain(warnings)
     }
 }
 
@@ -56,8 +66,7 @@ pub(crate) fn lost_quorum(status: &ClusterStatus, role: Role) -> Option<String> 
     let down: Vec<_> = of_role(status, role).filter(votes).filter(|node| node.applied.is_none()).collect();
     let (up, needed) = (all.saturating_sub(down.len()), all / 2 + 1);
     (up < needed && all > 0).then(|| {
-        let is_refused = |why: &String| why.contains("certificate") || why.contains("fatal alert");
-        let verb = if down.iter().any(|node| node.not_ready_because.as_ref().is_some_and(is_refused)) {
+        let verb = if down.iter().any(|node| fails_tls(node)) {
             "TLS fails, so check your certificate and those of"
         } else if down.iter().any(|node| node.condition == Condition::Paused) {
             "resume or restart"
@@ -78,7 +87,29 @@ pub(crate) fn waits_for_database(status: &ClusterStatus, process: &ProcessStatus
     matches!(process.role, Role::Buyer | Role::Seller)
         && matches!(process.condition, Condition::Up | Condition::Elsewhere)
         && !process.ready
+        && !fails_tls(process)
         && (is_out(Role::Customer) || is_out(Role::Product))
+}
+
+fn fails_tls(process: &ProcessStatus) -> bool {
+    process
+        .not_ready_because
+        .as_ref()
+        .is_some_and(|why| why.contains("certificate") || why.contains("fatal alert"))
+}
+
+/// A group that has a quorum of live nodes, and yet makes no progress.
+fn stall(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level, String)> {
+    let nodes = || of_role(status, role);
+    let writes: Vec<_> = nodes().filter_map(|node| checkup.write(&node.name)).collect();
+    // Older nodes and those with a bad certificate are not probed, and may be committing.
+    let unknown = nodes().filter(|node| node.ready || fails_tls(node)).count();
+    let is_stalled = match writes.as_slice() {
+        [] => unknown == 0 && nodes().next().is_some(),
+        writes => unknown <= nodes().count() / 2 && writes.iter().all(|write| !write.progressed),
+    };
+    (is_stalled && lost_quorum(status, role).is_none())
+        .then(|| (Level::Unavailable, format!("{role} database: commits nothing, although a quorum answers")))
 }
 
 fn database(status: &ClusterStatus, role: Role) -> Option<(Level, String)> {

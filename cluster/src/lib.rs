@@ -12,6 +12,7 @@ pub mod backup;
 mod bench;
 pub mod books;
 mod certificates;
+mod checkup;
 mod cli;
 mod cluster;
 mod console;

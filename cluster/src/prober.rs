@@ -6,8 +6,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use agora_net::Address;
+use agora_net::{Address, Validity};
 use agora_process::{ClusterFile, ClusterFileError, Role};
+use agora_proto::admin::diagnostics_client::DiagnosticsClient;
+use agora_proto::admin::{InspectRequest, Inspection, ProbeWriteReply, ProbeWriteRequest};
 use agora_proto::database::change_seat_reply::Outcome;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::status_reply::Group;
@@ -26,6 +28,8 @@ const PING_AFTER: Duration = Duration::from_secs(3);
 const CHECKSUM_PATIENCE: Duration = Duration::from_secs(60);
 /// How long a node may take to bring a wish to its group: somewhat longer than it asks by itself.
 const CHANGE_PATIENCE: Duration = Duration::from_secs(25);
+/// For a new TLS handshake, or a write probe, which the node itself gives up after 3 s.
+const CHECK_PATIENCE: Duration = Duration::from_secs(5);
 /// A refused connection, which is normal while a process starts or restarts.
 const NOT_LISTENING: &str = "not listening yet";
 
@@ -62,7 +66,7 @@ pub(crate) struct Prober {
     access: Access,
     frontends: reqwest::Client,
     financial: reqwest::Client,
-    nodes: Mutex<HashMap<(Role, SocketAddr), DatabaseClient<Channel>>>,
+    nodes: Mutex<HashMap<(Role, SocketAddr), Channel>>,
 }
 
 impl Prober {
@@ -154,21 +158,54 @@ impl Prober {
         }
     }
 
+    /// A node's latest epochs or terms, and its broken links. `None` if it is silent or predates the call.
+    pub async fn inspect(&self, role: Role, address: SocketAddr) -> Option<Inspection> {
+        let mut client = DiagnosticsClient::new(self.channel(role, address).ok()?);
+        Some(tokio::time::timeout(PATIENCE, client.inspect(InspectRequest {})).await.ok()?.ok()?.into_inner())
+    }
+
+    /// Has a node replicate a no-op. `None` if it predates the call.
+    pub async fn probe_write(
+        &self,
+        role: Role,
+        address: SocketAddr,
+    ) -> Result<Option<ProbeWriteReply>, String> {
+        use tonic::Code::{PermissionDenied, Unimplemented};
+        let mut client = DiagnosticsClient::new(self.channel(role, address)?);
+        match tokio::time::timeout(CHECK_PATIENCE, client.probe_write(ProbeWriteRequest {})).await {
+            Ok(Ok(reply)) => Ok(Some(reply.into_inner())),
+            Ok(Err(status)) if matches!(status.code(), Unimplemented | PermissionDenied) => Ok(None),
+            Ok(Err(status)) => Err(describe(&status)),
+            Err(_) => Err(no_answer(CHECK_PATIENCE)),
+        }
+    }
+
+    /// The certificate that a process presents to a new connection, if TLS is on and it responds.
+    pub async fn certificate(&self, process: &ProcessStatus) -> Option<Validity> {
+        let inspecting = self.access.credentials()?.inspect(process.role.into(), Address(process.address));
+        let patience = if process.ready { CHECK_PATIENCE } else { PATIENCE };
+        tokio::time::timeout(patience, inspecting).await.ok()?.ok()
+    }
+
     fn node(&self, role: Role, address: SocketAddr) -> Result<DatabaseClient<Channel>, String> {
+        self.channel(role, address).map(DatabaseClient::new)
+    }
+
+    fn channel(&self, role: Role, address: SocketAddr) -> Result<Channel, String> {
         let mut nodes = self.nodes.lock();
-        if let Some(client) = nodes.get(&(role, address)) {
-            return Ok(client.clone());
+        if let Some(channel) = nodes.get(&(role, address)) {
+            return Ok(channel.clone());
         }
         let endpoint = agora_net::endpoint(Address(address)).map_err(|error| error.to_string())?;
         // A connection that has died with the network is given up, or everything asked after it would wait for that one.
         let endpoint = endpoint
-            .connect_timeout(PATIENCE)
+            .connect_timeout(CHECK_PATIENCE)
             .http2_keep_alive_interval(PING_AFTER)
             .keep_alive_timeout(PING_AFTER)
             .keep_alive_while_idle(true);
-        let client = DatabaseClient::new(self.access.dialer(role).connect_lazy(&endpoint));
-        nodes.insert((role, address), client.clone());
-        Ok(client)
+        let channel = self.access.dialer(role).connect_lazy(&endpoint);
+        nodes.insert((role, address), channel.clone());
+        Ok(channel)
     }
 
     /// Whether a frontend or the financial service answers, ready or not.

@@ -28,6 +28,15 @@ impl ClusterStatus {
         told.max_by_key(|node| node.applied)
     }
 
+    /// The product node that says it leads the highest term with a leader. Followers may still name a dead
+    /// one, and a deposed leader may not know it yet.
+    pub(crate) fn acting_leader(&self) -> Option<&ProcessStatus> {
+        let claimants = self.processes.iter().filter(|node| node.raft_role.as_deref() == Some("leader"));
+        let leader = claimants.max_by_key(|node| node.term)?;
+        let is_deposed = self.processes.iter().any(|node| node.term > leader.term && node.leader.is_some());
+        (!is_deposed).then_some(leader)
+    }
+
     /// The names of a database's nodes: those of the cluster file, and voters that were added with another machine's file.
     pub fn members(&self, role: Role) -> BTreeSet<&str> {
         let listed = self.processes.iter().filter(|node| node.role == role).map(|node| &node.name);

@@ -14,7 +14,10 @@ use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{Call, call};
 use agora_proto::{common, customer};
 use prost::Message;
+use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+use rcgen::{CertificateParams, DnType, Issuer, KeyPair};
 use tempfile::TempDir;
+use time::OffsetDateTime;
 use tonic::codegen::{Service, http};
 use tonic::transport::Channel;
 
@@ -57,6 +60,40 @@ impl Site {
 
     fn until_healthy(&self) {
         until("healthy", || run_in(self.home.path(), "health --config small.toml").0 == 0);
+    }
+
+    /// Replaces the CA by one that can sign what `agora cert` can't.
+    fn use_own_ca(&self) -> Issuer<'static, KeyPair> {
+        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        fs::write(self.path("tls/ca.pem"), params.self_signed(&key).unwrap().pem()).unwrap();
+        let ca = Issuer::new(params, key);
+        self.issue_all(&ca, |_| {});
+        ca
+    }
+
+    fn issue_all(&self, ca: &Issuer<KeyPair>, change: impl Fn(&mut CertificateParams)) {
+        for name in self.file.processes().map(|(_, name, _)| name).chain([Tls::ADMIN]) {
+            self.issue(ca, name, &change);
+        }
+    }
+
+    fn issue(&self, ca: &Issuer<KeyPair>, name: &str, change: impl Fn(&mut CertificateParams)) {
+        let role = self.file.credentials(name).unwrap().unwrap().role().unwrap();
+        let files = Tls::in_directory(&self.path("tls")).files(name);
+        let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
+        params.distinguished_name.push(DnType::OrganizationalUnitName, role.as_str());
+        change(&mut params);
+        let key = KeyPair::from_pem(&fs::read_to_string(files.key).unwrap()).unwrap();
+        fs::write(files.cert, params.signed_by(&key, ca).unwrap().pem()).unwrap();
+    }
+
+    fn until_health(&self, source: &str, code: i32, text: &str) {
+        until(&format!("health {source} exits with {code} and says {text}"), || {
+            let health = run_in(self.home.path(), &format!("health --json {source}"));
+            println!("{health:?}");
+            health.0 == code && health.1.contains(text)
+        });
     }
 
     /// Presents `holder`, a path without its extension.
@@ -209,12 +246,18 @@ async fn server_certificates_are_verified_and_reloaded() {
     let ca = site.path("tls/ca.pem");
     let sign_up = async |ca| site.sign_up::<agora_clients::Buyer>(&site.file.buyer[0], ca).await;
     assert_refused(sign_up(None).await, "UnknownIssuer");
-    site.run("cert customer-1 --tls tls --role customer --host elsewhere");
-    site.run("cert buyer-1 --tls tls --role frontend --host elsewhere");
+    site.run("cert customer-1 --tls tls --role customer --host localhost");
+    site.run("cert buyer-1 --tls tls --role frontend --host localhost");
     wait_a_second();
-    assert_refused(site.create_account("tls/admin").await, "not valid for name");
-    assert_refused(sign_up(Some(&ca)).await, "not valid for name");
-    assert!(site.run("status --config small.toml").contains("fails,"));
+    let by_ip = site.file.to_toml().unwrap().replace("localhost", "127.0.0.1");
+    fs::write(site.path("by-ip.toml"), &by_ip).unwrap();
+    let by_ip: ClusterFile = toml::from_str(&by_ip).unwrap();
+    assert_refused(site.connect("tls/admin", &by_ip.customer[0]).await, "not valid for name");
+    assert_refused(
+        site.sign_up::<agora_clients::Buyer>(&by_ip.buyer[0], Some(&ca)).await,
+        "not valid for name",
+    );
+    assert!(site.run("status --config by-ip.toml").contains("fails,"));
     let impostor = Endpoint { name: "customer-1".into(), address: site.file.product[0].address };
     assert_refused(site.connect("tls/admin", &impostor).await, "server's certificate has the role product");
 
@@ -273,6 +316,8 @@ async fn a_frontend_presents_its_public_certificate_for_its_public_name() {
         (Tls::in_directory(&site.path("public")).files("shop"), site.file.tls.as_mut().unwrap());
     (tls.public_cert, tls.public_key) = (Some(public.cert), Some(public.key));
     let _launcher = Launcher::up(&write(&site.file, site.home.path()));
+    site.run("cert shop --tls public --role frontend --host other.example");
+    until_file_has(&site.path("data/logs/buyer-1.log"), "not valid for the host shop.example");
     let port = site.file.buyer[0].address.port();
     let http = Dialer::default().http().resolve("shop.example", ([127, 0, 0, 1], port).into());
     let http =
@@ -328,4 +373,65 @@ async fn a_cluster_is_operated_by_name_over_tls_without_a_launcher() {
     buyer.purchase(&card()).await.unwrap();
     site.run("backup shop.bak --config small.toml");
     assert!(site.run("audit --config small.toml").contains("purchases: 1 "));
+}
+
+#[test]
+fn health_warns_before_certificates_expire_and_fails_afterwards() {
+    let site = Site::new(1);
+    let ca = site.use_own_ca();
+    let expire_in = |time| site.issue_all(&ca, |params| params.not_after = OffsetDateTime::now_utc() + time);
+    expire_in(time::Duration::days(15));
+    let _launcher = Launcher::up(&site.path("small.toml"));
+    let sources = ["--data data", "--config small.toml"];
+    site.until_health(sources[0], 0, r#""warnings":[]"#);
+
+    site.issue(&ca, "buyer-1", |params| {
+        params.not_after = OffsetDateTime::now_utc() + time::Duration::days(13)
+    });
+    for source in sources {
+        site.until_health(source, 0, r#""warnings":["buyer-1: the certificate expires at 2"#);
+    }
+    until_file_has(&site.path("data/logs/buyer-1.log"), "the certificate expires at");
+
+    // Long enough for every process to load it first.
+    expire_in(time::Duration::seconds(10));
+    for source in sources {
+        site.until_health(source, 2, ", the certificate expired at 2");
+    }
+    until_file_has(&site.path("data/logs/product-1.log"), "the certificate expired at");
+    expire_in(time::Duration::days(15));
+    site.until_health(sources[0], 0, r#""warnings":[]"#);
+}
+
+#[test]
+fn an_unfit_certificate_is_refused_with_its_cause_at_reload_and_at_start() {
+    type Flaw = fn(&mut CertificateParams);
+    let site = Site::new(1);
+    let ca = site.use_own_ca();
+    let _launcher = Launcher::up(&site.path("small.toml"));
+    let flaws: [(Flaw, _); 3] = [
+        (
+            |params| params.subject_alt_names = vec![rcgen::SanType::DnsName("other".try_into().unwrap())],
+            "not valid for the host localhost: it names other",
+        ),
+        (|params| params.extended_key_usages = vec![ClientAuth], "lacks serverAuth"),
+        (|params| params.extended_key_usages = vec![ServerAuth], "lacks clientAuth"),
+    ];
+    let fails_to_start = |words: &str, cause| {
+        let (code, output) = run_in(site.home.path(), &format!("{words} --config small.toml"));
+        assert!(code == 1 && output.contains(cause), "{output}");
+    };
+    for (flaw, cause) in flaws {
+        for name in ["product-1", "buyer-1"] {
+            site.issue(&ca, name, flaw);
+            until_file_has(&site.path(&format!("data/logs/{name}.log")), cause);
+            fails_to_start(&format!("serve {name}"), cause);
+        }
+        site.until_health("--data data", 0, cause);
+        site.until_healthy();
+    }
+    let (flaw, cause) = flaws[2];
+    site.issue(&ca, Tls::ADMIN, flaw);
+    site.until_health("--config small.toml", 2, cause);
+    fails_to_start("up", cause);
 }

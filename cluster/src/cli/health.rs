@@ -5,17 +5,16 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::cli::status::{Source, fetch};
+use crate::cli::status::{Source, examine};
 use crate::cli::{DataArgs, out};
 use crate::health::{Health, Level};
-use crate::prober::Checksums;
 
 /// An election or an epoch change should not fail a check, so a bad result is confirmed after this long.
 const CONFIRM_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 pub struct HealthArgs {
-    /// Print one line of JSON, with `health` and `problems`.
+    /// Print one line of JSON, with `health`, `problems` and `warnings`.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -27,19 +26,19 @@ pub async fn health(args: HealthArgs) -> anyhow::Result<ExitCode> {
     if args.json {
         out::line(&serde_json::to_string(&health)?);
     } else {
-        health.lines().for_each(|line| out::line(&out::wrap(line)));
+        health.lines().for_each(|line| out::line(&out::wrap(&line)));
     }
     Ok(ExitCode::from(health.level as u8))
 }
 
 async fn check(args: &DataArgs) -> anyhow::Result<Health> {
     let source = Source::of(args)?;
-    let mut status = fetch(&source, Checksums::Skip).await?;
-    if Health::of(&status).level != Level::Healthy {
+    let (mut status, mut checkup) = examine(&source).await?;
+    if Health::of(&status, &checkup).level != Level::Healthy {
         tokio::time::sleep(CONFIRM_AFTER).await;
-        status = fetch(&source, Checksums::Skip).await?;
+        (status, checkup) = examine(&source).await?;
     }
-    let mut health = Health::of(&status);
+    let mut health = Health::of(&status, &checkup);
     health.problems.extend(super::table::reasons(&status));
     Ok(health)
 }

@@ -13,6 +13,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::asked::ask;
+use crate::checkup::Checkup;
 use crate::cli::table::table;
 use crate::cli::{DataArgs, out};
 use crate::control::{Request, Response, call};
@@ -58,6 +59,16 @@ impl<'a> Source<'a> {
         let file = args.config.as_deref().map(ClusterFile::read).transpose()?;
         Ok(file.map(Box::new).map_or(Source::Launcher(&args.data), Source::Processes))
     }
+
+    /// Runs in this process, since a launcher's open connections would hide a bad certificate.
+    async fn check(&self, status: &mut ClusterStatus) -> anyhow::Result<Checkup> {
+        Ok(match self {
+            Source::Launcher(data) => {
+                Checkup::run(&ClusterFile::read(&data.join("cluster.toml"))?, status).await
+            }
+            Source::Processes(file) => Checkup::run(file, status).await,
+        })
+    }
 }
 
 pub async fn status(args: StatusArgs) -> anyhow::Result<ExitCode> {
@@ -65,12 +76,13 @@ pub async fn status(args: StatusArgs) -> anyhow::Result<ExitCode> {
     if args.watch {
         return watch(&source, &args).await;
     }
-    let (status, verdicts) = if args.verify {
+    let (mut status, verdicts) = if args.verify {
         compared(&source).await?
     } else {
         (fetch(&source, Checksums::Skip).await?, Vec::new())
     };
-    out::line(&render(&status, &verdicts, &args)?);
+    let checkup = source.check(&mut status).await?;
+    out::line(&render(&status, &checkup, &verdicts, &args)?);
     let mut code = ExitCode::SUCCESS;
     for (role, verdict) in verdicts {
         if !matches!(verdict, Verdict::Agree { .. }) {
@@ -85,26 +97,32 @@ pub async fn status(args: StatusArgs) -> anyhow::Result<ExitCode> {
     Ok(code)
 }
 
-fn render(status: &ClusterStatus, verdicts: &[(Role, Verdict)], args: &StatusArgs) -> anyhow::Result<String> {
+fn render(
+    status: &ClusterStatus,
+    checkup: &Checkup,
+    verdicts: &[(Role, Verdict)],
+    args: &StatusArgs,
+) -> anyhow::Result<String> {
     if args.json {
-        return Ok(serde_json::to_string(&Told::new(status, verdicts))?);
+        return Ok(serde_json::to_string(&Told::new(status, checkup, verdicts))?);
     }
-    let mut lines = groups(status);
+    let mut lines = groups(status, checkup);
     lines.extend([Role::Customer, Role::Product].into_iter().filter_map(|role| database(status, role)));
     lines.extend(clock_skew(status));
     lines.push(String::new());
-    lines.extend(Health::of(status).lines().map(String::from));
-    Ok(lines.iter().fold(table(status), |text, line| text + "\n" + &out::wrap(line)))
+    lines.extend(Health::of(status, checkup).lines());
+    Ok(lines.iter().fold(table(status, checkup), |text, line| text + "\n" + &out::wrap(line)))
 }
 
 /// Outlasts a restart of the launcher, and ends when nobody reads.
 async fn watch(source: &Source<'_>, args: &StatusArgs) -> anyhow::Result<ExitCode> {
     let clear = if std::io::stdout().is_terminal() && !args.json { CLEAR_SCREEN } else { "" };
-    let mut frame = render(&fetch(source, Checksums::Skip).await?, &[], args)?;
+    let (status, checkup) = examine(source).await?;
+    let mut frame = render(&status, &checkup, &[], args)?;
     while writeln!(std::io::stdout(), "{clear}{frame}").is_ok() {
         tokio::time::sleep(WATCH_INTERVAL).await;
-        frame = match fetch(source, Checksums::Skip).await {
-            Ok(status) => render(&status, &[], args)?,
+        frame = match examine(source).await {
+            Ok((status, checkup)) => render(&status, &checkup, &[], args)?,
             Err(error) if args.json => serde_json::to_string(&Health::unknown(error))?,
             Err(error) => out::wrap(&format!("{error:#}")),
         };
@@ -124,10 +142,17 @@ struct Told<'a> {
 }
 
 impl<'a> Told<'a> {
-    fn new(status: &'a ClusterStatus, verdicts: &'a [(Role, Verdict)]) -> Self {
+    fn new(status: &'a ClusterStatus, checkup: &Checkup, verdicts: &'a [(Role, Verdict)]) -> Self {
         let replicas = verdicts.iter().map(|(role, verdict)| (role.to_string(), verdict)).collect();
-        Told { status, health: Health::of(status), replicas }
+        Told { status, health: Health::of(status, checkup), replicas }
     }
+}
+
+/// The status, corrected by active checks.
+pub(super) async fn examine(source: &Source<'_>) -> anyhow::Result<(ClusterStatus, Checkup)> {
+    let mut status = fetch(source, Checksums::Skip).await?;
+    let checkup = source.check(&mut status).await?;
+    Ok((status, checkup))
 }
 
 pub(super) async fn fetch(source: &Source<'_>, checksums: Checksums) -> anyhow::Result<ClusterStatus> {
@@ -195,7 +220,7 @@ pub(crate) fn describe(verdict: &Verdict) -> String {
 }
 
 /// A line on each database group, as those of its nodes see it that are the furthest.
-fn groups(status: &ClusterStatus) -> Vec<String> {
+fn groups(status: &ClusterStatus, checkup: &Checkup) -> Vec<String> {
     let latest = |role| {
         let nodes = status.processes.iter().filter(|process| process.role == role);
         nodes.filter(|node| node.term.or(node.epoch).is_some()).max_by_key(|node| node.epoch_or_term())
@@ -215,10 +240,23 @@ fn groups(status: &ClusterStatus) -> Vec<String> {
             node.epoch_or_term()
         )
     });
-    let product = latest(Role::Product).map(|node| {
-        let leader = node.leader.as_ref().map_or("no leader".into(), |name| format!("led by {name}"));
-        format!("product group: term {}, {leader}", node.epoch_or_term())
-    });
+    let product = match status.acting_leader() {
+        Some(leader) => {
+            let (name, term) = (&leader.name, leader.epoch_or_term());
+            let era = checkup.era(name, term).filter(|era| !era.reason.is_empty());
+            let because = era.map(|era| format!(", because {}", era.reason)).unwrap_or_default();
+            Some(format!("product group: term {term}, led by {name}{because}"))
+        }
+        None => latest(Role::Product).map(|node| {
+            // The leader may be out of reach from here only.
+            let is_silent =
+                |name: &&String| status.processes.iter().all(|it| it.name != **name || it.term.is_none());
+            let named = node.leader.as_ref().filter(|_| node.ready).filter(is_silent);
+            let leader =
+                named.map_or("no leader".into(), |name| format!("led by {name}, which did not answer"));
+            format!("product group: term {}, {leader}", node.epoch_or_term())
+        }),
+    };
     customer.into_iter().chain(product).collect()
 }
 
@@ -267,14 +305,16 @@ mod tests {
         let status =
             ClusterStatus { cluster: "x".into(), data: "d".into(), processes: vec![one, two, three] };
         let told = "customer group: epoch 7, started by customer-2, because customer-3 is silent; roster: customer-1, customer-2";
-        assert_eq!(groups(&status), [told]);
-        assert!(table(&status).contains("not in roster: it catches up"));
+        assert_eq!(groups(&status, &Checkup::default()), [told]);
+        assert!(table(&status, &Checkup::default()).contains("not in roster: it catches up"));
     }
 
     #[test]
     fn json_has_the_verdict_on_each_database_if_they_were_compared() {
         let status = ClusterStatus { cluster: "x".into(), data: "d".into(), processes: Vec::new() };
-        let json = |verdicts: &[(Role, Verdict)]| serde_json::to_value(Told::new(&status, verdicts)).unwrap();
+        let json = |verdicts: &[(Role, Verdict)]| {
+            serde_json::to_value(Told::new(&status, &Checkup::default(), verdicts)).unwrap()
+        };
         assert!(json(&[]).get("replicas").is_none());
         let agree = Verdict::Agree { nodes: 5, silent: Vec::new(), applied: 9, checksum: "c".into() };
         let told = json(&[(Role::Customer, agree), (Role::Product, Verdict::Silent)]);
@@ -299,6 +339,27 @@ mod tests {
     }
 
     #[test]
+    fn the_table_and_the_summary_agree_on_the_leader() {
+        for (other, summary, leaders) in [
+            ((3, "follower", None), "term 3, led by p1", 1),
+            ((4, "candidate", None), "term 3, led by p1", 1),
+            ((4, "leader", Some("p2")), "term 4, led by p2", 1),
+            ((4, "follower", Some("p3")), "term 4, no leader", 0),
+        ] {
+            let nodes = [("p1", (3, "leader", Some("p1"))), ("p2", other)];
+            let nodes = nodes.map(|(name, (term, role, leader))| ProcessStatus {
+                term: Some(term),
+                raft_role: Some(role.into()),
+                leader: leader.map(String::from),
+                ..ProcessStatus::new(name, Role::Product, ([127, 0, 0, 1], 1).into())
+            });
+            let status = ClusterStatus { cluster: "x".into(), data: "d".into(), processes: nodes.into() };
+            assert_eq!(groups(&status, &Checkup::default()), [format!("product group: {summary}")]);
+            assert_eq!(table(&status, &Checkup::default()).matches("LEADER").count(), leaders);
+        }
+    }
+
+    #[test]
     fn the_table_tells_who_leads_and_who_is_dead() {
         let address = ([127, 0, 0, 1], 7201).into();
         let mut leader = ProcessStatus::new("product-1", Role::Product, address);
@@ -310,7 +371,7 @@ mod tests {
         dead.not_ready_because = Some("exited: SIGKILL".into());
         let processes = vec![leader, dead];
         let status = ClusterStatus { cluster: "x".into(), data: "d".into(), processes };
-        let text = table(&status);
+        let text = table(&status, &Checkup::default());
         assert!(text.contains("LEADER") && text.contains("dead, exited: SIGKILL"), "{text}");
     }
 }

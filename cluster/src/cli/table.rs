@@ -1,10 +1,9 @@
 //! The processes of a status as a table of 80 columns, with remarks below it.
 
-use std::collections::BTreeMap;
-
 use agora_net::Address;
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 
+use crate::checkup::{Checkup, group_remarks};
 use crate::cli::out;
 use crate::health::waits_for_database;
 use crate::status::{ClusterStatus, Condition, ProcessStatus};
@@ -12,10 +11,10 @@ use crate::status::{ClusterStatus, Condition, ProcessStatus};
 const HEADER: [&str; 8] = ["process", "state", "pid", "address", "role", "term", "applied", "disk"];
 const NUMERIC: [&str; 4] = ["pid", "term", "applied", "disk"];
 
-pub(super) fn table(status: &ClusterStatus) -> String {
-    let mut table = without(status, None);
+pub(super) fn table(status: &ClusterStatus, checkup: &Checkup) -> String {
+    let mut table = without(status, checkup, None);
     if table.lines().any(|line| line.chars().count() > out::COLUMNS) {
-        table = without(status, Some("address"));
+        table = without(status, checkup, Some("address"));
         table.set_content_arrangement(ContentArrangement::Dynamic).set_width(out::COLUMNS as u16);
     }
     let outside = grouped(status, |node| {
@@ -38,21 +37,17 @@ pub(super) fn reasons(status: &ClusterStatus) -> Vec<String> {
 }
 
 fn grouped(status: &ClusterStatus, remark: impl Fn(&ProcessStatus) -> Option<String>) -> Vec<String> {
-    let mut names: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    for process in &status.processes {
-        if let Some(remark) = remark(process) {
-            names.entry(remark).or_default().push(&process.name);
-        }
-    }
-    names.iter().map(|(remark, names)| format!("{}: {remark}", names.join(", "))).collect()
+    group_remarks(
+        status.processes.iter().filter_map(|process| Some((process.name.as_str(), remark(process)?))),
+    )
 }
 
-fn without(status: &ClusterStatus, omitted: Option<&str>) -> Table {
+fn without(status: &ClusterStatus, checkup: &Checkup, omitted: Option<&str>) -> Table {
     let header = || HEADER.into_iter().filter(|title| Some(*title) != omitted);
     let mut table = out::table();
     table.set_header(header());
     for process in &status.processes {
-        let cells = HEADER.into_iter().zip(row(status, process));
+        let cells = HEADER.into_iter().zip(row(status, checkup, process));
         table.add_row(cells.filter(|(title, _)| Some(*title) != omitted).map(|(_, cell)| cell));
     }
     for (column, title) in table.column_iter_mut().zip(header()) {
@@ -64,11 +59,14 @@ fn without(status: &ClusterStatus, omitted: Option<&str>) -> Table {
     table
 }
 
-fn row(status: &ClusterStatus, process: &ProcessStatus) -> [String; 8] {
+fn row(status: &ClusterStatus, checkup: &Checkup, process: &ProcessStatus) -> [String; 8] {
     let number = |value: Option<u64>| value.map(|value| value.to_string()).unwrap_or_default();
     let state = match process.condition {
         _ if waits_for_database(status, process) => "waiting".to_owned(),
         Condition::Up if !process.ready => "unready".to_owned(),
+        Condition::Up | Condition::Elsewhere if checkup.has_broken_link(&process.name) => {
+            "degraded".to_owned()
+        }
         condition => condition.to_string(),
     };
     [
@@ -76,7 +74,7 @@ fn row(status: &ClusterStatus, process: &ProcessStatus) -> [String; 8] {
         state,
         number(process.pid.map(u64::from)),
         Address(process.address).to_string(),
-        role(process),
+        role(status, process),
         number(process.term.or(process.epoch)),
         number(process.applied),
         process.disk_bytes.map(out::bytes).unwrap_or_default(),
@@ -84,14 +82,15 @@ fn row(status: &ClusterStatus, process: &ProcessStatus) -> [String; 8] {
 }
 
 /// Its role in its group if it reports one, or else in the cluster.
-fn role(process: &ProcessStatus) -> String {
+fn role(status: &ClusterStatus, process: &ProcessStatus) -> String {
     let role = match (&process.roster, process.raft_role.as_deref()) {
         (Some(roster), _) if process.outside_because.is_some() || !roster.contains(&process.name) => {
             "observer"
         }
         (Some(_), _) if process.next_owner.as_ref() == Some(&process.name) => "sequencer",
         (Some(_), _) => "in roster",
-        (None, Some("leader")) => "LEADER",
+        (None, Some("leader")) if status.acting_leader() == Some(process) => "LEADER",
+        (None, Some("leader")) => "deposed",
         (None, Some(role)) => role,
         (None, None) => return process.role.to_string(),
     };

@@ -7,14 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_console::Mode;
-use agora_net::Address;
-use agora_process::ClusterFile;
+use agora_net::{Address, Validity};
+use agora_process::{ClusterFile, Tls};
 use backon::{BackoffBuilder, ExponentialBuilder};
 use clap::Args;
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use crate::certificates;
 use crate::cli::steer::tell;
 use crate::cli::{INTERRUPTED, events, interrupted, listen, out, time};
 use crate::cluster::Cluster;
@@ -81,6 +82,7 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
     if stop.run_until_cancelled(names).await.is_none() {
         return Ok(interrupted());
     }
+    check_certificates(&options.file)?;
     let started = std::time::Instant::now();
     let cluster = Cluster::begin(&options).await?;
     let mut was_ready = false;
@@ -119,6 +121,24 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
         return Ok(interrupted());
     }
     Ok(if shutdown.hurry.is_cancelled() { ExitCode::from(INTERRUPTED) } else { ExitCode::SUCCESS })
+}
+
+/// Names bad certificates now, rather than after a timeout. The cluster may serve without some processes,
+/// but the launcher can reach none without the admin certificate.
+fn check_certificates(file: &ClusterFile) -> anyhow::Result<()> {
+    let local = file.processes().filter(|(_, name, address)| belongs_here(file, name, *address));
+    for name in std::iter::once(Tls::ADMIN).chain(local.map(|(_, name, _)| name)) {
+        for validity in certificates::on_disk(file, name) {
+            match validity {
+                Validity::Invalid(why) if name == Tls::ADMIN => anyhow::bail!(why),
+                Validity::Invalid(why) | Validity::Expiring(why) => {
+                    out::warning(Some(format!("{name}: {why}")))
+                }
+                _ => {}
+            }
+        }
+    }
+    Ok(())
 }
 
 /// While no process is known to belong here, waits for the host names that do not resolve.
