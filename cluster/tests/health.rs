@@ -1,10 +1,22 @@
-//! `status` and `health` under faults in which every process answers.
+//! `status` and `health` find gray failures, and explain elections.
 
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::Command;
 
+use agora_cluster::network::{Cut, Direction, Flow, Gray, Network};
+use agora_cluster::{Cluster, StartOptions};
+
 use crate::common::*;
+
+/// Waits for a status that passes the check, with its columns and wrapped lines joined by single spaces.
+fn until_status(home: &Path, what: &str, check: impl Fn(&str) -> bool) {
+    until(what, || {
+        let status = run_in(home, "status --config small.toml").1;
+        println!("{status}");
+        check(&status.split_whitespace().collect::<Vec<_>>().join(" "))
+    });
+}
 
 /// Makes every fsync of a process hang, until the result is dropped. `None` if strace is missing or may not attach.
 fn stall_disk(pid: &str, home: &Path) -> Option<Background> {
@@ -34,19 +46,66 @@ fn an_idle_group_that_cannot_commit_is_unavailable() {
         let nodes = processes(data).into_iter().filter(|node| node["role"] == role);
         let stalled: Option<Vec<_>> = nodes.map(|node| stall_disk(&node["pid"].to_string(), home)).collect();
         if stalled.is_none() {
-            assert!(std::env::var("CI").as_deref() != Ok("true"), "strace is missing, or may not attach");
-            return println!("skipped: it needs strace, and permission to attach");
+            return crate::skip::skip("it needs strace, and permission to attach");
         }
-        until("status names the stall", || {
-            let status = run_in(home, &format!("status {source}")).1;
-            println!("{status}");
-            status.contains(&format!("{role} database: commits nothing"))
-        });
+        until_status(home, "stalled", |status| status.contains(&format!("{role} database: commits nothing")));
         let (code, health) = run_in(home, &format!("health {source}"));
         assert!(code == 2 && health.contains(&format!("{role} database: ")), "{health}");
     }
     until("healthy again", || run_in(home, "health").0 == 0);
     for role in ["customer", "product"] {
         all_hold_the_same(role, 3, data);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_a_broken_link_is_not_plainly_up() {
+    let home = tempfile::tempdir().unwrap();
+    let (home, file) = (home.path(), small_cluster_of(3, 3, &home.path().join("data")));
+    write(&file, home);
+    let (network, views) = Network::within_groups(&file).await.unwrap();
+    let options = StartOptions { views, program: Some(PROGRAM.into()), ..StartOptions::from_file(file) };
+    let cluster = Cluster::start(options).await.unwrap();
+    let health_is =
+        |code| until(&format!("health {code}"), || run_in(home, "health --config small.toml").0 == code);
+    for role in ["customer", "product"] {
+        let [spared, peer, victim] = [1, 2, 3].map(|number| format!("{role}-{number}"));
+        let is_noticed = |status: &str| {
+            status.contains(&format!("can't reach {victim}: "))
+                && !status.contains(&format!("{victim} up "))
+                && status.contains("DEGRADED")
+        };
+        network.inflict(Cut { peer: Some(peer), ..Cut::of(&victim, Direction::Both, Flow::Stalled) });
+        until_status(home, "a partial partition", |it| {
+            is_noticed(it) && it.contains(&format!("{spared} up "))
+        });
+        health_is(1);
+        network.heal_all();
+        health_is(0);
+
+        let black_hole = network.degrade(&victim, Gray::BlackHole, 0);
+        until_status(home, "a black hole", is_noticed);
+        health_is(1);
+        drop(black_hole);
+        health_is(0);
+    }
+    cluster.stop().await;
+}
+
+#[test]
+fn status_says_why_a_term_began() {
+    let home = tempfile::tempdir().unwrap();
+    let (home, data) = (home.path(), &home.path().join("data"));
+    let _launcher = Launcher::up(&write(&small_cluster_of(1, 3, data), home));
+    for (verb, reason) in [
+        ("kill", "because the connection to {} broke"),
+        ("stop", "because {} transferred its leadership"),
+        ("pause", "because {} sent no heartbeats"),
+    ] {
+        until("healthy", || run_in(home, "health").0 == 0);
+        let said = done(&[verb, "product-leader"], data);
+        let (leader, _) = said.split_once(':').unwrap();
+        until_status(home, reason, |status| status.contains(&reason.replace("{}", leader)));
+        restart(leader, data);
     }
 }

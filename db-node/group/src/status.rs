@@ -133,6 +133,8 @@ impl Publisher {
 
     pub(crate) fn publish(&self, mut status: GroupStatus, quorum: Quorum) {
         status.not_ready_because = self.cause(quorum).or(status.not_ready_because);
+        let unreachable = self.links.unreachable();
+        self.diagnostics.send_modify(|diagnostics| diagnostics.unreachable = unreachable);
         self.status.send_replace(status);
     }
 

@@ -38,6 +38,7 @@ mod state_machine;
 mod status;
 #[cfg(test)]
 mod suite_tests;
+mod terms;
 mod types;
 mod upkeep;
 mod validate;

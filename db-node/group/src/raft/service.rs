@@ -130,6 +130,7 @@ impl Service {
         let vote = wire::peers_vote(request.vote).map_err(|malformed| malformed.0)?;
         let last = wire::peers_log_id(request.last).map_err(|malformed| malformed.0)?;
         validate::leads(from, vote)?;
+        self.election.note_transfer(from);
         let handled = self
             .view
             .raft

@@ -35,6 +35,7 @@ use super::service::{RaftPeerService, Service};
 use super::snapshot::SnapshotReceiver;
 use super::state_machine::{Raft, StateMachineStore, applied_index};
 use super::status::StatusReport;
+use super::terms::Terms;
 use super::types::NodeId;
 use super::upkeep::Upkeep;
 use super::view::View;
@@ -363,14 +364,25 @@ pub(crate) async fn start_loaded(
     let (view, follow) = View::new(me, raft.clone(), links.clone(), replica.clock().clone(), removed);
     let (proposer, propose) = Proposer::new(view.clone());
     let read_index = ReadIndex { view: view.clone(), log: log.clone() };
-    let election = ElectionTimer::new(view.clone(), log.clone());
+    let terms = Arc::new(parking_lot::Mutex::new(Terms::new(
+        view.me,
+        log.vote().map_or(0, |vote| vote.leader_id.term),
+    )));
+    let election = ElectionTimer::new(view.clone(), log.clone(), Arc::clone(&terms));
 
     let closing = CancellationToken::new();
     let (command_queue, commands) = mpsc::channel::<Command>(calls_max.max(1));
     let (query_queue, queries) = mpsc::channel::<Query>(calls_max.max(1));
     let (publisher, status) = Publisher::new(links.clone(), path.clone());
-    let report =
-        StatusReport { view: view.clone(), log: log.clone(), applied: applied.clone(), group, publisher };
+    let diagnostics = publisher.diagnostics();
+    let report = StatusReport {
+        view: view.clone(),
+        log: log.clone(),
+        applied: applied.clone(),
+        group,
+        terms,
+        publisher,
+    };
     report.publish();
     links.keep(&members.iter().map(|(seat, (_, address))| (*seat, *address)).collect());
     let roster = Roster::new(view.clone(), proposer.clone(), read_index.clone());
@@ -409,7 +421,7 @@ pub(crate) async fn start_loaded(
     let sum = move |index| summed.checksum_at(index, applied_index);
     let handle =
         GroupHandle::new(replica.kind().check, command_queue, query_queue, status.clone(), Arc::new(sum));
-    let handle = replica.attach(handle, applied_index);
+    let handle = replica.attach(handle.with_diagnostics(diagnostics), applied_index);
     let sync = Box::new(move || replica.sync().map(drop));
     let Background { stop, tasks } = background;
     Ok((

@@ -6,12 +6,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::{Instant, ServerState};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::group_name;
 use super::log::store::LogStore;
 use super::quorum::is_majority;
+use super::terms::Terms;
 use super::types::{Member, Membership, Metrics, NodeId};
 use super::view::View;
 use crate::status::{GroupStatus, Protocol, Publisher, Quorum, RaftMember};
@@ -27,6 +29,7 @@ pub(crate) struct StatusReport {
     pub(crate) log: LogStore,
     pub(crate) applied: watch::Receiver<u64>,
     pub(crate) group: Arc<AtomicU64>,
+    pub(crate) terms: Arc<Mutex<Terms>>,
     pub(crate) publisher: Publisher,
 }
 
@@ -62,7 +65,14 @@ impl StatusReport {
     }
 
     pub(crate) fn publish(&self) {
-        self.publisher.publish(self.current(), quorum(&self.view));
+        let status = self.current();
+        if let Some(Protocol::Raft { term, leader: Some(leader), members, .. }) = &status.protocol {
+            let down: Vec<_> = self.view.links.unreachable().into_iter().map(|(member, _)| member).collect();
+            if let Some(era) = self.terms.lock().observe(*term, *leader, members, &down) {
+                self.publisher.record(era);
+            }
+        }
+        self.publisher.publish(status, quorum(&self.view));
     }
 
     fn current(&self) -> GroupStatus {

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::raft::log::store::LogStore;
+use crate::raft::terms::{Cause, Terms};
 use crate::raft::types::{LogId, NodeId, TypeConfig, Vote, VoteRequest, VoteResponse};
 use crate::raft::view::View;
 use crate::raft::wire;
@@ -38,6 +39,7 @@ pub(crate) struct ElectionTimer {
     backed: Arc<Mutex<Option<Candidacy>>>,
     /// The latest entry that a leader has announced as committed.
     committed: Arc<Mutex<Option<LogId>>>,
+    terms: Arc<Mutex<Terms>>,
 }
 
 struct Candidacy {
@@ -47,8 +49,12 @@ struct Candidacy {
 }
 
 impl ElectionTimer {
-    pub(crate) fn new(view: View, log: LogStore) -> ElectionTimer {
-        ElectionTimer { view, log, backed: Arc::default(), committed: Arc::default() }
+    pub(crate) fn new(view: View, log: LogStore, terms: Arc<Mutex<Terms>>) -> ElectionTimer {
+        ElectionTimer { view, log, backed: Arc::default(), committed: Arc::default(), terms }
+    }
+
+    pub(crate) fn note_transfer(&self, leader: NodeId) {
+        self.terms.lock().note(leader, Cause::Transfer);
     }
 
     pub(crate) fn note_committed(&self, id: LogId) {
@@ -112,7 +118,7 @@ impl ElectionTimer {
         let health = self.log.health();
         let Some(vote_age) = self.log.vote_age().filter(|_| !health.is_stalled()) else { return false };
         match self.followed() {
-            Some(vote) => self.suspects(vote.leader_id.node_id),
+            Some(vote) => self.suspicion(vote.leader_id.node_id).is_some(),
             None => vote_age >= grace + self.rtt() + health.last_latency() * VOTE_GRACE_WRITES,
         }
     }
@@ -122,13 +128,17 @@ impl ElectionTimer {
         self.log.vote().filter(|vote| vote.committed && vote.leader_id.node_id != self.view.me)
     }
 
-    fn suspects(&self, leader: NodeId) -> bool {
+    fn suspicion(&self, leader: NodeId) -> Option<Cause> {
         let links = &self.view.links;
         let timeout = self.log.health().extend(links.failure_timeout(leader));
         let unreachable_for = links.down_for(leader).min(self.view.since_leader_change());
-        links.is_dead(leader)
-            || self.view.silence() >= timeout
-            || unreachable_for >= timeout * UNREACHABLE_TIMEOUTS
+        if links.is_dead(leader) {
+            Some(Cause::Disconnected)
+        } else if self.view.silence() >= timeout {
+            Some(Cause::Silent)
+        } else {
+            (unreachable_for >= timeout * UNREACHABLE_TIMEOUTS).then_some(Cause::Unreachable)
+        }
     }
 
     fn rtt(&self) -> Duration {
@@ -157,7 +167,11 @@ impl ElectionTimer {
     /// Ends the lease during which openraft rejects all candidates: on any node but its target, that is all a transfer request does.
     async fn drop_lease(&self) -> Result<(), RaftError<TypeConfig>> {
         let Some(vote) = self.followed() else { return Ok(()) };
-        let request = TransferLeaderRequest::new(vote, vote.leader_id.node_id, None);
+        let leader = vote.leader_id.node_id;
+        if let Some(cause) = self.suspicion(leader) {
+            self.terms.lock().note(leader, cause);
+        }
+        let request = TransferLeaderRequest::new(vote, leader, None);
         self.view.raft.handle_transfer_leader(request).await.map(drop).map_err(RaftError::Fatal)
     }
 
@@ -170,7 +184,7 @@ impl ElectionTimer {
             let leader = followed.leader_id.node_id;
             let is_authorized = request.vote.leader_id.node_id == leader
                 || request.leadership_transfer_from == Some(followed);
-            !is_authorized && !self.suspects(leader)
+            !is_authorized && self.suspicion(leader).is_none()
         });
         match self.log.vote().filter(|_| is_disruptive || self.lacks_committed(request.last_log_id)) {
             Some(own) => Ok(VoteResponse::new(own, self.log.last(), false)),
