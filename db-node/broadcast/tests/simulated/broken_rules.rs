@@ -206,7 +206,8 @@ fn nobody_promises(broken: Option<Rule>) {
     world.lose_peer(m1, m2, ms(0));
     world.run_for(ms(10));
     propose(&mut world, m1, "a");
-    world.run_for(ms(50));
+    // Longer than m0 waits for m1's promise.
+    world.run_for(ms(110));
     assert_eq!(world.checker.last_delivered().0, 1);
     world.network.loses = None;
     world.run_for(ms(2000));
