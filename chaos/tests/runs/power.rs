@@ -58,12 +58,11 @@ fn acknowledged_writes_survive_power_cuts() {
 fn a_faked_fsync_survives_killing_everything_but_not_a_power_cut() {
     if can_mount() {
         Run::start("--plan replica-kill --seconds 10", seed(), Some("fake-fsync")).ends_with(0);
-        let mut run = Run::start("--plan power --seconds 4 --ready-within 15", seed(), Some("fake-fsync"));
+        let mut run = Run::start("--plan power --seconds 15", seed(), Some("fake-fsync"));
         let found = crate::run::violations(&run.ends_with(1));
         // A slow machine causes neither.
-        let is_loss = |violation: &String| {
-            ["corrupt", "prices: ", "units: ", "sessions: "].iter().any(|sign| violation.contains(sign))
-        };
+        let is_loss =
+            |violation: &String| ["carts: ", "sessions: "].iter().any(|check| violation.starts_with(check));
         assert!(found.iter().any(is_loss), "{found:#?}");
         assert_no_loop_device_stays(run.data().parent().unwrap());
     }

@@ -63,8 +63,8 @@ pub fn breaks(promise: Promise) -> bool {
     }
 }
 
-/// Whether fdatasync is skipped and reported as done: `fake-fsync`. Unlike [`Promise::Durability`] it simulates no
-/// loss, so only a real loss of the page cache shows it.
+/// Whether a WAL in files skips the fdatasync of its commits: `fake-fsync`. Unlike [`Promise::Durability`] it
+/// simulates no loss, so only a real loss of the page cache shows it.
 #[must_use]
 #[inline]
 pub fn fakes_fsync() -> bool {

@@ -14,7 +14,7 @@ pub fn syncs() -> u64 {
 
 /// fdatasync.
 pub(crate) fn sync_data(file: &File) -> io::Result<()> {
-    measured(|| if agora_sabotage::fakes_fsync() { Ok(()) } else { file.sync_data() })
+    measured(|| file.sync_data())
 }
 
 /// fsync.

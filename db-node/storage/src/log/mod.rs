@@ -260,7 +260,8 @@ impl Log {
         self.check_disk(&segments)?;
         let (active, end) = (Arc::clone(&segments.active), segments.end);
         drop(segments);
-        let outcome = active.sync(end);
+        let is_faked = agora_sabotage::fakes_fsync() && active.medium() == Medium::Files;
+        let outcome = if is_faked { Ok(()) } else { active.sync(end) };
         self.synced(&mut self.segments(), active.number(), end, outcome)
     }
 
