@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use rand::Rng;
+use rand::seq::IteratorRandom;
 use reqwest::header::HeaderMap;
 use tokio::sync::{Notify, SemaphorePermit};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -161,6 +162,7 @@ impl Transport {
         };
         let left = run.deadline.saturating_duration_since(Instant::now());
         let url = self.frontends.url(index);
+        let overdue = || format!("{url} does not answer in time");
         let mut in_flight =
             Box::pin(attempt(&self.http, url, request, headers, left.min(patience), progress));
         tokio::select! {
@@ -169,12 +171,16 @@ impl Transport {
                 Outcome::Answered { status, body } => Ok(Step::Answered(Reply { frontend: index, status, body })),
                 Outcome::Failed(failed) => run.failed(index, failed).map(|()| Step::Failed),
             },
-            () = self.until_hedge(index) => {}
-            () = run.until_stalled(index, patience / STALL_DIVISOR, progress) => {}
+            () = self.until_hedge(index) => {
+                run.failed(index, Failed { reason: overdue(), effect: Effect::Perhaps, fault: Fault::Frontend })?;
+            }
+            () = run.until_stalled(index, patience / STALL_DIVISOR, progress) => {
+                // The frontend may only be waiting for a database, so other calls do not avoid it.
+                (run.reason, run.moves) = (overdue(), run.attempts == 1);
+                run.in_doubt += 1;
+            }
         }
         run.hedged.insert(index);
-        let reason = format!("{url} does not answer in time");
-        run.failed(index, Failed { reason, effect: Effect::Perhaps, fault: Fault::Frontend })?;
         Ok(Step::Silent(index, in_flight))
     }
 
@@ -253,7 +259,12 @@ impl<'a> Run<'a> {
     /// Waits until an attempt may be made, and says at which frontend. An error when that is not before the deadline.
     async fn next_turn(&mut self) -> Result<usize, GiveUp> {
         let now = Instant::now();
-        let preferred = self.transport.preferred.load(Ordering::Relaxed);
+        let mut preferred = self.transport.preferred.load(Ordering::Relaxed);
+        if self.hedged.contains(&preferred) {
+            let others = (0..self.transport.frontends.len()).filter(|index| !self.hedged.contains(index));
+            let well = others.filter(|index| self.transport.frontends.is_well(*index, now));
+            preferred = well.choose(&mut rand::rng()).unwrap_or(preferred);
+        }
         let choice = self.transport.frontends.choose(preferred, now, &mut rand::rng());
         let mut at = now.max(self.not_before.unwrap_or(now)).max(choice.not_before.unwrap_or(now));
         let repeat = self.attempts > 0;

@@ -105,8 +105,11 @@ impl Frontends {
 
     /// Whether any frontend may be tried at once.
     pub fn any_well(&self, now: Instant) -> bool {
-        (0..self.members.len())
-            .any(|index| self.avoided_until(index, now).is_none() && !self.detector(index).is_silent())
+        (0..self.members.len()).any(|index| self.is_well(index, now))
+    }
+
+    pub fn is_well(&self, index: usize, now: Instant) -> bool {
+        self.avoided_until(index, now).is_none() && !self.detector(index).is_silent()
     }
 
     fn avoided_until(&self, index: usize, now: Instant) -> Option<Instant> {

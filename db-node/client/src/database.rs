@@ -92,7 +92,7 @@ impl<S: Schema> Database<S> {
             leader: Arc::new(Leader::unknown()),
             turn: AtomicUsize::new(rand::random_range(0..1024 * IN_A_ROW)),
             came_up: Arc::new(Notify::new()),
-            sessions: SessionPool::default(),
+            sessions: SessionPool::shared(),
             started: OnceLock::new(),
         };
         Database { group: Arc::new(group), on_overload: OnOverload::Tell, schema: PhantomData }

@@ -24,6 +24,8 @@ const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_MOST: Duration = Duration::from_secs(1);
 /// A machine that vanished is noticed when it does not answer a ping for this long.
 const PING_AFTER: Duration = Duration::from_secs(3);
+/// How long a replaced stream is still read: as long as a frontend waits for any call.
+const DRAIN: Duration = Duration::from_secs(10);
 /// Flow control must not throttle a pipeline: windows far above what is under way.
 const WINDOW_BYTES: u32 = 4 << 20;
 /// A node makes a system call for each frame: replies that are ready together are to fit into one.
@@ -154,30 +156,39 @@ async fn serve(
     attempt_timeout: Duration,
     came_up: &Notify,
 ) -> Option<Stream> {
-    let Stream { pipeline, mut replies, rtt } = stream;
+    let Stream { pipeline, replies, rtt } = stream;
     tracing::debug!(node = node.name, address = %Address(node.address), "connected");
     node.connected(Arc::clone(&pipeline));
     came_up.notify_waiters();
     let monitor = detector::monitor(Arc::clone(&pipeline), attempt_timeout, rtt);
     let _monitor = AbortOnDropHandle::new(tokio::spawn(monitor));
-    let deliver = async {
-        loop {
-            match replies.message().await {
-                Ok(Some(reply)) => pipeline.complete(reply),
-                Ok(None) => break tracing::debug!(node = node.name, "the node closed the stream"),
-                Err(status) => break tracing::debug!(node = node.name, %status, "the stream broke"),
-            }
-        }
-    };
-    let replacement = tokio::select! {
+    let mut deliver = Box::pin(deliver(node.name.clone(), Arc::clone(&pipeline), replies));
+    tokio::select! {
         biased;
-        () = deliver => None,
-        stream = detector::when_stalled(&pipeline, attempt_timeout / 2, || connect(node, connector)) => {
-            tracing::info!(node = node.name, "replacing a stalled connection");
-            Some(stream)
+        () = &mut deliver => {
+            node.disconnected();
+            pipeline.close();
+            None
         }
-    };
-    node.disconnected();
-    pipeline.close();
-    replacement
+        replacement = detector::when_stalled(&pipeline, attempt_timeout / 2, || connect(node, connector)) => {
+            tracing::info!(node = node.name, "replacing a stalled connection");
+            // A large reply on a slow link looks the same, so calls in flight may still finish.
+            let draining = Arc::clone(&pipeline);
+            tokio::spawn(async move {
+                let _ = tokio::time::timeout(DRAIN, deliver).await;
+                draining.close();
+            });
+            Some(replacement)
+        }
+    }
+}
+
+async fn deliver(node: String, pipeline: Arc<Pipeline>, mut replies: tonic::Streaming<Reply>) {
+    loop {
+        match replies.message().await {
+            Ok(Some(reply)) => pipeline.complete(reply),
+            Ok(None) => break tracing::debug!(node, "the node closed the stream"),
+            Err(status) => break tracing::debug!(node, %status, "the stream broke"),
+        }
+    }
 }

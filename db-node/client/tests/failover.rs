@@ -42,6 +42,8 @@ enum Act {
     SaySilent,
     /// Stops reading the stream, probes included.
     Freeze,
+    /// Occupies the stream for this long, as a large reply on a slow link does.
+    Trickle(Duration),
 }
 
 type Script = Arc<dyn Fn(usize) -> Act + Send + Sync>;
@@ -78,6 +80,10 @@ impl database_server::Database for Node {
                 };
                 let body = match act {
                     Act::Freeze => std::future::pending().await,
+                    Act::Trickle(time) => {
+                        tokio::time::sleep(time).await;
+                        reply::Body::Response(done().into())
+                    }
                     Act::Answer => reply::Body::Response(done().into()),
                     Act::Refuse(code) => reply::Body::Response(refusal(code).into()),
                     Act::Fail(kind) => failure(kind, Duration::from_millis(5)),
@@ -495,4 +501,29 @@ async fn a_stalled_stream_is_replaced_even_if_its_connection_answers_pings() {
     let group = Group::start(vec![first(1, Act::Freeze)], "").await;
     let database = group.database::<Customer>(Options::default());
     database.execute(&customer::Command::default(), Instant::now() + PATIENCE / 3).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_slow_reply_arrives_although_its_stream_was_replaced() {
+    let group = Group::start(vec![always(Act::Trickle(Duration::from_secs(2)))], "").await;
+    let database = group.database::<Customer>(Options::default());
+    database.execute(&customer::Command::default(), Instant::now() + PATIENCE / 3).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_handshake_that_outlasts_the_connect_timeout_is_not_discarded() {
+    let group = Group::start(vec![always(Act::Answer)], "").await;
+    let (starved, node) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), group.nodes[0].1);
+    let nodes = vec![("node-0".into(), starved.local_addr().unwrap())];
+    tokio::spawn(async move {
+        while let Ok((mut near, _)) = starved.accept().await {
+            tokio::spawn(async move {
+                tokio::time::sleep(3 * Options::default().connect_timeout).await;
+                tokio::io::copy_bidirectional(&mut near, &mut tokio::net::TcpStream::connect(node).await?)
+                    .await
+            });
+        }
+    });
+    let database = Database::<Customer>::connect(nodes, Options::default());
+    database.execute(&customer::Command::default(), in_time()).await.unwrap();
 }

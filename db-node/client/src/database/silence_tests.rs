@@ -142,3 +142,8 @@ async fn a_transient_refusal_is_certain_only_once_every_attempt_was_refused() {
     let outcome = database.execute(&product::Command::default(), (Instant::now() + 3000 * MS).into()).await;
     assert!(matches!(outcome, Err(CallError::OutcomeUnknown(_))), "{outcome:?}");
 }
+
+#[tokio::test]
+async fn the_clients_own_sessions_serve_all_users() {
+    assert!(Client::of(&[]).database.group.sessions.begin().sequence().is_shared());
+}
