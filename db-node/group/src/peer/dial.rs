@@ -7,6 +7,7 @@ use agora_proto::peer::Packet;
 use agora_proto::peer::peer_client::PeerClient;
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
+use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
 use super::framing::PAYLOAD_BYTES_MAX;
@@ -41,6 +42,17 @@ pub(crate) trait Dial: Send + Sync {
 /// gRPC over TCP, with TLS if the dialer has it.
 pub(crate) struct Tcp(pub(crate) Dialer);
 
+/// Runs the tasks of one connection until they are cancelled. hyper alone would keep a stalled connection, with its
+/// socket and send queue, until TCP gives up.
+#[derive(Clone, Default)]
+struct Tasks(CancellationToken);
+
+impl hyper::rt::Executor<BoxFuture<'static, ()>> for Tasks {
+    fn execute(&self, task: BoxFuture<'static, ()>) {
+        tokio::spawn(self.0.clone().run_until_cancelled_owned(task));
+    }
+}
+
 impl Dial for Tcp {
     fn dial(
         &self,
@@ -52,11 +64,17 @@ impl Dial for Tcp {
         let dialer = self.0.clone();
         Box::pin(async move {
             let endpoint = agora_net::endpoint(Address(address)).map_err(|error| error.to_string())?;
-            let channel = dialer.connect(endpoint).await.map_err(|error| chain(&error))?;
+            let tasks = Tasks::default();
+            let open = tasks.0.clone().drop_guard();
+            let channel = dialer.connect(endpoint.executor(tasks)).await.map_err(|error| chain(&error))?;
             let mut client = PeerClient::new(channel).max_decoding_message_size(PAYLOAD_BYTES_MAX);
             // Boxed, because rustc can't prove this future `Send` inside another.
             let opened = FutureExt::boxed(client.link(packets));
-            Ok(opened.await.map_err(describe)?.into_inner().map_err(describe).boxed())
+            let replies = opened.await.map_err(describe)?.into_inner().map_err(move |status| {
+                let _until_dropped = &open;
+                describe(status)
+            });
+            Ok(replies.boxed())
         })
     }
 }

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_net::{Address, HANDSHAKE_TIMEOUT, hedged};
+use agora_net::{Address, hedged};
 use agora_proto::peer::HelloReply;
 use agora_proto::peer::packet::Body;
 use parking_lot::Mutex;
@@ -146,12 +146,14 @@ impl Link {
     async fn open_bulk(&self) -> Result<Opened, Closed> {
         let attempt = || async {
             let mut bulk = self.step(NO_ANSWER, self.open(Lane::Bulk)).await?;
+            let began = Instant::now();
             self.step(BLACK_HOLE, bulk.stream.probe(PROBE_BYTES)).await.map_err(Closed::Network)?;
-            Ok(bulk)
+            Ok((bulk, began.elapsed()))
         };
-        let mut bulk = hedged(CONNECT_OVERDUE, attempt).await?;
+        let (mut bulk, probe_rtt) = hedged(CONNECT_OVERDUE, attempt).await?;
         // Not hedged: copies of this one would congest a slow link.
-        let probed = timeout(HANDSHAKE_TIMEOUT, bulk.stream.probe(JUMBO_PROBE_BYTES)).await;
+        let expected = probe_rtt * JUMBO_PROBE_BYTES.div_ceil(PROBE_BYTES) as u32;
+        let probed = timeout(CONNECT_OVERDUE + 2 * expected, bulk.stream.probe(JUMBO_PROBE_BYTES)).await;
         probed.unwrap_or(Err(BLACK_HOLE.into())).map_err(Closed::Network)?;
         Ok(bulk)
     }

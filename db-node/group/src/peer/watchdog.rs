@@ -65,7 +65,8 @@ impl Watchdog {
             }
         }
         let any_silent = self.lanes.iter().any(|lane| !lane.silence.is_zero());
-        if !any_silent {
+        // On a distant link, some lane is nearly always silent for a tick or two.
+        if self.lanes.iter().all(|lane| lane.silence < STALL_MIN / 2) {
             self.longest_silence = self.longest_silence.mul_f64(DECAY);
         }
         let timeout = failure_timeout.max(2 * self.longest_silence).clamp(STALL_MIN, STALL_MAX);
@@ -106,6 +107,15 @@ mod tests {
         let cases = [[MOVING, SILENT], [SILENT, MOVING], [SILENT; 2], [MOVING, old_peer], [MOVING; 2]];
         let ticks = cases.map(|activity| ticks_to_stall(&mut Watchdog::default(), activity));
         assert_eq!(ticks, [Some(6), Some(6), Some(24), Some(600), None]);
+    }
+
+    #[test]
+    fn the_timeout_recovers_on_a_distant_link() {
+        let mut watchdog = Watchdog { longest_silence: STALL_MAX, ..Watchdog::default() };
+        for activity in [[MOVING, SILENT], [SILENT, MOVING]].repeat(200) {
+            watchdog.tick(activity, Duration::ZERO);
+        }
+        assert_eq!(ticks_to_stall(&mut watchdog, [MOVING, SILENT]), Some(6));
     }
 
     #[test]

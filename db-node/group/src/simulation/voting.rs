@@ -119,3 +119,20 @@ fn a_follower_whose_disk_was_rolled_back_elects_nobody_who_lacks_what_it_lost() 
         world.settle().await;
     });
 }
+
+#[test]
+fn a_disk_that_was_rolled_back_completes_no_quorum_until_the_leader_is_restarted() {
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(3).await;
+        let [follower, lost] = [1, 2].map(|next| (leader + next) % 3);
+        world.kill(lost);
+        roll_back(&world, leader, follower).await;
+        sleep(SECOND / 2).await;
+        let handle = world.handle(leader).unwrap();
+        assert!(handle.query("a".into()).await.is_err());
+        assert!(handle.execute("b 1".into()).await.is_err());
+        world.kill(leader);
+        world.start(leader).await;
+        is_written(&world, leader, 5 * SECOND).await;
+    });
+}

@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use super::roster::Roster;
 use crate::raft::network::Followers;
-use crate::raft::quorum::has_caught_up;
+use crate::raft::quorum::{has_caught_up, is_majority};
 use crate::raft::types::{Member, Membership, NodeId};
 use crate::raft::view::View;
 
@@ -75,14 +75,17 @@ pub(crate) async fn run(view: View, roster: Roster, followers: Arc<Followers>) {
 
 fn look(view: &View, followers: &Followers) -> Option<Step> {
     let present = view.links.present();
-    let rolled_back = followers.rolled_back.lock().first().copied();
+    let rolled_back = followers.rolled_back.lock().clone();
     let metrics = view.metrics();
     metrics.replication.as_ref()?;
     let membership = metrics.membership_config.membership();
-    if let (Some(node), [voters]) = (rolled_back, membership.get_joint_config().as_slice())
+    if let (Some(&node), [voters]) = (rolled_back.first(), membership.get_joint_config().as_slice())
         && voters.contains(&node)
     {
-        return Some(Step::Demote(node, membership.get_node(&node)?.clone()));
+        // A change that can't commit would outlast a restart of this node, which is the operator's way out.
+        let others = present.keys().filter(|peer| !rolled_back.contains(peer)).copied().chain([view.me]);
+        let demote = Step::Demote(node, membership.get_node(&node)?.clone());
+        return is_majority(membership, &others.collect()).then_some(demote);
     }
     next_step(membership, &present, |node| has_caught_up(&metrics, node))
 }

@@ -5,6 +5,7 @@
 //! if a quorum has no vote above the leader's, no later leader had committed anything when the reads began. No clock is involved.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use agora_proto::raft as pb;
@@ -16,6 +17,7 @@ use openraft::{LinearizerOption, ReadPolicy};
 use tokio::time::sleep;
 
 use crate::raft::log::store::LogStore;
+use crate::raft::network::Followers;
 use crate::raft::quorum::is_majority;
 use crate::raft::rpc::Rpc;
 use crate::raft::types::{LogId, Membership, NodeId, Vote};
@@ -30,6 +32,7 @@ const HEDGE_AFTER: Duration = Duration::from_millis(50);
 pub(crate) struct ReadIndex {
     pub(crate) view: View,
     pub(crate) log: LogStore,
+    pub(crate) followers: Arc<Followers>,
 }
 
 impl ReadIndex {
@@ -93,7 +96,9 @@ impl ReadIndex {
 
     /// The index for a reader, if this node leads. The reader's own quorum counts only for this leadership and this membership.
     pub(crate) async fn answer(&self, request: pb::ReadIndex) -> Option<u64> {
-        if let Some(vote) = request.leader.map(wire::vote) {
+        // The reader would count a voter whose disk was rolled back.
+        let are_all_intact = self.followers.rolled_back.lock().is_empty();
+        if let Some(vote) = request.leader.map(wire::vote).filter(|_| are_all_intact) {
             let read = self.linearize(LinearizerOption::new(None, true)).await?;
             let membership = *self.view.metrics().membership_config.log_id();
             if read.leader_id == vote.leader_id && membership == request.membership.map(wire::log_id) {
