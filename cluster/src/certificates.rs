@@ -29,7 +29,7 @@ impl Authority {
         let key_path = ca.with_extension("key");
         if !ca.exists() {
             ensure!(!key_path.exists(), "{} exists, but {} is missing", key_path.display(), ca.display());
-            let key = KeyPair::generate()?;
+            let key = new_key()?;
             write(&key_path, &format!("{KEY_HEADER}{}", key.serialize_pem()), 0o600)?;
             write(ca, &ca_params(&key).self_signed(&key)?.pem(), 0o644)?;
         }
@@ -67,7 +67,7 @@ impl Authority {
         // By default it derives from the key, and a renewal would repeat it.
         params.serial_number = Some(rand::random::<u64>().into());
         if !files.key.exists() {
-            write(&files.key, &KeyPair::generate()?.serialize_pem(), 0o600)?;
+            write(&files.key, &new_key()?.serialize_pem(), 0o600)?;
         }
         let failed = || format!("can't use the key {}", files.key.display());
         let key =
@@ -141,6 +141,11 @@ pub(crate) fn on_disk(file: &ClusterFile, name: &str) -> Vec<Validity> {
         }
     };
     file.certificates(name).into_iter().map(judge).collect()
+}
+
+/// With rcgen's default curve, P-384, a handshake takes several times as much CPU.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 
 fn params(name: &str, days: u16) -> CertificateParams {

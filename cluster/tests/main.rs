@@ -8,6 +8,7 @@ mod common;
 mod dedup;
 mod demo;
 mod examples;
+mod handshakes;
 mod health;
 mod launcher;
 mod market;

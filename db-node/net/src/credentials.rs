@@ -25,7 +25,11 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(86_400);
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 #[allow(deprecated, reason = "ring lacks post-quantum key exchange, but builds far faster than aws-lc")]
-pub(crate) static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| ring::default_provider().into());
+pub(crate) static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
+    // The default order starts with P-384, which is by far the slowest in ring.
+    let kx_groups = vec![ring::kx_group::X25519, ring::kx_group::SECP256R1, ring::kx_group::SECP384R1];
+    CryptoProvider { kx_groups, ..ring::default_provider() }.into()
+});
 
 /// Where credentials are stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
