@@ -2,9 +2,9 @@
 //! its peers, and a new TLS handshake.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
-use agora_net::Validity;
+use agora_net::{Usage, Validity};
 use agora_process::{ClusterFile, Tls};
 use agora_proto::admin::{Era, Inspection, ProbeWriteReply};
 use futures::future::join_all;
@@ -30,7 +30,7 @@ struct Checked {
     inspection: Inspection,
     /// Why it is not ready, whatever it says itself.
     fault: Option<String>,
-    /// Why it could not be checked in full.
+    /// A lesser problem, or why it could not be checked in full.
     error: Option<String>,
     warnings: Vec<String>,
 }
@@ -122,10 +122,18 @@ impl Checkup {
 impl Checked {
     async fn check_certificate(&mut self, prober: &Prober, file: &ClusterFile, process: &ProcessStatus) {
         match prober.certificate(process).await {
-            Some(Validity::Invalid(why)) => {
+            Some(Ok(Validity::Invalid(why))) => {
                 self.fault = Some(why);
                 return;
             }
+            Some(Ok(Validity::Expiring(when))) => self.warnings.push(when),
+            Some(Err(why)) if process.ready => {
+                self.error = Some(format!("a new TLS connection failed: {why}"))
+            }
+            _ => {}
+        }
+        match public_certificate(prober, file, process).await {
+            Some(Validity::Invalid(why)) => self.error = Some(why),
             Some(Validity::Expiring(when)) => self.warnings.push(when),
             _ => {}
         }
@@ -147,10 +155,30 @@ impl Checked {
                 Err(why) => self.error = Some(format!("can't probe writes: {why}")),
             }
         }
-        let failed = self.write.as_ref().filter(|write| !write.error.is_empty());
-        self.fault = failed.map(|write| format!("a test write failed: {}", write.error));
+        if let Some(write) = self.write.as_ref().filter(|write| !write.error.is_empty()) {
+            // An overloaded group still serves.
+            let finding = if write.progressed { &mut self.error } else { &mut self.fault };
+            *finding = Some(format!("a test write failed: {}", write.error));
+        }
         self.inspection = prober.inspect(node.role, node.address).await.unwrap_or_default();
     }
+}
+
+/// From a frontend's metrics: a handshake would need the public name, which the cluster file lacks.
+async fn public_certificate(
+    prober: &Prober,
+    file: &ClusterFile,
+    process: &ProcessStatus,
+) -> Option<Validity> {
+    let (files, _) =
+        file.certificates(&process.name).into_iter().find(|(_, usage)| *usage == Usage::Public)?;
+    // The directory may differ on its machine.
+    let label = format!("{}\"}} ", files.cert.file_name()?.to_str()?);
+    let metrics = prober.frontend_metrics(file.metrics_url(&process.name, process.address)).await?;
+    let expiries =
+        metrics.lines().filter(|line| line.starts_with("agora_certificate_expiry_timestamp_seconds"));
+    let expiry = expiries.filter_map(|line| line.split_once(&label)?.1.parse().ok()).min()?;
+    Some(Validity::until("the public certificate", UNIX_EPOCH.checked_add(Duration::from_secs(expiry))?))
 }
 
 /// Test writes move the positions and the sequencer's turn. A checksum keeps its position, and a node that does

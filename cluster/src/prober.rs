@@ -180,11 +180,14 @@ impl Prober {
         }
     }
 
-    /// The certificate that a process presents to a new connection, if TLS is on and it responds.
-    pub async fn certificate(&self, process: &ProcessStatus) -> Option<Validity> {
+    /// The certificate that a process presents to a new connection, if TLS is on.
+    pub async fn certificate(&self, process: &ProcessStatus) -> Option<Result<Validity, String>> {
         let inspecting = self.access.credentials()?.inspect(process.role.into(), Address(process.address));
         let patience = if process.ready { CHECK_PATIENCE } else { PATIENCE };
-        tokio::time::timeout(patience, inspecting).await.ok()?.ok()
+        Some(match tokio::time::timeout(patience, inspecting).await {
+            Ok(inspected) => inspected.map_err(|error| error.to_string()),
+            Err(_) => Err(no_answer(patience)),
+        })
     }
 
     fn node(&self, role: Role, address: SocketAddr) -> Result<DatabaseClient<Channel>, String> {

@@ -435,3 +435,22 @@ fn an_unfit_certificate_is_refused_with_its_cause_at_reload_and_at_start() {
     site.until_health("--config small.toml", 2, cause);
     fails_to_start("up", cause);
 }
+
+#[test]
+fn health_reports_an_expired_public_certificate_from_any_machine() {
+    let mut site = Site::new(1);
+    site.run("cert shop --tls public --role frontend --host shop.example --days 0");
+    let (public, tls) =
+        (Tls::in_directory(&site.path("public")).files("shop"), site.file.tls.as_mut().unwrap());
+    (tls.public_cert, tls.public_key) = (Some(public.cert), Some(public.key));
+    let _launcher = Launcher::up(&write(&site.file, site.home.path()));
+    let until_health = |code, words: &str| {
+        until(words, || {
+            let health = run_in(site.home.path(), "health --config small.toml");
+            health.0 == code && health.1.contains(words)
+        });
+    };
+    until_health(1, "public certificate expired");
+    site.run("cert shop --tls public --role frontend --host shop.example --days 5");
+    until_health(0, "public certificate expires");
+}

@@ -188,6 +188,9 @@ impl GroupHandle {
     /// Replicates a control entry, which `check` refuses from clients.
     pub(crate) fn execute_unchecked(&self, command: Bytes) -> Answer {
         let (answer, answered) = oneshot::channel();
+        if agora_sabotage::refuses_writes() {
+            return Answer::of(Err(Failure::overloaded()), answered, Failure::OutcomeUnknown);
+        }
         let taken = self.commands.try_send(Command { command, answer }).map_err(refused);
         Answer::of(taken, answered, Failure::OutcomeUnknown)
     }
@@ -195,14 +198,14 @@ impl GroupHandle {
     /// Replicates a command from now on. The answer is the state machine's response, once the command is durable at a majority and
     /// applied here; or a [`Failure`], of which only `OutcomeUnknown` leaves open whether the command took effect.
     pub fn execute(&self, command: Bytes) -> Answer {
-        let (answer, answered) = oneshot::channel();
-        if agora_sabotage::refuses_writes() {
-            return Answer::of(Err(Failure::overloaded()), answered, Failure::OutcomeUnknown);
+        match (self.check)(&command) {
+            Ok(()) => self.execute_unchecked(command),
+            Err(malformed) => Answer::of(
+                Err(Failure::Malformed(malformed.0)),
+                oneshot::channel().1,
+                Failure::OutcomeUnknown,
+            ),
         }
-        let checked = (self.check)(&command).map_err(|malformed| Failure::Malformed(malformed.0));
-        let taken =
-            checked.and_then(|()| self.commands.try_send(Command { command, answer }).map_err(refused));
-        Answer::of(taken, answered, Failure::OutcomeUnknown)
     }
 
     /// Answers a query from a state that includes every command acknowledged before this call. A query changes nothing, so after any

@@ -40,6 +40,19 @@ pub enum Validity {
     Invalid(String),
 }
 
+impl Validity {
+    /// Judges an expiry date alone. `what` is the subject of the message.
+    pub fn until(what: &str, expiry: SystemTime) -> Validity {
+        match expiry.duration_since(SystemTime::now()) {
+            Err(_) => Validity::Invalid(format!("{what} expired at {}", format_rfc3339_seconds(expiry))),
+            Ok(left) if left < WARN_BEFORE => {
+                Validity::Expiring(format!("{what} expires at {}", format_rfc3339_seconds(expiry)))
+            }
+            Ok(_) => Validity::Valid,
+        }
+    }
+}
+
 impl Usage {
     pub(crate) fn needs_client_auth(self) -> bool {
         !matches!(self, Usage::Public | Usage::Process(CertRole::Financial, _))
@@ -98,12 +111,8 @@ pub(crate) fn period(what: &str, der: &[u8]) -> Validity {
         [period.not_before, period.not_after].map(|time| UNIX_EPOCH + time.to_unix_duration());
     if now < from {
         Validity::Invalid(format!("{what} is not valid before {}", format_rfc3339_seconds(from)))
-    } else if now > until {
-        Validity::Invalid(format!("{what} expired at {}", format_rfc3339_seconds(until)))
-    } else if now + WARN_BEFORE > until {
-        Validity::Expiring(format!("{what} expires at {}", format_rfc3339_seconds(until)))
     } else {
-        Validity::Valid
+        Validity::until(what, until)
     }
 }
 
