@@ -45,7 +45,7 @@ fn assert_no_loop_device_stays(directory: &Path) {
 #[test]
 fn acknowledged_writes_survive_power_cuts() {
     if can_mount() {
-        let mut run = Run::start("--plan power --seconds 20", seed(), None);
+        let mut run = Run::start("--plan power --seconds 20 --tls", seed(), None);
         let report = run.ends_with(0);
         assert_eq!(report["plan"]["kind"], "power");
         assert_eq!(report["bars"][0]["fault"], "kill-everything");
