@@ -563,5 +563,6 @@ async fn a_purchase_says_that_payments_are_down() {
         let output = home.run("buyer", &server.url(), &buy).await;
         assert!(code(&output) == 3 && stderr(&output).contains(wanted), "{}", stderr(&output));
     };
+    says(vec![down.clone(), Step::Hang], "Payments are down. It may or may not").await;
     says(vec![down.retry_after(RETRY_AFTER_S)], "Payments are down. Nothing was bought").await;
 }

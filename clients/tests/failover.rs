@@ -518,7 +518,7 @@ async fn when_all_frontends_are_slow_only_a_few_calls_are_hedged() {
     let client = buyer(servers.iter().map(Server::url).collect(), defaults());
     let call = |client: BuyerClient| async move { client.clear_cart().await };
     let _calls: tokio::task::JoinSet<_> = (0..40).map(|_| call(client.sibling())).collect();
-    tokio::time::sleep(Duration::from_millis(1800)).await;
+    tokio::time::sleep(Duration::from_millis(1400)).await;
     assert_eq!(attempts(&servers.each_ref()).len(), 48);
     let _ = client.sibling().with_deadline(Duration::from_millis(300)).cart().await;
     assert_eq!(servers[0].seen().len(), 41, "a slow frontend is not avoided");
