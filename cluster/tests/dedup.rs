@@ -50,6 +50,21 @@ async fn own_keys_are_freed_and_a_late_duplicate_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn calls_without_a_key_share_the_frontends_sessions() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = small_cluster(&directory.path().join("data"));
+    let _launcher = Launcher::up(&write(&file, directory.path()));
+    until_version(&file, CLUSTER_VERSION);
+    let (http, url) = (reqwest::Client::new(), format!("http://{}/v1/items/9-9", file.seller[0].address));
+    for name in ["mina", "omar", "sam"] {
+        let seller: SellerClient = sign_up(&file.seller, name).await;
+        let keyless = http.delete(&url).bearer_auth(seller.token().unwrap());
+        assert_eq!(keyless.send().await.unwrap().status(), 404);
+    }
+    assert_eq!(ready("product-1", &file.data)["client_sessions"], 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_user_cannot_acknowledge_the_call_of_another() {
     let directory = tempfile::tempdir().unwrap();
     let file = small_cluster(&directory.path().join("data"));
