@@ -38,6 +38,8 @@ pub(super) enum Verdict {
 #[derive(Clone, Copy, Debug, Default)]
 struct Watched {
     silence: Duration,
+    /// Ticks of that silence in which the other lane received something.
+    overtaken: u32,
     next_keepalive: Duration,
 }
 
@@ -59,8 +61,11 @@ impl Watchdog {
         let any_received = activity.iter().any(|lane| lane.received);
         for (lane, activity) in self.lanes.iter_mut().zip(activity) {
             if activity.keepalive_in_flight && !activity.received {
-                lane.silence += if any_received { TICK } else { TICK / BOTH_SILENT };
+                lane.overtaken += u32::from(any_received);
+                // With a long round trip, the other lane does not answer in every tick.
+                lane.silence += if any_received || lane.overtaken > 1 { TICK } else { TICK / BOTH_SILENT };
             } else {
+                lane.overtaken = 0;
                 self.longest_silence = self.longest_silence.max(std::mem::take(&mut lane.silence));
             }
         }
@@ -107,6 +112,13 @@ mod tests {
         let cases = [[MOVING, SILENT], [SILENT, MOVING], [SILENT; 2], [MOVING, old_peer], [MOVING; 2]];
         let ticks = cases.map(|activity| ticks_to_stall(&mut Watchdog::default(), activity));
         assert_eq!(ticks, [Some(6), Some(6), Some(24), Some(600), None]);
+    }
+
+    #[test]
+    fn a_long_round_trip_does_not_hide_a_stall() {
+        let (mut watchdog, control) = (Watchdog::default(), [MOVING, SILENT, SILENT, SILENT].repeat(20));
+        let mut verdicts = control.into_iter().map(|control| watchdog.tick([control, SILENT], 20 * TICK));
+        assert_eq!(verdicts.position(|verdicts| verdicts[1] == Verdict::Stalled), Some(22));
     }
 
     #[test]
