@@ -362,9 +362,7 @@ impl<'a> Run<'a> {
         // That the last try was cut short by the deadline tells less than what was said before.
         let (reason, code) = match &self.refusal {
             Some((reason, code)) if !self.perhaps_done() => (reason.clone(), Some(*code)),
-            Some((reason, _)) if *reason != self.reason => {
-                (format!("{reason}; then {}", self.reason), None)
-            }
+            Some((reason, _)) if *reason != self.reason => (format!("{reason}; then {}", self.reason), None),
             _ => (self.reason.clone(), None),
         };
         let failure = Failure {

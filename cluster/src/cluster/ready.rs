@@ -13,7 +13,8 @@ use super::Cluster;
 use crate::error::ClusterError;
 use crate::process::{Life, Process};
 
-/// How often a process that is not ready yet is asked again.
+/// How often a process that is not ready yet is asked again, at first. Later the questions would take the CPU that
+/// it needs to get ready.
 const ASK_EVERY: Duration = Duration::from_millis(20);
 /// How often it is looked whether enough are ready, once not all of them were in time.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -140,6 +141,7 @@ impl Cluster {
         let mut life = process.watch();
         let died = life.wait_for(Life::is_down);
         tokio::pin!(died);
+        let began = Instant::now();
         loop {
             let asked = tokio::select! {
                 _ = &mut died => return Err(died_at_start(process)),
@@ -149,7 +151,7 @@ impl Cluster {
             if Instant::now() >= deadline {
                 return Ok(Some(format!("{}: {why}", process.spec.name)));
             }
-            tokio::time::sleep(ASK_EVERY).await;
+            tokio::time::sleep((began.elapsed() / 8).clamp(ASK_EVERY, LOOK_EVERY)).await;
         }
     }
 }

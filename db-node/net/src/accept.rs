@@ -15,6 +15,7 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use crate::credentials::PROVIDER;
+use crate::pacing::paced;
 use crate::{Address, CertRole, Credentials, HANDSHAKE_TIMEOUT, READ_BUFFER_BYTES, Stream, certificate};
 
 /// Reads bypass a buffer this small. HTTP/1.1 has many connections and small requests.
@@ -105,8 +106,16 @@ impl Acceptor {
             Acceptor::Https { .. } => (None, b"http/1.1", UNBUFFERED),
         };
         let (peer, config) = (tcp.peer_addr().ok()?, self.config(clients, protocol).ok()?);
-        let handshake = TlsAcceptor::from(config).accept(BufReader::with_capacity(buffer_bytes, tcp));
-        match timeout(HANDSHAKE_TIMEOUT, Box::pin(handshake.into_fallible())).await.ok()? {
+        let start = |tcp| {
+            Box::pin(
+                TlsAcceptor::from(config).accept(BufReader::with_capacity(buffer_bytes, tcp)).into_fallible(),
+            )
+        };
+        // All peers and frontends dial a node at once, after a start or a partition.
+        let handshake = async {
+            if matches!(self, Acceptor::Grpc(_)) { paced(tcp, start).await } else { Some(start(tcp).await) }
+        };
+        match timeout(HANDSHAKE_TIMEOUT, handshake).await.ok()?? {
             Ok(tls) => {
                 let leaf = tls.get_ref().1.peer_certificates().and_then(<[_]>::first);
                 let caller = Caller::Tls(leaf.and_then(|leaf| CertRole::of(leaf)));

@@ -10,6 +10,7 @@ mod credentials;
 mod dial;
 mod hedge;
 mod inspect;
+mod pacing;
 mod requirements;
 mod resolve;
 mod verifier;
