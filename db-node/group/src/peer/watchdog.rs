@@ -38,6 +38,8 @@ pub(super) enum Verdict {
 #[derive(Clone, Copy, Debug, Default)]
 struct Watched {
     silence: Duration,
+    /// The same, with every tick counted in full.
+    waited: Duration,
     /// Ticks of that silence in which the other lane received something.
     overtaken: u32,
     next_keepalive: Duration,
@@ -61,11 +63,12 @@ impl Watchdog {
         let any_received = activity.iter().any(|lane| lane.received);
         for (lane, activity) in self.lanes.iter_mut().zip(activity) {
             if activity.keepalive_in_flight && !activity.received {
+                lane.waited += TICK;
                 lane.overtaken += u32::from(any_received);
                 // With a long round trip, the other lane does not answer in every tick.
                 lane.silence += if any_received || lane.overtaken > 1 { TICK } else { TICK / BOTH_SILENT };
             } else {
-                lane.overtaken = 0;
+                (lane.waited, lane.overtaken) = (Duration::ZERO, 0);
                 self.longest_silence = self.longest_silence.max(std::mem::take(&mut lane.silence));
             }
         }
@@ -74,14 +77,15 @@ impl Watchdog {
         if self.lanes.iter().all(|lane| lane.silence < STALL_MIN / 2) {
             self.longest_silence = self.longest_silence.mul_f64(DECAY);
         }
-        let timeout = failure_timeout.max(2 * self.longest_silence).clamp(STALL_MIN, STALL_MAX);
+        let timeout = (2 * self.longest_silence).clamp(STALL_MIN, STALL_MAX);
         Lane::BOTH.map(|which| {
             let (lane, activity) = (&mut self.lanes[which as usize], activity[which as usize]);
             let is_bulk = which == Lane::Bulk;
             let is_urgent = any_silent || (is_bulk && activity.sent);
             lane.next_keepalive =
                 if is_urgent { Duration::ZERO } else { lane.next_keepalive.saturating_sub(TICK) };
-            if lane.silence >= if is_bulk && activity.hides_progress { STALL_MAX } else { timeout } {
+            let timeout = if is_bulk && activity.hides_progress { STALL_MAX } else { timeout };
+            if lane.silence >= timeout && lane.waited >= failure_timeout {
                 Verdict::Stalled
             } else if activity.keepalive_in_flight || !lane.next_keepalive.is_zero() {
                 Verdict::Wait
@@ -117,8 +121,20 @@ mod tests {
     #[test]
     fn a_long_round_trip_does_not_hide_a_stall() {
         let (mut watchdog, control) = (Watchdog::default(), [MOVING, SILENT, SILENT, SILENT].repeat(20));
-        let mut verdicts = control.into_iter().map(|control| watchdog.tick([control, SILENT], 20 * TICK));
-        assert_eq!(verdicts.position(|verdicts| verdicts[1] == Verdict::Stalled), Some(22));
+        let mut verdicts =
+            control.into_iter().map(|control| watchdog.tick([control, SILENT], Duration::ZERO));
+        assert_eq!(verdicts.position(|verdicts| verdicts[1] == Verdict::Stalled), Some(8));
+    }
+
+    #[test]
+    fn no_lane_stalls_before_the_failure_timeout() {
+        for control in [MOVING, SILENT] {
+            let mut watchdog = Watchdog::default();
+            assert_eq!(
+                (1..999).find(|_| watchdog.tick([control, SILENT], 50 * TICK)[1] == Verdict::Stalled),
+                Some(50)
+            );
+        }
     }
 
     #[test]
