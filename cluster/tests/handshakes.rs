@@ -27,7 +27,7 @@ fn new_keys_use_the_fast_curve() {
 #[test]
 fn the_standard_cluster_starts_on_one_core_with_slow_keys() {
     let home = tempfile::tempdir().unwrap();
-    let mut options = StartOptions::standard(&home.path().join("data"), Ports::Free).unwrap();
+    let mut options = StartOptions::standard(home.path().join("data"), Ports::Free).unwrap();
     fs::create_dir(home.path().join("tls")).unwrap();
     for (_, name, _) in options.file.processes() {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384).unwrap();
