@@ -31,6 +31,8 @@ const THINK_TIME: Duration = Duration::from_millis(10);
 /// A fault is held for at least so long, and then until writes of both sizes succeed.
 const HOLD_MIN: Duration = Duration::from_secs(2);
 const HOLD_MAX: Duration = Duration::from_secs(10);
+/// A starved node inflates the measured round trips for this long, and with them the next fault's timeouts.
+const RTT_MEMORY: Duration = Duration::from_secs(5);
 
 /// Measures each group in a cluster of its own.
 pub(crate) async fn run(
@@ -94,13 +96,14 @@ async fn measure(
     let [small_gap_us, large_gap_us] = writers.successes.each_ref().map(|times| {
         Gaps::new(times.lock().iter().copied(), began, ended).longest().length().as_micros() as u64
     });
+    let calm = if fault == Some(Gray::StarvedCpu) { RTT_MEMORY } else { CALM };
     let fault = fault.map_or(report::BASELINE, Gray::name);
     let recovered = async {
         writers.succeed().await;
         until_in(cluster, group, &victim).await
     };
     timeout(PATIENCE, recovered).await.with_context(|| format!("no recovery from {fault} at {victim}"))??;
-    sleep(CALM).await;
+    sleep(calm).await;
     Ok(Sample { target: group.as_str(), fault, victim, small_gap_us, large_gap_us, resumed, stalls })
 }
 
