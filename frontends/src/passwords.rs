@@ -64,7 +64,7 @@ impl fmt::Debug for Password {
 /// Hashes passwords, so many at a time.
 pub struct Passwords {
     argon2: Argon2<'static>,
-    /// They let all others go first: a run takes as much of a processor as hundreds of other calls do.
+    /// At normal priority: a lower one starves logins on a busy host. Their number bounds their CPU share.
     threads: ThreadPool,
     rooms: Rooms,
     at_a_time: usize,
@@ -106,7 +106,6 @@ impl Passwords {
         let threads = ThreadPoolBuilder::new()
             .num_threads(at_a_time)
             .thread_name(|_| "password-hash".to_owned())
-            .start_handler(|_| agora_process::let_others_go_first(agora_process::Turn::Last))
             // Who waits is told; the thread lives on.
             .panic_handler(drop)
             .build()?;
@@ -410,6 +409,17 @@ mod tests {
         tokio::join!(all, async { drop(hold) });
         // The first two may be noted in any order.
         assert!(order.lock()[..2].contains(&"other"), "{:?}", order.lock());
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn hashing_runs_at_the_priority_of_the_process() {
+        fn nice() -> i8 {
+            let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
+            stat.rsplit_once(") ").unwrap().1.split(' ').nth(16).unwrap().parse().unwrap()
+        }
+        let passwords = Passwords::new(1).unwrap();
+        assert_eq!(passwords.run(here(), || Ok(nice())).await.unwrap(), nice());
     }
 
     #[test]

@@ -1,8 +1,4 @@
-//! Who goes first when processors are short: whoever has little to do for each caller, and callers who wait for it.
-//!
-//! A frontend that has more requests than there is time for has to say so at once, and that takes a moment of a processor for
-//! each. What works through what was let in takes all that there is, so it comes later: first the frontends' own part of it, then
-//! the hashing of passwords.
+//! Thread priorities. An overloaded frontend must reject requests quickly, so its queued work runs at a lower one.
 
 /// When a thread gets a processor while others want it, too. It loses nothing while there is time for all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
