@@ -91,3 +91,40 @@ fn chain(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |cause| cause.source());
     causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use agora_proto::peer::packet::Body;
+    use tokio::io::AsyncWriteExt;
+    use tokio::net::TcpListener;
+    use tokio::time::{sleep, timeout};
+
+    use super::*;
+
+    /// HTTP/2 SETTINGS and WINDOW_UPDATE frames that grant 1 GiB, so that only TCP blocks the sender.
+    const OPEN_WINDOWS: &[u8] = b"\0\0\x06\x04\0\0\0\0\0\0\x04\x40\0\0\0\0\0\x04\x08\0\0\0\0\0\x40\0\0\0";
+    const PING: &[u8] = b"\0\0\x08\x06\0\0\0\0\0pingping";
+
+    #[tokio::test]
+    async fn dropping_a_stalled_stream_closes_its_socket() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let body = Some(Body::Payload(vec![0; 1 << 16].into()));
+        let packets = futures::stream::repeat(Packet { id: 0, body });
+        let dial =
+            Tcp(Dialer::default()).dial(0, listener.local_addr().unwrap(), Lane::Bulk, packets.boxed());
+        let dialing = tokio::spawn(dial);
+        let (mut never_read, _) = listener.accept().await.unwrap();
+        never_read.write_all(OPEN_WINDOWS).await.unwrap();
+        sleep(Duration::from_secs(1)).await;
+        assert!(!dialing.is_finished());
+        dialing.abort();
+        let reset = async {
+            while never_read.write_all(PING).await.is_ok() {
+                sleep(Duration::from_millis(50)).await;
+            }
+        };
+        timeout(Duration::from_secs(10), reset).await.expect("the socket is still open");
+    }
+}
