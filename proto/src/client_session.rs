@@ -12,7 +12,7 @@ use crate::Purpose;
 use crate::system::Sequence;
 
 const PREFIX: &str = "agora.seq.";
-/// Idle sessions that a pool keeps. Others are left to their lease.
+/// Maximum idle sessions in a pool. Surplus sessions are dropped, and expire with their lease.
 const IDLE_MAX: usize = 65_536;
 /// The first 32 bits of a shared session's id.
 const SHARED: u64 = u32::from_be_bytes(*b"shrd") as u64;
@@ -65,7 +65,7 @@ fn now_s() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
-/// As many sessions as a client has concurrent calls. Clones share them.
+/// A pool that grows to one session per concurrent call. Clones share the sessions.
 #[derive(Clone, Debug, Default)]
 pub struct SessionPool {
     inner: Arc<Pool>,
@@ -139,12 +139,12 @@ pub struct SessionCall {
 }
 
 impl SessionCall {
-    /// Which call it is.
+    /// The call's session and number.
     pub fn sequence(&self) -> Sequence {
         self.sequence
     }
 
-    /// Nobody will retry the call: the session's next one may free its record.
+    /// Declares that the call will not be retried, so the session's next call may free its record.
     pub fn acknowledge(self) {
         self.pool.release(self.sequence);
     }

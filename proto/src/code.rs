@@ -1,4 +1,4 @@
-//! Refusal codes as clients see them, and short ways to make a refusal.
+//! The text form of refusal codes, and constructors for refusals.
 
 use std::fmt;
 
@@ -18,7 +18,7 @@ impl fmt::Display for Code {
 }
 
 impl Refusal {
-    /// A refusal that no single field is to blame for.
+    /// A refusal that names no field.
     pub fn new(code: Code, detail: impl Into<String>) -> Self {
         Refusal { code: code.into(), detail: detail.into(), field: String::new() }
     }
@@ -29,7 +29,7 @@ impl Refusal {
         Refusal::new(Code::Unavailable, detail)
     }
 
-    /// `invalid_field`: the field, and what it must be.
+    /// `invalid_field`, with the field's name and the constraint that it violates.
     pub fn field(field: impl Into<String>, detail: impl Into<String>) -> Self {
         Refusal { code: Code::InvalidField.into(), detail: detail.into(), field: field.into() }
     }

@@ -1,7 +1,7 @@
-//! How messages are put on a stream: as protobuf, and as many as are ready in one write.
+//! A protobuf codec that batches more ready messages per write than tonic's default.
 //!
-//! By default tonic lets go of 32 KiB at a time, which is some twenty pages of items. Each piece takes a system call, and wakes
-//! whoever receives it.
+//! tonic flushes every 32 KiB, about twenty pages of items. Each flush costs a system call and wakes the
+//! receiver.
 
 use std::marker::PhantomData;
 
@@ -9,12 +9,12 @@ use prost::Message;
 use tonic::codec::{BufferSettings, Codec};
 use tonic_prost::{ProstDecoder, ProstEncoder};
 
-/// So much leaves, although more is ready.
-const PIECE_BYTES: usize = 128 << 10;
-/// Messages are written into a buffer of this size, so that it seldom has to grow.
+/// Flush at this size even if more messages are ready.
+const FLUSH_BYTES: usize = 128 << 10;
+/// Initial capacity of the encoding buffer, large enough that it rarely grows.
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// The codec of all generated services, for messages `T` out and `U` in.
+/// The codec of all generated services. Encodes `T` and decodes `U`.
 #[derive(Debug)]
 pub(crate) struct Batching<T, U>(PhantomData<(T, U)>);
 
@@ -31,7 +31,7 @@ impl<T: Message + Send + 'static, U: Message + Default + Send + 'static> Codec f
     type Decoder = ProstDecoder<U>;
 
     fn encoder(&mut self) -> Self::Encoder {
-        ProstEncoder::new(BufferSettings::new(BUFFER_BYTES, PIECE_BYTES))
+        ProstEncoder::new(BufferSettings::new(BUFFER_BYTES, FLUSH_BYTES))
     }
 
     fn decoder(&mut self) -> Self::Decoder {

@@ -1,7 +1,7 @@
-//! How usernames and passwords are compared, after RFC 8265.
+//! Normalization of usernames and passwords, based on RFC 8265.
 //!
-//! Its mappings apply, but not its bans: existing names hold spaces and symbols. So what it bans for looking like
-//! something else (compatibility and default-ignorable characters) is mapped away instead.
+//! The RFC's mappings apply, but not its bans, because existing names contain spaces and symbols. Confusable
+//! characters that it bans (compatibility and default-ignorable ones) are mapped away instead.
 
 use caseless::Caseless;
 use unicode_normalization::UnicodeNormalization;

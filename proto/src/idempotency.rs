@@ -1,4 +1,4 @@
-//! How a frontend turns a client's idempotency key and request into what the databases remember.
+//! Hashes a client's idempotency key and request for the deduplication table.
 
 use sha2::{Digest, Sha256};
 
@@ -25,7 +25,7 @@ impl Role {
 }
 
 impl Idempotency {
-    /// From the scope within which the caller's keys are its own, its key, and the parts that make up its request.
+    /// Hashes `key` within the caller's `scope`, and fingerprints the parts of `request`.
     pub fn new(scope: &str, key: &[u8], request: &[&[u8]]) -> Self {
         Idempotency {
             key: key_hash(&[scope.as_bytes(), key]).to_vec().into(),
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_do_not_run_into_each_other() {
+    fn part_boundaries_affect_the_hash() {
         assert_ne!(key_hash(&[b"ab", b"c"]), key_hash(&[b"a", b"bc"]));
     }
 }

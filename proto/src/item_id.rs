@@ -1,4 +1,4 @@
-//! Item ids in their text form `CATEGORY-NUMBER`, their order, and their shape.
+//! Ordering of item ids, and their text form `CATEGORY-NUMBER`.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -7,7 +7,7 @@ use std::str::FromStr;
 use crate::common::ItemId;
 use crate::limits::CATEGORY_MAX;
 
-/// A text that is not an item id.
+/// The error for a malformed item id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not an item id like \"3-17\"")]
 pub struct ParseItemIdError;
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_text_for_one_id() {
+    fn only_the_canonical_form_parses() {
         let id = ItemId { category: 3, number: 17 };
         assert_eq!(id.to_string(), "3-17");
         assert_eq!("3-17".parse(), Ok(id));

@@ -1,19 +1,20 @@
-//! When two keywords are the same: whatever their case, the way their accents are encoded, and the white space around them.
+//! Keyword comparison that ignores case, Unicode normalization form and surrounding white space.
 //!
-//! That is Unicode's canonical caseless match (section 3.13, D145), which is the same in all languages: the Turkish `ı` is no `I`.
+//! This is Unicode's canonical caseless match (section 3.13, D145). It is locale-independent, so the Turkish
+//! `ı` does not match `I`.
 
 use std::borrow::Cow;
 
 use caseless::Caseless;
 use unicode_normalization::UnicodeNormalization;
 
-// Other tables would make another state of the same log.
+// Replicas with different Unicode tables would compute different states from the same log.
 const _: () = assert!(
     matches!((caseless::UNICODE_VERSION, unicode_normalization::UNICODE_VERSION), ((16, 0, 0), (18, 0, 0))),
     "another version of Unicode: keep the old folding for older cluster versions, and name the version here"
 );
 
-/// The form that all keywords have that are the same as this one; copied only if it has to be.
+/// Returns the canonical form of a keyword. Lowercase ASCII is borrowed.
 pub fn folded(word: &str) -> Cow<'_, str> {
     let word = word.trim();
     if !word.is_ascii() {
@@ -25,7 +26,7 @@ pub fn folded(word: &str) -> Cow<'_, str> {
     }
 }
 
-/// Whether two keywords are the same.
+/// Whether two keywords have the same canonical form.
 pub fn are_same(one: &str, other: &str) -> bool {
     match one.is_ascii() && other.is_ascii() {
         true => one.trim().eq_ignore_ascii_case(other.trim()),
@@ -40,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_people_take_for_one_word_is_one() {
+    fn case_normalization_and_padding_are_ignored() {
         let same = [
             ("Lamp", " lamp "),
             ("Straße", "STRASSE"),
@@ -55,7 +56,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_short_ways_for_ascii_come_to_the_same(one in "[ aAkK\u{212a}ßs]{0,3}", other in "[ aAkK\u{212a}ßs]{0,3}") {
+        fn ascii_fast_paths_match_the_general_case(one in "[ aAkK\u{212a}ßs]{0,3}", other in "[ aAkK\u{212a}ßs]{0,3}") {
             let same = caseless::canonical_caseless_match_str(one.trim(), other.trim());
             prop_assert_eq!((are_same(&one, &other), folded(&one) == folded(&other)), (same, same));
         }

@@ -1,29 +1,29 @@
-//! The wire protocols of Agora, generated from the `.proto` files beside this crate, and the vocabulary that all of its
-//! parts share: limits, money, item ids and refusal codes.
+//! Agora's wire protocols, generated from the `.proto` files in this crate, and the types shared by all its
+//! parts: limits, money, item ids and refusal codes.
 //!
-//! It knows no network code but what is generated, no storage and no rules of the marketplace beyond its limits.
+//! Apart from generated gRPC stubs and limits, it contains no networking, storage or marketplace logic.
 
-/// What both databases say alike.
+/// Types shared by both databases.
 pub mod common {
     #![allow(missing_docs, clippy::doc_markdown)]
     tonic::include_proto!("agora.v1.common");
 }
-/// The customer database's commands, queries and answers.
+/// The customer database's commands, queries and responses.
 pub mod customer {
     #![allow(missing_docs, clippy::doc_markdown)]
     tonic::include_proto!("agora.v1.customer");
 }
-/// The product database's commands, queries and answers.
+/// The product database's commands, queries and responses.
 pub mod product {
     #![allow(missing_docs, clippy::doc_markdown)]
     tonic::include_proto!("agora.v1.product");
 }
-/// How anyone talks to a database node.
+/// The client API of a database node.
 pub mod database {
     #![allow(missing_docs, clippy::doc_markdown)]
     tonic::include_proto!("agora.v1.database");
 }
-/// What members of the customer group say to each other.
+/// Peer messages of the customer group's atomic broadcast.
 pub mod broadcast {
     #![allow(missing_docs, clippy::doc_markdown)]
     tonic::include_proto!("agora.v1.broadcast");
@@ -39,12 +39,12 @@ pub mod snapshot {
     #![allow(missing_docs, clippy::doc_markdown)]
     tonic::include_proto!("agora.v1.snapshot");
 }
-/// What members of the product group say to each other.
+/// Peer messages of the product group's Raft.
 pub mod raft {
     #![allow(missing_docs, clippy::doc_markdown)]
     tonic::include_proto!("agora.v1.raft");
 }
-/// What backup, audit and export ask of a database node.
+/// Operator services for backup, audit, export and diagnostics.
 pub mod admin {
     #![allow(missing_docs, clippy::doc_markdown)]
     tonic::include_proto!("agora.v1.admin");

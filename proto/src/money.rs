@@ -1,4 +1,4 @@
-//! Money is whole cents. It is shown, and read, as dollars with at most two decimals; never as a float.
+//! Money as integer cents, formatted and parsed as dollars with at most two decimals. Never a float.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,13 +7,13 @@ use std::str::FromStr;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Cents(pub u64);
 
-/// Why a text is not an amount of money.
+/// The error for an invalid amount.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ParseCentsError {
-    /// Not digits with an optional point and one or two digits behind it.
+    /// The text is not digits with an optional fraction of one or two digits.
     #[error("not an amount like \"12\" or \"12.34\"")]
     Form,
-    /// More than fits.
+    /// The amount overflows `u64` cents.
     #[error("the amount is too large")]
     TooLarge,
 }
@@ -53,14 +53,14 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn reads_amounts_with_none_one_or_two_decimals() {
+    fn parses_up_to_two_decimals() {
         assert_eq!("12".parse(), Ok(Cents(1200)));
         assert_eq!("12.3".parse(), Ok(Cents(1230)));
         assert_eq!("0.05".parse(), Ok(Cents(5)));
     }
 
     #[test]
-    fn refuses_what_is_no_amount() {
+    fn rejects_invalid_amounts() {
         for text in
             ["", ".", "1.", ".5", "1.234", "-1", "+1", "1e3", "1,5", " 1", "1 ", "٣", "0x1", "1.-1", "NaN"]
         {
@@ -72,7 +72,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_shown_reads_back(cents: u64) {
+        fn display_round_trips(cents: u64) {
             prop_assert_eq!(Cents(cents).to_string().parse(), Ok(Cents(cents)));
         }
     }

@@ -1,22 +1,22 @@
-//! Idempotency keys that say which operation they are for.
+//! Idempotency keys scoped to one operation by a prefix.
 //!
-//! One key serves for one request. Where a user's other requests are remembered in another database, that takes a write there, too.
-//! But a key that begins with an operation's prefix is refused by all other operations, so nobody else has to hear of it.
+//! A key must not be reused for a different request. Enforcing that across both databases normally costs a
+//! second write. Every other operation rejects a prefixed key, so that write is unnecessary.
 
-/// An operation that is quicker with a key that says that it is for it.
+/// An operation that is faster with a prefixed idempotency key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// To open a session.
+    /// Opening a session.
     Login,
-    /// To end the session that asks. Such a key is that session's: another one may use the same. So it is not for ending all of a
-    /// user's sessions, which a repeat in a later session would do once more.
+    /// Ending the calling session. The key is scoped to that session, so it cannot be used to end all of a
+    /// user's sessions: a retry from a later session would execute again.
     Logout,
-    /// To vote on an item.
+    /// Voting on an item.
     Feedback,
 }
 
 impl Purpose {
-    /// How its keys begin.
+    /// The prefix of this operation's keys.
     pub const fn prefix(self) -> &'static str {
         match self {
             Purpose::Login => "agora.login.",
@@ -25,7 +25,7 @@ impl Purpose {
         }
     }
 
-    /// What this key says that it is for, if it does.
+    /// The operation that the key's prefix names, if any.
     pub fn of_key(key: &[u8]) -> Option<Purpose> {
         let all = [Purpose::Login, Purpose::Logout, Purpose::Feedback];
         all.into_iter().find(|purpose| key.starts_with(purpose.prefix().as_bytes()))

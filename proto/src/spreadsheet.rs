@@ -1,4 +1,4 @@
-//! Keeps a spreadsheet from taking text for a formula or a number, by a leading apostrophe.
+//! Escapes cells with a leading apostrophe, so that spreadsheets do not parse them as formulas or numbers.
 
 /// Escapes a cell. Some locales split at semicolons even inside quotes, so each such part is escaped.
 pub fn escape(text: &str) -> String {

@@ -1,6 +1,6 @@
-//! What can be seen of a text.
+//! Detection of invisible text.
 
-/// Whether there is nothing in a text that people could see: it is empty, or all spaces and characters of no width.
+/// Whether the text is empty or entirely [invisible](is_invisible).
 pub fn is_blank(text: &str) -> bool {
     text.chars().all(is_invisible)
 }
@@ -12,7 +12,7 @@ pub const INVISIBLE_CLASS: &str = concat!(
     "\u{1d173}-\u{1d17a}\u{e0000}-\u{e0fff}",
 );
 
-/// White space, control characters, what Unicode calls default-ignorable, and the letters that are drawn as nothing.
+/// Whether the character is white space, a control, default-ignorable, or a blank glyph.
 pub fn is_invisible(character: char) -> bool {
     character.is_whitespace()
         || character.is_control()
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nobody_can_see_is_blank() {
+    fn invisible_text_is_blank() {
         for blank in ["", " ", "\u{a0}\u{2003}", "\u{200b}", "\u{feff}\u{ad}", "\u{3164}", "\u{2800} "] {
             assert!(is_blank(blank), "{blank:?}");
         }
