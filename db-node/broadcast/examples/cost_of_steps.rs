@@ -1,4 +1,4 @@
-//! What the protocol itself costs: five members in one thread, without sockets and disks, at full load.
+//! Measures the protocol's CPU cost: five members at full load in one thread, without sockets or disks.
 //!
 //! `cargo run --release -p agora-broadcast --example cost_of_steps`
 
@@ -10,9 +10,9 @@ use bytes::Bytes;
 
 const MEMBERS: u16 = 5;
 const REQUESTS: u64 = 200_000;
-/// Commands that travel in one request.
+/// Commands per request.
 const COMMANDS: u64 = 10;
-/// Requests under way at once.
+/// Requests in flight.
 const WINDOW: u64 = 40;
 
 fn main() {

@@ -1,4 +1,4 @@
-//! Checks a group of three exhaustively, within bounds that one chooses.
+//! Checks a group of three exhaustively, within configurable bounds.
 //!
 //! `cargo run --release -p agora-broadcast --example model_check -- --proposals 1 --crashes 1 --suspicions 1 --epochs 2`
 
@@ -13,47 +13,47 @@ use std::time::{Duration, Instant};
 
 use agora_broadcast::Rule;
 use clap::Parser;
-use model::{Bounds, Group, Whom};
+use model::{Bounds, Group, Targets};
 use stateright::{Checker, HasDiscoveries, Model};
 
-/// Explores every interleaving of messages, disk writes, crashes, suspicions and competing epochs in a group of three.
+/// Explores every interleaving of messages, disk writes, crashes, suspicions and competing epochs in a group
+/// of three.
 ///
-/// Each bound limits one kind of spontaneous event. The number of states grows by a
-/// factor of a hundred or so with each, and each state takes about 150 bytes: begin small. Ctrl-C ends it at any moment; nothing is left
-/// behind.
+/// Each bound limits one kind of spontaneous event. Each event multiplies the state count by about 100, and a
+/// state takes about 150 bytes, so start small. It is safe to interrupt.
 #[derive(Parser)]
 struct Arguments {
-    /// Requests that are proposed.
+    /// Proposals.
     #[arg(long, default_value_t = 1)]
     proposals: u8,
-    /// Reads that begin.
+    /// Reads.
     #[arg(long, default_value_t = 0)]
     reads: u8,
-    /// Crashes, each followed by a restart with what was durable.
+    /// Crashes, each followed by a restart from durable state.
     #[arg(long, default_value_t = 0)]
     crashes: u8,
     /// Times that one member suspects another.
     #[arg(long, default_value_t = 0)]
     suspicions: u8,
-    /// Epochs that are prepared, in competition or one after the other.
+    /// Epochs prepared, concurrently or in sequence.
     #[arg(long, default_value_t = 0)]
     epochs: u8,
     /// Times that a member's timers fire.
     #[arg(long, default_value_t = 0)]
     waits: u8,
-    /// Who proposes.
+    /// Members that may propose.
     #[arg(long, value_delimiter = ',', default_value = "0,1,2", value_parser = clap::value_parser!(u8).range(0..3))]
     proposing: Vec<u8>,
-    /// Who crashes.
+    /// Members that may crash.
     #[arg(long, value_delimiter = ',', default_value = "0,1,2", value_parser = clap::value_parser!(u8).range(0..3))]
     crashing: Vec<u8>,
-    /// Who is suspected.
+    /// Members that may be suspected.
     #[arg(long, value_delimiter = ',', default_value = "0,1,2", value_parser = clap::value_parser!(u8).range(0..3))]
     suspected: Vec<u8>,
     /// A safety rule to disable, by its name in `rules.rs`.
     #[arg(long, value_parser = rule)]
     broken: Option<Rule>,
-    /// How many threads.
+    /// Number of threads.
     #[arg(long, default_value_t = 2)]
     threads: usize,
 }
@@ -69,20 +69,20 @@ fn main() -> ExitCode {
     let Arguments { proposals, reads, crashes, suspicions, epochs, waits, broken, .. } = arguments;
     let bounds = Bounds { proposals, reads, crashes, suspicions, epochs, waits };
     let bits = |members: &[u8]| members.iter().fold(0, |bits, member| bits | 1 << member);
-    let whom = Whom {
+    let targets = Targets {
         proposing: bits(&arguments.proposing),
         crashing: bits(&arguments.crashing),
         suspected: bits(&arguments.suspected),
     };
-    let group = Group::new(bounds, whom, broken);
+    let group = Group::new(bounds, targets, broken);
     let checker =
         group.checker().threads(arguments.threads).finish_when(HasDiscoveries::AnyFailures).spawn_bfs();
     let start = Instant::now();
-    let mut told = start;
+    let mut last_report = start;
     while !checker.is_done() {
         std::thread::sleep(Duration::from_millis(20));
-        if told.elapsed() > Duration::from_secs(10) {
-            told = Instant::now();
+        if last_report.elapsed() > Duration::from_secs(10) {
+            last_report = Instant::now();
             eprintln!(
                 "{} different states so far, up to {} steps",
                 checker.unique_state_count(),
@@ -92,14 +92,14 @@ fn main() -> ExitCode {
     }
     let checker = checker.join();
     println!(
-        "{bounds:?}, {whom:?}: {} different states, {} steps between them, up to {} in a row, in {:.0?}",
+        "{bounds:?}, {targets:?}: {} unique states, {} transitions, depth {}, in {:.0?}",
         checker.unique_state_count(),
         checker.state_count(),
         checker.max_depth(),
         start.elapsed()
     );
-    let stories = model::counterexamples(&checker);
-    stories.iter().for_each(|story| println!("{story}"));
+    let counterexamples = model::counterexamples(&checker);
+    counterexamples.iter().for_each(|path| println!("{path}"));
     let discoveries = checker.discoveries();
     let unreached: Vec<_> = checker
         .model()
@@ -110,9 +110,9 @@ fn main() -> ExitCode {
         })
         .map(|property| property.name)
         .collect();
-    if stories.is_empty() {
+    if counterexamples.is_empty() {
         println!("no invariant is violated");
         unreached.iter().for_each(|name| println!("not reached within these bounds: {name}"));
     }
-    if stories.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if counterexamples.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -1,4 +1,4 @@
-//! Simulates as many schedules as one likes, and shrinks the first that fails to a short one.
+//! Runs random fault schedules, and shrinks the first that fails.
 //!
 //! `cargo run --release -p agora-broadcast --example simulate -- --seeds 100000`
 
@@ -16,26 +16,25 @@ use std::time::{Duration, Instant};
 use agora_broadcast::Rule;
 use clap::Parser;
 use world::plan::Plan;
-use world::schedule::{go_through, prepare};
+use world::schedule::{prepare, run_plan};
 use world::shrink::{shrink, try_plan};
 use world::trace::Detail;
 
-/// Simulates whole groups under all kinds of faults, in virtual time, and checks every invariant at every step.
+/// Simulates groups under faults in virtual time, and checks every invariant at every step.
 ///
-/// The first schedule that fails is shrunk to a minimal one and printed step by step.
-/// Ctrl-C ends it at any moment; nothing is left behind.
+/// The first failing schedule is shrunk and printed step by step. It is safe to interrupt.
 #[derive(Parser)]
 struct Arguments {
-    /// How many schedules.
+    /// Number of schedules.
     #[arg(long, default_value_t = 10_000)]
     seeds: u64,
-    /// The first seed; the others follow it. Without it, a random one.
+    /// The first of the consecutive seeds; random by default.
     #[arg(long)]
     first: Option<u64>,
     /// Just this schedule: `--seeds 1 --first SEED`.
     #[arg(long, conflicts_with_all = ["seeds", "first"])]
     seed: Option<u64>,
-    /// How many threads; without it, one per core.
+    /// Number of threads; one per core by default.
     #[arg(long)]
     threads: Option<usize>,
     /// A safety rule to disable, by its name in `rules.rs`.
@@ -58,8 +57,8 @@ fn main() -> ExitCode {
         Some(seed) => (seed, 1),
         None => (arguments.first.unwrap_or_else(|| rand::random::<u64>() >> 16), arguments.seeds),
     };
-    // A schedule that fails panics; what it says is told in the end.
-    let tell_panics = std::panic::take_hook();
+    // Silence panics until the final replay of the shrunk schedule.
+    let panic_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
     eprintln!("schedules of the seeds {first} to {}", first.saturating_add(seeds.saturating_sub(1)));
     let Some(failing) = find_failing(&arguments, first, seeds) else { return ExitCode::SUCCESS };
@@ -71,16 +70,16 @@ fn main() -> ExitCode {
     };
     println!(
         "shrunk {} actions to {}, with {} random faults left, after {} schedules:\n\n{}",
-        plan.deeds.len(),
-        shrunk.plan.deeds.len(),
-        shrunk.plan.quirks.iter().flatten().count(),
+        plan.actions.len(),
+        shrunk.plan.actions.len(),
+        shrunk.plan.faults.iter().flatten().count(),
         shrunk.tried,
         shrunk.plan,
     );
-    std::panic::set_hook(tell_panics);
-    let detail = if arguments.everything { Detail::Everything } else { Detail::Story };
+    std::panic::set_hook(panic_hook);
+    let detail = if arguments.everything { Detail::Everything } else { Detail::Protocol };
     let mut world = prepare(&shrunk.plan, detail, arguments.broken);
-    let _ = catch_unwind(AssertUnwindSafe(|| go_through(&mut world, &shrunk.plan)));
+    let _ = catch_unwind(AssertUnwindSafe(|| run_plan(&mut world, &shrunk.plan)));
     ExitCode::FAILURE
 }
 
@@ -106,20 +105,20 @@ fn find_failing(arguments: &Arguments, first: u64, seeds: u64) -> Option<u64> {
     std::thread::scope(|scope| {
         let workers: Vec<_> =
             (0..arguments.threads.unwrap_or(cores).max(1)).map(|_| scope.spawn(work)).collect();
-        let mut told = Instant::now();
+        let mut last_report = Instant::now();
         while workers.iter().any(|worker| !worker.is_finished()) {
             std::thread::sleep(Duration::from_millis(20));
-            if told.elapsed() > Duration::from_secs(5) {
-                told = Instant::now();
-                tell_progress(done.load(Ordering::Relaxed), start);
+            if last_report.elapsed() > Duration::from_secs(5) {
+                last_report = Instant::now();
+                print_progress(done.load(Ordering::Relaxed), start);
             }
         }
     });
-    tell_progress(done.load(Ordering::Relaxed), start);
+    print_progress(done.load(Ordering::Relaxed), start);
     Some(failing.into_inner()).filter(|seed| *seed != NONE)
 }
 
-fn tell_progress(done: u64, start: Instant) {
+fn print_progress(done: u64, start: Instant) {
     let per_minute = done as f64 * 60.0 / start.elapsed().as_secs_f64();
     eprintln!("{done} schedules, {per_minute:.0} a minute");
 }

@@ -1,13 +1,13 @@
-//! Acknowledgements, commit and delivery.
+//! Acknowledgement, commit, delivery and log purging.
 //!
-//! A slot is committed once a majority of all seats, whatever the roster, has acknowledged it in the current epoch; who has the
-//! seats says the list in force at that slot. It is
-//! delivered once it is also stored here, so the state never runs ahead of this member's log but by a snapshot.
+//! A slot is committed once a quorum has acknowledged it in the current epoch. Quorums use the voter list in
+//! force at that slot, regardless of the roster. A slot is delivered only once it is also durable locally, so
+//! only a snapshot can put the state ahead of the log.
 
 use std::time::Duration;
 
 use crate::config::Config;
-use crate::disk::Then;
+use crate::disk::OnDurable;
 use crate::ids::{Epoch, MemberId, Slot};
 use crate::log::entry_bytes;
 use crate::member::Member;
@@ -16,32 +16,32 @@ use crate::message::Body;
 use crate::port::{Delivery, Entry, Output, Write};
 use crate::rules::Rule;
 
-/// In one step no more slots are dropped than this, and no more bytes, unless there are too many slots as well.
+/// Limits on one purge, which bound a step's latency. Dropping excess slots may exceed the byte limit.
 const PURGE_BYTES: usize = 16 << 20;
 const PURGE_SLOTS: u64 = 20_000;
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Acks {
-    /// The last slot that is durable here under the accepted epoch; 0 until the acceptance is durable itself.
+    /// The last durable slot in the accepted epoch; 0 until the acceptance itself is durable.
     stored: Slot,
-    /// The last slot of the log with which the accepted epoch was accepted.
+    /// The end of the log when the current epoch was accepted.
     pub(crate) epoch_floor: Slot,
-    /// The last slot that is known to be committed. Only a snapshot takes it beyond the log.
+    /// The last slot known to be committed. Only a snapshot moves it beyond the log.
     pub(crate) committed: Slot,
-    /// The log up to this slot is known to be committed. It may lag behind `committed` and even behind `delivered`: what a
-    /// snapshot covers is committed, but a log that is behind it may hold something else there.
+    /// The last slot at which the local log is known to hold the committed entry. It can trail `committed`
+    /// and `delivered`, because a log that a snapshot has overtaken may have diverged.
     pub(crate) settled: Slot,
     pub(crate) delivered: Slot,
     state_durable: Slot,
     undelivered_bytes: usize,
-    /// Who is told at the end of the step: a bit per member.
-    prompt: u64,
-    /// When the others are told.
+    /// Bitmask of the peers to acknowledge at the end of this step.
+    immediate: u64,
+    /// The deadline of the delayed acknowledgement to the other peers.
     due: Option<Duration>,
 }
 
 impl Acks {
-    /// The log up to `settled` is known to be the one that led to the state applied.
+    /// The log must match the applied state up to `settled`.
     pub(crate) fn new(settled: Slot, last: Slot, applied: Slot, epoch_floor: Slot) -> Self {
         Acks {
             stored: last,
@@ -51,7 +51,7 @@ impl Acks {
             delivered: applied,
             state_durable: Slot(0),
             undelivered_bytes: 0,
-            prompt: 0,
+            immediate: 0,
             due: None,
         }
     }
@@ -62,9 +62,9 @@ impl Acks {
 }
 
 impl Member {
-    /// What this member acknowledges: in its accepted epoch, unless it has promised a higher one.
+    /// The slot to acknowledge in the accepted epoch; 0 once a higher epoch is promised.
     pub(crate) fn acknowledged(&self) -> Slot {
-        let has_promised = self.is_changing_epoch() && self.config.keeps(Rule::NothingStoredAfterPromise);
+        let has_promised = self.is_changing_epoch() && self.config.enforces(Rule::NothingStoredAfterPromise);
         if has_promised { Slot(0) } else { self.acks.stored }
     }
 
@@ -76,9 +76,10 @@ impl Member {
         self.acks.stored
     }
 
-    /// The slot below which nothing can be committed that this member, in its accepted epoch, does not have.
+    /// The slot to report in a read round. It covers this member's acknowledgements and, through the epoch's
+    /// initial log, every slot committed in earlier epochs.
     pub(crate) fn read_floor(&self) -> Slot {
-        if !self.config.keeps(Rule::ReadFloorAtEpochStart) {
+        if !self.config.enforces(Rule::ReadFloorAtEpochStart) {
             return self.acks.stored;
         }
         self.acks.stored.max(self.acks.epoch_floor)
@@ -96,55 +97,55 @@ impl Member {
             || self.acks.undelivered_bytes >= bounds.max_uncommitted_bytes
     }
 
-    /// The log is durable up to a slot.
+    /// Records that the log is durable up to `slot`.
     pub(crate) fn stored(&mut self, epoch: Epoch, slot: Slot, senders: u64) {
         if epoch != self.accepted {
             return;
         }
         for peer in self.peer_ids() {
             if self.peers.get(peer).awaits > self.acks.stored {
-                self.acks.prompt |= bit(peer);
+                self.acks.immediate |= bit(peer);
             }
         }
-        // Once it is committed nobody waits any more.
+        // Senders only wait for acknowledgements of uncommitted slots.
         if !self.is_committed(slot) {
-            self.acks.prompt |= senders;
+            self.acks.immediate |= senders;
         }
         self.acks.stored = self.acks.stored.max(slot);
     }
 
-    /// The accepted epoch is durable, with all that it started from.
+    /// Records that the acceptance of `epoch` and its initial log are durable.
     pub(crate) fn accept_is_durable(&mut self, epoch: Epoch, slot: Slot) {
-        self.founding.is_in_group = true;
+        self.bootstrap.is_in_group = true;
         if epoch != self.accepted {
             return;
         }
         self.acks.stored = self.acks.stored.max(slot);
-        self.acks.prompt = u64::MAX;
+        self.acks.immediate = u64::MAX;
         self.epoch_is_durable(epoch);
     }
 
-    /// An epoch is accepted: nothing is acknowledged in it before that is durable.
+    /// Resets acknowledgements for a new epoch. None is sent until the acceptance is durable.
     pub(crate) fn begin_acks(&mut self, floor: Slot) {
         self.acks.stored =
-            if self.config.keeps(Rule::DurableBeforeClaimed) { Slot(0) } else { self.log.last() };
+            if self.config.enforces(Rule::DurableBeforeClaimed) { Slot(0) } else { self.log.last() };
         self.acks.epoch_floor = floor;
-        // What they were told is worth nothing in this epoch.
-        self.peers.iter_mut().for_each(|peer| peer.told = Slot(0));
+        // Acknowledgements from earlier epochs do not count in this one.
+        self.peers.iter_mut().for_each(|peer| peer.last_ack_sent = Slot(0));
         self.acks.undelivered_bytes = self.log.bytes_after(self.acks.delivered);
     }
 
-    /// Tells those who wait; the others are told soon, unless something else tells them before.
+    /// Acknowledges to waiting peers now, and to the rest after `ack_delay` unless it is piggybacked first.
     pub(crate) fn send_acks(&mut self) {
         let acknowledged = self.acknowledged();
         let is_due = self.acks.due.is_some_and(|due| self.now.monotonic >= due);
-        let prompt = std::mem::take(&mut self.acks.prompt);
-        if !self.peers.any_untold(self.me, acknowledged) {
+        let immediate = std::mem::take(&mut self.acks.immediate);
+        if !self.peers.any_ack_due(self.me, acknowledged) {
             self.acks.due = None;
             return;
         }
-        let untold = self.peer_ids().filter(|peer| self.peers.get(*peer).told < acknowledged);
-        let (now, later): (Vec<_>, Vec<_>) = untold.partition(|peer| is_due || prompt & bit(*peer) != 0);
+        let unacked = self.peer_ids().filter(|peer| self.peers.get(*peer).last_ack_sent < acknowledged);
+        let (now, later): (Vec<_>, Vec<_>) = unacked.partition(|peer| is_due || immediate & bit(*peer) != 0);
         if now.len() == usize::from(self.config.members) - 1 {
             self.send_all(Body::Ack);
         } else {
@@ -157,28 +158,28 @@ impl Member {
         }
     }
 
-    /// The highest slot that a quorum under this list has acknowledged in this epoch.
+    /// The highest slot that a quorum of `list` has acknowledged in the accepted epoch.
     pub(crate) fn quorum_acknowledged(&self, list: &MemberList) -> Slot {
         let mut acknowledged = [Slot(0); Config::MOST_MEMBERS as usize];
         let members = usize::from(self.config.members);
-        for (place, member) in acknowledged.iter_mut().zip(self.member_ids()) {
+        for (slot, member) in acknowledged.iter_mut().zip(self.member_ids()) {
             let peer = self.peers.get(member);
-            *place = match member {
-                _ if !self.counts_in(list, member) => Slot(0),
+            *slot = match member {
+                _ if !self.is_voter_in(list, member) => Slot(0),
                 me if me == self.me => self.acks.stored,
                 _ if peer.epoch == self.accepted => peer.acknowledged,
-                _ if !self.config.keeps(Rule::AcknowledgedInThisEpoch) => peer.acknowledged,
+                _ if !self.config.enforces(Rule::AcknowledgedInThisEpoch) => peer.acknowledged,
                 _ => Slot(0),
             };
         }
         let acknowledged = &mut acknowledged[..members];
         acknowledged.sort_unstable();
-        let majority = self.config.majority() - usize::from(!self.config.keeps(Rule::CommitByMajority));
+        let majority = self.config.majority() - usize::from(!self.config.enforces(Rule::CommitByMajority));
         acknowledged[(members - majority).min(members - 1)]
     }
 
-    /// Raises what is committed to the highest slot that a quorum of the list in force there has acknowledged. What is beyond
-    /// this member's log waits until it is here, since it may change the list.
+    /// Commits up to the highest slot acknowledged by a quorum of the voter list in force at that slot. Stops
+    /// at the end of the local log, because a missing slot may change the list.
     pub(crate) fn commit(&mut self) {
         let mut upto = self.log.last();
         for (first, list) in self.log.lists() {
@@ -192,9 +193,9 @@ impl Member {
         self.settle_upto(upto);
     }
 
-    /// A peer knows its log to be committed up to a slot. In the same epoch so is this one's, as far as it goes. Who hears too few
-    /// members to find that out from their acknowledgements would deliver nothing, drop nothing, and soon assign nothing.
-    pub(crate) fn heard_settled(&mut self, epoch: Epoch, slot: Slot) {
+    /// Adopts a peer's commit point, which is safe because logs of one epoch are prefixes of one history.
+    /// Otherwise a member that hears no quorum would stop delivering, purging and eventually assigning.
+    pub(crate) fn on_peer_commit(&mut self, epoch: Epoch, slot: Slot) {
         if epoch == self.accepted {
             self.settle_upto(slot.min(self.log.last()));
         }
@@ -222,7 +223,7 @@ impl Member {
             };
             for id in &entry.sequence.requests {
                 if id.sender == self.me && id.incarnation == self.incarnation {
-                    self.own.delivered(id.local_seq);
+                    self.proposals.delivered(id.local_seq);
                 }
             }
             self.acks.undelivered_bytes = self.acks.undelivered_bytes.saturating_sub(bytes);
@@ -232,7 +233,7 @@ impl Member {
         self.answer_ready_reads();
     }
 
-    /// A snapshot covers all up to a slot: it is committed, and need not be delivered.
+    /// Marks the slots covered by a snapshot as committed and delivered.
     pub(crate) fn skip_delivery_to(&mut self, slot: Slot) {
         self.acks.committed = self.acks.committed.max(slot);
         self.acks.delivered = self.acks.delivered.max(slot);
@@ -244,8 +245,8 @@ impl Member {
         self.purge();
     }
 
-    /// Drops the oldest part of the log once it is larger than what is kept for laggards by an eighth, but for what is kept for a
-    /// peer that takes a snapshot. When that has it, much may be left to drop: no step takes long for it.
+    /// Purges a bounded batch of old entries once the log exceeds its target size by an eighth. Entries
+    /// retained for a snapshot's recipient stay.
     pub(crate) fn purge(&mut self) {
         let bounds = &self.config.bounds;
         let (keep_bytes, keep_slots) = (bounds.keep_log_bytes, bounds.keep_log_slots);
@@ -253,7 +254,7 @@ impl Member {
             return;
         }
         let covered = self.acks.state_durable.min(self.acks.settled);
-        let covered = self.held_after().map_or(covered, |held| covered.min(held));
+        let covered = self.retained_after().map_or(covered, |held| covered.min(held));
         if covered <= self.log.base().slot {
             return;
         }
@@ -262,9 +263,9 @@ impl Member {
         let upto = self.log.slot_to_keep_after(keep_bytes, keep_slots).min(covered);
         let upto = upto.min(Slot(self.log.base().slot.0 + PURGE_SLOTS));
         if upto > self.log.base().slot {
-            self.write_unwritten();
+            self.flush_entries();
             let base = self.log.purge_upto(upto);
-            self.persist(vec![Write::Purge(base)], Then::Nothing);
+            self.persist(vec![Write::Purge(base)], OnDurable::Nothing);
         }
     }
 }

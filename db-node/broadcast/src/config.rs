@@ -1,132 +1,130 @@
-//! Bounds and timeouts. What happens at each bound is said beside it.
+//! Bounds and timeouts.
 
 use std::time::Duration;
 
 use crate::ids::MemberId;
 
-/// How a member is set up. All members of a group must agree on `members` and on the bounds of requests and slots.
+/// A member's configuration. All members must agree on `members` and on the request and slot bounds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// This member.
+    /// This member's id.
     pub me: MemberId,
-    /// How many members there are; they are numbered from 0. At most [`Config::MOST_MEMBERS`].
+    /// The group size, at most [`Config::MOST_MEMBERS`]. Member ids start at 0.
     pub members: u16,
-    /// Seeds the random delays that keep members from disturbing each other.
+    /// Seeds the jitter that prevents duelling coordinators.
     pub seed: u64,
-    /// What is bounded.
+    /// Size limits.
     pub bounds: Bounds,
-    /// When things are due.
+    /// Timeouts and delays.
     pub timing: Timing,
-    /// For tests of the tests: a rule that this member does not keep.
+    /// A safety rule to disable, for mutation tests.
     #[cfg(feature = "breakable")]
     pub broken: Option<crate::Rule>,
 }
 
-/// Bounds on all that is held, and on what is sent at once.
+/// Limits on buffers and messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// A request may not be larger: refused.
+    /// Maximum size of a request. Larger proposals are refused.
     pub max_request_bytes: usize,
-    /// Own requests not sequenced yet: more are refused as overload.
+    /// Maximum unsequenced local requests. Further proposals are refused as overload.
     pub max_unsequenced_requests: usize,
-    /// The bytes of these: more are refused as overload.
+    /// Like `max_unsequenced_requests`, in bytes.
     pub max_unsequenced_bytes: usize,
-    /// A slot takes no more requests: the rest waits for the next slot.
+    /// Maximum requests in a slot. The rest wait for the next slot.
     pub max_slot_requests: usize,
-    /// A slot takes no further request once it holds this much.
+    /// The size at which a slot takes no further request.
     pub max_slot_bytes: usize,
-    /// An owner assigns nothing while this many slots are not committed; proposals are then refused as overload.
+    /// Maximum uncommitted slots. At the limit, owners stop assigning and proposals are refused as overload.
     pub max_uncommitted_slots: u64,
-    /// As above, in bytes.
+    /// Like `max_uncommitted_slots`, in bytes.
     pub max_uncommitted_bytes: usize,
-    /// Sequences beyond the first gap that are kept; those further ahead are dropped and fetched later.
+    /// The reorder window beyond the end of the log. Sequences outside it are dropped and fetched later.
     pub max_future_slots: u64,
-    /// A member may take turns, or want to, if its log ends at most this many slots behind the longest.
+    /// How far a member may trail the longest log and still join the roster.
     pub max_roster_lag_slots: u64,
-    /// The log above the last snapshot is kept up to this size for peers that lag; then its oldest part goes.
+    /// Log size kept for lagging peers. Older entries are purged once the durable state covers them.
     pub keep_log_bytes: usize,
-    /// As above, in slots.
+    /// Like `keep_log_bytes`, in slots.
     pub keep_log_slots: u64,
-    /// For a peer that takes a snapshot the log above that is kept longer, up to this size; then it goes, and the peer has to
-    /// take another snapshot.
+    /// Log size retained for a snapshot's recipient. Beyond it, the recipient needs another snapshot.
     pub hold_log_bytes: usize,
-    /// As above, in slots.
+    /// Like `hold_log_bytes`, in slots.
     pub hold_log_slots: u64,
-    /// Entries, or requests, sent at once to a peer that asked. One is sent whatever its size.
+    /// Target size of a retransmission. At least one entry or request is sent, whatever its size.
     pub max_resend_bytes: usize,
-    /// What is resent to one peer within a heartbeat's interval; what it asks beyond is not answered, and it asks again.
+    /// Retransmission budget per peer and heartbeat interval. Further NACKs are ignored; the peer retries.
     pub max_resend_bytes_per_interval: usize,
-    /// Reads that wait: more are refused as overload.
+    /// Maximum pending reads. Further reads are refused as overload.
     pub max_waiting_reads: usize,
-    /// Read rounds under way at once; further reads share the next one.
+    /// Maximum read rounds in flight. Further reads share the next round.
     pub max_read_rounds: usize,
 }
 
 impl Bounds {
-    /// A log that is larger takes in no more proposals: it can't be purged, because the state does not get to disk.
+    /// The log size above which proposals are refused. It is reached if a stalled state store blocks purging.
     pub(crate) fn log_bytes_max(&self) -> usize {
         self.hold_log_bytes.max(2 * self.keep_log_bytes) + self.max_uncommitted_bytes
     }
 }
 
-/// When things are due. Safety depends on none of it.
+/// Timeouts and delays. Safety depends on none of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// A member that sent nothing to all for this long says that it lives.
+    /// The interval between heartbeats.
     pub heartbeat: Duration,
-    /// An acknowledgement for which nobody waits goes out within this time.
+    /// Maximum delay of an acknowledgement that no peer is waiting for.
     pub ack_delay: Duration,
-    /// A member whose disk a majority does without waits this long for more to write. Longer than `ack_delay`, or it could not know by
-    /// then that a majority has the slot.
+    /// Group-commit delay on members that a slot's quorum does not need. Must exceed `ack_delay`, so that
+    /// they learn of the commit within it.
     pub write_delay: Duration,
-    /// A gap is given this long to close by itself; then what is missing is asked for, and again after twice the time.
+    /// Delay before the first NACK, which tolerates reordering. Doubles with each retry.
     pub ask_delay: Duration,
-    /// The longest pause between two such questions.
+    /// Maximum interval between NACKs.
     pub ask_delay_most: Duration,
-    /// A read round asks as few members as it takes. When they have not all answered after this, it asks the others, too.
+    /// Hedging delay: a read round first asks a minimal quorum, and after this delay all other members.
     pub read_widen: Duration,
-    /// An unanswered read round asks again after this.
+    /// Initial retry interval of a read round.
     pub read_retry: Duration,
-    /// A read that could not be answered for this long is refused as unavailable.
+    /// Timeout after which a read is refused as unavailable.
     pub read_timeout: Duration,
-    /// A peer is silent if it was not heard for this long.
+    /// Failure-detection timeout: a peer not heard from for this long is considered silent.
     pub silence: Duration,
-    /// What a peer sends within this time after its connection broke had been under way before, and proves no life.
+    /// How long after a disconnect a peer's messages count as already in flight, not as proof of life.
     pub lost_grace: Duration,
-    /// Nobody is held to be silent before it was heard at all, for this long after the start.
+    /// Failure-detection timeout at startup, for peers not yet heard from.
     pub first_contact: Duration,
-    /// An owner that has requests waiting and lets this much time pass holds up its slot.
+    /// How long an owner may leave requests unassigned before it is blamed for stalling its slot.
     pub hold_up: Duration,
-    /// An owner that is usually later than this to take its turn, and much later than the others, is slow: it is put out, so that
-    /// the others go at their own pace. It is several times what a turn takes in a busy group, and far below `hold_up`.
+    /// Mean turn latency above which an owner is excluded, if it is also much slower than the others. Should
+    /// be several times a turn's latency under load, and far below `hold_up`.
     pub slow_turn: Duration,
-    /// A disk that takes longer than this is not healthy.
+    /// Write latency above which a disk is unhealthy.
     pub slow_disk: Duration,
-    /// A clock that is further than this from the median of all is not healthy. With [`Duration::MAX`] clocks do not matter.
+    /// Maximum distance of a healthy clock from the group's median. [`Duration::MAX`] disables the check.
     pub clock_skew: Duration,
-    /// Each member waits its rank times this (and something random) before it asks for another epoch.
+    /// Delay per rank before a pre-vote, plus jitter, so that members do not all start one at once.
     pub change_stagger: Duration,
-    /// An unanswered question, Prepare or AskEpoch is repeated after this.
+    /// Retry interval for pre-votes, `Prepare` and `AskEpoch`.
     pub change_retry: Duration,
-    /// A coordinator with a majority of promises waits this long for those that are believed alive. A healthy member of the
-    /// roster gets at least 40% of `change_timeout`.
+    /// How long a coordinator with a quorum of promises waits for other live members. A healthy roster member
+    /// gets at least 40% of `change_timeout`.
     pub promise_grace: Duration,
-    /// A coordinator gives up after this; a promised epoch that did not begin within it never began. Longer where disks are
-    /// slow, and after such failures.
+    /// Timeout of an epoch change, for coordinator and followers. Grows with slow disks and after failures.
     pub change_timeout: Duration,
-    /// A member that has caught up waits this long before it wants to take turns.
+    /// How long a member must stay caught up before it asks to join the roster.
     pub join_delay: Duration,
-    /// A member that was put out is kept out for this long, doubled each time.
+    /// Initial backoff before an excluded member is readmitted. Doubles with each exclusion.
     pub put_out: Duration,
-    /// The longest that a member is kept out. One that stayed in for this long starts afresh.
+    /// Maximum readmission backoff. The backoff resets after this long without an exclusion.
     pub put_out_most: Duration,
-    /// A snapshot that was asked for is asked for again after this.
+    /// Retry interval for snapshot requests.
     pub snapshot_retry: Duration,
-    /// The log is kept for a peer that took a snapshot until nothing was seen of it for this long.
+    /// How long the log is retained for a snapshot's recipient that makes no progress.
     pub hold_log: Duration,
 }
 
-/// A configuration with which no member can be.
+/// The error for an invalid member id or group size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("member {me} of {members}: a group has 1 to {most} members, numbered from 0", most = Config::MOST_MEMBERS)]
 pub struct NoSuchMember {
@@ -135,19 +133,19 @@ pub struct NoSuchMember {
 }
 
 impl Config {
-    /// Whether there can be such a member.
+    /// Validates the member id and group size.
     ///
     /// # Errors
-    /// The group is empty, too large, or does not have this member.
+    /// The group is empty or too large, or `me` is out of range.
     pub fn check(&self) -> Result<(), NoSuchMember> {
         let exists = self.me.0 < self.members && self.members <= Config::MOST_MEMBERS;
         if exists { Ok(()) } else { Err(NoSuchMember { me: self.me, members: self.members }) }
     }
 
-    /// The largest group.
+    /// The maximum group size.
     pub const MOST_MEMBERS: u16 = 64;
 
-    /// A member with the default bounds and times.
+    /// A configuration with default bounds and timing.
     #[must_use]
     pub fn new(me: MemberId, members: u16) -> Self {
         Config {
@@ -161,7 +159,7 @@ impl Config {
         }
     }
 
-    /// How many members are a majority.
+    /// The quorum size.
     #[must_use]
     pub fn majority(&self) -> usize {
         usize::from(self.members) / 2 + 1
@@ -169,7 +167,7 @@ impl Config {
 }
 
 impl Bounds {
-    /// How far ahead of what is sequenced here the requests of a sender are kept: senders may see more as sequenced.
+    /// Requests buffered per sender. Twice the sender's limit, because its log may be ahead of this one.
     pub(crate) fn request_window(&self) -> u64 {
         2 * self.max_unsequenced_requests as u64
     }
@@ -223,16 +221,16 @@ impl Timing {
         }
     }
 
-    /// So many turns of each owner are looked back on, to see whether it is slow: enough to tell what is usual from what is not.
-    pub(crate) const TURNS: u32 = 32;
-    /// A turn counts as no later than so many times `slow_turn`. So it takes half of its turns to make an owner slow: neither one
-    /// long pause nor messages that are lost now and then.
-    pub(crate) const LATEST_TURN: u32 = 2;
-    /// How late a slow owner is, in percent of the median of the others. Those are late, too, where one is, since who comes after it
-    /// hears of its turns late; but never as late.
+    /// The window of the moving average of an owner's latency, in turns.
+    pub(crate) const TURN_WINDOW: u32 = 32;
+    /// Caps each latency sample at this multiple of `slow_turn`. About half of an owner's turns must then be
+    /// late, so neither one long pause nor occasional loss makes it slow.
+    pub(crate) const TURN_SAMPLE_CAP: u32 = 2;
+    /// Minimum latency of a slow owner, in percent of the others' median. A slow owner also makes its
+    /// successor look late, but by less.
     pub(crate) const SLOW_PERCENT: u32 = 200;
-    /// A slow member is kept out for so many times `put_out` at first.
-    pub(crate) const SLOW_STAYS_OUT: u32 = 8;
+    /// A slow owner's initial readmission backoff, as a multiple of `put_out`.
+    pub(crate) const SLOW_BACKOFF_FACTOR: u32 = 8;
 }
 
 impl Default for Timing {

@@ -1,29 +1,30 @@
-//! The shape of a log: which slots were assigned in which epoch. Enough to find where two logs part.
+//! Log shapes, which suffice to find where two logs diverge.
 //!
-//! It rests on the prefix property: two logs that have a slot assigned in the same epoch agree in it and in all below.
+//! This relies on the *prefix property*, Raft's log matching: if two logs have a slot that was assigned in
+//! the same epoch, they are identical up to and including that slot.
 
 use crate::ids::{Epoch, Slot};
 
-/// The shape of a log: its base, and per epoch, in order, the last slot assigned in it.
+/// The shape of a log: its base, and the last slot assigned in each epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct History {
     base: (Epoch, Slot),
     runs: Vec<(Epoch, Slot)>,
 }
 
-/// A list of runs that no log can have.
+/// The error for runs that are not in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("epochs and slots of a history must increase")]
 pub struct NotAHistory;
 
-/// Where two logs part.
+/// The point where two logs diverge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fork {
-    /// Up to this slot both are the same; beyond they differ, or one ends.
+    /// The common prefix ends at this slot.
     After(Slot),
-    /// The first one ends, or differs, below the base of the second: only a snapshot helps.
+    /// The first log ends or diverges below the base of the second, so it needs a snapshot.
     BelowBase,
-    /// They differ in what at least one of them has as committed. It can't be, if all keep the protocol.
+    /// The logs disagree on a committed slot, which is a protocol violation.
     Impossible,
 }
 
@@ -34,23 +35,23 @@ impl History {
         History { base: (epoch, slot), runs: Vec::new() }
     }
 
-    /// A history from its parts, checked.
+    /// Builds a history from its parts.
     ///
     /// # Errors
-    /// The epochs or the slots do not rise.
+    /// The epochs or slots are not ascending.
     pub fn new(base: (Epoch, Slot), runs: Vec<(Epoch, Slot)>) -> Result<Self, NotAHistory> {
         let first_fits = runs.first().is_none_or(|&(epoch, slot)| epoch >= base.0 && slot > base.1);
         let rises = runs.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 < pair[1].1);
         if first_fits && rises { Ok(History { base, runs }) } else { Err(NotAHistory) }
     }
 
-    /// What the log starts after: the epoch in which that slot was assigned, and the slot.
+    /// The slot before the first entry, with the epoch that assigned it.
     #[must_use]
     pub fn base(&self) -> (Epoch, Slot) {
         self.base
     }
 
-    /// Per epoch, in order, the last slot assigned in it.
+    /// The last slot of each epoch, ascending.
     #[must_use]
     pub fn runs(&self) -> &[(Epoch, Slot)] {
         &self.runs
@@ -68,7 +69,7 @@ impl History {
         self.runs.last().map_or(self.base.0, |run| run.0)
     }
 
-    /// The epoch in which a slot was assigned; none below the base or beyond the end.
+    /// The epoch that assigned `slot`; `None` below the base or beyond the end.
     #[must_use]
     pub fn epoch_at(&self, slot: Slot) -> Option<Epoch> {
         if slot == self.base.1 {
@@ -81,7 +82,6 @@ impl History {
         self.runs.get(run).map(|run| run.0)
     }
 
-    /// Adds a slot at the end.
     pub(crate) fn push(&mut self, epoch: Epoch, slot: Slot) {
         debug_assert_eq!(slot, self.last().next());
         debug_assert!(epoch >= self.last_epoch());
@@ -91,7 +91,7 @@ impl History {
         }
     }
 
-    /// Drops all beyond a slot, which is not below the base.
+    /// `slot` must not be below the base.
     pub(crate) fn truncate_after(&mut self, slot: Slot) {
         debug_assert!(slot >= self.base.1);
         let whole = self.runs.partition_point(|run| run.1 <= slot);
@@ -111,7 +111,7 @@ impl History {
         self.runs.retain(|run| run.1 > slot);
     }
 
-    /// The part up to a slot, which is not below the base.
+    /// The shape up to `slot`, which must not be below the base.
     #[must_use]
     pub(crate) fn prefix(&self, slot: Slot) -> History {
         let mut prefix = self.clone();
@@ -119,14 +119,14 @@ impl History {
         prefix
     }
 
-    /// Where `mine` parts from `theirs`.
+    /// Finds where `mine` diverges from `theirs`.
     #[must_use]
     pub fn fork(mine: &History, theirs: &History) -> Fork {
         let mut slot = mine.last().min(theirs.last());
         loop {
             match (mine.epoch_at(slot), theirs.epoch_at(slot)) {
                 (Some(a), Some(b)) if a == b => return Fork::After(slot),
-                // The log with the later epoch has nothing of it in common with the other.
+                // Epochs never decrease along a log, so the whole run of the later epoch differs.
                 (Some(a), Some(b)) if a > b => {
                     if slot == mine.base.1 {
                         return Fork::Impossible;
@@ -145,7 +145,7 @@ impl History {
         }
     }
 
-    /// The slot before the run that holds this one.
+    /// The slot before the run that contains `slot`.
     fn before_run_of(&self, slot: Slot) -> Slot {
         let run = self.runs.partition_point(|run| run.1 < slot);
         run.checked_sub(1).map_or(self.base.1, |before| self.runs[before].1)

@@ -1,4 +1,4 @@
-//! The names of things: members, incarnations, slots, epochs, requests.
+//! Identifiers.
 
 use std::fmt;
 
@@ -6,64 +6,64 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberId(pub u16);
 
-/// A number that a member makes durable and raises at each start, from 1.
+/// A counter that a member durably increments at each start, from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation(pub u64);
 
-/// A data directory, drawn at random when it is created: a member that lost its directory comes back with another one.
+/// The random id of a data directory. A member that loses its data returns with a new one.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DiskId(pub u128);
 
-/// A global sequence number, from 1, without holes; 0 is "before the first".
+/// A position in the global log, from 1. Slot 0 precedes the first entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slot(pub u64);
 
-/// A ballot: ordered by counter, then by the member that started it.
+/// A ballot, ordered by counter and then by coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Epoch {
-    /// Raised by each coordinator above all that it has seen; the founding epoch has 1.
+    /// Higher than any counter that the coordinator had seen; 1 at bootstrap.
     pub counter: u64,
     /// The member that started the epoch.
     pub coordinator: MemberId,
 }
 
-/// A batch of commands that waited at one member.
+/// Identifies a request across the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId {
-    /// The member that took the commands.
+    /// The member that proposed it.
     pub sender: MemberId,
-    /// Its incarnation then.
+    /// The sender's incarnation at the time.
     pub incarnation: Incarnation,
     /// Counts the requests of this incarnation, from 1.
     pub local_seq: u64,
 }
 
-/// One place in a roster: a member in one of its incarnations.
+/// A sequencer: one incarnation of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RosterEntry {
     /// The member.
     pub member: MemberId,
-    /// The incarnation that takes turns; a later one of the same member does not.
+    /// The only incarnation that may assign slots. A later one may have forgotten an assignment.
     pub incarnation: Incarnation,
 }
 
 impl Epoch {
-    /// The epoch that a group is founded with.
+    /// A group's first epoch.
     pub const FOUNDING: Epoch = Epoch { counter: 1, coordinator: MemberId(0) };
 }
 
 impl Incarnation {
-    /// Where the generation stands.
+    /// The generation occupies the high bits.
     const GENERATION_SHIFT: u32 = 40;
 
-    /// The first incarnation of a disk that takes a seat for this time: above those of all disks that had it before.
+    /// The first incarnation of a [generation](crate::Seat::generation), above all of earlier generations.
     #[must_use]
     pub fn of_generation(generation: u32) -> Incarnation {
-        // More than four million disks in one seat there won't be; then it would stay in the last generation.
+        // Saturates after two million disk replacements.
         Incarnation(u64::from(generation.min(1 << 21)) << Self::GENERATION_SHIFT | 1)
     }
 
-    /// How often the seat had been taken anew when its disk took it; 0 for founders, and for who has no seat.
+    /// The [generation](crate::Seat::generation) of this incarnation; 0 for initial voters and new learners.
     #[must_use]
     pub fn generation(self) -> u32 {
         u32::try_from(self.0 >> Self::GENERATION_SHIFT).unwrap_or(u32::MAX)

@@ -1,36 +1,40 @@
 //! Rotating-sequencer atomic broadcast as a pure state machine.
 //!
-//! It contains no sockets, no disk, no clock, no source of randomness and no async code: whoever drives it hands in what
-//! happened ([`Input`]) and what time it is ([`Now`]), and does what comes out ([`Output`]). So the production shell, the
-//! simulator and the model check drive the very same step function.
+//! There is no leader: any member accepts commands, and members take turns ordering them. All members deliver
+//! the same commands in the same order, despite crashes and lost, duplicated or reordered messages. Progress
+//! requires a connected majority. `docs/broadcast.md` explains the protocol and why it is safe.
+//!
+//! The crate contains no sockets, disks, clocks, entropy or async code. A *driver* passes each [`Input`] and
+//! the time ([`Now`]) to [`Member::step`], and executes every resulting [`Output`]. Production, the simulator
+//! and the model checker all run this one function.
 
 mod acks;
+mod bootstrap;
 mod config;
 mod disk;
 mod epoch_change;
-mod founding;
-mod gaps;
 mod history;
-mod holds;
 mod ids;
 mod invariants;
 mod log;
 mod member;
 mod members;
 mod message;
-mod own;
+mod nacks;
 mod peers;
 mod pending;
 mod port;
+mod proposals;
 mod random;
 mod reads;
+mod retention;
 mod rules;
 mod sequenced;
 mod sequencing;
+mod slow_owner;
 mod state_hash;
 mod status;
 mod time_base;
-mod turns;
 
 pub use config::{Bounds, Config, NoSuchMember, Timing};
 pub use history::{Fork, History, NotAHistory};

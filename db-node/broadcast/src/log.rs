@@ -1,4 +1,4 @@
-//! The log in memory: the same entries as on disk, durable or on their way there, above the same base.
+//! The in-memory log. It mirrors the log on disk, including writes in flight.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,33 +7,33 @@ use crate::history::History;
 use crate::ids::{Epoch, Slot};
 use crate::members::MemberList;
 use crate::port::{Base, Entry, Request};
-use crate::rules::{Kept, Rule};
+use crate::rules::{Rule, RuleSet};
 use crate::sequenced::Sequenced;
 
-/// What a request and an entry take beyond their commands, roughly.
+/// Approximate size of a request or entry, excluding its commands.
 const OVERHEAD_BYTES: usize = 64;
 
-/// Why an entry can't follow what is there.
+/// The error for an entry that is not a valid successor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DoesNotFollow;
 
-/// The end of a log: all that decides whether an entry may follow.
+/// The state at the end of a log, used to validate the next entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Tip {
     pub(crate) slot: Slot,
     pub(crate) epoch: Epoch,
     pub(crate) time_ms: u64,
     pub(crate) sequenced: Sequenced,
-    kept: Kept,
-    /// The list in force after this slot.
+    rules: RuleSet,
+    /// The voter list in force after this slot.
     pub(crate) members: Arc<MemberList>,
 }
 
 impl Tip {
-    pub(crate) fn new(members: u16, kept: Kept, base: &Base) -> Self {
-        let sequenced = Sequenced::new(members, kept, &base.sequenced);
+    pub(crate) fn new(members: u16, rules: RuleSet, base: &Base) -> Self {
+        let sequenced = Sequenced::new(members, rules, &base.sequenced);
         Tip {
-            kept,
+            rules,
             slot: base.slot,
             epoch: base.epoch,
             time_ms: base.time_ms,
@@ -42,20 +42,20 @@ impl Tip {
         }
     }
 
-    /// Moves on over an entry.
+    /// Advances past `entry`.
     ///
     /// # Errors
-    /// It is not the next slot, or epoch, time or a sender's order would go back, or a body is not what is listed. The tip
-    /// is then of no further use. Or a change does not fit the list of members.
+    /// The entry is empty, breaks the order of slots, epochs, times or a sender's requests, has mismatched
+    /// bodies, or has an invalid membership change. The tip must then be discarded.
     pub(crate) fn follow(&mut self, entry: &Entry) -> Result<(), DoesNotFollow> {
         let sequence = &entry.sequence;
-        let in_place = sequence.slot == self.slot.next();
-        let is_later = sequence.time_ms >= self.time_ms || !self.kept.keeps(Rule::TimeNeverGoesBack);
-        let goes_on = sequence.epoch >= self.epoch && is_later;
+        let is_next = sequence.slot == self.slot.next();
+        let is_later = sequence.time_ms >= self.time_ms || !self.rules.enforces(Rule::TimeNeverGoesBack);
+        let is_monotonic = sequence.epoch >= self.epoch && is_later;
         let listed = sequence.requests.iter().eq(entry.bodies.iter().map(|body| &body.id));
         let ordered = sequence.requests.iter().all(|id| self.sequenced.take(*id));
-        let says_something = !sequence.requests.is_empty() || sequence.change.is_some();
-        if !(in_place && goes_on && listed && ordered && says_something) {
+        let has_content = !sequence.requests.is_empty() || sequence.change.is_some();
+        if !(is_next && is_monotonic && listed && ordered && has_content) {
             return Err(DoesNotFollow);
         }
         if let Some(change) = sequence.change {
@@ -75,23 +75,23 @@ impl Tip {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Log {
     members: u16,
-    kept: Kept,
+    rules: RuleSet,
     base: Base,
     entries: VecDeque<Entry>,
     history: History,
     tip: Tip,
-    /// The lists that changes in the log led to, each with its slot. There are hardly ever any.
+    /// The voter list after each membership change in the log. Usually empty.
     lists: VecDeque<Arc<MemberList>>,
     bytes: usize,
 }
 
 impl Log {
     /// An empty log above a base.
-    pub(crate) fn new(members: u16, kept: Kept, base: Base) -> Self {
+    pub(crate) fn new(members: u16, rules: RuleSet, base: Base) -> Self {
         let history = History::empty(base.epoch, base.slot);
-        let tip = Tip::new(members, kept, &base);
+        let tip = Tip::new(members, rules, &base);
         let (entries, lists) = (VecDeque::new(), VecDeque::new());
-        Log { members, kept, base, entries, history, tip, lists, bytes: 0 }
+        Log { members, rules, base, entries, history, tip, lists, bytes: 0 }
     }
 
     pub(crate) fn base(&self) -> &Base {
@@ -123,10 +123,7 @@ impl Log {
         self.entries.get(usize::try_from(index).ok()?)
     }
 
-    /// Adds an entry at the end.
-    ///
-    /// # Errors
-    /// It does not follow; the log is as before.
+    /// Appends an entry. On error the log is unchanged.
     pub(crate) fn append(&mut self, entry: Entry) -> Result<(), DoesNotFollow> {
         let mut tip = self.tip.clone();
         tip.follow(&entry)?;
@@ -140,25 +137,25 @@ impl Log {
         Ok(())
     }
 
-    /// Drops all beyond a slot that is not below the base, and returns it.
+    /// Removes and returns the entries after `slot`, which must not be below the base.
     pub(crate) fn truncate_after(&mut self, slot: Slot) -> Vec<Entry> {
         debug_assert!(slot >= self.base.slot);
         if slot >= self.last() {
             return Vec::new();
         }
-        let kept = usize::try_from(slot.0 - self.base.slot.0).unwrap_or(usize::MAX);
+        let len = usize::try_from(slot.0 - self.base.slot.0).unwrap_or(usize::MAX);
         self.tip = self.tip_at(slot);
         self.history.truncate_after(slot);
         self.lists.retain(|list| list.changed <= slot);
-        let dropped: Vec<Entry> = self.entries.drain(kept..).collect();
+        let dropped: Vec<Entry> = self.entries.drain(len..).collect();
         self.bytes -= dropped.iter().map(entry_bytes).sum::<usize>();
         dropped
     }
 
-    /// Moves the base up to a slot of the log, and returns it.
+    /// Purges the entries up to `slot`, and returns the new base.
     pub(crate) fn purge_upto(&mut self, slot: Slot) -> Base {
         debug_assert!(slot >= self.base.slot && slot <= self.last());
-        let mut tip = Tip::new(self.members, self.kept, &self.base);
+        let mut tip = Tip::new(self.members, self.rules, &self.base);
         while tip.slot < slot
             && let Some(entry) = self.entries.pop_front()
         {
@@ -172,7 +169,7 @@ impl Log {
         self.base.clone()
     }
 
-    /// The lists that are in force above the base, the latest first, each with the first slot that it is in force at.
+    /// The voter lists from the base on, newest first, each with the slot at which it takes effect.
     pub(crate) fn lists(&self) -> impl Iterator<Item = (Slot, &Arc<MemberList>)> {
         let lists = self.lists.iter().rev().map(|list| (list.changed, list));
         lists.chain([(self.base.slot, &self.base.members)])
@@ -183,12 +180,12 @@ impl Log {
         (slot >= self.base.slot && slot <= self.last()).then(|| self.tip_at(slot).to_base())
     }
 
-    /// What decides whether an entry may follow this slot of the log. Walks the log up to there, unless it is the end: for rare use.
+    /// The tip as of `slot`. Takes linear time unless `slot` is the last.
     pub(crate) fn tip_at(&self, slot: Slot) -> Tip {
         if slot >= self.last() {
             return self.tip.clone();
         }
-        let mut tip = Tip::new(self.members, self.kept, &self.base);
+        let mut tip = Tip::new(self.members, self.rules, &self.base);
         for entry in self.entries.iter().take_while(|entry| entry.sequence.slot <= slot) {
             let follows = tip.follow(entry);
             debug_assert_eq!(follows, Ok(()));
@@ -196,7 +193,7 @@ impl Log {
         tip
     }
 
-    /// Entries from a slot on, up to another, as many as fit, but one at least if it is there.
+    /// The entries in `from..=upto`, ending with the one that reaches `max_bytes`.
     pub(crate) fn range(&self, from: Slot, upto: Slot, max_bytes: usize) -> Vec<Entry> {
         let Some(first) =
             from.0.checked_sub(self.base.slot.0 + 1).and_then(|index| usize::try_from(index).ok())
@@ -212,13 +209,13 @@ impl Log {
         self.entries.range(first.min(self.entries.len())..).take_while(|entry| fits(entry)).cloned().collect()
     }
 
-    /// The last slot that was assigned before an epoch, as far as the log reaches back.
+    /// The last slot assigned before `epoch`, or the base if that slot is purged.
     pub(crate) fn floor_of(&self, epoch: Epoch) -> Slot {
         let before = self.history.runs().iter().rev().find(|run| run.0 < epoch);
         before.map_or(self.base.slot, |run| run.1)
     }
 
-    /// The slot up to which the log must go so that the rest is no larger than this.
+    /// The slot to purge up to, so that the rest fits both limits.
     pub(crate) fn slot_to_keep_after(&self, keep_bytes: usize, keep_slots: u64) -> Slot {
         let (mut bytes, mut len, mut slot) = (self.bytes, self.len(), self.base.slot);
         for entry in &self.entries {
@@ -232,16 +229,15 @@ impl Log {
         slot
     }
 
-    /// Whether all entries above a slot have no more bytes than this.
-    pub(crate) fn fits_after(&self, slot: Slot, most: usize) -> bool {
+    /// Whether the entries after `slot` fit in `max_bytes`.
+    pub(crate) fn fits_after(&self, slot: Slot, max_bytes: usize) -> bool {
         let above = self.entries.iter().rev().take_while(|entry| entry.sequence.slot > slot);
         above
             .map(entry_bytes)
-            .try_fold(0, |bytes, more| Some(bytes + more).filter(|all| *all <= most))
+            .try_fold(0, |bytes, more| Some(bytes + more).filter(|all| *all <= max_bytes))
             .is_some()
     }
 
-    /// The bytes of all entries above a slot.
     pub(crate) fn bytes_after(&self, slot: Slot) -> usize {
         self.entries.iter().rev().take_while(|entry| entry.sequence.slot > slot).map(entry_bytes).sum()
     }

@@ -1,88 +1,88 @@
-//! A member: all that it remembers, and the step function that hands each input to the mechanism it concerns.
+//! A member's state and its step function. Each submodule implements one mechanism and owns its state.
 
 use std::time::Duration;
 
 use crate::acks::Acks;
+use crate::bootstrap::Bootstrap;
 use crate::config::{Config, Timing};
 use crate::disk::Disk;
 use crate::epoch_change::{Change, Promised};
-use crate::founding::Founding;
-use crate::gaps::Gaps;
-use crate::holds::Holds;
 use crate::ids::{DiskId, Epoch, Incarnation, MemberId, RosterEntry, Slot};
 use crate::log::Log;
 use crate::message::{Body, Envelope, Message, Reason};
-use crate::own::Own;
+use crate::nacks::Nacks;
 use crate::peers::Peers;
 use crate::pending::Pending;
 use crate::port::{Base, Durable, Input, Now, Output};
+use crate::proposals::Proposals;
 use crate::random::Random;
 use crate::reads::Reads;
+use crate::retention::Retention;
 use crate::sequencing::Sequencing;
+use crate::slow_owner::TurnLatencies;
 use crate::status::{Counters, LeftOut};
 use crate::time_base::TimeBase;
-use crate::turns::Turns;
 
-/// One member of the group.
+/// The protocol state of one member, advanced by [`Member::step`].
 #[derive(Clone, Debug)]
 pub struct Member {
     pub(crate) config: Config,
     pub(crate) me: MemberId,
     pub(crate) disk_id: DiskId,
     pub(crate) incarnation: Incarnation,
-    /// A higher incarnation is on its way to disk.
+    /// A write of a higher incarnation is in flight.
     pub(crate) is_raising: bool,
     pub(crate) now: Now,
     pub(crate) time_base: TimeBase,
     pub(crate) out: Vec<Output>,
     pub(crate) counters: Counters,
-    /// The epoch that this member prepared last, and why. Only told.
+    /// The last epoch that this member prepared, and why. For diagnostics only.
     pub(crate) prepared: Option<(Epoch, Reason)>,
-    /// Why the accepted epoch was begun; none if that is not known (any more). Only told.
+    /// The reason for the accepted epoch, if known. Not persisted.
     pub(crate) why: Option<Reason>,
     /// The last epoch whose roster this member chose, and whom it left out. For diagnostics only.
     pub(crate) left_out: Option<(Epoch, Vec<(MemberId, LeftOut)>)>,
     pub(crate) random: Random,
     /// Never below `accepted`. While it is above, nothing is stored, acknowledged or assigned.
     pub(crate) promised: Epoch,
-    /// The log is a prefix of this epoch's history, with at least what the epoch started from.
+    /// The log is a prefix of this epoch's history, and includes the epoch's entire initial log.
     pub(crate) accepted: Epoch,
     pub(crate) roster: Vec<RosterEntry>,
     pub(crate) log: Log,
     pub(crate) disk: Disk,
-    pub(crate) own: Own,
+    pub(crate) proposals: Proposals,
     pub(crate) pending: Pending,
     pub(crate) sequencing: Sequencing,
-    pub(crate) turns: Turns,
+    pub(crate) turns: TurnLatencies,
     pub(crate) acks: Acks,
-    pub(crate) gaps: Gaps,
-    pub(crate) holds: Holds,
+    pub(crate) nacks: Nacks,
+    pub(crate) retention: Retention,
     pub(crate) reads: Reads,
     pub(crate) peers: Peers,
     pub(crate) change: Change,
-    pub(crate) founding: Founding,
+    pub(crate) bootstrap: Bootstrap,
     pub(crate) heartbeat_due: Duration,
 }
 
 impl Member {
-    /// A member that starts with what it finds on its disk.
+    /// Starts a member from its durable state.
     ///
     /// # Panics
-    /// `Config::check` or `Durable::check` would have found something wrong.
+    /// If [`Config::check`] fails, or the log is invalid. Call [`Durable::check`] first.
     #[must_use]
     pub fn new(config: Config, durable: Durable, now: Now) -> Self {
         assert!(config.check().is_ok(), "see Config::check");
         let members = config.members;
-        let founding = Founding::new(&durable, members, now.monotonic);
-        let mut log = Log::new(members, config.kept(), durable.base);
+        let bootstrap = Bootstrap::new(&durable, members, now.monotonic);
+        let mut log = Log::new(members, config.rules(), durable.base);
         for entry in durable.entries {
             assert!(log.append(entry).is_ok(), "the log on disk is broken: see Durable::check");
         }
         let mut pending =
-            Pending::new(members, config.kept(), &log.tip().sequenced, config.bounds.request_window());
+            Pending::new(members, config.rules(), &log.tip().sequenced, config.bounds.request_window());
         pending.announce(config.me, durable.incarnation, 0, &log.tip().sequenced);
         let epoch_floor = log.floor_of(durable.accepted);
-        // By the prefix property: if the log has that slot from that epoch, it has the same below it.
+        // By the prefix property, a match at the applied slot implies a match at all earlier slots.
         let agrees = log.history().epoch_at(durable.applied) == Some(durable.applied_epoch);
         let settled = if agrees { durable.applied } else { log.base().slot };
         Member {
@@ -102,16 +102,16 @@ impl Member {
             accepted: durable.accepted,
             roster: durable.roster,
             disk: Disk::default(),
-            own: Own::default(),
+            proposals: Proposals::default(),
             sequencing: Sequencing::new(durable.accepted),
-            turns: Turns::new(members),
+            turns: TurnLatencies::new(members),
             acks: Acks::new(settled, log.last(), durable.applied, epoch_floor),
-            gaps: Gaps::new(members),
-            holds: Holds::new(members),
+            nacks: Nacks::new(members),
+            retention: Retention::new(members),
             reads: Reads::default(),
             peers: Peers::new(members, now.monotonic),
             change: Change::new(durable.promised.max(durable.accepted), now.monotonic),
-            founding,
+            bootstrap,
             heartbeat_due: now.monotonic,
             log,
             pending,
@@ -135,7 +135,7 @@ impl Member {
         self.time_base.log_time_ms(self.agreed_wall_ms())
     }
 
-    /// Takes in what happened; adds what is to be done.
+    /// Processes one input and any due timers, and appends the resulting actions to `outputs`.
     pub fn step(&mut self, now: Now, input: Input, outputs: &mut Vec<Output>) {
         std::mem::swap(&mut self.out, outputs);
         self.now = Now { monotonic: now.monotonic.max(self.now.monotonic), wall_ms: now.wall_ms };
@@ -146,27 +146,28 @@ impl Member {
             Input::Persisted { upto } => self.persisted(upto),
             Input::StateDurable { slot } => self.state_durable(slot),
             Input::SnapshotInstalled { from, epoch, base } => self.snapshot_installed(from, epoch, base),
-            Input::GivesSnapshot { to, slot } => self.gives_snapshot(to, slot),
+            Input::GivesSnapshot { to, slot } => self.retain_log_for(to, slot),
             Input::PeerLost { peer } => self.peer_lost(peer),
             Input::Tick => {}
         }
         self.run_timers();
-        self.settle();
+        self.make_progress();
         self.check_invariants();
         std::mem::swap(&mut self.out, outputs);
     }
 
-    /// When `Input::Tick` is due next, in monotonic time, if nothing happens before.
+    /// The monotonic time at which [`Input::Tick`] is next due. Any step may change it.
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Duration> {
         let due =
-            [self.acks.due(), self.gaps.due(), self.reads.due(), self.change.due(), self.founding_due()];
+            [self.acks.due(), self.nacks.due(), self.reads.due(), self.change.due(), self.bootstrap_due()];
         due.into_iter().flatten().chain([self.heartbeat_due]).min()
     }
 
-    /// The protocol's part of a snapshot of the state at a delivered slot, and the accepted epoch, which a peer that
-    /// installs the snapshot is to be told. None if the log does not reach back to that slot, or this member does not know (yet,
-    /// after a start) that its log is committed up to there.
+    /// The accepted epoch and the base for a snapshot at a delivered `slot`. The recipient passes both to
+    /// [`Input::SnapshotInstalled`].
+    ///
+    /// Returns `None` if `slot` is purged, or the log is not yet known to be committed up to it.
     #[must_use]
     pub fn base_at(&self, slot: Slot) -> Option<(Epoch, Base)> {
         if slot > self.acks.delivered || slot > self.acks.settled {
@@ -177,7 +178,7 @@ impl Member {
 
     fn receive(&mut self, from: MemberId, message: Message) {
         let is_from_peer = from != self.me && from.0 < self.config.members;
-        if !is_from_peer || !message.body.names_only(self.config.members) {
+        if !is_from_peer || !message.body.has_valid_ids(self.config.members) {
             self.counters.malformed += 1;
             return;
         }
@@ -189,13 +190,13 @@ impl Member {
         match message.body {
             Body::Ack => {}
             Body::Heartbeat { wall_ms, health, settled } => {
-                self.heard_heartbeat(from, wall_ms, health);
-                self.heard_settled(envelope.epoch, settled);
+                self.on_heartbeat(from, wall_ms, health);
+                self.on_peer_commit(envelope.epoch, settled);
             }
-            Body::Requests(requests) => self.take_requests(from, &envelope, &[], requests),
+            Body::Requests(requests) => self.on_requests(from, &envelope, &[], requests),
             Body::Sequence { sequence, requests } => {
-                self.take_requests(from, &envelope, &sequence.requests, requests);
-                self.take_sequence(from, &envelope, sequence);
+                self.on_requests(from, &envelope, &sequence.requests, requests);
+                self.on_sequence(from, &envelope, sequence);
             }
             Body::AskRequests { incarnation, from: first, upto } => {
                 self.resend_requests(from, incarnation, first, upto);
@@ -203,18 +204,18 @@ impl Member {
             Body::AskEntries { history, from: first, upto } => {
                 self.resend_entries(from, history, first, upto)
             }
-            Body::Entries { history, base, entries } => self.take_entries(from, history, base, entries),
-            Body::ReadQuery { round } => self.answer_read(from, &envelope, round),
+            Body::Entries { history, base, entries } => self.on_entries(from, history, base, entries),
+            Body::ReadQuery { round } => self.on_read_query(from, &envelope, round),
             Body::ReadAnswer { reader, round, slot } => {
-                self.take_read_answer(from, &envelope, reader, round, slot)
+                self.on_read_answer(from, &envelope, reader, round, slot)
             }
             Body::AskChange { question, reason, last } => {
-                self.answer_change(from, &envelope, question, reason, last)
+                self.on_pre_vote(from, &envelope, question, reason, last)
             }
             Body::AnswerChange { asker, question, opinion } => {
-                self.take_opinion(from, asker, question, opinion)
+                self.on_pre_vote_reply(from, asker, question, opinion)
             }
-            Body::Prepare { epoch } => self.take_prepare(from, epoch),
+            Body::Prepare { epoch } => self.on_prepare(from, epoch),
             Body::Promise { epoch, accepted, history, members, health } => {
                 let promised = Promised {
                     disk: envelope.disk,
@@ -224,27 +225,26 @@ impl Member {
                     members,
                     health,
                 };
-                self.take_promise(from, epoch, promised);
+                self.on_promise(from, epoch, promised);
             }
             Body::StartEpoch { epoch, roster, history, members, why } => {
-                self.take_start(from, epoch, roster, history, members, why);
+                self.on_start_epoch(from, epoch, roster, history, members, why);
             }
-            Body::AskEmpty { round } => self.take_ask_empty(from, &envelope, round),
+            Body::AskEmpty { round } => self.on_ask_empty(from, &envelope, round),
             Body::Empty { founder, asker, round } => {
-                self.take_empty(from, &envelope, (founder, asker, round));
+                self.on_empty(from, &envelope, (founder, asker, round));
             }
             Body::AskEpoch => self.send_epoch(from),
         }
     }
 
-    /// What the envelope of whatever arrives tells. False: it comes from another group, from a disk or an incarnation that is
-    /// gone.
+    /// Processes an envelope. Returns false if it is from another group, or a stale disk or incarnation.
     fn observe(&mut self, from: MemberId, envelope: &Envelope) -> bool {
-        let (mine, theirs) = (self.list().group, envelope.group);
+        let (mine, theirs) = (self.voters().group, envelope.group);
         let is_foreign = mine != DiskId(0) && theirs != DiskId(0) && mine != theirs;
-        // Its group is not on its disk yet.
+        // The sender's group membership is not durable yet.
         let is_unsettled = theirs == DiskId(0) && envelope.epoch.counter > 0;
-        if is_foreign || is_unsettled || !self.hears_disk(from, envelope.disk) {
+        if is_foreign || is_unsettled || !self.accepts_disk(from, envelope.disk) {
             self.counters.stale += 1;
             return false;
         }
@@ -255,9 +255,9 @@ impl Member {
         }
         self.peers.heard(from, envelope, self.now.monotonic, &self.config.timing);
         if envelope.incarnation > known {
-            self.change.look_again(self.now.monotonic);
+            self.change.schedule_check(self.now.monotonic);
         }
-        if self.counts(from) {
+        if self.is_voter(from) {
             self.pending.announce(from, envelope.incarnation, envelope.sent, &self.log.tip().sequenced);
         }
         self.change.seen(envelope.promised.max(envelope.epoch));
@@ -267,21 +267,22 @@ impl Member {
         true
     }
 
-    /// Of two disks that speak for one member, the one is heard that has the seat, or that was heard first while it still is.
-    fn hears_disk(&mut self, from: MemberId, disk: DiskId) -> bool {
+    /// Arbitrates between two disks with one member id. The voter wins; otherwise the first, until it is
+    /// silent.
+    fn accepts_disk(&mut self, from: MemberId, disk: DiskId) -> bool {
         let known = self.peers.get(from).disk;
         if known == Some(disk) {
             return true;
         }
-        let hears = known.is_none() || self.list().names(from, disk) || self.is_silent(from);
+        let hears = known.is_none() || self.voters().names(from, disk) || self.is_silent(from);
         if hears {
             if known.is_some() {
-                self.await_signs_of_life(Duration::ZERO);
+                self.distrust_backlog(Duration::ZERO);
             }
-            self.peers.speaks_from(from, disk);
-            // What its last disk sent may have been for a group that never came to be, under ids that this one gives out anew.
+            self.peers.set_disk(from, disk);
+            // The old disk's requests may belong to a failed bootstrap, and the new disk may reuse their ids.
             self.pending.forget(from, &self.log.tip().sequenced);
-            self.change.look_again(self.now.monotonic);
+            self.change.schedule_check(self.now.monotonic);
         }
         hears
     }
@@ -290,25 +291,25 @@ impl Member {
         let now = self.now.monotonic;
         if now >= self.heartbeat_due {
             self.heartbeat_due = now + self.config.timing.heartbeat;
-            self.beat();
+            self.send_heartbeat();
             self.purge();
         }
-        self.run_gap_timers();
+        self.run_nack_timers();
         self.run_read_timers();
         self.run_change_timers();
-        self.run_founding_timer();
+        self.run_bootstrap_timer();
     }
 
-    /// Draws all consequences: what can be stored, assigned, committed, delivered, answered.
-    fn settle(&mut self) {
+    /// Stores, assigns, commits, delivers and acknowledges as far as the new state allows.
+    fn make_progress(&mut self) {
         self.advance();
         self.send_unsent();
-        self.write_unwritten();
+        self.flush_entries();
         self.commit();
         self.raise_incarnation();
         self.deliver();
         self.start_read_rounds();
-        self.watch_gaps();
+        self.detect_gaps();
         self.send_acks();
     }
 
@@ -321,37 +322,36 @@ impl Member {
         self.member_ids().filter(move |member| *member != me)
     }
 
-    /// The roster's place that owns a slot.
     pub(crate) fn owner(&self, slot: Slot) -> RosterEntry {
         owner(&self.roster, slot).unwrap_or(RosterEntry { member: self.me, incarnation: Incarnation(0) })
     }
 
-    /// An epoch is promised that is not accepted.
+    /// Whether an epoch is promised but not yet accepted.
     pub(crate) fn is_changing_epoch(&self) -> bool {
         self.promised > self.accepted
     }
 
     fn envelope(&self) -> Envelope {
         Envelope {
-            group: if self.founding.is_in_group { self.list().group } else { DiskId(0) },
+            group: if self.bootstrap.is_in_group { self.voters().group } else { DiskId(0) },
             disk: self.disk_id,
             incarnation: self.incarnation,
             epoch: self.accepted,
             promised: self.promised,
             acknowledged: self.acknowledged(),
-            sent: self.own.sent(),
+            sent: self.proposals.sent(),
         }
     }
 
     pub(crate) fn send(&mut self, to: MemberId, body: Body) {
         debug_assert_ne!(to, self.me);
         let envelope = self.envelope();
-        self.peers.get_mut(to).told = envelope.acknowledged;
+        self.peers.get_mut(to).last_ack_sent = envelope.acknowledged;
         self.out.push(Output::Send { to, message: Message { envelope, body } });
     }
 
-    /// Requests wait for the next owner; and a slot is delivered to a request's sender once that has it, too.
-    fn whom_first(&self, body: &Body) -> MemberId {
+    /// The recipient on the critical path: for a sequence, the sender of a request; otherwise the next owner.
+    fn first_recipient(&self, body: &Body) -> MemberId {
         let sender = match body {
             Body::Sequence { sequence, .. } => sequence.requests.iter().find(|id| id.sender != self.me),
             _ => None,
@@ -362,16 +362,15 @@ impl Member {
     pub(crate) fn send_all(&mut self, body: Body) {
         let envelope = self.envelope();
         for peer in self.peers.iter_mut() {
-            peer.told = envelope.acknowledged;
+            peer.last_ack_sent = envelope.acknowledged;
         }
         if self.config.members > 1 {
-            let first = self.whom_first(&body);
+            let first = self.first_recipient(&body);
             self.out.push(Output::SendAll { message: Message { envelope, body }, first });
         }
     }
 }
 
-/// The place of a roster that owns a slot.
 pub(crate) fn owner(roster: &[RosterEntry], slot: Slot) -> Option<RosterEntry> {
     let turn = slot.0.checked_rem(roster.len() as u64)?;
     roster.get(usize::try_from(turn).ok()?).copied()

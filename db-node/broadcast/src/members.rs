@@ -1,17 +1,18 @@
-//! The list of members: per seat of the group, which disk counts. It is agreed in the log, and changes by one seat at a time.
+//! The voter list, which maps each member id to its voting disk. It is replicated in the log.
 //!
-//! A member that lost its disk may have promised and acknowledged what it forgot, so its new disk counts in no quorum until the
-//! list names it. The list in force at a slot is the one that the log up to and including that slot leads to, whether that is
-//! committed or not. A quorum is a majority of *all seats*, filled or not: so to vacate a seat never lets anything pass that did
-//! not pass before. Of any two lists that differ in one seat, one names a subset of what the other names; all their quorums
-//! are more than half of the seats from the larger one, so any two of them have a disk in common. Lists further apart never
-//! decide on the same thing, because a change is assigned only
-//! - once the change before it is committed, in the assigner's own epoch, and
-//! - if it fills a seat, once a quorum has made the assigner's epoch durable: or else two epochs, of which neither knows the
-//!   other, might fill the same seat with different disks.
+//! A member that lost its disk has forgotten its promises and acknowledgements, so its new disk is a learner
+//! until the list names it. A change takes effect at its own slot as soon as it is stored, committed or not.
 //!
-//! Wherever a quorum is counted, the list is the one in force where the counted logs end: an acknowledged slot's own for its
-//! commit, that of the log which an epoch starts from for promises, the reader's for reads, which begin anew when it changes.
+//! A quorum is a majority of *all member ids*, vacant or not, so a removal never creates a new quorum. Each
+//! change adds or removes one voter. Of two consecutive lists, one is therefore a subset of the other, and
+//! their quorums intersect. Lists further apart never decide the same slot, because a change is assigned
+//! only:
+//! - after the previous change is committed in the owner's epoch; and
+//! - for an addition, after a quorum has persisted that epoch. Otherwise two epochs unaware of each other
+//!   could fill one vacancy with different disks.
+//!
+//! A commit uses the list at the acknowledged slot. Promises use the list at the end of the epoch's initial
+//! log. A read uses the reader's list, and restarts when that changes.
 
 use std::sync::Arc;
 
@@ -20,87 +21,84 @@ use crate::log::DoesNotFollow;
 use crate::member::Member;
 use crate::rules::Rule;
 
-/// Which disks count.
+/// The voter list: the disks that count in quorums.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct MemberList {
-    /// The disk of the member that founded the group: it names the group. 0 before there is one.
+    /// The group id, which is the disk id of the bootstrap initiator; 0 before bootstrap.
     pub group: DiskId,
-    /// One per member of the cluster file.
+    /// The voters, indexed by member id.
     pub seats: Vec<Seat>,
-    /// The slot that changed the list last; 0 if it is as it was founded.
+    /// The slot of the last change; 0 if unchanged since bootstrap.
     pub changed: Slot,
 }
 
-/// A place in the group.
+/// The voter for one member id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Seat {
-    /// The disk that counts; none while the seat is vacant.
+    /// The voting disk; `None` between a removal and the next addition.
     pub disk: Option<DiskId>,
-    /// How often a disk took this seat since the group was founded. Incarnations of different disks are told apart by it.
+    /// The number of additions for this member id. Keeps the incarnations of its disks distinct.
     pub generation: u32,
 }
 
-/// A change of the list, carried by a slot.
+/// A membership change, carried by a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ListChange {
-    /// The disk no longer counts; the seat is vacant.
+    /// Removes a voter, leaving its member id vacant.
     Remove {
-        /// Whose seat.
+        /// The member id.
         member: MemberId,
-        /// The disk that had it.
+        /// Its current voting disk.
         disk: DiskId,
     },
-    /// The disk takes the vacant seat.
+    /// Promotes a learner to voter for a vacant member id.
     Add {
-        /// Whose seat.
+        /// The member id.
         member: MemberId,
-        /// The disk that counts from here on.
+        /// Its new voting disk.
         disk: DiskId,
     },
 }
 
 impl MemberList {
-    /// Of a member that knows of no group.
+    /// The list of a member that has no group.
     #[must_use]
     pub fn none() -> Self {
         MemberList::default()
     }
 
-    /// The list of a group that one of these disks has founded.
+    /// The initial list of a group, with `disks` in member-id order.
     #[must_use]
     pub fn founded(group: DiskId, disks: &[DiskId]) -> Self {
         let seat = |disk: &DiskId| Seat { disk: Some(*disk), generation: 0 };
         MemberList { group, seats: disks.iter().map(seat).collect(), changed: Slot(0) }
     }
 
-    /// There is no group yet.
+    /// Whether this is the list of a member that has no group.
     #[must_use]
     pub fn is_none(&self) -> bool {
         self.seats.is_empty()
     }
 
-    /// A member's seat.
+    /// The voter for `member`; vacant if the id is out of range.
     #[must_use]
     pub fn seat(&self, member: MemberId) -> Seat {
         self.seats.get(usize::from(member.0)).copied().unwrap_or_default()
     }
 
-    /// Whether this disk counts for this member.
+    /// Whether `disk` is the voter for `member`.
     #[must_use]
     pub fn names(&self, member: MemberId, disk: DiskId) -> bool {
         self.seat(member).disk == Some(disk)
     }
 
-    /// How many seats are filled.
+    /// The number of voters.
     #[must_use]
     pub fn filled(&self) -> usize {
         self.seats.iter().filter(|seat| seat.disk.is_some()).count()
     }
 
-    /// The list that a change in this slot leads to.
-    ///
-    /// # Errors
-    /// The change does not fit this list.
+    /// The list after applying `change` at `slot`, if the change is valid.
     pub(crate) fn after(&self, change: ListChange, slot: Slot) -> Result<MemberList, DoesNotFollow> {
         let mut next = self.clone();
         next.changed = slot;
@@ -119,65 +117,66 @@ impl MemberList {
 }
 
 impl Member {
-    /// The list in force at the end of the log.
-    pub(crate) fn list(&self) -> &Arc<MemberList> {
+    /// The voter list in force at the end of the log.
+    pub(crate) fn voters(&self) -> &Arc<MemberList> {
         &self.log.tip().members
     }
 
-    /// The disk from which a member speaks, as far as is known.
+    /// A member's current disk, if known.
     pub(crate) fn disk_of(&self, member: MemberId) -> Option<DiskId> {
         if member == self.me { Some(self.disk_id) } else { self.peers.get(member).disk }
     }
 
-    /// Whether what a member says counts in quorums under this list.
-    pub(crate) fn counts_in(&self, list: &MemberList, member: MemberId) -> bool {
-        self.disk_of(member).is_some_and(|disk| self.does_count(list, member, disk))
+    /// Whether a member's current disk is a voter in `list`.
+    pub(crate) fn is_voter_in(&self, list: &MemberList, member: MemberId) -> bool {
+        self.disk_of(member).is_some_and(|disk| self.is_voting_disk(list, member, disk))
     }
 
-    pub(crate) fn does_count(&self, list: &MemberList, member: MemberId, disk: DiskId) -> bool {
-        list.names(member, disk) || !self.config.keeps(Rule::OnlyListedDisksCount)
+    pub(crate) fn is_voting_disk(&self, list: &MemberList, member: MemberId, disk: DiskId) -> bool {
+        list.names(member, disk) || !self.config.enforces(Rule::OnlyListedDisksCount)
     }
 
-    /// Whether what a member says counts in quorums.
-    pub(crate) fn counts(&self, member: MemberId) -> bool {
-        self.counts_in(self.list(), member)
+    pub(crate) fn is_voter(&self, member: MemberId) -> bool {
+        self.is_voter_in(self.voters(), member)
     }
 
-    /// As far as this member's log tells, it has no seat: it receives and stores, and what it says counts in no quorum.
+    /// Whether this member is a learner according to its own log: it stores entries but counts in no quorum.
     pub(crate) fn is_learner(&self) -> bool {
-        !self.counts(self.me)
+        !self.is_voter(self.me)
     }
 
-    /// This member knows of no group.
+    /// Whether this member has no group yet.
     pub(crate) fn is_empty(&self) -> bool {
         self.accepted.counter == 0
     }
 
-    /// Whether this member may send requests and take turns: it has a seat, and an incarnation that no other disk of the seat had.
+    /// Whether this member may propose and assign: it is a voter, in an incarnation that no earlier disk
+    /// used.
     pub(crate) fn is_full_member(&self) -> bool {
-        self.list().names(self.me, self.disk_id)
-            && self.incarnation.generation() == self.list().seat(self.me).generation
+        self.voters().names(self.me, self.disk_id)
+            && self.incarnation.generation() == self.voters().seat(self.me).generation
     }
 
-    /// A seat that the list gives to another disk than the one that speaks from it: that disk is lost.
-    pub(crate) fn speaks_from_another_disk(&self, member: MemberId) -> bool {
-        member != self.me && self.peers.get(member).disk.is_some_and(|disk| !self.list().names(member, disk))
+    /// Whether a peer runs on a disk that is not its voter, which implies that it lost the voting disk.
+    pub(crate) fn has_unlisted_disk(&self, member: MemberId) -> bool {
+        member != self.me
+            && self.peers.get(member).disk.is_some_and(|disk| !self.voters().names(member, disk))
     }
 
-    /// The change of the list that is due, if this member may assign it now.
+    /// The next membership change, if one is needed and safe to assign now.
     pub(crate) fn list_change_due(&self) -> Option<ListChange> {
-        if !self.peer_ids().any(|peer| self.speaks_from_another_disk(peer)) {
+        if !self.peer_ids().any(|peer| self.has_unlisted_disk(peer)) {
             return None;
         }
-        let due = self.peer_ids().find_map(|peer| self.seat_to_change(peer))?;
-        let may = self.may_change_list(due) || !self.config.keeps(Rule::OneListChangeAtATime);
+        let due = self.peer_ids().find_map(|peer| self.change_for(peer))?;
+        let may = self.may_change_list(due) || !self.config.enforces(Rule::OneListChangeAtATime);
         may.then_some(due)
     }
 
-    fn seat_to_change(&self, member: MemberId) -> Option<ListChange> {
+    fn change_for(&self, member: MemberId) -> Option<ListChange> {
         let peer = self.peers.get(member);
-        let disk = peer.disk.filter(|_| self.speaks_from_another_disk(member) && !self.is_silent(member))?;
-        match self.list().seat(member).disk {
+        let disk = peer.disk.filter(|_| self.has_unlisted_disk(member) && !self.is_silent(member))?;
+        match self.voters().seat(member).disk {
             Some(lost) => self.may_remove(member).then_some(ListChange::Remove { member, disk: lost }),
             None => (peer.epoch == self.accepted && !self.lags(peer.acknowledged, self.log.last()))
                 .then_some(ListChange::Add { member, disk }),
@@ -188,8 +187,8 @@ impl Member {
     /// has returned and is now needed.
     fn may_remove(&self, member: MemberId) -> bool {
         let remains =
-            |other: &MemberId| *other != member && self.counts(*other) && self.is_heard_live(*other);
-        self.list().filled() > self.config.majority()
+            |other: &MemberId| *other != member && self.is_voter(*other) && self.is_heard_live(*other);
+        self.voters().filled() > self.config.majority()
             && self.is_heard_live(member)
             && self.member_ids().filter(remains).count() >= self.config.majority()
     }
@@ -201,35 +200,35 @@ impl Member {
             || self.peer_ids().any(|peer| self.peers.get(peer).epoch > self.accepted);
         let may_vote = |member: &MemberId| {
             let is_wiped =
-                self.disk_of(*member).is_some() && !self.counts(*member) && !self.is_silent(*member);
-            self.list().seat(*member).disk.is_some() && !is_wiped
+                self.disk_of(*member).is_some() && !self.is_voter(*member) && !self.is_silent(*member);
+            self.voters().seat(*member).disk.is_some() && !is_wiped
         };
         !self.is_empty() && !is_behind && self.member_ids().filter(may_vote).count() < self.config.majority()
     }
 
-    /// See the module's description.
+    /// Checks the two preconditions explained in [`crate::voters`].
     fn may_change_list(&self, change: ListChange) -> bool {
-        let since = self.list().changed.max(self.acks.epoch_floor);
+        let since = self.voters().changed.max(self.acks.epoch_floor);
         let since = match change {
             ListChange::Add { .. } => since.max(Slot(1)),
             ListChange::Remove { .. } => since,
         };
-        self.quorum_acknowledged(self.list()) >= since
+        self.quorum_acknowledged(self.voters()) >= since
     }
 
-    /// A slot that changes the list was added to the log: what was asked under the last list says nothing any more.
-    pub(crate) fn list_has_changed(&mut self, change: ListChange) {
+    /// Handles an appended membership change, which invalidates read rounds counted under the old list.
+    pub(crate) fn on_membership_change(&mut self, change: ListChange) {
         if let ListChange::Add { member, disk } = change {
-            self.seat_is_filled(member, disk);
+            self.on_voter_added(member, disk);
         }
         self.restart_reads();
-        self.change.look_again(self.now.monotonic);
+        self.change.schedule_check(self.now.monotonic);
     }
 
-    /// What is known of the member here may be from before, from a disk that it has lost: that says nothing about the new one.
-    pub(crate) fn seat_is_filled(&mut self, member: MemberId, disk: DiskId) {
+    /// Discards peer state that describes the new voter's previous disk.
+    pub(crate) fn on_voter_added(&mut self, member: MemberId, disk: DiskId) {
         if member != self.me && self.peers.get(member).disk.is_some_and(|known| known != disk) {
-            self.peers.is_said_to_speak_from(member, disk, self.now.monotonic);
+            self.peers.expect_disk(member, disk, self.now.monotonic);
             self.pending.forget(member, &self.log.tip().sequenced);
         }
     }

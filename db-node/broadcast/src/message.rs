@@ -1,4 +1,4 @@
-//! What members say to each other.
+//! Messages between members.
 
 use std::sync::Arc;
 
@@ -7,170 +7,170 @@ use crate::ids::{DiskId, Epoch, Incarnation, MemberId, RosterEntry, Slot};
 use crate::members::MemberList;
 use crate::port::{Entry, Request, Sequence};
 
-/// A message: what it says, and what its sender says of itself whatever it says.
+/// A message between members.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Message {
-    /// Where the sender stands.
+    /// The sender's identity and progress.
     pub envelope: Envelope,
-    /// What it says.
+    /// The payload.
     pub body: Body,
 }
 
-/// Travels with every message, so that whatever is sent acknowledges, announces and warns at no cost of its own.
+/// The sender's state, piggybacked on every message to acknowledge slots and reveal gaps and new epochs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Envelope {
-    /// The group that the sender belongs to, named by the disk of its founder; 0 if it knows of none.
+    /// The sender's group id; 0 until it has durably joined a group.
     pub group: DiskId,
-    /// The disk that the sender speaks from.
+    /// The sender's disk id.
     pub disk: DiskId,
     /// The sender's incarnation.
     pub incarnation: Incarnation,
-    /// The epoch that the sender has accepted.
+    /// The sender's accepted epoch.
     pub epoch: Epoch,
-    /// The highest epoch that it has promised.
+    /// The sender's highest promised epoch.
     pub promised: Epoch,
-    /// The cumulative acknowledgement: in `epoch`, all slots up to this one are on its disk. 0 if it acknowledges nothing.
+    /// Cumulative acknowledgement: the sender's last durable slot in `epoch`, or 0 for none.
     pub acknowledged: Slot,
-    /// The last local_seq that the sender has given to a request of this incarnation. Who has not got it asks for it.
+    /// The `local_seq` of the sender's last request in this incarnation. Reveals lost requests.
     pub sent: u64,
 }
 
-/// What a message says.
+/// The payload of a message.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Body {
-    /// Nothing but the envelope's acknowledgement.
+    /// Carries only the envelope's acknowledgement.
     Ack,
-    /// The sender lives.
+    /// A periodic liveness signal.
     Heartbeat {
-        /// Its clock, in milliseconds since the Unix epoch.
+        /// The sender's clock, in milliseconds since the Unix epoch.
         wall_ms: u64,
-        /// Whether it may take turns.
+        /// The sender's health.
         health: Health,
-        /// In the envelope's epoch, all slots up to this one are committed. Who does not hear a majority learns it by this alone.
+        /// The last committed slot in the envelope's epoch, for members that hear no quorum themselves.
         settled: Slot,
     },
-    /// Requests of the sender, on their way to be sequenced.
+    /// The sender's requests, to be sequenced.
     Requests(Vec<Arc<Request>>),
-    /// The owner of a slot assigns it. Requests of its own that nobody knows yet come along, and those that the slot lists of members
-    /// that take no turns.
+    /// An owner assigns its slot.
     Sequence {
         /// The assignment.
         sequence: Arc<Sequence>,
-        /// In the order of their local_seq.
+        /// The owner's unsent requests, then the listed requests of members outside the roster, each in
+        /// order.
         requests: Vec<Arc<Request>>,
     },
-    /// A negative acknowledgement: these requests of yours have not come.
+    /// NACK for a range of the receiver's requests.
     AskRequests {
-        /// The incarnation whose requests are asked for.
+        /// The incarnation that sent them.
         incarnation: Incarnation,
-        /// The first local_seq.
+        /// The first `local_seq`.
         from: u64,
-        /// The last.
+        /// The last `local_seq`, inclusive.
         upto: u64,
     },
-    /// A negative acknowledgement: these slots of this epoch's history have not come.
+    /// NACK for a range of slots.
     AskEntries {
-        /// The accepted epoch in whose history the slots are meant.
+        /// The epoch that the receiver must have accepted.
         history: Epoch,
         /// The first slot.
         from: Slot,
-        /// The last.
+        /// The last slot, inclusive.
         upto: Slot,
     },
-    /// Slots of an epoch's history, contiguous, as many as fit.
+    /// Reply to `AskEntries`.
     Entries {
-        /// The epoch that the sender has accepted.
+        /// The sender's accepted epoch.
         history: Epoch,
-        /// What the sender's log starts after. If this is not below the slot asked for, only a snapshot helps.
+        /// The slot before the sender's first log entry. Slots up to it require a snapshot.
         base: Slot,
-        /// The slots.
+        /// A size-limited prefix of the requested range.
         entries: Vec<Entry>,
     },
-    /// A read round: what have you accepted, and what is your last slot?
+    /// Asks for the receiver's last slot, for a linearizable read.
     ReadQuery {
         /// Numbers the reader's rounds within its incarnation.
         round: u64,
     },
-    /// The answer; the accepted epoch is in the envelope.
+    /// Reply to `ReadQuery`. It counts only if the envelope's epoch is the reader's.
     ReadAnswer {
-        /// The reader's incarnation: an answer to an earlier one is worth nothing.
+        /// The reader's incarnation, because round numbers restart with it.
         reader: Incarnation,
         /// The round.
         round: u64,
-        /// The last slot that the answerer has stored or found in the epoch when it accepted it.
+        /// The sender's last durable slot, or the end of its epoch's initial log if that is higher.
         slot: Slot,
     },
-    /// Pre-vote: shall there be another epoch?
+    /// Pre-vote: asks whether the receiver sees the same reason for an epoch change.
     AskChange {
-        /// Numbers the questions of this incarnation.
+        /// Numbers the sender's pre-votes within its incarnation.
         question: u64,
-        /// Why.
+        /// The reason.
         reason: Reason,
-        /// Where the asker's log ends, so that who is far behind does not coordinate.
+        /// The last slot of the sender's log. A lagging member must not coordinate.
         last: Slot,
     },
     /// The answer to a pre-vote.
     AnswerChange {
         /// The asker's incarnation.
         asker: Incarnation,
-        /// The question.
+        /// The number of the pre-vote.
         question: u64,
-        /// Whether the answerer sees it the same way.
+        /// The vote.
         opinion: Opinion,
     },
-    /// The sender coordinates this epoch: promise it.
+    /// A coordinator asks for promises.
     Prepare {
         /// The new epoch.
         epoch: Epoch,
     },
-    /// The sender, durably, stores, acknowledges and assigns nothing of a lower epoch.
+    /// A durable promise not to store, acknowledge or assign slots in any lower epoch.
     Promise {
         /// The new epoch.
         epoch: Epoch,
-        /// The epoch that it had accepted when it promised.
+        /// The sender's accepted epoch.
         accepted: Epoch,
-        /// The shape of its log then, all of it durable.
+        /// The shape of its log, all of which is durable.
         history: History,
-        /// The list of members at the end of that log.
+        /// The voter list at the end of that log.
         members: Arc<MemberList>,
-        /// Whether it may take turns.
+        /// The sender's health.
         health: Health,
     },
-    /// The epoch begins.
+    /// Announces an epoch.
     StartEpoch {
         /// The epoch.
         epoch: Epoch,
-        /// Who takes turns.
+        /// The sequencers, in rotation order.
         roster: Vec<RosterEntry>,
-        /// The log that everyone has before it claims to have accepted the epoch.
+        /// The shape of the initial log, which a member must have in full before it accepts the epoch.
         history: History,
-        /// The list of members at the start of the sender's log. If that is the log's very start, an empty member has all it
-        /// needs to store the log.
+        /// The voter list at the base of the sender's log. If that is slot 0, an empty member needs no
+        /// snapshot.
         members: Arc<MemberList>,
-        /// Why its coordinator began it, if the sender knows. It is told to people, and decides nothing.
+        /// The reason for the change, if known. Affects only diagnostics and the readmission backoff.
         why: Option<Reason>,
     },
-    /// The sender is to found the group, and knows of none: do you know of one?
+    /// Bootstrap: the initiator asks whether the receiver is empty.
     AskEmpty {
-        /// Numbers the founder's rounds of questions within its incarnation.
+        /// Numbers the initiator's rounds within its incarnation.
         round: u64,
     },
-    /// The answer of who knows of none. It, durably, joins no group that another disk founds, unless this founder does.
+    /// Reply to `AskEmpty`: the sender is empty, and has durably bound itself to this initiator's group.
     Empty {
-        /// The disk of the founder that asked.
+        /// The initiator's disk id.
         founder: DiskId,
-        /// The founder's incarnation.
+        /// The initiator's incarnation.
         asker: Incarnation,
         /// The round.
         round: u64,
     },
-    /// Which epoch are you in? Asked by who sees that it is behind; answered with StartEpoch.
+    /// Requests a `StartEpoch` from a peer in a later epoch.
     AskEpoch,
 }
 
 impl Body {
-    /// Whether all members that it names are of a group of so many. (Of what goes into the log, the log makes sure itself.)
-    pub(crate) fn names_only(&self, members: u16) -> bool {
+    /// Whether the member ids in the body are in range. The log validates entries itself.
+    pub(crate) fn has_valid_ids(&self, members: u16) -> bool {
         let exists = |member: MemberId| member.0 < members;
         match self {
             Body::Sequence { sequence, .. } => sequence.requests.iter().all(|id| exists(id.sender)),
@@ -182,74 +182,74 @@ impl Body {
     }
 }
 
-/// Whether a member may take turns. Who may not still votes and stores.
+/// Whether a member is fit for the roster. An unhealthy member still votes and stores entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Health {
-    /// It may.
+    /// Its disk and clock are within their limits.
     Healthy,
-    /// Its disk takes too long.
+    /// A recent write exceeded [`Timing::slow_disk`](crate::Timing::slow_disk).
     SlowDisk,
-    /// Its clock is far from those of its peers.
+    /// Its clock is more than [`Timing::clock_skew`](crate::Timing::clock_skew) from the median.
     SkewedClock,
 }
 
 /// The answer to a pre-vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Opinion {
-    /// The answerer sees it the same way.
+    /// The voter sees the same reason.
     Agree,
-    /// It does not, or has agreed with someone else just now.
+    /// The voter does not see the reason, or already backs another change.
     Disagree,
 }
 
-/// Why there should be another epoch.
+/// The reason for an epoch change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reason {
-    /// A roster member started again: the incarnation in the roster is gone.
+    /// A roster member restarted, so the incarnation in the roster is gone.
     IncarnationGone {
         /// The member.
         member: MemberId,
         /// Its new incarnation.
         incarnation: Incarnation,
     },
-    /// A roster member speaks from another disk than the one that has its seat, so that one is lost.
+    /// A roster member lost its voting disk and runs on another.
     DiskLost {
         /// The member.
         member: MemberId,
     },
-    /// A roster member is silent, or its connections broke.
+    /// A roster member timed out or disconnected.
     Silent {
         /// The member.
         member: MemberId,
     },
-    /// A roster member does not assign the slot that it owns though requests wait.
+    /// An owner has not assigned its slot although requests are pending.
     HoldsUpSlot {
         /// The owner.
         member: MemberId,
         /// The slot.
         slot: Slot,
     },
-    /// A roster member takes its turns much later than the others, again and again.
+    /// An owner is persistently much slower than the others.
     Slow {
         /// The member.
         member: MemberId,
     },
-    /// A roster member says of itself that it is not healthy.
+    /// A roster member reports itself unhealthy.
     Unhealthy {
         /// The member.
         member: MemberId,
     },
-    /// The asker promised an epoch that never began, and can't go back.
+    /// A member is blocked by its promise for an epoch that never began.
     NeverBegan {
         /// The promised epoch.
         promised: Epoch,
     },
-    /// The asker has caught up and wants to take turns.
+    /// The asker has caught up and wants to join the roster.
     WantsIn,
 }
 
 impl Reason {
-    /// The member that it is about.
+    /// The member that the reason names.
     pub(crate) fn member(&self) -> Option<MemberId> {
         match *self {
             Reason::IncarnationGone { member, .. } => Some(member),
@@ -257,7 +257,7 @@ impl Reason {
         }
     }
 
-    /// The member whose fault it is; it does not take turns in the next epoch.
+    /// The member to exclude from the next roster.
     pub(crate) fn blamed(&self) -> Option<MemberId> {
         match *self {
             Reason::DiskLost { member }

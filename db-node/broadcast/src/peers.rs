@@ -1,6 +1,6 @@
-//! What is known of each member from what it sends, and failure detection: who is held to be silent.
+//! Per-peer state, failure detection and clock agreement.
 //!
-//! All of it is a hint. Only what an envelope acknowledges has weight for safety.
+//! Only acknowledgements, with their disk and epoch, matter for safety. Everything else is a hint.
 
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
@@ -21,40 +21,38 @@ pub(crate) struct Peers {
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Peer {
-    /// The disk that it speaks from. What else is known of it is known of that disk.
+    /// The peer's current disk, which all other fields describe.
     pub(crate) disk: Option<DiskId>,
-    /// The group that it is in; 0 if it knows of none.
+    /// Its group id; 0 if it has no group.
     pub(crate) group: DiskId,
-    /// The latest that was heard; 0 before the first message.
+    /// The highest incarnation seen; 0 before the first message.
     pub(crate) incarnation: Incarnation,
-    /// The highest epoch that it said to have accepted, in this incarnation.
+    /// The highest accepted epoch that this incarnation has reported.
     pub(crate) epoch: Epoch,
-    /// What it acknowledged in that epoch.
+    /// Its acknowledgement in `epoch`.
     pub(crate) acknowledged: Slot,
-    /// The epoch that it promised last, and since when it has promised that and not accepted it.
+    /// Its highest promised epoch. `stuck_since` is set while it has not accepted that epoch.
     pub(crate) promised: Epoch,
     pub(crate) stuck_since: Option<Duration>,
-    /// What it was told last of what this member acknowledges.
-    pub(crate) told: Slot,
-    /// It reads, and waits for acknowledgements up to here.
+    /// The last acknowledgement sent to it.
+    pub(crate) last_ack_sent: Slot,
+    /// The slot up to which its reads wait for this member's acknowledgement.
     pub(crate) awaits: Slot,
     pub(crate) health: Health,
-    /// Its clock, in milliseconds, minus the time for which this member runs, when it was last heard. That time does not
-    /// jump, so the offset stays right whatever this member's own clock is set to meanwhile.
+    /// Its wall clock minus the local monotonic clock, so that local clock steps do not affect it.
     pub(crate) clock_offset_ms: Option<i64>,
     pub(crate) exclusion: Exclusion,
-    /// What may still be resent to it before the next heartbeat.
     pub(crate) resend_budget: ResendBudget,
     last_heard: Option<Duration>,
     lost: Option<Duration>,
 }
 
-/// Bytes that may still be resent.
+/// Bytes that may be retransmitted to a peer before the next heartbeat.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ResendBudget(usize);
 
 impl ResendBudget {
-    /// Whether that much may go out; if so, it is taken off. The last that fits may be larger than what is left.
+    /// Deducts `bytes` unless the budget is exhausted. The last retransmission may overshoot.
     pub(crate) fn take(&mut self, bytes: usize) -> bool {
         let may = self.0 > 0;
         self.0 = self.0.saturating_sub(bytes);
@@ -63,13 +61,13 @@ impl ResendBudget {
 }
 
 impl Hash for ResendBudget {
-    /// How much is left makes no difference before nothing is.
+    /// Only exhaustion affects the next step.
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.0 > 0).hash(state);
     }
 }
 
-/// A member that was put out of the roster stays out for a while, longer each time.
+/// Exponential readmission backoff for a member excluded from the roster.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct Exclusion {
     until: Duration,
@@ -77,12 +75,12 @@ pub(crate) struct Exclusion {
 }
 
 impl Exclusion {
-    pub(crate) fn holds(&self, now: Duration) -> bool {
+    pub(crate) fn is_active(&self, now: Duration) -> bool {
         now < self.until
     }
 
-    /// For at least so long, and longer each time.
-    pub(crate) fn put_out(&mut self, now: Duration, first: Duration, timing: &Timing) {
+    /// Starts a backoff of at least `first`, doubling the previous one if that was recent.
+    pub(crate) fn start(&mut self, now: Duration, first: Duration, timing: &Timing) {
         let is_repeated = self.length > Duration::ZERO && now < self.until + timing.put_out_most;
         self.length = if is_repeated { first.max(self.length * 2) } else { first }.min(timing.put_out_most);
         self.until = now + self.length;
@@ -100,7 +98,7 @@ impl Peer {
             acknowledged: Slot(0),
             promised: nothing,
             stuck_since: None,
-            told: Slot(0),
+            last_ack_sent: Slot(0),
             awaits: Slot(0),
             health: Health::Healthy,
             clock_offset_ms: None,
@@ -129,25 +127,25 @@ impl Peers {
         self.peers.iter_mut()
     }
 
-    /// Whether a peer has not been told of this acknowledgement.
-    pub(crate) fn any_untold(&self, me: MemberId, acknowledged: Slot) -> bool {
+    /// Whether any peer has yet to be sent this acknowledgement.
+    pub(crate) fn any_ack_due(&self, me: MemberId, acknowledged: Slot) -> bool {
         let others = self.peers.iter().enumerate().filter(|(index, _)| *index != usize::from(me.0));
-        others.map(|(_, peer)| peer).any(|peer| peer.told < acknowledged)
+        others.map(|(_, peer)| peer).any(|peer| peer.last_ack_sent < acknowledged)
     }
 
-    /// A member begins to speak from another disk: what was known of it was known of its last one.
-    pub(crate) fn speaks_from(&mut self, member: MemberId, disk: DiskId) {
+    /// Records a peer's new disk, and discards the state of its old one.
+    pub(crate) fn set_disk(&mut self, member: MemberId, disk: DiskId) {
         let peer = self.get_mut(member);
         *peer = Peer { disk: Some(disk), resend_budget: peer.resend_budget, ..Peer::unknown() };
     }
 
-    /// The list of members says so. It has as long as anybody before it is held to be silent.
-    pub(crate) fn is_said_to_speak_from(&mut self, member: MemberId, disk: DiskId, now: Duration) {
-        self.speaks_from(member, disk);
+    /// Like `set_disk`, for a disk learned from the voter list. It gets a full failure-detection timeout.
+    pub(crate) fn expect_disk(&mut self, member: MemberId, disk: DiskId, now: Duration) {
+        self.set_disk(member, disk);
         self.get_mut(member).last_heard = Some(now);
     }
 
-    /// A message came from the latest known incarnation, or a later one.
+    /// Records an envelope, which must not be from a stale incarnation.
     pub(crate) fn heard(&mut self, from: MemberId, envelope: &Envelope, now: Duration, timing: &Timing) {
         let peer = self.get_mut(from);
         if envelope.incarnation > peer.incarnation {
@@ -177,7 +175,7 @@ impl Peers {
         }
     }
 
-    /// Not heard for this long, or lost.
+    /// Whether the peer is disconnected or has not been heard from within `limit`.
     pub(crate) fn is_silent(
         &self,
         member: MemberId,
@@ -200,7 +198,7 @@ impl Member {
             return;
         }
         self.peers.get_mut(peer).lost = Some(self.now.monotonic);
-        self.change.look_again(self.now.monotonic);
+        self.change.schedule_check(self.now.monotonic);
     }
 
     pub(crate) fn is_silent(&self, member: MemberId) -> bool {
@@ -211,10 +209,10 @@ impl Member {
         member != self.me && self.peers.is_silent(member, self.now.monotonic, limit, &self.config.timing)
     }
 
-    /// Whether enough members are heard, with this one, to make a majority.
+    /// Whether the live voters, including this member, form a quorum.
     pub(crate) fn hears_majority(&self) -> bool {
-        // Who was not heard at all yet is not silent for a while after the start.
-        let may_count = |member: MemberId| self.disk_of(member).is_none() || self.counts(member);
+        // A peer not yet heard from is presumed to be a live voter until `first_contact`.
+        let may_count = |member: MemberId| self.disk_of(member).is_none() || self.is_voter(member);
         let heard = |member: &MemberId| may_count(*member) && !self.is_silent(*member);
         self.member_ids().filter(heard).count() >= self.config.majority()
     }
@@ -222,25 +220,26 @@ impl Member {
     /// Called before each message: a member that was cut off or paused first reads a backlog.
     pub(crate) fn note_isolation(&mut self) {
         if !self.hears_majority() {
-            self.await_signs_of_life(2 * self.config.timing.join_delay);
+            self.distrust_backlog(2 * self.config.timing.join_delay);
         }
     }
 
-    /// Only messages that arrive after this delay show that a peer lives. Without a `join_delay`, all do.
-    pub(crate) fn await_signs_of_life(&mut self, delay: Duration) {
+    /// Stops counting messages received before `delay` ends as proof of life. A zero `join_delay` disables
+    /// this.
+    pub(crate) fn distrust_backlog(&mut self, delay: Duration) {
         if !self.config.timing.join_delay.is_zero() {
             self.peers.stale_until = self.peers.stale_until.max(Some(self.now.monotonic + delay));
         }
     }
 
-    /// Whether a member is alive by a message that is newer than any backlog and any change of disks.
+    /// Whether a member is live and was heard from after the last backlog and the last disk change.
     pub(crate) fn is_heard_live(&self, member: MemberId) -> bool {
         member == self.me
             || (!self.is_silent(member) && self.peers.get(member).last_heard >= self.peers.stale_until)
     }
 
-    /// Says that this member lives, and renews what may be resent.
-    pub(crate) fn beat(&mut self) {
+    /// Sends a heartbeat and refills the retransmission budgets.
+    pub(crate) fn send_heartbeat(&mut self) {
         let budget = self.config.bounds.max_resend_bytes_per_interval;
         for peer in self.peers.iter_mut() {
             peer.resend_budget = ResendBudget(budget);
@@ -249,20 +248,19 @@ impl Member {
         self.send_all(Body::Heartbeat { wall_ms, health, settled });
     }
 
-    pub(crate) fn heard_heartbeat(&mut self, from: MemberId, wall_ms: u64, health: Health) {
+    pub(crate) fn on_heartbeat(&mut self, from: MemberId, wall_ms: u64, health: Health) {
         let offset = self.offset_of_clock(wall_ms);
         let peer = self.peers.get_mut(from);
         peer.clock_offset_ms = Some(offset);
         peer.health = health;
     }
 
-    /// A clock that reads this now, minus the time for which this member runs.
+    /// `wall_ms` minus the local monotonic clock.
     fn offset_of_clock(&self, wall_ms: u64) -> i64 {
         let running = i64::try_from(self.now.monotonic.as_millis()).unwrap_or(i64::MAX);
         i64::try_from(wall_ms).unwrap_or(i64::MAX).saturating_sub(running)
     }
 
-    /// Whether this member may take turns: its disk answers, and its clock agrees with those of its peers.
     pub(crate) fn health(&self) -> Health {
         if self.disk.is_slow(self.now.monotonic, &self.config.timing) {
             return Health::SlowDisk;
@@ -274,27 +272,27 @@ impl Member {
         Health::Healthy
     }
 
-    /// This member's clock as far as its peers' agree with it: no further from their median than that of a healthy member is.
-    /// So a clock that was set wrong moves the group's time no further than that, also before it has cost the turn.
+    /// The local wall clock, clamped to within `clock_skew` of the group's median. This bounds the effect of
+    /// a wrong clock on log time, even before its member is excluded.
     ///
-    /// Others don't refuse a time that seems absurd to them: whether it does depends on their own clocks, and a slot that some
-    /// store and others refuse would stop the group.
+    /// Only the owner checks a timestamp. If receivers did, their clocks could make some store a slot that
+    /// others reject, which would stall the group.
     #[must_use]
     pub fn agreed_wall_ms(&self) -> u64 {
         let mine = self.now.wall_ms;
-        let offset = self.clock_offset_of_median().filter(|_| self.config.keeps(Rule::TimeNearTheMedian));
+        let offset = self.clock_offset_of_median().filter(|_| self.config.enforces(Rule::TimeNearTheMedian));
         let Some(offset) = offset else { return mine };
         let median = mine.saturating_add_signed(offset);
         let skew = self.clock_skew_ms().unsigned_abs();
         mine.clamp(median.saturating_sub(skew), median.saturating_add(skew))
     }
 
-    /// Whether this member knows if its clock is right. After a start it may not, until the first heartbeat of another one has come: if
-    /// it gave a slot the time of a clock that is hours ahead, nobody could take that back.
-    pub(crate) fn can_tell_time(&self) -> bool {
+    /// Whether the local clock has been compared with a peer's. Until then the member must not assign slots,
+    /// because a timestamp far in the future cannot be undone.
+    pub(crate) fn is_clock_checked(&self) -> bool {
         self.config.members == 1
             || self.config.timing.clock_skew == Duration::MAX
-            || !self.config.keeps(Rule::TimeNearTheMedian)
+            || !self.config.enforces(Rule::TimeNearTheMedian)
             || self.clock_offset_of_median().is_some()
     }
 
@@ -302,10 +300,10 @@ impl Member {
         i64::try_from(self.config.timing.clock_skew.as_millis()).unwrap_or(i64::MAX)
     }
 
-    /// How far the median of this clock and those that were heard since the start is ahead of this one; of two in the middle, the
-    /// one that is behind, since time that went ahead can't be taken back. None if no other clock was heard yet.
+    /// The median of the voters' clocks minus the local clock; `None` before the first heartbeat. Uses the
+    /// lower median, because log time cannot go back.
     fn clock_offset_of_median(&self) -> Option<i64> {
-        let heard = self.peer_ids().filter(|peer| self.counts(*peer));
+        let heard = self.peer_ids().filter(|peer| self.is_voter(*peer));
         let mut offsets: Vec<i64> = heard.filter_map(|peer| self.peers.get(peer).clock_offset_ms).collect();
         if offsets.is_empty() {
             return None;

@@ -1,8 +1,7 @@
-//! Requests that are not sequenced yet, of all senders.
+//! Per-sender reorder buffers for unsequenced requests.
 //!
-//! Invariant: a pool starts at the request that must be sequenced next, by the end of the log, if the pool's incarnation
-//! is the one that the log knows last; at 1, if the log knows only earlier incarnations. So what a pool lacks at its front
-//! is a gap, and what lies in front without a gap may be taken.
+//! Invariant: a pool starts at the `local_seq` that the log must sequence next for the pool's incarnation,
+//! which is 1 for an incarnation new to the log. Its contiguous prefix is therefore ready to be sequenced.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,7 +9,7 @@ use std::sync::Arc;
 use crate::ids::{Incarnation, MemberId, RequestId};
 use crate::log::request_bytes;
 use crate::port::{Entry, Request};
-use crate::rules::{Kept, Rule};
+use crate::rules::{Rule, RuleSet};
 use crate::sequenced::Sequenced;
 
 #[derive(Clone, Debug, Hash)]
@@ -18,7 +17,7 @@ pub(crate) struct Pending {
     pools: Vec<Pool>,
     ready: usize,
     window: u64,
-    kept: Kept,
+    rules: RuleSet,
 }
 
 /// The requests of one sender.
@@ -26,16 +25,16 @@ pub(crate) struct Pending {
 struct Pool {
     incarnation: Incarnation,
     first: u64,
-    /// Request `first + i` at i, if it is here.
+    /// Index `i` holds request `first + i`, if received.
     requests: VecDeque<Option<Arc<Request>>>,
-    /// How many are here from the front without a gap.
+    /// The length of the contiguous prefix.
     ready: usize,
     bytes: usize,
     /// The last local_seq that the sender has announced.
     announced: u64,
 }
 
-/// What became of a request that arrived.
+/// The outcome of [`Pending::offer`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Offered {
     Taken,
@@ -45,37 +44,35 @@ pub(crate) enum Offered {
 }
 
 impl Pending {
-    /// `window`: how far ahead of what is sequenced requests are kept.
-    pub(crate) fn new(members: u16, kept: Kept, sequenced: &Sequenced, window: u64) -> Self {
+    /// `window` is the capacity of each pool, in requests.
+    pub(crate) fn new(members: u16, rules: RuleSet, sequenced: &Sequenced, window: u64) -> Self {
         let pool = |member| {
             let incarnation = sequenced.incarnation(member).unwrap_or(Incarnation(0));
             Pool::new(incarnation, sequenced.next(member, incarnation).unwrap_or(1))
         };
         let pools = (0..members).map(|member| pool(MemberId(member))).collect();
-        Pending { pools, ready: 0, window, kept }
+        Pending { pools, ready: 0, window, rules }
     }
 
-    /// How many requests can be taken at once.
+    /// The number of requests ready to be sequenced.
     pub(crate) fn ready(&self) -> usize {
         self.ready
     }
 
-    /// How many of this sender's.
     pub(crate) fn ready_of(&self, sender: MemberId) -> usize {
         self.pools[usize::from(sender.0)].ready
     }
 
-    /// How many places, filled or not, the sender's pool has.
+    /// The length of the sender's pool, including gaps.
     pub(crate) fn span(&self, sender: MemberId) -> usize {
         self.pools[usize::from(sender.0)].requests.len()
     }
 
-    /// The bytes held of a sender.
     pub(crate) fn bytes(&self, sender: MemberId) -> usize {
         self.pools[usize::from(sender.0)].bytes
     }
 
-    /// The sender lives in this incarnation and has given out local_seqs up to `sent`.
+    /// Records that this incarnation of the sender has issued requests up to `sent`.
     pub(crate) fn announce(
         &mut self,
         sender: MemberId,
@@ -90,7 +87,7 @@ impl Pending {
         }
     }
 
-    /// Requests of earlier incarnations of this sender that are not sequenced yet are dropped.
+    /// Switches to a later incarnation, dropping the unsequenced requests of the earlier one.
     fn enter(&mut self, sender: MemberId, incarnation: Incarnation, sequenced: &Sequenced) {
         let pool = &mut self.pools[usize::from(sender.0)];
         if incarnation > pool.incarnation {
@@ -105,7 +102,7 @@ impl Pending {
         let window = self.window;
         let pool = &mut self.pools[usize::from(id.sender.0)];
         if id.incarnation < pool.incarnation {
-            if self.kept.keeps(Rule::SupersededNeverSequenced) {
+            if self.rules.enforces(Rule::SupersededNeverSequenced) {
                 return Offered::Superseded;
             }
             self.ready -= pool.ready;
@@ -126,14 +123,14 @@ impl Pending {
         pool.requests.get(index)?.as_ref()
     }
 
-    /// The requests of a sender that may be taken, in order.
-    pub(crate) fn takeable(&self, sender: MemberId) -> impl Iterator<Item = &Arc<Request>> {
+    /// A sender's ready requests, in order.
+    pub(crate) fn ready_requests(&self, sender: MemberId) -> impl Iterator<Item = &Arc<Request>> {
         let pool = &self.pools[usize::from(sender.0)];
-        let in_order = if self.kept.keeps(Rule::InTheSendersOrder) { pool.ready } else { usize::MAX };
+        let in_order = if self.rules.enforces(Rule::InTheSendersOrder) { pool.ready } else { usize::MAX };
         pool.requests.iter().take(in_order).flatten()
     }
 
-    /// The log has sequenced this request.
+    /// Removes a request that was appended to the log.
     pub(crate) fn sequenced(&mut self, id: RequestId) {
         let pool = &mut self.pools[usize::from(id.sender.0)];
         if id.incarnation < pool.incarnation {
@@ -149,7 +146,7 @@ impl Pending {
         self.ready += pool.ready;
     }
 
-    /// The sender is another one from now on.
+    /// Resets a sender's pool after its disk changed.
     pub(crate) fn forget(&mut self, sender: MemberId, sequenced: &Sequenced) {
         let incarnation = sequenced.incarnation(sender).unwrap_or(Incarnation(0));
         let pool = &mut self.pools[usize::from(sender.0)];
@@ -157,8 +154,8 @@ impl Pending {
         *pool = Pool::new(incarnation, sequenced.next(sender, incarnation).unwrap_or(1));
     }
 
-    /// The end of the log was dropped: its requests are pending again, if their senders are still in that incarnation.
-    pub(crate) fn put_back(&mut self, dropped: &[Entry], sequenced: &Sequenced) {
+    /// Requeues the requests of truncated entries, unless their incarnation is superseded.
+    pub(crate) fn requeue(&mut self, dropped: &[Entry], sequenced: &Sequenced) {
         for body in dropped.iter().rev().flat_map(|entry| entry.bodies.iter().rev()) {
             let pool = &mut self.pools[usize::from(body.id.sender.0)];
             if pool.incarnation == body.id.incarnation && body.id.local_seq + 1 == pool.first {
@@ -169,7 +166,7 @@ impl Pending {
         self.check(sequenced);
     }
 
-    /// The invariant.
+    /// Asserts the module's invariant in debug builds.
     pub(crate) fn check(&self, sequenced: &Sequenced) {
         if cfg!(debug_assertions) {
             for (member, pool) in (0..).map(MemberId).zip(&self.pools) {
@@ -180,7 +177,7 @@ impl Pending {
         }
     }
 
-    /// The log was replaced by a snapshot.
+    /// Drops the requests that a snapshot covers.
     pub(crate) fn skip_to(&mut self, sequenced: &Sequenced) {
         for (member, pool) in (0..).map(MemberId).zip(&mut self.pools) {
             self.ready -= pool.ready;
@@ -199,7 +196,7 @@ impl Pending {
         }
     }
 
-    /// The first local_seqs that are announced and not here: incarnation, first, last.
+    /// The first range of announced but missing requests: incarnation, first and last `local_seq`.
     pub(crate) fn gap(&self, sender: MemberId) -> Option<(Incarnation, u64, u64)> {
         let pool = &self.pools[usize::from(sender.0)];
         let from = pool.first + pool.ready as u64;
@@ -207,10 +204,10 @@ impl Pending {
             return None;
         }
         let missing = pool.requests.iter().skip(pool.ready).take_while(|request| request.is_none()).count();
-        let ends = from + missing as u64;
-        let upto = if pool.ready + missing < pool.requests.len() { ends - 1 } else { pool.announced };
-        let most = pool.first + self.window - 1;
-        (from <= most).then(|| (pool.incarnation, from, upto.min(most)))
+        let end = from + missing as u64;
+        let upto = if pool.ready + missing < pool.requests.len() { end - 1 } else { pool.announced };
+        let limit = pool.first + self.window - 1;
+        (from <= limit).then(|| (pool.incarnation, from, upto.min(limit)))
     }
 }
 

@@ -1,12 +1,4 @@
-//! The port between the protocol and whoever drives it: what goes in, what comes out, what must be durable.
-//!
-//! The contract of the driver:
-//! - it calls `step` for each input, and then carries out the outputs in their order;
-//! - `Persist`s are made durable in the order of their ids, and reported, all at once if it likes, with `Persisted`;
-//!   several that wait together should share one fsync;
-//! - a `Send` may be lost, doubled, delayed or reordered, but not altered;
-//! - `Deliver`s are applied in order. What is applied may be written to the state store without an fsync of its own:
-//!   the log has it. Before a `Write::Purge` is carried out the state store must be durable up to that slot.
+//! The interface between the protocol and its driver. [`Output`] states the driver's contract.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,73 +10,73 @@ use crate::ids::{DiskId, Epoch, Incarnation, MemberId, RequestId, RosterEntry, S
 use crate::log::Tip;
 use crate::members::{ListChange, MemberList};
 use crate::message::Message;
-use crate::rules::Kept;
+use crate::rules::RuleSet;
 
-/// What time it is, in both senses.
+/// The current time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Now {
-    /// Never goes back; since an arbitrary moment. Drives timers.
+    /// Time since an arbitrary origin, for timers. Never decreases.
     pub monotonic: Duration,
-    /// Milliseconds since the Unix epoch, as this member's clock has it, which may be wrong. Becomes slot times.
+    /// The local wall clock in milliseconds since the Unix epoch, for slot timestamps. May be wrong.
     pub wall_ms: u64,
 }
 
-/// A batch of commands on its way to be sequenced.
+/// A batch of commands from one member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Request {
-    /// Who sent it, and its place among what that sender sent.
+    /// The sender and its sequence number.
     pub id: RequestId,
-    /// The commands, opaque, in the order in which they are applied.
+    /// Opaque commands, in application order.
     pub commands: Vec<Bytes>,
 }
 
-/// What an owner assigned to a slot.
+/// An owner's assignment of requests to a slot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Sequence {
     /// The epoch of the assignment.
     pub epoch: Epoch,
     /// The slot.
     pub slot: Slot,
-    /// The requests, in the order in which they are applied.
+    /// The requests, in application order.
     pub requests: Vec<RequestId>,
-    /// The slot's time in milliseconds since the Unix epoch; never below that of the slot before.
+    /// The slot's [log time](crate::TimeBase) in milliseconds. Never decreases along the log.
     pub time_ms: u64,
-    /// A change of the list of members, in force from this slot on.
+    /// A membership change, in force from this slot on.
     pub change: Option<ListChange>,
 }
 
-/// A slot as it stands in the log: the sequence with all bodies that it lists, in the same order.
+/// A log entry: a sequence with its requests.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Entry {
-    /// What was assigned.
+    /// The assignment.
     pub sequence: Sequence,
-    /// The requests' bodies, shared with whoever else holds them.
+    /// The requests that `sequence` lists, in the same order.
     pub bodies: Vec<Arc<Request>>,
 }
 
-/// What came before the first entry of a log: the protocol's part of a snapshot.
+/// A summary of the purged log prefix: the protocol's part of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Base {
-    /// The last slot that the snapshot covers; 0 if the log is whole.
+    /// The last slot covered; 0 if the log was never purged.
     pub slot: Slot,
     /// The epoch in which that slot was assigned.
     pub epoch: Epoch,
     /// That slot's time.
     pub time_ms: u64,
-    /// Per sender and incarnation, the last local_seq that was sequenced up to there.
+    /// The last sequenced `local_seq` per sender and incarnation, for deduplication.
     pub sequenced: BTreeMap<(MemberId, Incarnation), u64>,
-    /// The list of members in force after that slot.
+    /// The voter list in force after that slot.
     pub members: Arc<MemberList>,
 }
 
-/// All that a member finds on its disk when it starts (its incarnation already raised and made durable).
+/// The persistent state that a member starts from: the result of every durable [`Write`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Durable {
-    /// The data directory that all of this is in.
+    /// The id of the data directory.
     pub disk: DiskId,
-    /// The founder that this member, while it knew of no group, last told so.
+    /// The bootstrap initiator from the last [`Write::Bind`].
     pub bound: Option<DiskId>,
-    /// The incarnation of this start.
+    /// The incarnation of this start. The driver must durably increment it before each restart.
     pub incarnation: Incarnation,
     /// The highest epoch promised.
     pub promised: Epoch,
@@ -92,26 +84,26 @@ pub struct Durable {
     pub accepted: Epoch,
     /// The roster of the accepted epoch.
     pub roster: Vec<RosterEntry>,
-    /// What the log starts from.
+    /// The summary of the purged prefix.
     pub base: Base,
     /// The log above the base, contiguous.
     pub entries: Vec<Entry>,
-    /// The last slot that is applied to the state on this member's disk; at least `base.slot`. Delivery goes on after it.
+    /// The last slot applied to the state store, at least `base.slot`. Delivery resumes after it.
     pub applied: Slot,
-    /// The epoch in which that slot was assigned, as its delivery or the snapshot's base said: it tells whether the log agrees
-    /// with the state up to there, which it need not if the state came with a snapshot just before a crash.
+    /// The epoch of that slot, from its delivery or the snapshot's base. It reveals a log that diverges from
+    /// the state, as after a crash right after installing a snapshot.
     pub applied_epoch: Epoch,
 }
 
-/// A log on disk that no member can have written.
+/// The error for corrupt durable state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BrokenLog {
-    /// An entry does not follow the one before.
+    /// An entry is not a valid successor of the previous one.
     #[error("slot {slot} does not follow slot {after}", slot = slot.0, after = after.0)]
     DoesNotFollow {
-        /// The entry.
+        /// The entry's slot.
         slot: Slot,
-        /// The one before, or the base.
+        /// The previous slot.
         after: Slot,
     },
     /// An entry of a later epoch than the accepted one.
@@ -122,29 +114,29 @@ pub enum BrokenLog {
         /// The accepted epoch.
         accepted: Epoch,
     },
-    /// The list of members is that of a larger or a smaller group.
+    /// The voter list does not match the group size.
     #[error("the membership has {found} members, but the group has {members}")]
     Members {
-        /// How many seats there are.
+        /// The length of the voter list.
         found: usize,
-        /// How many members there are.
+        /// The group size.
         members: u16,
     },
     /// The roster is empty, or names a member that does not exist.
     #[error("the roster is invalid for a group of {members}")]
     Roster {
-        /// How many members there are.
+        /// The group size.
         members: u16,
     },
 }
 
 impl Durable {
-    /// Whether a member of a group of this size can start from this.
+    /// Validates this state for a group of size `members`.
     ///
     /// # Errors
-    /// What is wrong first.
+    /// The first inconsistency found.
     pub fn check(&self, members: u16) -> Result<(), BrokenLog> {
-        let mut tip = Tip::new(members, Kept::default(), &self.base);
+        let mut tip = Tip::new(members, RuleSet::default(), &self.base);
         for entry in &self.entries {
             let (slot, after) = (entry.sequence.slot, tip.slot);
             tip.follow(entry).map_err(|_| BrokenLog::DoesNotFollow { slot, after })?;
@@ -157,14 +149,15 @@ impl Durable {
         if tip.epoch > self.accepted {
             return Err(BrokenLog::BeyondAccepted { last: tip.epoch, accepted: self.accepted });
         }
-        let seats_exist =
-            self.roster.is_empty() == is_empty && self.roster.iter().all(|seat| seat.member.0 < members);
-        if seats_exist { Ok(()) } else { Err(BrokenLog::Roster { members }) }
+        let ids_are_valid =
+            self.roster.is_empty() == is_empty && self.roster.iter().all(|entry| entry.member.0 < members);
+        if ids_are_valid { Ok(()) } else { Err(BrokenLog::Roster { members }) }
     }
 
-    /// Drops the entries that are applied, if the state is of this log. The state must be durable. The group has so many members.
+    /// Purges the applied entries if the log matches the state, which must be durable. `members` is the group
+    /// size.
     pub fn purge_applied(&mut self, members: u16) {
-        let mut tip = Tip::new(members, Kept::default(), &self.base);
+        let mut tip = Tip::new(members, RuleSet::default(), &self.base);
         let upto = self.applied;
         let applied = self.entries.iter().take_while(|entry| entry.sequence.slot <= upto);
         let applied = applied.take_while(|entry| tip.follow(entry).is_ok()).count();
@@ -174,7 +167,7 @@ impl Durable {
         }
     }
 
-    /// What an empty disk holds: this member knows of no group yet.
+    /// The state of a new disk. Its member bootstraps a group, or joins an existing one.
     #[must_use]
     pub fn empty(disk: DiskId, incarnation: Incarnation) -> Self {
         let nothing = Epoch { counter: 0, coordinator: MemberId(0) };
@@ -193,18 +186,17 @@ impl Durable {
         }
     }
 
-    /// What the disk of a founder holds once the group is founded with these disks, in the order of their members, all in their
-    /// first incarnation.
+    /// The state of `me` right after bootstrap, with `disks` in member-id order and all in incarnation 1.
     #[must_use]
     pub fn founded(me: MemberId, disks: &[DiskId]) -> Self {
         let (group, disk) = (disks.first(), disks.get(usize::from(me.0)));
         let (group, disk) = (group.copied().unwrap_or_default(), disk.copied().unwrap_or_default());
-        let seat = |(member, _)| RosterEntry { member: MemberId(member), incarnation: Incarnation(1) };
+        let entry = |(member, _)| RosterEntry { member: MemberId(member), incarnation: Incarnation(1) };
         let base = Base::founded(MemberList::founded(group, disks));
         Durable {
             promised: base.epoch,
             accepted: base.epoch,
-            roster: (0..).zip(disks).map(seat).collect(),
+            roster: (0..).zip(disks).map(entry).collect(),
             applied_epoch: base.epoch,
             base,
             ..Durable::empty(disk, Incarnation(1))
@@ -213,7 +205,7 @@ impl Durable {
 }
 
 impl Base {
-    /// What the log of a group starts from that was founded with this list.
+    /// The base of a newly bootstrapped group.
     #[must_use]
     pub fn founded(members: MemberList) -> Base {
         let members = Arc::new(members);
@@ -221,38 +213,38 @@ impl Base {
     }
 }
 
-/// Names a call of `Input::Propose` to whoever made it.
+/// A driver-chosen id that matches an [`Input::Propose`] to its outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProposalId(pub u64);
 
-/// Names a call of `Input::Read` to whoever made it.
+/// A driver-chosen id that matches an [`Input::Read`] to its outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadId(pub u64);
 
-/// Numbers the `Output::Persist`s of one start, from 1.
+/// The sequence number of an [`Output::Persist`], from 1 at each start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PersistId(pub u64);
 
-/// Something happened.
+/// An event for the protocol to process.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Input {
-    /// A message arrived. `from` is whom the transport knows to have sent it.
+    /// A message arrived.
     Receive {
-        /// The peer.
+        /// The sender, as identified by the transport.
         from: MemberId,
-        /// What it said.
+        /// The message.
         message: Message,
     },
-    /// Commands of clients that waited together. They become one request.
+    /// Proposes a batch of commands as one request.
     Propose {
-        /// How the outputs name it.
+        /// Echoed in [`Output::Proposed`] or [`Output::ProposalRefused`].
         proposal: ProposalId,
-        /// Not empty.
+        /// At least one command.
         commands: Vec<Bytes>,
     },
-    /// Reads that waited together want the slot up to which the state must be applied.
+    /// Starts a linearizable read, or a batch of them.
     Read {
-        /// How the outputs name it.
+        /// Echoed in [`Output::ReadReady`] or [`Output::ReadRefused`].
         read: ReadId,
     },
     /// All `Persist`s up to and including this one are durable.
@@ -260,153 +252,158 @@ pub enum Input {
         /// The last of them.
         upto: PersistId,
     },
-    /// The state store is durable up to this slot: the log below may be purged when the protocol sees fit.
+    /// The state store is durable up to a slot, so the log may be purged up to it.
     StateDurable {
         /// The last slot that it covers.
         slot: Slot,
     },
-    /// The state of a peer, whole, is installed and durable in the state store: the answer to `Output::NeedSnapshot`. Or the
-    /// state here covered all of it already.
+    /// Completes [`Output::NeedSnapshot`]: the snapshot is durably installed, or the state already covered
+    /// it.
     SnapshotInstalled {
-        /// Who gave it.
+        /// The donor.
         from: MemberId,
-        /// The accepted epoch of the peer when it gave `base`: both as its `Member::base_at` told.
+        /// The epoch from the donor's [`Member::base_at`](crate::Member::base_at).
         epoch: Epoch,
-        /// What the state covers.
+        /// The base from the same call.
         base: Base,
     },
-    /// The state is being given to a peer, or was just given as a whole: the log above it is kept for the peer. Said again, now
-    /// and then, while it goes on.
+    /// The driver is sending, or has just sent, a snapshot, so the log after it is retained. Repeat this
+    /// periodically during the transfer.
     GivesSnapshot {
-        /// Who takes it.
+        /// The recipient.
         to: MemberId,
-        /// What the state covers: `Member::base_at` told its base.
+        /// The snapshot's last slot.
         slot: Slot,
     },
-    /// A hint: the connection from this peer broke, or none can be made.
+    /// A hint that the connection to a peer broke or cannot be established. Speeds up failure detection.
     PeerLost {
         /// The peer.
         peer: MemberId,
     },
-    /// Time has passed: due when `next_wakeup` says, harmless at any time.
+    /// Runs timers. Due at [`Member::next_wakeup`](crate::Member::next_wakeup), and harmless at any time.
     Tick,
 }
 
-/// Something is to be done.
+/// An action for the driver, which must execute outputs in order.
+///
+/// - Messages may be lost, duplicated, delayed or reordered, but not altered.
+/// - `Persist`s must become durable in id order. Queued ones should share an fsync, and one
+///   [`Input::Persisted`] may report them all.
+/// - Deliveries must be applied in order. They need no fsync, because the log can replay them, but the state
+///   store must be durable up to the base of a [`Write::Purge`] before that is executed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Output {
-    /// Send it to one peer.
+    /// Send a message to one peer.
     Send {
         /// Never this member itself.
         to: MemberId,
         /// The message.
         message: Message,
     },
-    /// Send it to every other member.
+    /// Send a message to every other member.
     SendAll {
-        /// The message: the same for all, so it is encoded once.
+        /// The message, which need only be encoded once.
         message: Message,
-        /// Who can do most with it, and should have it first if it goes out to one after the other. It may be this member.
+        /// The recipient on the critical path, best served first. May be this member.
         first: MemberId,
     },
-    /// Make these durable, all or nothing and in this order, and report it with `Input::Persisted`.
+    /// Persist writes atomically, then report [`Input::Persisted`].
     Persist {
-        /// In steps of one.
+        /// One more than the previous id.
         id: PersistId,
-        /// What to write.
+        /// The writes, in order.
         writes: Vec<Write>,
-        /// For how long it may wait for more to write, unless [somebody reads here](crate::Member::is_read_from): if all goes well
-        /// a majority has it without this member. Nothing that follows may overtake it.
+        /// The allowed group-commit delay, nonzero if the quorum should not need this member. Cut it short if
+        /// [reads are waiting](crate::Member::is_read_from). Later writes must not overtake this one.
         patience: Duration,
     },
-    /// A committed slot: apply it.
+    /// Apply a committed slot.
     Deliver(Delivery),
-    /// A proposal became this request. It is answered when a delivery lists it.
+    /// A proposal became a request. It is complete when a delivery contains that request.
     Proposed {
         /// The proposal.
         proposal: ProposalId,
         /// The request that it became.
         request: RequestId,
     },
-    /// A proposal was not taken. Nothing happened.
+    /// A proposal was refused and had no effect.
     ProposalRefused {
         /// The proposal.
         proposal: ProposalId,
-        /// Why.
+        /// The cause.
         why: Refused,
     },
-    /// Reads may be answered from the state once this slot is applied.
+    /// Serve a read from the local state once `slot` is applied.
     ReadReady {
         /// The read.
         read: ReadId,
         /// The read slot.
         slot: Slot,
     },
-    /// A read was given up. Repeat it here or elsewhere.
+    /// A read failed. It can be retried on any member.
     ReadRefused {
         /// The read.
         read: ReadId,
-        /// Why.
+        /// The cause.
         why: Refused,
     },
-    /// This member has taken a seat, and sends its requests in this incarnation from now on. Those that it sent before, if it
-    /// had the seat before, may never be delivered here: their outcome is not known.
+    /// This member became a voter and switched to this incarnation. Its undelivered earlier requests have an
+    /// unknown outcome.
     Incarnation(Incarnation),
-    /// The peers no longer have the log entries that this member misses: fetch the whole state from a peer, install it
-    /// durably, and report `Input::SnapshotInstalled`. Said again, now and then, until that comes.
+    /// Peers have purged entries that this member needs. Fetch a snapshot, install it durably, and report
+    /// [`Input::SnapshotInstalled`]. Repeated periodically until then.
     NeedSnapshot {
-        /// A peer that can give one.
+        /// The suggested donor.
         from: MemberId,
     },
 }
 
-/// Why a proposal or a read was not taken.
+/// Why a proposal or read was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Refused {
-    /// Too much is under way: back-pressure.
+    /// Backpressure: too much is in flight.
     Overloaded,
-    /// The commands together exceed `Config::max_request_bytes`, or there are none.
+    /// The proposal is empty or exceeds [`Bounds::max_request_bytes`](crate::Bounds::max_request_bytes).
     NotARequest,
-    /// This member can't reach a majority, or only learns.
+    /// This member cannot reach a quorum, or is not a voter.
     Unavailable,
 }
 
-/// A change of what is durable.
+/// An update to the [`Durable`] state.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Write {
-    /// `promised` becomes this epoch.
+    /// Sets `promised`.
     Promise(Epoch),
-    /// `accepted` and the roster become these; `promised` is at least this epoch from then on.
+    /// Sets `accepted` and `roster`, and raises `promised` to at least this epoch.
     Accept {
         /// The epoch.
         epoch: Epoch,
         /// Its roster.
         roster: Vec<RosterEntry>,
     },
-    /// Entries at the end of the log, contiguous with it.
+    /// Appends entries, which are contiguous with the log.
     Append(Vec<Entry>),
-    /// This member tells this founder that it knows of no group, and from then on joins no other new one.
+    /// Sets `bound`, which binds this empty member to a bootstrap initiator.
     Bind(DiskId),
-    /// This member took a seat: its incarnation is raised to this one.
+    /// Sets `incarnation`, after this member became a voter.
     Incarnation(Incarnation),
-    /// Everything above this slot is dropped from the log.
+    /// Drops the entries after this slot.
     TruncateAfter(Slot),
-    /// The log below and including the base is dropped; the state store covers it. After a snapshot the base may lie beyond
-    /// the last entry: then the log is empty and goes on after the base.
+    /// Sets `base`, and drops the entries that it covers. A snapshot's base may lie beyond the last entry.
     Purge(Base),
 }
 
 /// A committed slot with its contents.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Delivery {
-    /// Slots are delivered in order, without holes.
+    /// The slot. Slots are delivered in order, without gaps.
     pub slot: Slot,
     /// The epoch in which the slot was assigned.
     pub epoch: Epoch,
-    /// The slot's time in milliseconds since the Unix epoch.
+    /// The slot's [log time](crate::TimeBase) in milliseconds.
     pub time_ms: u64,
-    /// What to apply, in order; nothing if the slot only changes the list of members.
+    /// The requests to apply, in order. Empty if the slot only changes membership.
     pub requests: Vec<Arc<Request>>,
-    /// The change of the list of members.
+    /// The slot's membership change, if any.
     pub change: Option<ListChange>,
 }

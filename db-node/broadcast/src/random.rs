@@ -1,4 +1,4 @@
-//! A small deterministic generator (SplitMix64) for delays that keep members from acting at the same moment.
+//! SplitMix64, a small deterministic generator for jitter.
 
 use std::time::Duration;
 
@@ -18,12 +18,12 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// A duration below `most`.
-    pub(crate) fn below(&mut self, most: Duration) -> Duration {
-        if most.is_zero() {
+    /// A random duration below `limit`.
+    pub(crate) fn below(&mut self, limit: Duration) -> Duration {
+        if limit.is_zero() {
             return Duration::ZERO;
         }
-        let micros = u64::try_from(most.as_micros()).unwrap_or(u64::MAX).max(1);
+        let micros = u64::try_from(limit.as_micros()).unwrap_or(u64::MAX).max(1);
         Duration::from_micros(self.next() % micros)
     }
 }

@@ -1,11 +1,12 @@
-//! Linearizable reads: all that wait share a round, in which a majority tells how far it is.
+//! Linearizable quorum reads. Pending reads share a round, which collects the last slot of a quorum.
 //!
-//! A round asks no more members than it takes, since each message costs its receiver a wake-up; the others are asked when one of those
-//! is late.
+//! Only answers from the reader's accepted epoch count. Consider a write committed before the round began:
+//! - In this epoch: its quorum intersects the round's, so some answer covers it.
+//! - In an earlier epoch: it is in this epoch's initial log, which every answer covers.
+//! - In a later epoch: a quorum has left this epoch, so the round cannot complete.
 //!
-//! An answer counts only if its sender has accepted the reader's own epoch: a write that was committed before the round began
-//! is stored at a majority, which meets the round's, in this epoch or found in it at its start; or it was committed in a
-//! later epoch, and then a majority has accepted that one, and the round can't be completed.
+//! Each message costs its receiver a wakeup, so a round asks a minimal quorum and hedges if an answer is
+//! late.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -17,19 +18,19 @@ use crate::message::{Body, Envelope};
 use crate::port::{Output, ReadId, Refused};
 use crate::rules::Rule;
 
-/// All members, as bits.
+/// The bitmask of all members.
 const ALL: u64 = u64::MAX;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Reads {
-    /// No round has begun for these.
+    /// Reads waiting for a round.
     waiting: Vec<Waiting>,
     rounds: VecDeque<Round>,
-    /// The read slot is known, and not delivered yet.
+    /// Reads waiting for the delivery of their slot.
     undelivered: BTreeMap<Slot, Vec<Waiting>>,
     count: usize,
     last_round: u64,
-    /// Who kept a round waiting lately, a bit for each, and until when others are asked first.
+    /// Bitmask of the peers that recently delayed a round. They are avoided until `late_until`.
     late: u64,
     late_until: Duration,
     expiry_due: Option<Duration>,
@@ -45,7 +46,7 @@ struct Waiting {
 struct Round {
     number: u64,
     reads: Vec<Waiting>,
-    /// Who was asked, and who has answered: a bit for each.
+    /// A bitmask of members, like `answered`.
     asked: u64,
     answered: u64,
     slot: Slot,
@@ -58,7 +59,6 @@ impl Reads {
         self.rounds.iter().map(|round| round.retry).chain(self.expiry_due).min()
     }
 
-    /// Who kept a round waiting lately.
     fn late(&self, now: Duration) -> u64 {
         if now < self.late_until { self.late } else { 0 }
     }
@@ -70,7 +70,7 @@ impl Reads {
 }
 
 impl Member {
-    /// Whether reads wait for what this member stores: its own ones, or those of a peer.
+    /// Whether local or remote reads are waiting for this member's disk.
     #[must_use]
     pub fn is_read_from(&self) -> bool {
         let stored = self.stored_slot();
@@ -92,7 +92,7 @@ impl Member {
         self.reads.expiry_due.get_or_insert(expires);
     }
 
-    /// Begins a round for all reads that wait, unless enough rounds are under way.
+    /// Starts one round for all waiting reads, unless too many rounds are in flight.
     pub(crate) fn start_read_rounds(&mut self) {
         if self.reads.waiting.is_empty() || self.reads.rounds.len() >= self.config.bounds.max_read_rounds {
             return;
@@ -100,7 +100,7 @@ impl Member {
         self.reads.last_round += 1;
         let number = self.reads.last_round;
         let answered = if self.is_learner() { 0 } else { bit(self.me) };
-        let asked = self.enough_to_read(self.config.majority() - answered.count_ones() as usize);
+        let asked = self.pick_read_quorum(self.config.majority() - answered.count_ones() as usize);
         let timing = &self.config.timing;
         self.reads.rounds.push_back(Round {
             number,
@@ -119,31 +119,34 @@ impl Member {
         self.complete_read_rounds();
     }
 
-    /// So many peers that can be expected to answer at once: who takes turns is not behind. They are those who have the last slot first,
-    /// and write it at once; who is asked has to. All, if there are not as many, or if it takes all.
-    fn enough_to_read(&self, enough: usize) -> u64 {
+    /// Picks `needed` responsive peers, or all peers if there is no choice. Takes roster members, which are
+    /// up to date, from the last slot's owner on: they write that slot without delay anyway, as a read
+    /// requires.
+    fn pick_read_quorum(&self, needed: usize) -> u64 {
         let late = self.reads.late(self.now.monotonic);
-        let is_well = |member: &MemberId| {
+        let is_responsive = |member: &MemberId| {
             let is_late = late & bit(*member) != 0;
-            *member != self.me && !is_late && self.counts(*member) && !self.is_silent(*member)
+            *member != self.me && !is_late && self.is_voter(*member) && !self.is_silent(*member)
         };
         let last = self.log.last();
-        let from_the_owner_on =
-            (0..self.roster.len() as u64).map(|turn| self.owner(Slot(last.0 + turn)).member);
-        let well: Vec<MemberId> = from_the_owner_on.filter(is_well).collect();
-        if well.is_empty() || well.len() < enough || enough + 1 >= usize::from(self.config.members) {
+        let rotation = (0..self.roster.len() as u64).map(|turn| self.owner(Slot(last.0 + turn)).member);
+        let responsive: Vec<MemberId> = rotation.filter(is_responsive).collect();
+        if responsive.is_empty()
+            || responsive.len() < needed
+            || needed + 1 >= usize::from(self.config.members)
+        {
             return ALL;
         }
-        well.iter().take(enough).fold(0, |asked, peer| asked | bit(*peer))
+        responsive.iter().take(needed).fold(0, |asked, peer| asked | bit(*peer))
     }
 
-    fn ask_for_read(&mut self, whom: u64, round: u64) {
-        for peer in self.peer_ids().filter(|peer| whom & bit(*peer) != 0) {
+    fn ask_for_read(&mut self, to: u64, round: u64) {
+        for peer in self.peer_ids().filter(|peer| to & bit(*peer) != 0) {
             self.send(peer, Body::ReadQuery { round });
         }
     }
 
-    pub(crate) fn answer_read(&mut self, from: MemberId, envelope: &Envelope, round: u64) {
+    pub(crate) fn on_read_query(&mut self, from: MemberId, envelope: &Envelope, round: u64) {
         let slot = self.read_floor();
         let awaits = self.log.last();
         let peer = self.peers.get_mut(from);
@@ -151,7 +154,7 @@ impl Member {
         self.send(from, Body::ReadAnswer { reader: envelope.incarnation, round, slot });
     }
 
-    pub(crate) fn take_read_answer(
+    pub(crate) fn on_read_answer(
         &mut self,
         from: MemberId,
         envelope: &Envelope,
@@ -159,8 +162,8 @@ impl Member {
         round: u64,
         slot: Slot,
     ) {
-        let is_mine = reader == self.incarnation || !self.config.keeps(Rule::ReadOfThisIncarnation);
-        if !is_mine || envelope.epoch != self.accepted || !self.counts(from) {
+        let is_mine = reader == self.incarnation || !self.config.enforces(Rule::ReadOfThisIncarnation);
+        if !is_mine || envelope.epoch != self.accepted || !self.is_voter(from) {
             self.counters.stale += 1;
             return;
         }
@@ -172,7 +175,7 @@ impl Member {
     }
 
     fn complete_read_rounds(&mut self) {
-        let majority = self.config.majority() - usize::from(!self.config.keeps(Rule::ReadByMajority));
+        let majority = self.config.majority() - usize::from(!self.config.enforces(Rule::ReadByMajority));
         let is_complete = |round: &Round| round.answered.count_ones() as usize >= majority;
         while let Some(index) = self.reads.rounds.iter().position(is_complete)
             && let Some(round) = self.reads.rounds.remove(index)
@@ -183,11 +186,12 @@ impl Member {
     }
 
     pub(crate) fn answer_ready_reads(&mut self) {
-        // A snapshot may have taken the state past changes of the list that the log lacks. Then the round was counted under a list that
-        // decides nothing any more; it begins anew when the log gets the first of those changes, which is at or below its slot.
+        // A snapshot may have taken the state past membership changes that the log lacks, so the round may
+        // have used an obsolete voter list. Waiting for the log restarts the round at the first such change,
+        // which is at or below the read slot.
         let Acks { delivered, settled, .. } = self.acks;
         let reached =
-            if self.config.keeps(Rule::ReadWithinTheLog) { delivered.min(settled) } else { delivered };
+            if self.config.enforces(Rule::ReadWithinTheLog) { delivered.min(settled) } else { delivered };
         while let Some(first) = self.reads.undelivered.first_entry()
             && *first.key() <= reached
         {
@@ -197,7 +201,7 @@ impl Member {
         }
     }
 
-    /// Another epoch, or another list of members: what was asked under the last one says nothing any more.
+    /// Restarts all reads, because an epoch or membership change invalidates their quorums.
     pub(crate) fn restart_reads(&mut self) {
         let mut reads = Vec::new();
         for group in self.reads.all() {
@@ -220,7 +224,7 @@ impl Member {
                 continue;
             }
             let left_out = !round.asked;
-            let whom = if left_out == 0 { !round.answered } else { left_out };
+            let to = if left_out == 0 { !round.answered } else { left_out };
             if left_out != 0 {
                 self.reads.late = late | round.asked & !round.answered;
                 self.reads.late_until = now + self.config.timing.silence;
@@ -229,7 +233,7 @@ impl Member {
             round.attempt += u32::from(left_out == 0);
             round.retry = now + self.config.timing.read_retry * (1 << round.attempt.min(4));
             let number = round.number;
-            self.ask_for_read(whom, number);
+            self.ask_for_read(to, number);
         }
     }
 

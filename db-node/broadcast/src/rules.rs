@@ -1,62 +1,62 @@
-//! The rules on which safety rests, by name. Each can be switched off, one at a time, in builds for tests only (feature
-//! `breakable`): then the simulator must notice. Without that feature all of them hold, and cost nothing.
+//! Named safety rules. With the `breakable` feature, mutation tests disable one at a time and expect a
+//! violation. Without it, the switches compile away.
 
-/// A rule on which safety rests.
+/// A safety rule of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Rule {
-    /// A slot is acknowledged once it is durable, not before.
+    /// A slot is durable before it is acknowledged.
     DurableBeforeAcknowledged,
     /// A slot is committed by a majority of all members.
     CommitByMajority,
     /// Only acknowledgements in the accepted epoch count.
     AcknowledgedInThisEpoch,
-    /// A promise is given once it is durable, not before.
+    /// A promise is durable before it is sent.
     DurableBeforePromised,
-    /// Who has promised an epoch stores nothing of a lower one.
+    /// After a promise, a member stores nothing of a lower epoch.
     NothingStoredAfterPromise,
     /// An epoch starts from the promises of a majority of all members.
     PromisesOfMajority,
-    /// An epoch starts from a log of the highest accepted epoch, and only then the longest.
+    /// The initial log is chosen by accepted epoch first, and by length second.
     HighestEpochFirst,
-    /// An epoch is claimed only with all of the log that it starts from.
+    /// A member accepts an epoch only with its entire initial log.
     NeverClaimWithLess,
-    /// An epoch is acknowledged once it is durable with its log, not before.
+    /// The acceptance and the initial log are durable before the epoch is acknowledged.
     DurableBeforeClaimed,
-    /// What goes beyond the common prefix is dropped.
+    /// Accepting an epoch truncates the divergent suffix of the log.
     DropWhatDiffers,
     /// A turn belongs to an incarnation, not just to a member.
     TurnsOfIncarnations,
     /// Only its owner assigns a slot.
     OnlyTheOwnerAssigns,
-    /// Requests of a dropped slot are pending again.
+    /// The requests of a truncated slot become pending again.
     DroppedIsPendingAgain,
     /// A read round needs a majority.
     ReadByMajority,
     /// An answer to an earlier incarnation's read round does not count.
     ReadOfThisIncarnation,
-    /// What an epoch started from counts for reads before it is durable in that epoch.
+    /// A read covers the epoch's initial log even before the acceptance is durable.
     ReadFloorAtEpochStart,
     /// A read waits for the log to reach its slot, even where a snapshot has taken the state further.
     ReadWithinTheLog,
-    /// In quorums only disks count that the list of members names: not those of members that lost theirs.
+    /// Only disks in the voter list count in quorums.
     OnlyListedDisksCount,
-    /// The list of members changes again only once the last change is committed in an epoch that a quorum has accepted.
+    /// A membership change waits until the previous one is committed in an epoch that a quorum has accepted.
     OneListChangeAtATime,
-    /// A group is founded only if all other members say that they know of none.
+    /// Bootstrap requires all members to confirm that they are empty.
     FoundedByAll,
-    /// Who has told a founder that it knows of no group does not help to found another one.
+    /// A member bound to a bootstrap initiator joins no competing group.
     FoundersAreBound,
-    /// An owner gives a slot no time that is far ahead of the median of all clocks.
+    /// An owner clamps slot timestamps to near the median clock.
     TimeNearTheMedian,
-    /// The times of slots never go back.
+    /// Slot timestamps never decrease.
     TimeNeverGoesBack,
     /// The requests of a sender are sequenced in order, without a gap.
     InTheSendersOrder,
     /// Once a request of a later incarnation of a sender is sequenced, none of an earlier one is.
     SupersededNeverSequenced,
-    /// A log takes the base of a snapshot only in an epoch that is not earlier than the giver's.
+    /// A log adopts a snapshot's base only in the donor's epoch or a later one.
     SnapshotOfNoLaterEpoch,
-    /// A member goes on in another incarnation each time that it starts. (Who starts it sees to that.)
+    /// The driver increments the incarnation at each start.
     RaisedAtEachStart,
 }
 
@@ -93,39 +93,37 @@ impl Rule {
     ];
 }
 
-/// Which rules are kept: all of them, but in tests.
+/// The enforced rules: all of them, except in mutation tests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Kept {
+pub(crate) struct RuleSet {
     #[cfg(feature = "breakable")]
-    pub(crate) but: Option<Rule>,
+    pub(crate) disabled: Option<Rule>,
 }
 
-impl Kept {
+impl RuleSet {
     #[cfg(feature = "breakable")]
-    pub(crate) fn keeps(self, rule: Rule) -> bool {
-        self.but != Some(rule)
+    pub(crate) fn enforces(self, rule: Rule) -> bool {
+        self.disabled != Some(rule)
     }
 
     #[cfg(not(feature = "breakable"))]
     #[inline(always)]
-    pub(crate) const fn keeps(self, _rule: Rule) -> bool {
+    pub(crate) const fn enforces(self, _rule: Rule) -> bool {
         true
     }
 }
 
 impl crate::config::Config {
-    /// The rules that this member keeps.
     #[inline(always)]
-    pub(crate) fn kept(&self) -> Kept {
-        Kept {
+    pub(crate) fn rules(&self) -> RuleSet {
+        RuleSet {
             #[cfg(feature = "breakable")]
-            but: self.broken,
+            disabled: self.broken,
         }
     }
 
-    /// Whether this member keeps a rule.
     #[inline(always)]
-    pub(crate) fn keeps(&self, rule: Rule) -> bool {
-        self.kept().keeps(rule)
+    pub(crate) fn enforces(&self, rule: Rule) -> bool {
+        self.rules().enforces(rule)
     }
 }

@@ -1,22 +1,22 @@
-//! Which requests a log has sequenced: since each sender's are taken in order, one number per sender says it.
+//! Request deduplication. Each sender's requests are sequenced in order, so one counter per sender suffices.
 
 use std::collections::BTreeMap;
 
 use crate::ids::{Incarnation, MemberId, RequestId};
-use crate::rules::{Kept, Rule};
+use crate::rules::{Rule, RuleSet};
 
-/// Per member, the last incarnation of which a request was sequenced, and the last local_seq of it. Once a request of a
-/// later incarnation is sequenced, none of an earlier one may be.
+/// The incarnation and `local_seq` of each sender's last sequenced request. Earlier incarnations are
+/// superseded: their remaining requests are never sequenced.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Sequenced {
     last: Vec<Option<(Incarnation, u64)>>,
-    kept: Kept,
+    rules: RuleSet,
 }
 
 impl Sequenced {
-    pub(crate) fn new(members: u16, kept: Kept, base: &BTreeMap<(MemberId, Incarnation), u64>) -> Self {
-        let mut sequenced = Sequenced { last: vec![None; usize::from(members)], kept };
-        // Ascending, so that the latest incarnation stays.
+    pub(crate) fn new(members: u16, rules: RuleSet, base: &BTreeMap<(MemberId, Incarnation), u64>) -> Self {
+        let mut sequenced = Sequenced { last: vec![None; usize::from(members)], rules };
+        // In ascending order, so the latest incarnation wins.
         for (&(member, incarnation), &local_seq) in base {
             if let Some(last) = sequenced.last.get_mut(usize::from(member.0)) {
                 *last = Some((incarnation, local_seq));
@@ -25,20 +25,22 @@ impl Sequenced {
         sequenced
     }
 
-    /// The local_seq that this incarnation of the member must have next; none if it is superseded.
+    /// The next expected `local_seq`; `None` if the incarnation is superseded.
     pub(crate) fn next(&self, member: MemberId, incarnation: Incarnation) -> Option<u64> {
         match self.last.get(usize::from(member.0))? {
             Some((last, local_seq)) if *last == incarnation => Some(local_seq + 1),
-            Some((last, _)) if *last > incarnation && self.kept.keeps(Rule::SupersededNeverSequenced) => None,
+            Some((last, _)) if *last > incarnation && self.rules.enforces(Rule::SupersededNeverSequenced) => {
+                None
+            }
             _ => Some(1),
         }
     }
 
-    /// Takes the request as sequenced if it is the next of its sender; false if it is not.
+    /// Records the request if it is its sender's next, and returns whether it was.
     #[must_use]
     pub(crate) fn take(&mut self, id: RequestId) -> bool {
         let Some(next) = self.next(id.sender, id.incarnation) else { return false };
-        let leaves_gap = id.local_seq > next && self.kept.keeps(Rule::InTheSendersOrder);
+        let leaves_gap = id.local_seq > next && self.rules.enforces(Rule::InTheSendersOrder);
         if id.local_seq < next || leaves_gap {
             return false;
         }
@@ -46,7 +48,7 @@ impl Sequenced {
         true
     }
 
-    /// The last incarnation of which a request was sequenced.
+    /// The incarnation of the member's last sequenced request.
     pub(crate) fn incarnation(&self, member: MemberId) -> Option<Incarnation> {
         self.last.get(usize::from(member.0)).copied().flatten().map(|last| last.0)
     }

@@ -1,7 +1,7 @@
-//! Turns: the owner of the next slot assigns it; the others follow what owners assign.
+//! The rotating sequencer: the owner of the next slot assigns it, and the other members follow.
 //!
-//! The log grows only here: by an assignment of this member, by the next sequence once all that it lists is here, or by an
-//! entry that a peer sent again.
+//! Within an epoch, entries are appended only here: from a local assignment, from a received sequence whose
+//! requests have all arrived, or from a retransmission.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,18 +17,18 @@ use crate::rules::Rule;
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Sequencing {
-    /// Sequences beyond the end of the log, of the accepted epoch or of a later one that is about to be.
+    /// The reorder buffer: sequences beyond the end of the log, of the accepted or an upcoming epoch.
     future: BTreeMap<Slot, Assigned>,
     future_epoch: Epoch,
-    /// How many requests they list.
+    /// The total number of request ids in `future`.
     future_requests: usize,
-    /// The next sequence is here; this request that it lists is not.
+    /// The missing request that blocks the next sequence.
     blocked_on: Option<RequestId>,
-    /// Since when it has been the next owner's turn with something to take.
+    /// Since when requests have been waiting for the next owner.
     turn_since: Option<Duration>,
 }
 
-/// A sequence, and who sent it.
+/// A sequence and its sender.
 #[derive(Clone, Debug, Hash)]
 struct Assigned {
     by: RosterEntry,
@@ -36,7 +36,6 @@ struct Assigned {
 }
 
 impl Assigned {
-    /// How many requests it lists.
     fn requests(&self) -> usize {
         self.sequence.requests.len()
     }
@@ -53,22 +52,21 @@ impl Sequencing {
         }
     }
 
-    /// Since when the next owner could have assigned its slot.
     pub(crate) fn turn_since(&self) -> Option<Duration> {
         self.turn_since
     }
 
-    /// The first sequence of this epoch that is kept for later.
+    /// The lowest buffered slot of `epoch`.
     pub(crate) fn first_future(&self, epoch: Epoch) -> Option<Slot> {
         self.future.first_key_value().map(|(slot, _)| *slot).filter(|_| self.future_epoch == epoch)
     }
 
-    /// The last one.
+    /// The highest buffered slot of `epoch`.
     pub(crate) fn last_future(&self, epoch: Epoch) -> Option<Slot> {
         self.future.last_key_value().map(|(slot, _)| *slot).filter(|_| self.future_epoch == epoch)
     }
 
-    /// An epoch is accepted with a log up to this slot.
+    /// Keeps only the buffered sequences of `epoch` after `last`.
     pub(crate) fn enter_epoch(&mut self, epoch: Epoch, last: Slot) {
         if self.future_epoch == epoch {
             self.future = self.future.split_off(&last.next());
@@ -80,7 +78,7 @@ impl Sequencing {
         self.turn_since = None;
     }
 
-    /// From now on sequences of this epoch are kept.
+    /// Clears the buffer and dedicates it to `epoch`.
     fn wait_for(&mut self, epoch: Epoch) {
         self.future.clear();
         (self.future_epoch, self.future_requests) = (epoch, 0);
@@ -93,25 +91,25 @@ impl Sequencing {
 }
 
 impl Member {
-    /// A peer sends requests of its own; or, as the owner of a slot, what that lists of others.
-    pub(crate) fn take_requests(
+    /// Buffers a peer's own requests, and those that it relays with a sequence that has `listed` them.
+    pub(crate) fn on_requests(
         &mut self,
         from: MemberId,
         envelope: &Envelope,
         listed: &[RequestId],
         requests: Vec<Arc<Request>>,
     ) {
-        // What is passed on comes in the slot's order, so each search goes on where the last one ended.
+        // Relayed requests are in slot order, so one pass over `listed` validates them all.
         let mut listed = listed.iter();
-        // What others pass on of this member's own is here, or was given up in a restart.
+        // This member's own requests are already buffered, or were abandoned in a restart.
         for request in requests.into_iter().filter(|request| request.id.sender != self.me) {
             let id = request.id;
             let is_own = id.sender == from && id.incarnation == envelope.incarnation;
-            let is_passed_on =
+            let is_relayed =
                 !is_own && id.sender.0 < self.config.members && listed.any(|listed| *listed == id);
-            let is_sound = id.local_seq > 0 && !request.commands.is_empty();
+            let is_valid = id.local_seq > 0 && !request.commands.is_empty();
             let bytes = request_bytes(&request);
-            if !(is_own || is_passed_on) || !is_sound || bytes > self.config.bounds.max_request_bytes {
+            if !(is_own || is_relayed) || !is_valid || bytes > self.config.bounds.max_request_bytes {
                 self.counters.malformed += 1;
                 return;
             }
@@ -128,9 +126,9 @@ impl Member {
         }
     }
 
-    pub(crate) fn take_sequence(&mut self, from: MemberId, envelope: &Envelope, sequence: Arc<Sequence>) {
+    pub(crate) fn on_sequence(&mut self, from: MemberId, envelope: &Envelope, sequence: Arc<Sequence>) {
         let (epoch, slot) = (sequence.epoch, sequence.slot);
-        let has_promised = epoch < self.promised && self.config.keeps(Rule::NothingStoredAfterPromise);
+        let has_promised = epoch < self.promised && self.config.enforces(Rule::NothingStoredAfterPromise);
         if epoch < self.accepted || has_promised || (epoch == self.accepted && slot <= self.log.last()) {
             self.counters.stale += 1;
             return;
@@ -147,7 +145,7 @@ impl Member {
         if epoch > self.sequencing.future_epoch {
             self.sequencing.wait_for(epoch);
         }
-        // What is listed must not take more memory than what is uncommitted may.
+        // Buffered request ids have the same memory bound as uncommitted entries.
         if self.sequencing.future_requests * size_of::<RequestId>() >= bounds.max_uncommitted_bytes {
             self.counters.over_bound += 1;
             return;
@@ -159,11 +157,11 @@ impl Member {
         }
     }
 
-    /// Lets the log grow as far as it can.
+    /// Appends and assigns as many slots as possible.
     pub(crate) fn advance(&mut self) {
-        let may_store = !self.is_changing_epoch() || !self.config.keeps(Rule::NothingStoredAfterPromise);
+        let may_store = !self.is_changing_epoch() || !self.config.enforces(Rule::NothingStoredAfterPromise);
         while may_store && (self.follow_owner() || self.assign()) {}
-        let waits = self.someone_waits() && !self.is_changing_epoch() && !self.has_too_much_uncommitted();
+        let waits = self.has_live_requests() && !self.is_changing_epoch() && !self.has_too_much_uncommitted();
         match self.sequencing.turn_since {
             None if waits => self.sequencing.turn_since = Some(self.now.monotonic),
             Some(_) if !waits => self.sequencing.turn_since = None,
@@ -171,26 +169,26 @@ impl Member {
         }
     }
 
-    /// Whether there is something for the owner to take, which it has or can get. What came from a member that is gone may never
-    /// have come to the owner, and nobody waits for it.
-    fn someone_waits(&self) -> bool {
+    /// Whether a live sender has ready requests. A dead sender's may never have reached the owner, and no
+    /// client waits for them.
+    fn has_live_requests(&self) -> bool {
         let waits = |member| self.pending.ready_of(member) > 0 && !self.is_silent(member);
         self.pending.ready() > 0 && self.member_ids().any(waits)
     }
 
-    /// Appends the next slot if its sequence and all that it lists are here.
+    /// Appends the next slot if its sequence and all its requests have arrived.
     fn follow_owner(&mut self) -> bool {
         let next = self.log.last().next();
         if self.sequencing.future_epoch != self.accepted || self.sequencing.blocked_on.is_some() {
             return false;
         }
         let Some(assigned) = self.sequencing.future.get(&next) else { return false };
-        if assigned.by != self.owner(next) && self.config.keeps(Rule::OnlyTheOwnerAssigns) {
+        if assigned.by != self.owner(next) && self.config.enforces(Rule::OnlyTheOwnerAssigns) {
             self.drop_malformed(next);
             return true;
         }
         let sequence = Arc::clone(&assigned.sequence);
-        self.note_turn(next);
+        self.sample_turn(next);
         let bodies: Result<Vec<_>, RequestId> =
             sequence.requests.iter().map(|id| self.pending.get(*id).cloned().ok_or(*id)).collect();
         match bodies {
@@ -212,19 +210,19 @@ impl Member {
         self.counters.malformed += 1;
     }
 
-    /// The log gets its next entry, of the accepted epoch's history.
+    /// Appends the next entry of the accepted epoch's history.
     pub(crate) fn append(&mut self, entry: Entry) -> Result<(), DoesNotFollow> {
         debug_assert!(
-            !self.is_changing_epoch() || !self.config.keeps(Rule::NothingStoredAfterPromise),
+            !self.is_changing_epoch() || !self.config.enforces(Rule::NothingStoredAfterPromise),
             "nothing is stored once a higher epoch is promised"
         );
         if entry.sequence.epoch > self.accepted {
             return Err(DoesNotFollow);
         }
         self.log.append(entry.clone())?;
-        self.note_turn(entry.sequence.slot);
+        self.sample_turn(entry.sequence.slot);
         if let Some(change) = entry.sequence.change {
-            self.list_has_changed(change);
+            self.on_membership_change(change);
         }
         for id in &entry.sequence.requests {
             self.pending.sequenced(*id);
@@ -233,20 +231,21 @@ impl Member {
         self.sequencing.blocked_on = None;
         self.sequencing.turn_since = None;
         self.count_undelivered(&entry);
-        self.write_later(entry);
+        self.queue_entry(entry);
         Ok(())
     }
 
-    /// Assigns the next slot if it is this member's and there is something to take.
+    /// Assigns the next slot if this member owns it and has requests or a membership change.
     fn assign(&mut self) -> bool {
         let slot = self.log.last().next();
         let me = RosterEntry { member: self.me, incarnation: self.incarnation };
         let owner = self.owner(slot);
         let is_owner = owner == me
-            || (owner.member == self.me && !self.config.keeps(Rule::TurnsOfIncarnations))
-            || !self.config.keeps(Rule::OnlyTheOwnerAssigns);
-        // A roster names members that have a seat; another disk may come back in an incarnation of the same number.
-        if !is_owner || !self.is_full_member() || self.has_too_much_uncommitted() || !self.can_tell_time() {
+            || (owner.member == self.me && !self.config.enforces(Rule::TurnsOfIncarnations))
+            || !self.config.enforces(Rule::OnlyTheOwnerAssigns);
+        // The roster is not enough: a replacement disk may reuse the incarnation number of a listed voter.
+        if !is_owner || !self.is_full_member() || self.has_too_much_uncommitted() || !self.is_clock_checked()
+        {
             return false;
         }
         let change = self.list_change_due();
@@ -254,30 +253,31 @@ impl Member {
             return false;
         }
         let bodies = self.choose(slot);
-        let passed_on: Vec<_> = bodies.iter().filter(|body| self.is_passed_on(body)).cloned().collect();
+        let relayed: Vec<_> = bodies.iter().filter(|body| self.is_relayed(body)).cloned().collect();
         let requests = bodies.iter().map(|body| body.id).collect();
-        let not_before = if self.config.keeps(Rule::TimeNeverGoesBack) { self.log.tip().time_ms } else { 0 };
+        let not_before =
+            if self.config.enforces(Rule::TimeNeverGoesBack) { self.log.tip().time_ms } else { 0 };
         let time_ms = self.log_time_ms().max(not_before);
         let sequence = Sequence { epoch: self.accepted, slot, requests, time_ms, change };
         let multicast = Arc::new(sequence.clone());
         if self.append(Entry { sequence, bodies }).is_err() {
-            debug_assert!(false, "an owner assigns only what follows");
+            debug_assert!(false, "an owner assigned an invalid entry");
             return false;
         }
         self.counters.assigned += 1;
-        let mut requests = self.own.take_unsent();
-        requests.extend(passed_on);
+        let mut requests = self.proposals.take_unsent();
+        requests.extend(relayed);
         self.send_all(Body::Sequence { sequence: multicast, requests });
         true
     }
 
-    /// Whoever takes no turns may be slow, and nobody is to wait for its requests once one member has them.
-    fn is_passed_on(&self, request: &Request) -> bool {
+    /// Owners relay the requests of members outside the roster, whose slow links must not delay the slot.
+    fn is_relayed(&self, request: &Request) -> bool {
         let sender = request.id.sender;
-        sender != self.me && self.roster.iter().all(|seat| seat.member != sender)
+        sender != self.me && self.roster.iter().all(|entry| entry.member != sender)
     }
 
-    /// Takes all that may be taken, as far as it fits; a different sender comes first each time.
+    /// Fills a slot with ready requests. The first sender rotates, for fairness.
     fn choose(&self, slot: Slot) -> Vec<Arc<Request>> {
         let bounds = &self.config.bounds;
         let members = self.config.members;
@@ -285,7 +285,7 @@ impl Member {
         let senders = (first..members).chain(0..first).map(MemberId);
         let mut chosen = Vec::with_capacity(self.pending.ready().min(bounds.max_slot_requests));
         let mut bytes = 0;
-        for request in senders.flat_map(|sender| self.pending.takeable(sender)) {
+        for request in senders.flat_map(|sender| self.pending.ready_requests(sender)) {
             if chosen.len() >= bounds.max_slot_requests || bytes >= bounds.max_slot_bytes {
                 break;
             }

@@ -1,13 +1,13 @@
-//! When two members are in the same state, for a model checker: all that decides what they do next is the same.
+//! State hashing for the model checker.
 
 use std::hash::{Hash, Hasher};
 
 use crate::member::Member;
 
 impl Hash for Member {
-    /// Without the configuration, which never changes, and without what is only counted or told.
+    /// Omits the configuration and diagnostics.
     fn hash<H: Hasher>(&self, state: &mut H) {
-        // By name and to the last, so that a new field is not forgotten here.
+        // Exhaustive, so that a new field causes a compile error.
         let Member {
             config: _,
             counters: _,
@@ -27,21 +27,21 @@ impl Hash for Member {
             roster,
             log,
             disk,
-            own,
+            proposals,
             pending,
             sequencing,
             turns,
             acks,
-            gaps,
-            holds,
+            nacks,
+            retention,
             reads,
             peers,
             change,
-            founding,
+            bootstrap,
             heartbeat_due,
         } = self;
         (me, disk_id, incarnation, is_raising, now, out, random, promised, accepted, roster).hash(state);
-        (log, disk, own, pending, sequencing, turns, acks).hash(state);
-        (gaps, holds, reads, peers, change, founding, heartbeat_due, time_base).hash(state);
+        (log, disk, proposals, pending, sequencing, turns, acks).hash(state);
+        (nacks, retention, reads, peers, change, bootstrap, heartbeat_due, time_base).hash(state);
     }
 }

@@ -1,4 +1,4 @@
-//! What a member tells of itself to people and to its driver.
+//! Status types, for drivers and operators.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use crate::member::Member;
 use crate::members::MemberList;
 use crate::message::{Health, Reason};
 
-/// Where a member stands just now.
+/// A member's current view of itself and its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     /// The member.
@@ -16,9 +16,9 @@ pub struct Status {
     pub incarnation: Incarnation,
     /// Its disk.
     pub disk: DiskId,
-    /// Whose disks have a seat.
+    /// The voter list.
     pub members: Arc<MemberList>,
-    /// The members that speak from a disk that has no seat.
+    /// The peers whose current disk is not a voter.
     pub learners: Vec<MemberId>,
     /// Whether it serves.
     pub standing: Standing,
@@ -26,11 +26,11 @@ pub struct Status {
     pub epoch: Epoch,
     /// The highest promised epoch.
     pub promised: Epoch,
-    /// Who takes turns in the accepted epoch, in order.
+    /// The accepted epoch's sequencers, in rotation order.
     pub roster: Vec<RosterEntry>,
-    /// Who owns the next unassigned slot.
+    /// The owner of the next unassigned slot.
     pub next_owner: MemberId,
-    /// What the log starts after.
+    /// The slot before the first log entry.
     pub base: Slot,
     /// The last slot of the log, durable or not.
     pub last: Slot,
@@ -40,58 +40,58 @@ pub struct Status {
     pub committed: Slot,
     /// The last slot delivered.
     pub delivered: Slot,
-    /// Own requests that are not sequenced yet.
+    /// The number of unsequenced local requests.
     pub unsequenced: usize,
-    /// The members that are held to be silent.
+    /// The peers that the failure detector suspects.
     pub silent: Vec<MemberId>,
     /// Why this member wants another epoch, if it does.
     pub wants_change: Option<Reason>,
-    /// Why the accepted epoch was begun; none if this member was not told, or has forgotten it in a restart.
+    /// The reason for the accepted epoch; `None` if unknown, as after a restart.
     pub why: Option<Reason>,
-    /// Why this member takes no turns; none if it does.
+    /// Why this member is not sequencing; `None` if it is.
     pub outside: Option<Outside>,
-    /// What was counted since the start.
+    /// Event counts since startup.
     pub counters: Counters,
 }
 
 /// Whether a member serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// It takes part in an epoch together with a majority.
+    /// It is an up-to-date voter and hears a quorum.
     Serving,
-    /// It hears no majority.
+    /// It hears no quorum.
     CutOff,
-    /// An epoch is promised that has not begun here.
+    /// It has promised an epoch but not yet accepted it.
     ChangingEpoch,
     /// It is far behind.
     CatchingUp,
-    /// It knows of no group yet.
+    /// It has no group yet.
     Empty,
-    /// It has no seat: its disk is a new one, and waits until it is taken in.
+    /// It is a learner on a new disk.
     Learning,
 }
 
-/// Why a member takes no turns.
+/// Why a member is not sequencing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outside {
-    /// It knows of no group yet.
+    /// It has no group yet.
     Empty,
-    /// Its disk is a new one, without a seat in the group.
+    /// It is a learner on a new disk.
     Learns {
-        /// What it has.
+        /// Its last slot.
         at: Slot,
-        /// What it knows that others have.
+        /// The highest slot known to exist.
         upto: Slot,
     },
-    /// It hears no majority.
+    /// It hears no quorum.
     CutOff,
     /// It lacks slots that others have.
     CatchesUp(CatchUp),
-    /// It has promised an epoch that has not begun here.
+    /// It has promised an epoch but not yet accepted it.
     ChangesEpoch,
     /// Its disk is too slow, or its clock too far from the others'.
     Unhealthy(Health),
-    /// It is up to date and waits to be taken in; who was put out before waits longer.
+    /// It is up to date and awaits admission, which takes longer after repeated exclusions.
     Waits,
 }
 
@@ -117,40 +117,40 @@ pub enum LeftOut {
     BackingOff,
 }
 
-/// How far a member that catches up is.
+/// The progress of a lagging member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CatchUp {
-    /// What it has.
+    /// Its last slot.
     pub at: Slot,
-    /// What it knows that others have.
+    /// The slot to reach.
     pub upto: Slot,
-    /// How it gets there.
+    /// The method in use.
     pub by: Means,
 }
 
-/// How a member gets what it lacks.
+/// How a member catches up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Means {
-    /// From the logs of others.
+    /// From its peers' logs.
     Log,
-    /// By the whole state of another: the logs no longer reach back far enough.
+    /// From a snapshot, because peers have purged the entries.
     Snapshot,
 }
 
-/// Events, counted since the start.
+/// Event counts since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Messages dropped because no member that keeps the protocol sends them.
+    /// Messages dropped as invalid.
     pub malformed: u64,
-    /// Epochs that were to start without what is committed here. There are none if all members keep the protocol.
+    /// Epochs rejected because their initial log lacked a committed slot. Nonzero means a protocol violation.
     pub impossible: u64,
     /// Messages of a lower epoch or an earlier incarnation, dropped.
     pub stale: u64,
-    /// Requests, sequences or questions dropped at a bound.
+    /// Requests, sequences and NACKs dropped at a bound.
     pub over_bound: u64,
-    /// Questions for what was missing, sent.
+    /// NACKs and `AskEpoch` messages sent.
     pub asked: u64,
-    /// Entries and requests sent again to who asked.
+    /// Entries and requests retransmitted.
     pub resent: u64,
     /// Slots assigned by this member.
     pub assigned: u64,
@@ -161,15 +161,15 @@ pub struct Counters {
 }
 
 impl Member {
-    /// Where this member stands.
+    /// This member's current view of itself and its group.
     #[must_use]
     pub fn status(&self) -> Status {
         Status {
             me: self.me,
             incarnation: self.incarnation,
             disk: self.disk_id,
-            members: Arc::clone(self.list()),
-            learners: self.peer_ids().filter(|peer| self.speaks_from_another_disk(*peer)).collect(),
+            members: Arc::clone(self.voters()),
+            learners: self.peer_ids().filter(|peer| self.has_unlisted_disk(*peer)).collect(),
             standing: self.standing(),
             epoch: self.accepted,
             promised: self.promised,
@@ -182,20 +182,20 @@ impl Member {
             delivered: self.acks.delivered,
             unsequenced: self.pending.span(self.me),
             silent: self.peer_ids().filter(|peer| self.is_silent(*peer)).collect(),
-            wants_change: self.change.wanted(),
+            wants_change: self.change.pending_reason(),
             why: self.why,
             outside: self.outside(),
             counters: self.counters,
         }
     }
 
-    /// The accepted epoch: also in the status, but this is cheap to ask for after each step.
+    /// The accepted epoch. Unlike [`Member::status`], cheap enough to call after every step.
     #[must_use]
     pub fn epoch(&self) -> Epoch {
         self.accepted
     }
 
-    /// The epoch that this member prepared last since its start, and why; it may have begun or not. As cheap.
+    /// The last epoch that this member prepared since startup, and why. It may never have begun.
     #[must_use]
     pub fn prepared(&self) -> Option<(Epoch, Reason)> {
         self.prepared
@@ -215,7 +215,7 @@ impl Member {
         }
     }
 
-    /// The first slot of the accepted epoch, unless the log no longer reaches back to it.
+    /// The first slot of the accepted epoch, unless it is purged.
     #[must_use]
     pub fn first_slot_of_epoch(&self) -> Option<Slot> {
         let base = self.log.base();
@@ -249,7 +249,7 @@ impl Member {
         self.lags(at, upto).then_some(CatchUp { at, upto, by: Means::Log })
     }
 
-    /// Whether this member hears no majority.
+    /// Whether this member hears no quorum.
     #[must_use]
     pub fn is_cut_off(&self) -> bool {
         !self.hears_majority()

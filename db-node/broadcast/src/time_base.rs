@@ -1,11 +1,11 @@
-//! How the wall clock that the members agree on becomes the time of a slot.
+//! Conversion from the agreed wall clock to log time.
 
 /// Maps wall time to log time. The default is the identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TimeBase {
     /// Wall time minus log time.
     pub offset_ms: i64,
-    /// Log time is known to have come this far.
+    /// A known lower bound on log time.
     pub earliest_ms: u64,
     /// A reading beyond this is a clock step, not elapsed time.
     pub latest_ms: u64,
@@ -18,7 +18,7 @@ impl Default for TimeBase {
 }
 
 impl TimeBase {
-    /// Log time when the wall clock shows this. An implausible reading is ignored.
+    /// The log time at `wall_ms`. An implausible reading yields `earliest_ms`.
     #[must_use]
     pub fn log_time_ms(self, wall_ms: u64) -> u64 {
         let reading = wall_ms.saturating_sub_signed(self.offset_ms);

@@ -1,49 +1,48 @@
-//! The model check: every order in which messages, disks, crashes, suspicions and competing epochs can come in a group of three,
-//! within bounds; all of it over the step function of production. And it notices broken rules within the same bounds.
+//! Bounded model checking of a group of three, and mutation tests of the model.
 //!
-//! `cargo run --release -p agora-broadcast --example model_check -- --help` goes further.
+//! For larger bounds, see `cargo run --release -p agora-broadcast --example model_check -- --help`.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod model;
 
 use agora_broadcast::Rule;
-use model::{Bounds, EVERYONE, Group, Whom};
+use model::{Bounds, EVERYONE, Group, Targets};
 use stateright::{Checker, HasDiscoveries, Model};
 
 const NONE: Bounds = Bounds { proposals: 0, reads: 0, crashes: 0, suspicions: 0, epochs: 0, waits: 0 };
 
-/// Nothing within the bounds hurts an invariant, and what the bounds are meant to reach is reached.
-fn holds(bounds: Bounds, whom: Whom) {
-    holds_within(usize::MAX, bounds, whom);
+/// Asserts that all invariants hold, and that all coverage properties are reached.
+fn holds(bounds: Bounds, targets: Targets) {
+    holds_within(usize::MAX, bounds, targets);
 }
 
-/// The same, of all that can happen in so many steps.
-fn holds_within(steps: usize, bounds: Bounds, whom: Whom) {
-    let checker = Group::new(bounds, whom, None).checker();
+/// Like `holds`, with a depth limit.
+fn holds_within(steps: usize, bounds: Bounds, targets: Targets) {
+    let checker = Group::new(bounds, targets, None).checker();
     let checker = checker.threads(2).target_max_depth(steps).spawn_bfs().join();
     println!(
-        "{bounds:?}: {} different states, {} steps between them, up to {} in a row",
+        "{bounds:?}: {} unique states, {} transitions, depth {}",
         checker.unique_state_count(),
         checker.state_count(),
         checker.max_depth()
     );
-    for story in model::counterexamples(&checker) {
-        println!("{story}");
+    for path in model::counterexamples(&checker) {
+        println!("{path}");
     }
     checker.assert_properties();
 }
 
-/// With a rule that nobody keeps, something within the bounds hurts an invariant.
-fn notices(rule: Rule, bounds: Bounds) {
+/// Asserts that disabling `rule` violates an invariant.
+fn detects(rule: Rule, bounds: Bounds) {
     let group = Group::new(bounds, EVERYONE, Some(rule));
     let checker = group.checker().threads(2).finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
     let states = checker.unique_state_count();
-    let stories = model::counterexamples(&checker);
-    let Some(story) = stories.first() else {
-        panic!("{rule:?} is not kept, and nothing is noticed in {states} states");
+    let counterexamples = model::counterexamples(&checker);
+    let Some(path) = counterexamples.first() else {
+        panic!("{rule:?} is disabled, but no violation is detected in {states} states");
     };
-    println!("{rule:?} is not kept, and that is found after {states} states: {story}");
+    println!("{rule:?} is disabled, and detected after {states} states: {path}");
 }
 
 #[test]
@@ -53,7 +52,7 @@ fn two_requests_in_any_order() {
 
 #[test]
 fn a_read_beside_a_request_while_members_are_suspected() {
-    holds(Bounds { proposals: 1, reads: 1, suspicions: 1, ..NONE }, Whom { suspected: 0b010, ..EVERYONE });
+    holds(Bounds { proposals: 1, reads: 1, suspicions: 1, ..NONE }, Targets { suspected: 0b010, ..EVERYONE });
 }
 
 #[test]
@@ -62,7 +61,7 @@ fn a_request_while_the_epoch_changes() {
 }
 
 #[test]
-fn a_request_while_a_member_crashes_and_is_taken_in_again() {
+fn a_request_while_a_member_crashes_and_is_readmitted() {
     holds(Bounds { proposals: 1, crashes: 1, epochs: 1, ..NONE }, EVERYONE);
 }
 
@@ -74,12 +73,12 @@ fn two_epochs_that_compete() {
 #[test]
 fn a_request_while_two_epochs_compete() {
     let bounds = Bounds { proposals: 1, suspicions: 2, epochs: 2, ..NONE };
-    holds_within(22, bounds, Whom { proposing: 0b010, suspected: 0b010, ..EVERYONE });
+    holds_within(22, bounds, Targets { proposing: 0b010, suspected: 0b010, ..EVERYONE });
 }
 
 #[test]
 fn two_requests_while_the_first_owner_crashes() {
-    holds(Bounds { proposals: 2, crashes: 1, ..NONE }, Whom { crashing: 0b010, ..EVERYONE });
+    holds(Bounds { proposals: 2, crashes: 1, ..NONE }, Targets { crashing: 0b010, ..EVERYONE });
 }
 
 #[test]
@@ -95,27 +94,27 @@ fn a_request_and_two_crashes() {
 const ONE_CHANGE: Bounds = Bounds { proposals: 1, suspicions: 1, epochs: 1, ..NONE };
 
 #[test]
-fn broken_rules_of_acknowledgements_and_commits_are_noticed() {
-    notices(Rule::DurableBeforeAcknowledged, ONE_CHANGE);
-    notices(Rule::CommitByMajority, ONE_CHANGE);
-    notices(Rule::AcknowledgedInThisEpoch, ONE_CHANGE);
+fn broken_rules_of_acknowledgements_and_commits_are_detected() {
+    detects(Rule::DurableBeforeAcknowledged, ONE_CHANGE);
+    detects(Rule::CommitByMajority, ONE_CHANGE);
+    detects(Rule::AcknowledgedInThisEpoch, ONE_CHANGE);
 }
 
 #[test]
-fn broken_rules_of_turns_are_noticed() {
-    notices(Rule::OnlyTheOwnerAssigns, Bounds { proposals: 2, ..NONE });
-    notices(Rule::TurnsOfIncarnations, Bounds { proposals: 2, crashes: 1, ..NONE });
+fn broken_rules_of_turns_are_detected() {
+    detects(Rule::OnlyTheOwnerAssigns, Bounds { proposals: 2, ..NONE });
+    detects(Rule::TurnsOfIncarnations, Bounds { proposals: 2, crashes: 1, ..NONE });
 }
 
 #[test]
-fn broken_rules_of_promises_are_noticed() {
-    notices(Rule::DurableBeforePromised, ONE_CHANGE);
-    notices(Rule::NothingStoredAfterPromise, ONE_CHANGE);
-    notices(Rule::PromisesOfMajority, Bounds { waits: 1, ..ONE_CHANGE });
+fn broken_rules_of_promises_are_detected() {
+    detects(Rule::DurableBeforePromised, ONE_CHANGE);
+    detects(Rule::NothingStoredAfterPromise, ONE_CHANGE);
+    detects(Rule::PromisesOfMajority, Bounds { waits: 1, ..ONE_CHANGE });
 }
 
 #[test]
-fn broken_rules_of_new_epochs_are_noticed() {
-    notices(Rule::NeverClaimWithLess, ONE_CHANGE);
-    notices(Rule::DurableBeforeClaimed, ONE_CHANGE);
+fn broken_rules_of_new_epochs_are_detected() {
+    detects(Rule::NeverClaimWithLess, ONE_CHANGE);
+    detects(Rule::DurableBeforeClaimed, ONE_CHANGE);
 }

@@ -1,11 +1,10 @@
-//! Prepare and Promise: a coordinator gathers promises of a majority, and decides from them what the epoch starts from and who
-//! takes turns.
+//! Prepare and Promise: the coordinator collects a quorum, then chooses the initial log and the roster.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::acks::bit;
-use crate::disk::Then;
+use crate::disk::OnDurable;
 use crate::history::History;
 use crate::ids::{DiskId, Epoch, Incarnation, MemberId, RosterEntry};
 use crate::member::Member;
@@ -17,29 +16,29 @@ use crate::status::LeftOut;
 
 use super::transition::{Role, Start};
 
-/// An epoch that this member coordinates, until enough have promised it.
+/// A coordinator's state while it collects promises.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Preparation {
     epoch: Epoch,
     reason: Reason,
     promises: Vec<Option<Promised>>,
-    /// Since when there has been a majority.
+    /// When the promises reached a quorum.
     majority_since: Option<Duration>,
     retry: Duration,
-    ends: Duration,
+    deadline: Duration,
     grace: Duration,
-    /// The longest grace of those whose promise is missing.
+    /// The longest grace period among the members that have not promised.
     wait: Duration,
 }
 
-/// What a member promised with.
+/// The state that a member reported with its promise.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Promised {
     pub(crate) disk: DiskId,
     pub(crate) incarnation: Incarnation,
     pub(crate) accepted: Epoch,
     pub(crate) history: History,
-    /// The list of members at the end of its log.
+    /// The voter list at the end of its log.
     pub(crate) members: Arc<MemberList>,
     pub(crate) health: Health,
 }
@@ -47,7 +46,7 @@ pub(crate) struct Promised {
 impl Preparation {
     pub(super) fn due(&self) -> Duration {
         let decide = self.majority_since.map(|since| since + self.wait);
-        decide.into_iter().fold(self.retry.min(self.ends), Duration::min)
+        decide.into_iter().fold(self.retry.min(self.deadline), Duration::min)
     }
 
     fn answered(&self) -> u64 {
@@ -77,7 +76,7 @@ impl Member {
             promises: vec![None; usize::from(self.config.members)],
             majority_since: None,
             retry: now + timing.change_retry,
-            ends: now + timeout,
+            deadline: now + timeout,
             grace,
             wait: grace,
         });
@@ -85,23 +84,23 @@ impl Member {
         self.counters.epochs_prepared += 1;
     }
 
-    /// Promises an epoch: from here on nothing of a lower one is stored. What was given to the disk before is durable
-    /// before the promise is, so the log that goes with the promise is.
+    /// Promises `epoch`, after which nothing of a lower epoch is stored. Writes complete in order, so the log
+    /// reported with the promise is durable too.
     pub(super) fn raise_promise(&mut self, epoch: Epoch) {
         debug_assert!(epoch > self.promised);
-        self.write_unwritten();
+        self.flush_entries();
         self.promised = epoch;
         self.change.seen(epoch);
-        self.change.moved = self.now.monotonic;
-        self.change.question = None;
+        self.change.last_progress = self.now.monotonic;
+        self.change.pre_vote = None;
         self.change.preparation = None;
-        self.set_transition_aside();
-        // Who knows of no group gives no promises: nobody counts on this one. On its disk it would only keep the member out of the
-        // group if that epoch is lost with the one member that had accepted it.
+        self.stash_transition();
+        // An empty member never sends its promise, so nothing relies on it. Persisting it would lock the
+        // member out if the epoch were lost with the only member that accepted it.
         if !self.is_empty() {
-            self.persist(vec![Write::Promise(epoch)], Then::Promised(epoch));
+            self.persist(vec![Write::Promise(epoch)], OnDurable::Promised(epoch));
         }
-        if !self.config.keeps(Rule::DurableBeforePromised) {
+        if !self.config.enforces(Rule::DurableBeforePromised) {
             self.promise_is_durable(epoch);
         }
     }
@@ -115,7 +114,7 @@ impl Member {
             self.send_all(Body::Prepare { epoch });
             self.record_promise(self.me, epoch, self.own_promise());
         } else {
-            self.give_promise();
+            self.send_promise();
         }
     }
 
@@ -125,12 +124,12 @@ impl Member {
             incarnation: self.incarnation,
             accepted: self.accepted,
             history: self.log.history().clone(),
-            members: Arc::clone(self.list()),
+            members: Arc::clone(self.voters()),
             health: self.health(),
         }
     }
 
-    fn give_promise(&mut self) {
+    fn send_promise(&mut self) {
         if self.is_empty() {
             return;
         }
@@ -139,25 +138,25 @@ impl Member {
         self.send(epoch.coordinator, Body::Promise { epoch, accepted, history, members, health });
     }
 
-    pub(crate) fn take_prepare(&mut self, from: MemberId, epoch: Epoch) {
+    pub(crate) fn on_prepare(&mut self, from: MemberId, epoch: Epoch) {
         if epoch.coordinator != from {
             self.counters.malformed += 1;
         } else if self.is_empty() {
-            // It may be bound to another group's founder. A learner does promise: whether that counts is not its to judge, since
-            // the list may name it in slots that it does not have yet.
+            // An empty member may be bound to another group's initiator. A learner does promise, because a
+            // slot that it has not seen may have made it a voter.
             self.counters.stale += 1;
         } else if epoch > self.promised {
             self.raise_promise(epoch);
         } else if epoch < self.promised {
-            // The envelope tells the coordinator what it has to exceed.
+            // The envelope tells the coordinator which epoch to exceed.
             self.counters.stale += 1;
             self.send(from, Body::Ack);
         } else if self.is_changing_epoch() && self.change.durable_promise == epoch {
-            self.give_promise();
+            self.send_promise();
         }
     }
 
-    pub(crate) fn take_promise(&mut self, from: MemberId, epoch: Epoch, promised: Promised) {
+    pub(crate) fn on_promise(&mut self, from: MemberId, epoch: Epoch, promised: Promised) {
         if promised.accepted >= epoch {
             self.counters.malformed += 1;
             return;
@@ -180,7 +179,7 @@ impl Member {
         let now = self.now.monotonic;
         let Some(preparation) = &mut self.change.preparation else { return };
         let (epoch, answered) = (preparation.epoch, preparation.answered());
-        if now >= preparation.ends {
+        if now >= preparation.deadline {
             self.decide_if_ready();
             if self.change.preparation.take().is_some() {
                 self.back_off();
@@ -198,24 +197,24 @@ impl Member {
         self.decide_if_ready();
     }
 
-    /// With a majority, and once all that seem alive have answered or had time to.
+    /// Decides once a quorum has promised and every other live voter has answered or timed out.
     fn decide_if_ready(&mut self) {
         let now = self.now.monotonic;
         let Some(preparation) = &self.change.preparation else { return };
         let answered = preparation.answered();
-        let majority = self.config.majority() - usize::from(!self.config.keeps(Rule::PromisesOfMajority));
-        if self.promises_that_count(preparation) < majority || !self.has_roster(preparation) {
+        let majority = self.config.majority() - usize::from(!self.config.enforces(Rule::PromisesOfMajority));
+        if self.voter_promises(preparation) < majority || !self.has_roster(preparation) {
             return;
         }
         let is_expected = |member: &MemberId| {
-            self.peers.get(*member).group == self.list().group
-                && self.counts(*member)
+            self.peers.get(*member).group == self.voters().group
+                && self.is_voter(*member)
                 && !self.is_silent(*member)
                 && preparation.reason.blamed() != Some(*member)
         };
         let missing = self.peer_ids().filter(is_expected).filter(|member| answered & bit(*member) == 0);
         let wait = missing.map(|member| self.grace_for(member, preparation)).max().unwrap_or_default();
-        if now >= preparation.ends.min(preparation.majority_since.unwrap_or(now) + wait) {
+        if now >= preparation.deadline.min(preparation.majority_since.unwrap_or(now) + wait) {
             if let Some(preparation) = self.change.preparation.take() {
                 self.decide(&preparation);
             }
@@ -236,25 +235,25 @@ impl Member {
         }
     }
 
-    /// Of those with the highest accepted epoch, the one with the longest log.
+    /// The promise with the longest log of the highest accepted epoch.
     fn best<'a>(&self, preparation: &'a Preparation) -> Option<&'a Promised> {
         let rank = |promised: &Promised| {
-            let accepted = Some(promised.accepted).filter(|_| self.config.keeps(Rule::HighestEpochFirst));
+            let accepted = Some(promised.accepted).filter(|_| self.config.enforces(Rule::HighestEpochFirst));
             (accepted, promised.history.last())
         };
         preparation.given().map(|(_, promised)| promised).max_by_key(|promised| rank(promised))
     }
 
-    /// How many promises count under the list of members that the epoch would start with.
-    fn promises_that_count(&self, preparation: &Preparation) -> usize {
+    /// Counts promises under the voter list of the best log.
+    fn voter_promises(&self, preparation: &Preparation) -> usize {
         let Some(best) = self.best(preparation) else { return 0 };
-        let counts = |(member, promised): &(MemberId, &Promised)| {
-            self.does_count(&best.members, *member, promised.disk)
+        let is_voter = |(member, promised): &(MemberId, &Promised)| {
+            self.is_voting_disk(&best.members, *member, promised.disk)
         };
-        preparation.given().filter(counts).count()
+        preparation.given().filter(is_voter).count()
     }
 
-    /// The epoch starts from the best log; turns for those that are healthy and up to date.
+    /// Chooses the initial log and the roster, and starts the coordinator's transition.
     fn decide(&mut self, preparation: &Preparation) {
         let Some(best) = self.best(preparation) else { return };
         let has_all = |promised: &Promised| {
@@ -277,22 +276,23 @@ impl Member {
         self.begin_transition(start);
     }
 
-    /// Nobody can take turns where all who promised are new in seats that may not be committed: it takes one more member.
+    /// False if all promises are from new voters whose addition may be uncommitted. Another promise is
+    /// needed.
     fn has_roster(&self, preparation: &Preparation) -> bool {
         self.best(preparation).is_some_and(|best| !self.choose_roster(preparation, best).is_empty())
     }
 
     /// The fit members; if there are none, all voters that promised.
     fn choose_roster(&self, preparation: &Preparation, best: &Promised) -> Vec<RosterEntry> {
-        let those = |wanted: fn(Option<LeftOut>) -> bool| -> Vec<RosterEntry> {
+        let select = |accepts: fn(Option<LeftOut>) -> bool| -> Vec<RosterEntry> {
             preparation
                 .given()
-                .filter(|(member, _)| wanted(self.why_unfit(*member, preparation, best)))
+                .filter(|(member, _)| accepts(self.why_unfit(*member, preparation, best)))
                 .map(|(member, promised)| RosterEntry { member, incarnation: promised.incarnation })
                 .collect()
         };
-        let fit = those(|why| why.is_none());
-        if fit.is_empty() { those(|why| why != Some(LeftOut::Learner)) } else { fit }
+        let fit = select(|why| why.is_none());
+        if fit.is_empty() { select(|why| why != Some(LeftOut::Learner)) } else { fit }
     }
 
     fn why_unfit(&self, member: MemberId, preparation: &Preparation, best: &Promised) -> Option<LeftOut> {
@@ -302,20 +302,20 @@ impl Member {
                 LeftOut::Blamed
             } else if self.is_silent(member) {
                 LeftOut::Silent
-            } else if self.speaks_from_another_disk(member) {
+            } else if self.has_unlisted_disk(member) {
                 LeftOut::Learner
             } else {
                 LeftOut::Late
             });
         };
-        // Until its membership is committed, it goes by an incarnation that another disk may have had.
+        // Until its addition is committed, a voter uses an incarnation that another disk may have used.
         let is_voter = best.members.names(member, promised.disk)
             && best.members.seat(member).generation == promised.incarnation.generation();
-        // A majority has agreed to take it in.
-        let is_asked_in = member == self.me && preparation.reason == Reason::WantsIn;
+        // A quorum agreed to admit it in the pre-vote.
+        let is_admitted = member == self.me && preparation.reason == Reason::WantsIn;
         let was_in = self.roster.iter().any(|entry| entry.member == member);
-        let is_kept_out =
-            !was_in && !is_asked_in && self.peers.get(member).exclusion.holds(self.now.monotonic);
+        let is_backing_off =
+            !was_in && !is_admitted && self.peers.get(member).exclusion.is_active(self.now.monotonic);
         // `choose_roster` relies on `Learner` coming first.
         let causes = [
             (!is_voter, LeftOut::Learner),
@@ -323,7 +323,7 @@ impl Member {
             (is_blamed, LeftOut::Blamed),
             (promised.incarnation != self.known_incarnation(member), LeftOut::Restarted),
             (self.lags(promised.history.last(), best.history.last()), LeftOut::Lagging),
-            (is_kept_out, LeftOut::BackingOff),
+            (is_backing_off, LeftOut::BackingOff),
         ];
         causes.into_iter().find_map(|(applies, why)| applies.then_some(why))
     }

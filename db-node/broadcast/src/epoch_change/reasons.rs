@@ -1,4 +1,4 @@
-//! Why there should be another epoch, as this member sees it; and what it thinks of the reasons of others.
+//! Triggers for an epoch change, and how a member votes on a peer's trigger.
 
 use std::time::Duration;
 
@@ -6,51 +6,51 @@ use crate::ids::{MemberId, RosterEntry, Slot};
 use crate::member::Member;
 use crate::message::{Envelope, Health, Opinion, Reason};
 use crate::peers::Peer;
-use crate::turns::Sure;
+use crate::slow_owner::Threshold;
 
 impl Member {
-    /// The most pressing reason for another epoch.
+    /// The most urgent reason for an epoch change.
     pub(super) fn reason(&self) -> Option<Reason> {
         if self.is_changing_epoch() {
-            return self.promise_led_to_nothing();
+            return self.unfulfilled_promise();
         }
         let roster = || self.roster.iter().copied();
-        let gone = || roster().find_map(|seat| self.incarnation_gone(seat));
-        let silent = || roster().find(|seat| self.is_silent(seat.member));
-        let unhealthy = || roster().find(|seat| self.should_leave_for_health(seat.member));
-        let lost = || roster().find(|seat| self.speaks_from_another_disk(seat.member));
-        // In a partial partition each member may miss another peer, but all see the stall. It takes turns with the
-        // other reasons, which a member that lags can agree to.
+        let gone = || roster().find_map(|entry| self.incarnation_gone(entry));
+        let silent = || roster().find(|entry| self.is_silent(entry.member));
+        let unhealthy = || roster().find(|entry| self.should_leave_for_health(entry.member));
+        let lost = || roster().find(|entry| self.has_unlisted_disk(entry.member));
+        // In a partial partition each member may miss a different peer, but all see the stall. Attempts
+        // alternate between the stall and the other reasons, which a lagging member can agree to.
         let stalled = || self.stalled_since().filter(|_| self.change.failures.is_multiple_of(2));
         gone()
-            .or_else(|| lost().map(|seat| Reason::DiskLost { member: seat.member }))
+            .or_else(|| lost().map(|entry| Reason::DiskLost { member: entry.member }))
             .or_else(|| stalled().and_then(|_| self.blame_next_owner()))
-            .or_else(|| silent().map(|seat| Reason::Silent { member: seat.member }))
-            .or_else(|| unhealthy().map(|seat| Reason::Unhealthy { member: seat.member }))
+            .or_else(|| silent().map(|entry| Reason::Silent { member: entry.member }))
+            .or_else(|| unhealthy().map(|entry| Reason::Unhealthy { member: entry.member }))
             .or_else(|| self.slot_held_up())
             .or_else(|| self.peer_is_stuck())
             .or_else(|| self.wants_in())
-            // The last, since others may not see it: who asks for this again and again must not forget to ask to be taken in.
-            .or_else(|| self.slow_owner(Sure::Quite).map(|member| Reason::Slow { member }))
+            // Last, because peers may keep rejecting it, which must not starve `WantsIn`.
+            .or_else(|| self.slow_owner(Threshold::Propose).map(|member| Reason::Slow { member }))
     }
 
-    fn promise_led_to_nothing(&self) -> Option<Reason> {
-        let is_over = self.change_came_to_nothing(self.change_timeout());
+    fn unfulfilled_promise(&self) -> Option<Reason> {
+        let is_over = self.change_is_stalled(self.change_timeout());
         (is_over && self.change.preparation.is_none())
             .then_some(Reason::NeverBegan { promised: self.promised })
     }
 
-    /// The change that is under way has not moved on for this long, or can't, since its coordinator is gone.
-    fn change_came_to_nothing(&self, limit: Duration) -> bool {
+    /// Whether the current change has made no progress for `limit`, or its coordinator is silent.
+    fn change_is_stalled(&self, limit: Duration) -> bool {
         let coordinator = self.promised.coordinator;
-        let is_late = self.now.monotonic >= self.change.moved + limit;
+        let is_late = self.now.monotonic >= self.change.last_progress + limit;
         is_late || (coordinator != self.me && self.is_silent(coordinator))
     }
 
-    fn incarnation_gone(&self, seat: RosterEntry) -> Option<Reason> {
-        let incarnation = self.known_incarnation(seat.member);
-        (incarnation > seat.incarnation && !self.speaks_from_another_disk(seat.member))
-            .then_some(Reason::IncarnationGone { member: seat.member, incarnation })
+    fn incarnation_gone(&self, entry: RosterEntry) -> Option<Reason> {
+        let incarnation = self.known_incarnation(entry.member);
+        (incarnation > entry.incarnation && !self.has_unlisted_disk(entry.member))
+            .then_some(Reason::IncarnationGone { member: entry.member, incarnation })
     }
 
     pub(super) fn known_incarnation(&self, member: MemberId) -> crate::ids::Incarnation {
@@ -61,15 +61,15 @@ impl Member {
         if member == self.me { self.health() } else { self.peers.get(member).health }
     }
 
-    /// It is not healthy, and there is someone better.
+    /// Whether `member` is unhealthy and the roster has a live, healthy alternative.
     fn should_leave_for_health(&self, member: MemberId) -> bool {
-        let is_better = |seat: &RosterEntry| {
-            !self.is_silent(seat.member) && self.health_of(seat.member) == Health::Healthy
+        let is_better = |entry: &RosterEntry| {
+            !self.is_silent(entry.member) && self.health_of(entry.member) == Health::Healthy
         };
         self.health_of(member) != Health::Healthy && self.roster.iter().any(is_better)
     }
 
-    /// A peer has promised an epoch that never began, and can't go back. It may be too far behind to coordinate one itself.
+    /// Detects a peer blocked by its promise for an epoch that never began. It may lag too far to coordinate.
     fn peer_is_stuck(&self) -> Option<Reason> {
         let limit = 2 * self.change_timeout();
         let is_stuck = |peer: &Peer| {
@@ -110,8 +110,8 @@ impl Member {
         (is_time && self.health() == Health::Healthy).then_some(Reason::WantsIn)
     }
 
-    /// A member outside of the roster that lives in the current epoch and is up to date waits to be taken in.
-    pub(super) fn note_whether_caught_up(&mut self) {
+    /// Tracks how long this member has been eligible to join the roster.
+    pub(super) fn track_catch_up(&mut self) {
         let me = RosterEntry { member: self.me, incarnation: self.incarnation };
         let is_outside = !self.is_changing_epoch() && self.is_full_member() && !self.roster.contains(&me);
         let is_caught_up =
@@ -123,38 +123,38 @@ impl Member {
         }
     }
 
-    /// Too far behind to take turns.
+    /// Whether a log ending at `last` is too short for the roster.
     pub(crate) fn lags(&self, last: Slot, longest: Slot) -> bool {
         last.0.saturating_add(self.config.bounds.max_roster_lag_slots) < longest.0
     }
 
-    /// What this member thinks of a peer's reason.
+    /// This member's answer to a pre-vote.
     pub(super) fn opinion(&self, from: MemberId, envelope: &Envelope, reason: Reason, last: Slot) -> Opinion {
         let timing = &self.config.timing;
-        let is_stuck = self.is_changing_epoch() && self.change_came_to_nothing(self.change_timeout() / 2);
-        // Who is far behind would have to fetch a lot before the epoch could begin.
+        let is_stuck = self.is_changing_epoch() && self.change_is_stalled(self.change_timeout() / 2);
+        // A lagging coordinator would delay the epoch while it fetches the log.
         let lags = envelope.epoch < self.accepted
             || (envelope.epoch == self.accepted && self.lags(last, self.log.last()));
-        // Whose log is longer may have a seat by a slot that this member lacks.
-        let may_ask = self.counts(from) || last > self.log.last();
+        // A longer log may contain the slot that made the asker a voter.
+        let may_ask = self.is_voter(from) || last > self.log.last();
         if lags || !may_ask || (self.is_changing_epoch() && !is_stuck) {
             return Opinion::Disagree;
         }
         let agrees = match reason {
-            // Who has promised an epoch below the accepted one only lacks the news of it.
+            // If the promise is not above the accepted epoch, the asker only needs a `StartEpoch`.
             Reason::NeverBegan { promised } => promised > self.accepted,
             _ if envelope.epoch != self.accepted || is_stuck => is_stuck,
             Reason::IncarnationGone { member, incarnation } => {
-                self.roster.iter().any(|seat| seat.member == member && seat.incarnation < incarnation)
+                self.roster.iter().any(|entry| entry.member == member && entry.incarnation < incarnation)
             }
             Reason::DiskLost { member } => {
-                self.speaks_from_another_disk(member) || self.is_silent_for(member, timing.silence / 2)
+                self.has_unlisted_disk(member) || self.is_silent_for(member, timing.silence / 2)
             }
             Reason::Silent { member } => self.is_silent_for(member, timing.silence / 2),
             Reason::Unhealthy { member } => self.should_leave_for_health(member),
             Reason::HoldsUpSlot { slot, .. } => self.is_held_up_too(slot),
-            Reason::Slow { member } => self.slow_owner(Sure::Half) == Some(member),
-            Reason::WantsIn => self.may_come_in(from, envelope),
+            Reason::Slow { member } => self.slow_owner(Threshold::Agree) == Some(member),
+            Reason::WantsIn => self.may_admit(from, envelope),
         };
         if agrees { Opinion::Agree } else { Opinion::Disagree }
     }
@@ -165,11 +165,11 @@ impl Member {
         is_late && self.log.last().next() == slot
     }
 
-    fn may_come_in(&self, from: MemberId, envelope: &Envelope) -> bool {
-        let seat = RosterEntry { member: from, incarnation: envelope.incarnation };
-        !self.roster.contains(&seat)
+    fn may_admit(&self, from: MemberId, envelope: &Envelope) -> bool {
+        let entry = RosterEntry { member: from, incarnation: envelope.incarnation };
+        !self.roster.contains(&entry)
             && self.health_of(from) == Health::Healthy
-            && !self.peers.get(from).exclusion.holds(self.now.monotonic)
+            && !self.peers.get(from).exclusion.is_active(self.now.monotonic)
             && !self.lags(envelope.acknowledged, self.log.last())
     }
 }

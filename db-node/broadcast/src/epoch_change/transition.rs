@@ -1,36 +1,36 @@
-//! From a promised epoch to an accepted one: find where the own log parts from the one that the epoch starts from, fetch the
-//! rest, and accept. A coordinator does this with the best log that was promised; then the others with the coordinator's.
+//! The transition from a promised epoch to an accepted one: find where the local log diverges from the
+//! epoch's initial log, fetch the rest, and accept. The coordinator goes first, then the followers.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::config::Timing;
-use crate::disk::Then;
-use crate::gaps::pause;
+use crate::disk::OnDurable;
 use crate::history::{Fork, History};
 use crate::ids::{Epoch, MemberId, RosterEntry, Slot};
 use crate::log::{Log, Tip};
 use crate::member::Member;
 use crate::members::MemberList;
 use crate::message::{Body, Reason};
+use crate::nacks::backoff;
 use crate::port::{Base, Entry, Write};
 use crate::rules::Rule;
 use crate::status::{CatchUp, Means};
 
-/// An epoch, and all that is needed to accept it.
+/// The parameters of the epoch to accept.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Start {
     pub(super) epoch: Epoch,
     pub(super) roster: Vec<RosterEntry>,
-    /// The shape of the log that it starts from.
+    /// The shape of the initial log.
     pub(super) target: History,
-    /// The accepted epoch of those that have this log.
+    /// The accepted epoch of the members that have this log.
     pub(super) history: Epoch,
-    /// Some of those.
+    /// Members known to have it.
     pub(super) sources: Vec<MemberId>,
-    /// The list of members at the start of that log: it serves if the log starts at the very start.
+    /// The voter list at the log's base. An empty member starts from it if the log was never purged.
     pub(super) first: Arc<MemberList>,
-    /// Why it was begun, if that is known.
+    /// The reason for the change, if known.
     pub(super) why: Option<Reason>,
     pub(super) role: Role,
 }
@@ -45,25 +45,25 @@ pub(super) enum Role {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Transition {
     start: Start,
-    part: Part,
+    part: PartialLog,
     attempt: u32,
     retry: Duration,
 }
 
-/// What is here of the log that an epoch starts from. It outlives the epoch that it was fetched for: who is far behind while
-/// epochs come and go would begin again with each of them, and never be done.
+/// The part of the initial log obtained so far. It outlives its transition; otherwise frequent epoch changes
+/// could keep a lagging member from ever catching up.
 #[derive(Clone, Debug, Hash)]
-pub(super) struct Part {
-    /// What the new log has in common with the old one, or the snapshot that replaces that.
-    from: From,
-    /// Beyond that, what was fetched so far.
+pub(super) struct PartialLog {
+    /// The common prefix with the local log, or the snapshot that replaces it.
+    from: Prefix,
+    /// The entries fetched after `from`.
     fetched: Vec<Entry>,
-    /// The end of what is fetched; none while a snapshot is awaited.
+    /// The end of the fetched log; `None` while waiting for a snapshot.
     tip: Option<Tip>,
 }
 
 #[derive(Clone, Debug, Hash)]
-enum From {
+enum Prefix {
     Log(Slot),
     Snapshot(Base),
 }
@@ -77,22 +77,21 @@ impl Transition {
         self.retry
     }
 
-    /// Whether another peer's log for the same epoch reaches further back, and what is here ends before the log that is asked for
-    /// begins. Who gives a snapshot keeps such a log for whoever takes it.
-    fn would_rather(&self, target: &History) -> bool {
+    /// Whether to switch to `target`, another peer's log for the same epoch: the current source has purged
+    /// needed entries, and `target` has an older base. A snapshot's donor retains such a log.
+    fn prefers(&self, target: &History) -> bool {
         let (_, begin) = self.start.target.base();
         let ends_before = self.part.tip.as_ref().is_none_or(|tip| tip.slot < begin);
         self.start.role == Role::Follower && ends_before && target.base().1 < begin
     }
 
-    /// The whole log that the epoch starts from is here.
     fn is_complete(&self) -> bool {
         self.part.tip.as_ref().is_some_and(|tip| tip.slot >= self.start.target.last())
     }
 }
 
 impl Member {
-    pub(crate) fn take_start(
+    pub(crate) fn on_start_epoch(
         &mut self,
         from: MemberId,
         epoch: Epoch,
@@ -101,14 +100,15 @@ impl Member {
         first: Arc<MemberList>,
         why: Option<Reason>,
     ) {
-        let seats_rise = roster.windows(2).all(|pair| pair[0].member < pair[1].member);
-        let seats_exist = roster.last().is_some_and(|seat| seat.member.0 < self.config.members)
+        let is_sorted = roster.windows(2).all(|pair| pair[0].member < pair[1].member);
+        let ids_are_valid = roster.last().is_some_and(|entry| entry.member.0 < self.config.members)
             && first.seats.len() == usize::from(self.config.members);
-        // A promise of it goes to its coordinator, and no log that it starts from has slots of a later one, or is older than the group.
+        // The coordinator must exist, because it receives the promise. The initial log can neither predate
+        // the group nor contain slots of a later epoch.
         let is_possible = epoch.coordinator.0 < self.config.members
             && (Epoch::FOUNDING..=epoch).contains(&target.base().0)
             && target.last_epoch() <= epoch;
-        if !(seats_rise && seats_exist && is_possible) {
+        if !(is_sorted && ids_are_valid && is_possible) {
             self.counters.malformed += 1;
             return;
         }
@@ -127,7 +127,7 @@ impl Member {
             role: Role::Follower,
         };
         match &mut self.change.transition {
-            Some(transition) if transition.epoch() == epoch && !transition.would_rather(&start.target) => {
+            Some(transition) if transition.epoch() == epoch && !transition.prefers(&start.target) => {
                 let sources = &mut transition.start.sources;
                 if transition.start.role == Role::Follower && !sources.contains(&from) {
                     sources.push(from);
@@ -142,7 +142,7 @@ impl Member {
         }
     }
 
-    /// What this member fetches before it can accept the epoch that it was told of.
+    /// A follower's progress in fetching the initial log.
     pub(crate) fn catches_up_for_epoch(&self) -> Option<CatchUp> {
         let transition = self.change.transition.as_ref().filter(|it| it.start.role == Role::Follower)?;
         let upto = transition.start.target.last();
@@ -154,13 +154,13 @@ impl Member {
 
     pub(super) fn begin_transition(&mut self, start: Start) {
         let fork = match History::fork(self.log.history(), &start.target) {
-            Fork::After(_) if !self.config.keeps(Rule::DropWhatDiffers) => {
+            Fork::After(_) if !self.config.enforces(Rule::DropWhatDiffers) => {
                 Fork::After(self.log.last().min(start.target.last()))
             }
             fork => fork,
         };
         let from = match fork {
-            // Nothing that is committed is ever dropped.
+            // Never truncate a committed slot.
             Fork::After(slot) if slot >= self.acks.settled => Some(slot),
             Fork::BelowBase => None,
             Fork::After(_) | Fork::Impossible => {
@@ -171,61 +171,62 @@ impl Member {
         if self.is_empty() && !self.may_join(&start.first) {
             return;
         }
-        let whole = self.whole_log(&start);
-        self.set_transition_aside();
+        let whole = self.initial_base(&start);
+        self.stash_transition();
         if start.epoch > self.promised && from != Some(start.target.last()) {
             self.raise_promise(start.epoch);
         }
-        let own = Part {
+        let own = PartialLog {
             tip: match &whole {
-                Some(base) => Some(Tip::new(self.config.members, self.config.kept(), base)),
+                Some(base) => Some(Tip::new(self.config.members, self.config.rules(), base)),
                 None => from.map(|slot| self.log.tip_at(slot)),
             },
             from: match whole {
-                Some(base) => From::Snapshot(base),
-                None => From::Log(from.unwrap_or(self.log.base().slot)),
+                Some(base) => Prefix::Snapshot(base),
+                None => Prefix::Log(from.unwrap_or(self.log.base().slot)),
             },
             fetched: Vec::new(),
         };
-        let earlier = self.change.set_aside.take();
-        let part = match earlier.map(|part| self.as_far_as_it_serves(part, &start.target, &own)) {
+        let earlier = self.change.stashed.take();
+        let part = match earlier.map(|part| self.reuse_fetched(part, &start.target, &own)) {
             Some(Ok(part)) => part,
             Some(Err(unfit)) => {
-                // A peer's log that reaches further back may go on from there.
-                self.change.set_aside = unfit.filter(|_| own.tip.is_none());
+                // Keep it for a source with an older base, which may continue it.
+                self.change.stashed = unfit.filter(|_| own.tip.is_none());
                 own
             }
             None => own,
         };
-        self.change.moved = self.now.monotonic;
+        self.change.last_progress = self.now.monotonic;
         self.change.transition = Some(Transition { start, part, attempt: 0, retry: self.now.monotonic });
-        self.go_on_with_transition();
+        self.advance_transition();
     }
 
-    /// The way into an epoch ends here. What was fetched may be of use for the next one.
-    pub(super) fn set_transition_aside(&mut self) {
+    /// Abandons the transition, keeping the fetched entries for the next one.
+    pub(super) fn stash_transition(&mut self) {
         let part = self.change.transition.take().map(|transition| transition.part);
         if let Some(part) = part.filter(|part| part.tip.is_some()) {
-            self.change.set_aside = Some(part);
+            self.change.stashed = Some(part);
         }
     }
 
-    /// Of what was fetched for another epoch, that which is of this log too. An error if that is no more than without it: what was
-    /// fetched, if it may still be of use.
+    /// Trims `part`, fetched by an earlier transition, to its common prefix with `target`. Fails if that
+    /// gains nothing over `own`, and returns `part` in the error if another source could continue it.
     ///
-    /// What was fetched is a part of a log of that epoch's history, so the prefix property holds between the two. And what a
-    /// snapshot covers was committed in no later epoch than that one, so it is in the history of each later one.
-    fn as_far_as_it_serves(
+    /// This is safe because `part` belongs to an epoch's history, so the prefix property holds between it and
+    /// `target`. Its snapshot, if any, was committed in that epoch or earlier, and so is in every later
+    /// history.
+    fn reuse_fetched(
         &self,
-        mut part: Part,
+        mut part: PartialLog,
         target: &History,
-        own: &Part,
-    ) -> Result<Part, Option<Part>> {
+        own: &PartialLog,
+    ) -> Result<PartialLog, Option<PartialLog>> {
         let end = part.tip.as_ref().ok_or(None)?.slot;
         let mut shape = match &part.from {
-            From::Snapshot(base) => History::empty(base.epoch, base.slot),
-            From::Log(slot) if *slot >= self.log.base().slot => self.log.history().prefix(*slot),
-            From::Log(_) => return Err(None),
+            Prefix::Snapshot(base) => History::empty(base.epoch, base.slot),
+            Prefix::Log(slot) if *slot >= self.log.base().slot => self.log.history().prefix(*slot),
+            Prefix::Log(_) => return Err(None),
         };
         for entry in &part.fetched {
             shape.push(entry.sequence.epoch, entry.sequence.slot);
@@ -238,8 +239,8 @@ impl Member {
         if slot < end {
             part.fetched.retain(|entry| entry.sequence.slot <= slot);
             let mut tip = match &part.from {
-                From::Snapshot(base) => Tip::new(self.config.members, self.config.kept(), base),
-                From::Log(slot) => self.log.tip_at(*slot),
+                Prefix::Snapshot(base) => Tip::new(self.config.members, self.config.rules(), base),
+                Prefix::Log(slot) => self.log.tip_at(*slot),
             };
             for entry in &part.fetched {
                 tip.follow(entry).map_err(|_| None)?;
@@ -249,17 +250,17 @@ impl Member {
         Ok(part)
     }
 
-    /// What the log starts from, if this member knows of no group and the peers' log is whole.
-    fn whole_log(&self, start: &Start) -> Option<Base> {
+    /// The group's initial base, if this member is empty and the source's log was never purged.
+    fn initial_base(&self, start: &Start) -> Option<Base> {
         let is_whole = start.target.base() == (Epoch::FOUNDING, Slot(0));
         (self.is_empty() && is_whole).then(|| Base::founded(MemberList::clone(&start.first)))
     }
 
-    /// Accepts the epoch if all is here; else asks for the next part.
-    fn go_on_with_transition(&mut self) {
+    /// Accepts the epoch if the initial log is complete, and otherwise fetches more.
+    fn advance_transition(&mut self) {
         if let Some(transition) = self.change.transition.take_if(|transition| {
             transition.is_complete()
-                || (transition.part.tip.is_some() && !self.config.keeps(Rule::NeverClaimWithLess))
+                || (transition.part.tip.is_some() && !self.config.enforces(Rule::NeverClaimWithLess))
         }) {
             self.accept(transition);
         } else if self.change.transition.is_some() {
@@ -271,7 +272,7 @@ impl Member {
         let now = self.now.monotonic;
         let timing = &self.config.timing;
         let Some(transition) = &mut self.change.transition else { return };
-        transition.retry = now + pause(transition.attempt, timing);
+        transition.retry = now + backoff(transition.attempt, timing);
         let history = transition.start.history;
         let others = (0..self.config.members).map(MemberId).filter(|member| {
             *member != self.me
@@ -280,8 +281,8 @@ impl Member {
         });
         let sources: Vec<MemberId> = transition.start.sources.iter().copied().chain(others).collect();
         let turn = usize::try_from(transition.attempt).unwrap_or(0).checked_rem(sources.len());
-        let giver = self.gaps.turn_of_giver(transition.attempt).filter(|giver| sources.contains(giver));
-        let Some(source) = giver.or(turn.map(|turn| sources[turn])) else { return };
+        let donor = self.nacks.donor_for_attempt(transition.attempt).filter(|donor| sources.contains(donor));
+        let Some(source) = donor.or(turn.map(|turn| sources[turn])) else { return };
         transition.attempt += 1;
         match &transition.part.tip {
             Some(tip) => {
@@ -299,21 +300,21 @@ impl Member {
         }
     }
 
-    /// Who knows of no group, and does not come into the epoch that it was told of, forgets about that: the only member that had
-    /// accepted it may have lost its disk, and the group may have to go on from a lower one. It has promised nothing to anybody, so
-    /// nobody counts on it. Who is in a group can't do so; that asks for the next epoch instead.
-    pub(super) fn give_up_if_empty(&mut self) {
+    /// Lets an empty member abandon a stalled transition. The only member that accepted the epoch may have
+    /// lost its disk, so the group may have to continue from a lower one. This is safe because an empty
+    /// member has sent no promise. Other members start a higher epoch instead.
+    pub(super) fn abandon_transition_if_empty(&mut self) {
         let Some(transition) = self.change.transition.as_ref().filter(|_| self.is_empty()) else { return };
         let timing = &self.config.timing;
-        // It is not seen how a snapshot comes along.
+        // The progress of a snapshot transfer is not visible here.
         let limit = if transition.part.tip.is_some() { 2 * timing.change_timeout } else { timing.hold_log };
-        if self.now.monotonic >= self.change.moved + limit {
-            self.set_transition_aside();
+        if self.now.monotonic >= self.change.last_progress + limit {
+            self.stash_transition();
             self.promised = self.accepted;
         }
     }
 
-    pub(crate) fn take_entries_of_change(
+    pub(crate) fn on_transition_entries(
         &mut self,
         from: MemberId,
         history: Epoch,
@@ -327,56 +328,58 @@ impl Member {
         };
         let Some(tip) = &mut transition.part.tip else { return };
         if base > tip.slot {
-            self.log_of_peer_is_too_short(from);
+            self.on_entries_purged(from);
             return;
         }
         let before = tip.slot;
         for entry in entries.into_iter().filter(|entry| entry.sequence.slot > before) {
-            let is_meant =
+            let matches_target =
                 transition.start.target.epoch_at(entry.sequence.slot) == Some(entry.sequence.epoch);
             let mut next = tip.clone();
-            if !is_meant || next.follow(&entry).is_err() {
+            if !matches_target || next.follow(&entry).is_err() {
                 break;
             }
             *tip = next;
             transition.part.fetched.push(entry);
         }
         if tip.slot > before {
-            self.gaps.was_of_use(from);
+            self.nacks.record_progress(from);
             transition.attempt = 0;
-            self.change.moved = self.now.monotonic;
-            self.go_on_with_transition();
+            self.change.last_progress = self.now.monotonic;
+            self.advance_transition();
         } else if before < transition.start.target.base().1 {
-            // This peer's log reaches back to what is here, but nobody has told yet what is to come between that and the target.
+            // This peer has the entries, but the target's shape does not cover them. Ask for the peer's
+            // shape.
             self.send(from, Body::AskEpoch);
         }
     }
 
-    /// A snapshot is installed. It is of use if what it covers is of this epoch's history: committed in no later one.
-    pub(super) fn take_snapshot_into_transition(&mut self, epoch: Epoch, base: &Base) {
-        let (members, kept) = (self.config.members, self.config.kept());
+    /// Continues the transition from a snapshot, unless the donor's `epoch` is later than the one being
+    /// accepted.
+    pub(super) fn continue_from_snapshot(&mut self, epoch: Epoch, base: &Base) {
+        let (members, rules) = (self.config.members, self.config.rules());
         let Some(transition) = &mut self.change.transition else { return };
         let is_ahead = transition.part.tip.as_ref().is_none_or(|tip| base.slot > tip.slot);
-        let is_part = epoch <= transition.epoch() || !kept.keeps(Rule::SnapshotOfNoLaterEpoch);
+        let is_part = epoch <= transition.epoch() || !rules.enforces(Rule::SnapshotOfNoLaterEpoch);
         if is_part && is_ahead {
-            let tip = Some(Tip::new(members, kept, base));
-            transition.part = Part { from: From::Snapshot(base.clone()), fetched: Vec::new(), tip };
+            let tip = Some(Tip::new(members, rules, base));
+            transition.part = PartialLog { from: Prefix::Snapshot(base.clone()), fetched: Vec::new(), tip };
             transition.attempt = 0;
-            self.change.moved = self.now.monotonic;
-            self.go_on_with_transition();
+            self.change.last_progress = self.now.monotonic;
+            self.advance_transition();
         }
     }
 
-    /// Accepts an epoch: the log and the claim to have it become durable in one step.
+    /// Persists the initial log and the acceptance in one atomic write.
     fn accept(&mut self, transition: Transition) {
-        let Transition { start, part: Part { from, fetched, .. }, .. } = transition;
+        let Transition { start, part: PartialLog { from, fetched, .. }, .. } = transition;
         debug_assert!(start.epoch > self.accepted && start.epoch >= self.promised);
-        // What was committed while the rest was fetched is a part of what is kept, if all keep the protocol.
-        if matches!(from, From::Log(kept) if kept < self.acks.settled) {
+        // Slots committed during the fetch lie in the common prefix, unless a member violated the protocol.
+        if matches!(from, Prefix::Log(kept) if kept < self.acks.settled) {
             self.counters.impossible += 1;
             return;
         }
-        self.write_unwritten();
+        self.flush_entries();
         let mut writes = self.replace_log(from);
         for entry in &fetched {
             let follows = self.log.append(entry.clone());
@@ -384,35 +387,35 @@ impl Member {
             entry.sequence.requests.iter().for_each(|id| self.pending.sequenced(*id));
         }
         for change in fetched.iter().filter_map(|entry| entry.sequence.change) {
-            self.list_has_changed(change);
+            self.on_membership_change(change);
         }
         if !fetched.is_empty() {
             writes.push(Write::Append(fetched));
         }
-        self.note_who_is_put_out(&start);
+        self.record_exclusions(&start);
         let Start { epoch, roster, why, role, .. } = start;
         writes.push(Write::Accept { epoch, roster: roster.clone() });
         (self.promised, self.accepted, self.roster, self.why) = (epoch, epoch, roster, why);
-        self.persist(writes, Then::Accepted { epoch, slot: self.log.last() });
+        self.persist(writes, OnDurable::Accepted { epoch, slot: self.log.last() });
         self.enter_epoch(role);
     }
 
-    /// Drops what the new log does not have in common with the old one.
-    fn replace_log(&mut self, from: From) -> Vec<Write> {
+    /// Truncates the divergent suffix, or resets the log to a snapshot.
+    fn replace_log(&mut self, from: Prefix) -> Vec<Write> {
         let kept = match &from {
-            From::Log(slot) => *slot,
-            From::Snapshot(_) => self.log.base().slot,
+            Prefix::Log(slot) => *slot,
+            Prefix::Snapshot(_) => self.log.base().slot,
         };
         let mut writes = Vec::new();
         let dropped = self.log.truncate_after(kept);
         if !dropped.is_empty() {
             writes.push(Write::TruncateAfter(kept));
         }
-        if self.config.keeps(Rule::DroppedIsPendingAgain) {
-            self.pending.put_back(&dropped, &self.log.tip().sequenced);
+        if self.config.enforces(Rule::DroppedIsPendingAgain) {
+            self.pending.requeue(&dropped, &self.log.tip().sequenced);
         }
-        if let From::Snapshot(base) = from {
-            self.log = Log::new(self.config.members, self.config.kept(), base.clone());
+        if let Prefix::Snapshot(base) = from {
+            self.log = Log::new(self.config.members, self.config.rules(), base.clone());
             self.pending.skip_to(&self.log.tip().sequenced);
             self.acks.settled = base.slot;
             writes.push(Write::Purge(base));
@@ -420,19 +423,18 @@ impl Member {
         writes
     }
 
-    fn note_who_is_put_out(&mut self, start: &Start) {
-        let is_out = |old: &&RosterEntry| start.roster.iter().all(|seat| seat.member != old.member);
+    fn record_exclusions(&mut self, start: &Start) {
+        let is_out = |old: &&RosterEntry| start.roster.iter().all(|entry| entry.member != old.member);
         for RosterEntry { member, .. } in self.roster.iter().filter(is_out).copied() {
             let timing = &self.config.timing;
-            // To find out again that a member is slow takes longer than to find out that it is gone.
+            // Slowness takes longer to detect than a crash, so a futile readmission costs more.
             let is_slow = start.why == Some(Reason::Slow { member });
-            let first = if is_slow { timing.put_out * Timing::SLOW_STAYS_OUT } else { timing.put_out };
-            self.peers.get_mut(member).exclusion.put_out(self.now.monotonic, first, timing);
+            let first = if is_slow { timing.put_out * Timing::SLOW_BACKOFF_FACTOR } else { timing.put_out };
+            self.peers.get_mut(member).exclusion.start(self.now.monotonic, first, timing);
         }
     }
 
-    /// This member has founded the group.
-    pub(crate) fn enter_founded_epoch(&mut self) {
+    pub(crate) fn enter_first_epoch(&mut self) {
         self.enter_epoch(Role::Coordinator);
     }
 
@@ -440,20 +442,20 @@ impl Member {
         let last = self.log.last();
         self.begin_acks(last);
         self.sequencing.enter_epoch(self.accepted, last);
-        self.turns.begin_anew(last);
+        self.turns.reset(last);
         self.restart_reads();
         let change = &mut self.change;
-        (change.want, change.question, change.preparation, change.agreed) = (None, None, None, None);
-        change.set_aside = None;
+        (change.trigger, change.pre_vote, change.preparation, change.grant) = (None, None, None, None);
+        change.stashed = None;
         change.ask_epoch = None;
         (change.failures, change.never_began) = (0, 0);
         change.caught_up_since = None;
         change.announces = (role == Role::Coordinator).then_some(self.accepted);
-        change.look_again(self.now.monotonic + self.config.timing.change_retry);
+        change.schedule_check(self.now.monotonic + self.config.timing.change_retry);
         self.counters.epochs_accepted += 1;
     }
 
-    /// The accepted epoch is durable here.
+    /// Announces the epoch if this member is its coordinator.
     pub(crate) fn epoch_is_durable(&mut self, epoch: Epoch) {
         if self.change.announces.take_if(|announced| *announced == epoch).is_some() {
             let body = self.start_of_epoch();
@@ -461,7 +463,8 @@ impl Member {
         }
     }
 
-    /// What a member needs to accept this member's epoch. What is committed since may stand for what it started from.
+    /// Builds the `StartEpoch` for the accepted epoch. If the initial log is purged, the committed base
+    /// replaces it.
     fn start_of_epoch(&self) -> Body {
         let floor = self.acks.epoch_floor.max(self.log.base().slot);
         Body::StartEpoch {
@@ -473,7 +476,7 @@ impl Member {
         }
     }
 
-    /// A peer has not heard of this member's epoch.
+    /// Sends `StartEpoch` to a peer that missed it.
     pub(crate) fn send_epoch(&mut self, to: MemberId) {
         if self.change.announces.is_none() {
             let body = self.start_of_epoch();

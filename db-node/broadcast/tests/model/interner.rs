@@ -1,4 +1,4 @@
-//! Gives equal things the same number, so that the states of a whole group are a few numbers each. Told apart by 128 bits of hash.
+//! Interns values by a 128-bit hash, so that a group's state is only a few integers.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -12,21 +12,21 @@ pub struct Interner<T> {
 
 struct Inner<T> {
     ids: HashMap<(u64, u64), u32>,
-    things: Vec<Arc<T>>,
+    values: Vec<Arc<T>>,
 }
 
 impl<T> Default for Interner<T> {
     fn default() -> Self {
-        Interner { inner: RwLock::new(Inner { ids: HashMap::default(), things: Vec::new() }) }
+        Interner { inner: RwLock::new(Inner { ids: HashMap::default(), values: Vec::new() }) }
     }
 }
 
 impl<T: Hash> Interner<T> {
-    pub fn id(&self, thing: T) -> u32 {
+    pub fn id(&self, value: T) -> u32 {
         let half = |salt: u64| {
             let mut hasher = DefaultHasher::new();
             salt.hash(&mut hasher);
-            thing.hash(&mut hasher);
+            value.hash(&mut hasher);
             hasher.finish()
         };
         let key = (half(1), half(2));
@@ -34,14 +34,14 @@ impl<T: Hash> Interner<T> {
             return *id;
         }
         let mut inner = self.inner.write();
-        let Inner { ids, things } = &mut *inner;
+        let Inner { ids, values } = &mut *inner;
         *ids.entry(key).or_insert_with(|| {
-            things.push(Arc::new(thing));
-            u32::try_from(things.len() - 1).unwrap()
+            values.push(Arc::new(value));
+            u32::try_from(values.len() - 1).unwrap()
         })
     }
 
     pub fn get(&self, id: u32) -> Arc<T> {
-        Arc::clone(&self.inner.read().things[id as usize])
+        Arc::clone(&self.inner.read().values[id as usize])
     }
 }

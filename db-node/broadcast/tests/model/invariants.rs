@@ -1,11 +1,11 @@
-//! What must hold in every state of the group.
+//! Global invariants, checked in every state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use agora_broadcast::{Body, Delivery, Entry, Epoch, Message, RequestId, Slot};
 
-use super::node::{Node, said_by};
+use super::node::{Node, command_of};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Invariant {
@@ -19,14 +19,14 @@ pub enum Invariant {
     OneAssignment,
     OneRoster,
     Prefix,
-    ClaimOfAllItBeganWith,
-    DurableBeforeSaid,
+    CompleteInitialLog,
+    DurableBeforeSent,
     LinearizableReads,
     ImpossibleEpoch,
     Assertion,
 }
 
-/// A slot is delivered after all those that anyone has delivered before.
+/// Checks the first delivery of a slot against all earlier slots.
 pub fn check_next(before: &[Arc<Delivery>], next: &Delivery, nodes: &[Arc<Node>]) -> Result<(), Invariant> {
     if next.slot.0 != before.len() as u64 + 1 {
         return Err(Invariant::NoHoles);
@@ -43,7 +43,7 @@ pub fn check_next(before: &[Arc<Delivery>], next: &Delivery, nodes: &[Arc<Node>]
     for request in &next.requests {
         let id @ RequestId { sender, incarnation, local_seq } = request.id;
         let proposed = nodes[usize::from(sender.0)].proposed.get(&incarnation).copied().unwrap_or(0);
-        if local_seq > proposed || request.commands != [said_by(sender, incarnation, local_seq)] {
+        if local_seq > proposed || request.commands != [command_of(sender, incarnation, local_seq)] {
             return Err(Invariant::Validity);
         }
         if earlier.contains(&id) {
@@ -61,7 +61,7 @@ pub fn check_next(before: &[Arc<Delivery>], next: &Delivery, nodes: &[Arc<Node>]
     Ok(())
 }
 
-/// What is delivered anywhere is on the disks of a majority from then on.
+/// A delivered slot stays on a majority of disks.
 pub fn check_durable(delivered: &[Arc<Delivery>], nodes: &[Arc<Node>]) -> Result<(), Invariant> {
     let is_held = |delivery: &Arc<Delivery>| {
         let is_same =
@@ -75,7 +75,7 @@ pub fn check_durable(delivered: &[Arc<Delivery>], nodes: &[Arc<Node>]) -> Result
     if delivered.iter().all(is_held) { Ok(()) } else { Err(Invariant::Durability) }
 }
 
-/// Two logs that share an epoch at a slot agree in it and in all below.
+/// Two logs with the same epoch at a slot are identical up to that slot.
 pub fn check_prefix(nodes: &[Arc<Node>]) -> Result<(), Invariant> {
     let logs = || nodes.iter().map(|node| &node.disk.durable.entries);
     for (one, other) in logs().flat_map(|one| logs().map(move |other| (one, other))) {
@@ -88,11 +88,14 @@ pub fn check_prefix(nodes: &[Arc<Node>]) -> Result<(), Invariant> {
     Ok(())
 }
 
-/// Who has accepted an epoch, durably, has all of the log that it began with.
-pub fn check_claim<'a>(node: &Node, said: impl Iterator<Item = &'a Message>) -> Result<(), Invariant> {
+/// A member that has durably accepted an epoch has its entire initial log.
+pub fn check_initial_log<'a>(
+    node: &Node,
+    earlier: impl Iterator<Item = &'a Message>,
+) -> Result<(), Invariant> {
     let accepted = node.disk.durable.accepted;
     let epoch_at = |slot: Slot| node.disk.entry(slot).map(|entry| entry.sequence.epoch);
-    for message in said {
+    for message in earlier {
         let Body::StartEpoch { epoch, history, .. } = &message.body else { continue };
         let mut from = history.base().1;
         let has_run = |run: &(Epoch, Slot)| {
@@ -101,15 +104,15 @@ pub fn check_claim<'a>(node: &Node, said: impl Iterator<Item = &'a Message>) -> 
             has
         };
         if *epoch == accepted && !history.runs().iter().all(has_run) {
-            return Err(Invariant::ClaimOfAllItBeganWith);
+            return Err(Invariant::CompleteInitialLog);
         }
     }
     Ok(())
 }
 
 /// Each slot of an epoch is assigned once, and each epoch has one roster.
-pub fn check_said<'a>(new: &Message, said: impl Iterator<Item = &'a Message>) -> Result<(), Invariant> {
-    for old in said {
+pub fn check_sent<'a>(new: &Message, earlier: impl Iterator<Item = &'a Message>) -> Result<(), Invariant> {
+    for old in earlier {
         match (&new.body, &old.body) {
             (Body::Sequence { sequence: a, .. }, Body::Sequence { sequence: b, .. })
                 if (a.epoch, a.slot) == (b.epoch, b.slot) && a != b =>
@@ -117,9 +120,9 @@ pub fn check_said<'a>(new: &Message, said: impl Iterator<Item = &'a Message>) ->
                 return Err(Invariant::OneAssignment);
             }
             (
-                Body::StartEpoch { epoch: a, roster: seats_a, .. },
-                Body::StartEpoch { epoch: b, roster: seats_b, .. },
-            ) if a == b && seats_a != seats_b => return Err(Invariant::OneRoster),
+                Body::StartEpoch { epoch: a, roster: roster_a, .. },
+                Body::StartEpoch { epoch: b, roster: roster_b, .. },
+            ) if a == b && roster_a != roster_b => return Err(Invariant::OneRoster),
             _ => {}
         }
     }

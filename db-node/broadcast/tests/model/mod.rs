@@ -1,12 +1,10 @@
-//! The group as a model for a model checker: three members that run the very step function of production, and every order in which
-//! messages, disks, crashes and suspicions can come, within bounds.
+//! A bounded Stateright model of three members that run the production step function.
 //!
-//! Time is left out: it stands still for a member until it waits a while (`Happening::Wait`), and who suspects whom, and when, is
-//! as free as everything else. What has been sent can arrive at any time, any number of times, or never. A crash leaves any
-//! first part of what waits for the disk; the member is back at once, which is no restriction, since nothing needs to arrive.
+//! A member's clock advances only on `Event::Wait`, and suspicions are nondeterministic. A sent message may
+//! arrive at any time, repeatedly, or never. A crash keeps any prefix of the queued writes. The member
+//! restarts immediately, which loses no generality because messages need not arrive.
 //!
-//! What a member does depends on nothing but itself and what happens to it. So each such step is computed once and remembered, and
-//! a state of the group is a handful of numbers.
+//! Steps are deterministic, so they are memoized over interned states.
 
 #[allow(dead_code, reason = "shared with the simulator")]
 #[path = "../world/disk.rs"]
@@ -29,73 +27,71 @@ use stateright::{Checker, Model, Property};
 
 use interner::Interner;
 use invariants::Invariant;
-use node::{Happening, MEMBERS, Node, Outcome, Sent, StateAfter};
+use node::{Event, MEMBERS, Node, Outcome, Sent, StateAfter};
 
-/// How often things happen, at most, that do not follow from others.
+/// The maximum count of each spontaneous event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Bounds {
     pub proposals: u8,
     pub reads: u8,
     pub crashes: u8,
     pub suspicions: u8,
-    /// Questions for another epoch that are agreed to: so many epochs are prepared, in competition or one after the other.
+    /// Granted pre-votes, each of which prepares an epoch.
     pub epochs: u8,
     pub waits: u8,
 }
 
-/// Whom what happens by itself may concern: a bit per member.
+/// Bitmasks of the members that each spontaneous event may affect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Whom {
+pub struct Targets {
     pub proposing: u8,
     pub crashing: u8,
     pub suspected: u8,
 }
 
-pub const EVERYONE: Whom = Whom { proposing: 7, crashing: 7, suspected: 7 };
+pub const EVERYONE: Targets = Targets { proposing: 7, crashing: 7, suspected: 7 };
 
-/// The group.
 pub struct Group {
     pub bounds: Bounds,
-    pub whom: Whom,
+    pub targets: Targets,
     pub broken: Option<Rule>,
     nodes: Interner<Node>,
     messages: Interner<Sent>,
-    /// What was sent so far: the numbers of messages, ascending.
-    networks: Interner<Vec<Letter>>,
+    /// Sorted sets of sent messages.
+    networks: Interner<Vec<Packet>>,
     deliveries: Interner<Delivery>,
-    /// What was delivered so far, by whoever was first.
+    /// Sequences of first deliveries.
     histories: Interner<Vec<u32>>,
-    steps: Table<(u32, MemberId, Happening), Arc<Step>>,
-    sendings: Table<(u32, Letter), Result<u32, Invariant>>,
+    steps: Table<(u32, MemberId, Event), Arc<Step>>,
+    sends: Table<(u32, Packet), Result<u32, Invariant>>,
 }
 
 type Table<K, V> = RwLock<HashMap<K, V>>;
 
-/// A message under way: to whom, by index, or none for a question; and its number.
-type Letter = (u8, u32);
+/// The recipient's index, or `TO_NOBODY` for a pre-vote, and the interned message.
+type Packet = (u8, u32);
 const TO_NOBODY: u8 = u8::MAX;
 
-/// A member's step, in numbers.
+/// The interned result of a step.
 struct Step {
     node: NodeRef,
-    sent: Vec<Letter>,
+    sent: Vec<Packet>,
     delivered: Vec<u32>,
     has_written: bool,
-    hurt: Option<Invariant>,
+    violation: Option<Invariant>,
 }
 
-/// A state of the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct State {
     nodes: [NodeRef; MEMBERS as usize],
     network: u32,
     history: u32,
-    /// How often it has happened.
+    /// Spontaneous events so far.
     spent: Bounds,
-    hurt: Option<Invariant>,
+    violation: Option<Invariant>,
 }
 
-/// A member with its disk, and of that what is asked for often.
+/// An interned node, with cached properties.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct NodeRef {
     id: u32,
@@ -103,14 +99,14 @@ struct NodeRef {
     marks: u8,
 }
 
-/// It has accepted an epoch after the founding one.
+/// It has accepted an epoch after the first.
 const CHANGED: u8 = 1;
 /// It has delivered a slot that was assigned in an earlier epoch than the one it has accepted.
-const TOOK_OVER: u8 = 2;
-/// It has dropped slots from its log.
-const DROPPED: u8 = 4;
-/// It takes turns after a crash.
-const CAME_BACK: u8 = 8;
+const INHERITED: u8 = 2;
+/// It has truncated its log.
+const TRUNCATED: u8 = 4;
+/// It has rejoined the roster after a crash.
+const REJOINED: u8 = 8;
 /// It has answered a read.
 const READ: u8 = 16;
 /// It has delivered something.
@@ -119,14 +115,14 @@ const DELIVERED: u8 = 32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Action {
     who: MemberId,
-    what: Happening,
+    event: Event,
 }
 
 impl Group {
-    pub fn new(bounds: Bounds, whom: Whom, broken: Option<Rule>) -> Self {
+    pub fn new(bounds: Bounds, targets: Targets, broken: Option<Rule>) -> Self {
         Group {
             bounds,
-            whom,
+            targets,
             broken,
             nodes: Interner::default(),
             messages: Interner::default(),
@@ -134,22 +130,22 @@ impl Group {
             deliveries: Interner::default(),
             histories: Interner::default(),
             steps: Table::default(),
-            sendings: Table::default(),
+            sends: Table::default(),
         }
     }
 
     fn node_ref(&self, me: MemberId, node: Node) -> NodeRef {
         let durable = &node.disk.durable;
-        let takes_turns = |incarnation: Incarnation| {
-            durable.roster.iter().any(|seat| seat.member == me && seat.incarnation == incarnation)
+        let is_in_roster = |incarnation: Incarnation| {
+            durable.roster.iter().any(|entry| entry.member == me && entry.incarnation == incarnation)
         };
         let is_earlier = |epoch: &Epoch| *epoch < durable.accepted;
         let applied = node.disk.applied;
         let marks = [
             (CHANGED, durable.accepted.counter > 1),
-            (TOOK_OVER, applied.0 > 0 && is_earlier(&node.disk.applied_epochs[&applied])),
-            (DROPPED, node.has_dropped),
-            (CAME_BACK, durable.incarnation.0 > 1 && takes_turns(durable.incarnation)),
+            (INHERITED, applied.0 > 0 && is_earlier(&node.disk.applied_epochs[&applied])),
+            (TRUNCATED, node.has_truncated),
+            (REJOINED, durable.incarnation.0 > 1 && is_in_roster(durable.incarnation)),
             (READ, node.reads_answered > 0),
             (DELIVERED, applied.0 > 0),
         ];
@@ -157,34 +153,34 @@ impl Group {
         NodeRef { waiting: node.waiting(), marks, id: self.nodes.id(node) }
     }
 
-    fn letter(&self, sent: Sent) -> Letter {
+    fn packet(&self, sent: Sent) -> Packet {
         let to = sent.to.map_or(TO_NOBODY, |to| u8::try_from(to.0).unwrap());
         (to, self.messages.id(sent))
     }
 
     fn to_step(&self, me: MemberId, node: Node, outcome: Outcome, has_written: bool) -> Step {
         Step {
-            sent: outcome.sent.into_iter().map(|sent| self.letter(sent)).collect(),
+            sent: outcome.sent.into_iter().map(|sent| self.packet(sent)).collect(),
             delivered: outcome.delivered.into_iter().map(|it| self.deliveries.id(it)).collect(),
-            hurt: outcome.hurt,
+            violation: outcome.violation,
             node: self.node_ref(me, node),
             has_written,
         }
     }
 
-    /// What becomes of a member; computed once.
-    fn step(&self, before: NodeRef, me: MemberId, what: Happening) -> Arc<Step> {
-        let key = (before.id, me, what);
+    /// Runs a step, memoized.
+    fn step(&self, before: NodeRef, me: MemberId, event: Event) -> Arc<Step> {
+        let key = (before.id, me, event);
         if let Some(step) = self.steps.read().get(&key) {
             return Arc::clone(step);
         }
         let node = self.nodes.get(before.id);
         let message = |id| self.messages.get(id).message.clone();
         let from = |id| self.messages.get(id).from;
-        let happens = AssertUnwindSafe(|| node.happen(me, what, message, from, self.broken));
+        let happens = AssertUnwindSafe(|| node.handle(me, event, message, from, self.broken));
         let step = match catch_unwind(happens) {
             Ok((node, outcome)) => {
-                let has_written = matches!(what, Happening::Synced { .. } | Happening::Crash { .. });
+                let has_written = matches!(event, Event::Synced { .. } | Event::Crash { .. });
                 self.to_step(me, node, outcome, has_written)
             }
             // An assertion in the member or the disk has failed.
@@ -193,42 +189,42 @@ impl Group {
                 sent: Vec::new(),
                 delivered: Vec::new(),
                 has_written: false,
-                hurt: Some(Invariant::Assertion),
+                violation: Some(Invariant::Assertion),
             },
         };
         Arc::clone(self.steps.write().entry(key).or_insert_with(|| Arc::new(step)))
     }
 
-    /// The network with one more message in it.
-    fn send(&self, network: u32, letter: Letter) -> Result<u32, Invariant> {
-        let key = (network, letter);
-        if let Some(known) = self.sendings.read().get(&key) {
+    /// Adds a message to the network.
+    fn send(&self, network: u32, packet: Packet) -> Result<u32, Invariant> {
+        let key = (network, packet);
+        if let Some(known) = self.sends.read().get(&key) {
             return *known;
         }
         let before = self.networks.get(network);
-        let sent = match before.binary_search(&letter) {
+        let sent = match before.binary_search(&packet) {
             Ok(_) => Ok(network),
             Err(index) => {
-                let said: Vec<_> = before.iter().map(|(_, id)| self.messages.get(*id)).collect();
-                let new = self.messages.get(letter.1);
-                invariants::check_said(&new.message, said.iter().map(|sent| &sent.message)).map(|()| {
+                let earlier: Vec<_> = before.iter().map(|(_, id)| self.messages.get(*id)).collect();
+                let new = self.messages.get(packet.1);
+                invariants::check_sent(&new.message, earlier.iter().map(|sent| &sent.message)).map(|()| {
                     let mut network = before.to_vec();
-                    network.insert(index, letter);
+                    network.insert(index, packet);
                     self.networks.id(network)
                 })
             }
         };
-        self.sendings.write().insert(key, sent);
+        self.sends.write().insert(key, sent);
         sent
     }
 
-    fn take_over(&self, state: &mut State, who: MemberId, step: &Step) -> Result<(), Invariant> {
+    fn apply_step(&self, state: &mut State, who: MemberId, step: &Step) -> Result<(), Invariant> {
         state.nodes[usize::from(who.0)] = step.node;
-        if let Some(hurt) = step.hurt {
-            return Err(hurt);
+        if let Some(violation) = step.violation {
+            return Err(violation);
         }
-        for letter in &step.sent {
-            state.network = self.send(state.network, *letter)?;
+        for packet in &step.sent {
+            state.network = self.send(state.network, *packet)?;
         }
         if step.delivered.is_empty() && !step.has_written {
             return Ok(());
@@ -253,28 +249,28 @@ impl Group {
         if step.has_written {
             invariants::check_prefix(&nodes)?;
             let network = self.networks.get(state.network);
-            let said: Vec<_> = network.iter().map(|(_, id)| self.messages.get(*id)).collect();
-            let claims = said.iter().map(|sent| &sent.message);
-            invariants::check_claim(&nodes[usize::from(who.0)], claims)?;
+            let earlier: Vec<_> = network.iter().map(|(_, id)| self.messages.get(*id)).collect();
+            let claims = earlier.iter().map(|sent| &sent.message);
+            invariants::check_initial_log(&nodes[usize::from(who.0)], claims)?;
         }
         Ok(())
     }
 
-    /// All members have started and heard from each other; nothing is under way any more.
+    /// The quiescent state after all members have started and exchanged heartbeats.
     fn initial(&self) -> State {
         let members = || (0..MEMBERS).map(MemberId);
         let mut sent = Vec::new();
         let nodes: Vec<NodeRef> = members()
             .map(|me| {
-                let (node, outcome) = Node::founding(me, self.broken);
-                sent.extend(outcome.sent.into_iter().map(|sent| self.letter(sent)));
+                let (node, outcome) = Node::bootstrapped(me, self.broken);
+                sent.extend(outcome.sent.into_iter().map(|sent| self.packet(sent)));
                 self.node_ref(me, node)
             })
             .collect();
         let mut nodes: [NodeRef; MEMBERS as usize] = nodes.try_into().unwrap();
         while let Some((to, message)) = sent.pop() {
             let node = &mut nodes[usize::from(to)];
-            let step = self.step(*node, MemberId(u16::from(to)), Happening::Receive { message });
+            let step = self.step(*node, MemberId(u16::from(to)), Event::Receive { message });
             *node = step.node;
             sent.extend(&step.sent);
         }
@@ -283,93 +279,90 @@ impl Group {
             network: self.networks.id(Vec::new()),
             history: self.histories.id(Vec::new()),
             spent: Bounds::default(),
-            hurt: None,
+            violation: None,
         }
     }
 
-    /// Who answers a question, and how it describes itself.
+    /// The action that grants a pre-vote, with the voter's current envelope.
     fn agreement(&self, state: &State, question: u32) -> Action {
         let sent = self.messages.get(question);
         let by = node::answerer(sent.from, &sent.message);
         let status = self.nodes.get(state.nodes[usize::from(by.0)].id).member.status();
         let (incarnation, accepted, promised) = (status.incarnation, status.epoch, status.promised);
-        Action { who: sent.from, what: Happening::Agreed { question, by, incarnation, accepted, promised } }
+        Action { who: sent.from, event: Event::Agreed { question, by, incarnation, accepted, promised } }
     }
 
-    /// An action in words.
     pub fn describe(&self, action: &Action) -> String {
-        let Action { who, what } = action;
-        match what {
-            Happening::Receive { message } => {
+        let Action { who, event } = action;
+        match event {
+            Event::Receive { message } => {
                 let sent = self.messages.get(*message);
                 format!("{who} gets from {}: {}", sent.from, trace::describe(&sent.message))
             }
-            Happening::Agreed { question, by, .. } => {
+            Event::Agreed { question, by, .. } => {
                 let sent = self.messages.get(*question);
                 format!("{by} agrees with {who}: {}", trace::describe(&sent.message))
             }
-            Happening::Suspect { peer } => format!("{who} takes {peer} for silent"),
-            Happening::Synced { batches } => format!("{who}'s disk is done with {batches}"),
-            Happening::Crash { kept, state } => {
-                format!(
-                    "{who} crashes and is back; {kept} of what waited is on its disk, its state is {state:?}"
-                )
+            Event::Suspect { peer } => format!("{who} suspects {peer}"),
+            Event::Synced { batches } => format!("{who} syncs {batches} batches"),
+            Event::Crash { kept, state } => {
+                format!("{who} restarts with {kept} queued batches, state {state:?}")
             }
-            Happening::Propose => format!("{who} proposes"),
-            Happening::Read { .. } => format!("{who} begins a read"),
-            Happening::Wait => format!("time passes at {who}"),
+            Event::Propose => format!("{who} proposes"),
+            Event::Read { .. } => format!("{who} begins a read"),
+            Event::Wait => format!("time passes at {who}"),
         }
     }
 
-    /// What a member's own disk and clients, crashes and the time can do.
+    /// Adds a member's local actions: fsyncs, client calls, crashes, suspicions and timers.
     fn own_actions(&self, state: &State, who: MemberId, actions: &mut Vec<Action>) {
-        let (bounds, whom, spent) = (&self.bounds, &self.whom, &state.spent);
+        let (bounds, targets, spent) = (&self.bounds, &self.targets, &state.spent);
         let is_in = |members: u8, member: MemberId| members & (1 << member.0) != 0;
         let node = state.nodes[usize::from(who.0)];
-        let mut may = |what| actions.push(Action { who, what });
+        let mut may = |event| actions.push(Action { who, event });
         if node.waiting > 0 {
-            may(Happening::Synced { batches: 1 });
+            may(Event::Synced { batches: 1 });
         }
         if node.waiting > 1 {
-            may(Happening::Synced { batches: node.waiting });
+            may(Event::Synced { batches: node.waiting });
         }
-        if spent.proposals < bounds.proposals && is_in(whom.proposing, who) {
-            may(Happening::Propose);
+        if spent.proposals < bounds.proposals && is_in(targets.proposing, who) {
+            may(Event::Propose);
         }
         if spent.reads < bounds.reads {
-            may(Happening::Read { delivered: self.histories.get(state.history).len() as u64 });
+            may(Event::Read { delivered: self.histories.get(state.history).len() as u64 });
         }
-        if spent.crashes < bounds.crashes && is_in(whom.crashing, who) {
+        if spent.crashes < bounds.crashes && is_in(targets.crashing, who) {
             for kept in 0..=node.waiting {
-                may(Happening::Crash { kept, state: StateAfter::Kept });
+                may(Event::Crash { kept, state: StateAfter::Kept });
                 if node.marks & DELIVERED != 0 {
-                    may(Happening::Crash { kept, state: StateAfter::Lost });
+                    may(Event::Crash { kept, state: StateAfter::Lost });
                 }
             }
         }
         if spent.suspicions < bounds.suspicions {
             let peers =
-                (0..MEMBERS).map(MemberId).filter(|peer| *peer != who && is_in(whom.suspected, *peer));
+                (0..MEMBERS).map(MemberId).filter(|peer| *peer != who && is_in(targets.suspected, *peer));
             for peer in peers {
-                may(Happening::Suspect { peer });
+                may(Event::Suspect { peer });
             }
         }
         if spent.waits < bounds.waits {
-            may(Happening::Wait);
+            may(Event::Wait);
         }
     }
 }
 
 impl Bounds {
-    fn spend(&mut self, what: Happening) {
-        let count = match what {
-            Happening::Propose => &mut self.proposals,
-            Happening::Read { .. } => &mut self.reads,
-            Happening::Crash { .. } => &mut self.crashes,
-            Happening::Suspect { .. } => &mut self.suspicions,
-            Happening::Agreed { .. } => &mut self.epochs,
-            Happening::Wait => &mut self.waits,
-            Happening::Receive { .. } | Happening::Synced { .. } => return,
+    fn spend(&mut self, event: Event) {
+        let count = match event {
+            Event::Propose => &mut self.proposals,
+            Event::Read { .. } => &mut self.reads,
+            Event::Crash { .. } => &mut self.crashes,
+            Event::Suspect { .. } => &mut self.suspicions,
+            Event::Agreed { .. } => &mut self.epochs,
+            Event::Wait => &mut self.waits,
+            Event::Receive { .. } | Event::Synced { .. } => return,
         };
         *count += 1;
     }
@@ -384,7 +377,7 @@ impl Model for Group {
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        if state.hurt.is_some() {
+        if state.violation.is_some() {
             return;
         }
         for who in (0..MEMBERS).map(MemberId) {
@@ -393,30 +386,30 @@ impl Model for Group {
         for &(to, message) in self.networks.get(state.network).iter() {
             if to != TO_NOBODY {
                 let who = MemberId(u16::from(to));
-                actions.push(Action { who, what: Happening::Receive { message } });
+                actions.push(Action { who, event: Event::Receive { message } });
             } else if state.spent.epochs < self.bounds.epochs {
                 actions.push(self.agreement(state, message));
             }
         }
     }
 
-    fn next_state(&self, state: &State, Action { who, what }: Action) -> Option<State> {
-        let step = self.step(state.nodes[usize::from(who.0)], who, what);
+    fn next_state(&self, state: &State, Action { who, event }: Action) -> Option<State> {
+        let step = self.step(state.nodes[usize::from(who.0)], who, event);
         let mut next = *state;
-        if let Err(hurt) = self.take_over(&mut next, who, &step) {
-            next.hurt = Some(hurt);
+        if let Err(violation) = self.apply_step(&mut next, who, &step) {
+            next.violation = Some(violation);
         }
         if next == *state {
             return None;
         }
-        next.spent.spend(what);
+        next.spent.spend(event);
         Some(next)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         macro_rules! always {
             ($($name:literal: $invariant:ident),* $(,)?) => {
-                [$(Property::always($name, |_, state: &State| state.hurt != Some(Invariant::$invariant))),*]
+                [$(Property::always($name, |_, state: &State| state.violation != Some(Invariant::$invariant))),*]
             };
         }
         let always = always![
@@ -430,10 +423,10 @@ impl Model for Group {
             "one assignment per epoch and slot": OneAssignment,
             "one roster per epoch": OneRoster,
             "prefix": Prefix,
-            "no claim of an epoch with less than it began with": ClaimOfAllItBeganWith,
-            "durable before it is said": DurableBeforeSaid,
+            "acceptance only with the whole initial log": CompleteInitialLog,
+            "durable before sent": DurableBeforeSent,
             "linearizable reads": LinearizableReads,
-            "no epoch that drops what is committed": ImpossibleEpoch,
+            "no epoch drops a committed slot": ImpossibleEpoch,
             "the members' own assertions": Assertion,
         ];
         let bounds = &self.bounds;
@@ -450,15 +443,15 @@ impl Model for Group {
         sometimes(
             has_epochs && bounds.proposals > 0,
             "a slot of an earlier epoch is delivered in a later one",
-            |_, state| state.has(TOOK_OVER),
+            |_, state| state.has(INHERITED),
         );
         sometimes(has_epochs && bounds.proposals > 0, "slots are dropped from a log", |_, state| {
-            state.has(DROPPED)
+            state.has(TRUNCATED)
         });
         sometimes(
             bounds.epochs > 0 && bounds.crashes > 0,
             "a member takes turns after a crash",
-            |_, state| state.has(CAME_BACK),
+            |_, state| state.has(REJOINED),
         );
         properties
     }
@@ -470,17 +463,18 @@ impl State {
     }
 }
 
-/// How invariants were hurt, in words.
+/// Describes the path to each violation.
 pub fn counterexamples(checker: &impl Checker<Group>) -> Vec<String> {
     let is_failure = |name: &str| {
         let mut properties = checker.model().properties().into_iter();
         properties.any(|property| property.name == name && property.expectation.discovery_is_failure())
     };
-    let hurt = checker.discoveries().into_iter().filter(|(name, _)| is_failure(name));
-    hurt.map(|(name, path)| {
-        let actions = path.into_actions();
-        let steps = actions.iter().map(|action| format!("\n  {}", checker.model().describe(action)));
-        format!("“{name}” is hurt in {} steps:{}", actions.len(), steps.collect::<String>())
-    })
-    .collect()
+    let violation = checker.discoveries().into_iter().filter(|(name, _)| is_failure(name));
+    violation
+        .map(|(name, path)| {
+            let actions = path.into_actions();
+            let steps = actions.iter().map(|action| format!("\n  {}", checker.model().describe(action)));
+            format!("“{name}” is violated in {} steps:{}", actions.len(), steps.collect::<String>())
+        })
+        .collect()
 }

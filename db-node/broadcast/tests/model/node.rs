@@ -1,5 +1,4 @@
-//! A member with its disk, and all that can happen to it by itself: whatever it is, the rest of the group sees only what it sends
-//! and delivers.
+//! One member and its disk. The rest of the model sees only its messages and deliveries.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,38 +14,38 @@ use super::invariants::Invariant;
 
 pub const MEMBERS: u16 = 3;
 
-/// By this much a member's time moves on, if it does: enough for all that waits for time, but to give up.
-const WHILE: Duration = Duration::from_secs(1);
+/// One clock advance: long enough for every retry timer, but shorter than `change_timeout`.
+const TICK: Duration = Duration::from_secs(1);
 const NEVER: Duration = Duration::from_secs(1 << 30);
 
-/// Something that happens to a single member. Numbers stand for messages.
+/// An event at one member. Messages are interned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Happening {
-    /// A message arrives, which has been sent at any time before: once or again, in any order, or never.
+pub enum Event {
+    /// Any previously sent message arrives, possibly again.
     Receive {
         message: u32,
     },
     Propose,
-    /// A read begins when so many slots are delivered anywhere.
+    /// A read begins, and must observe the slots delivered anywhere so far.
     Read {
         delivered: u64,
     },
-    /// The first batches that wait are durable.
+    /// The oldest queued batches become durable.
     Synced {
         batches: u8,
     },
-    /// It crashes, and starts again with what is durable: of what waits, so many batches are.
+    /// A crash and restart, which `kept` queued batches survive.
     Crash {
         kept: u8,
         state: StateAfter,
     },
-    /// Its connection to a peer breaks, so it takes that for silent.
+    /// The connection to a peer breaks.
     Suspect {
         peer: MemberId,
     },
-    /// Time passes: whatever waits for it is due.
+    /// The clock advances by one `TICK`.
     Wait,
-    /// A peer sees its reason for another epoch too. The vote is not modelled: whoever asks may be agreed with.
+    /// A peer grants a pre-vote. Voting is not modelled: any pre-vote may succeed.
     Agreed {
         question: u32,
         by: MemberId,
@@ -56,14 +55,14 @@ pub enum Happening {
     },
 }
 
-/// What is left of the state store, which needs no sync of its own.
+/// Whether the unsynced state store survives a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum StateAfter {
     Kept,
     Lost,
 }
 
-/// A message under way. To nobody: the question for another epoch, which its sender is waiting to have answered.
+/// A message in flight. `to` is `None` for a pre-vote.
 #[derive(Clone, Debug, Hash)]
 pub struct Sent {
     pub from: MemberId,
@@ -78,43 +77,42 @@ pub struct Node {
     pub clock: Duration,
     /// How many requests each incarnation has proposed.
     pub proposed: BTreeMap<Incarnation, u64>,
-    /// Reads that wait, and how many slots were delivered anywhere when they began.
+    /// Pending reads, each with the number of slots delivered anywhere when it began.
     reads: Vec<(ReadId, u64)>,
     pub reads_answered: u64,
-    /// Something was dropped from its log.
-    pub has_dropped: bool,
+    /// Whether its log was ever truncated.
+    pub has_truncated: bool,
 }
 
-/// What came of it.
 pub struct Outcome {
     pub sent: Vec<Sent>,
     pub delivered: Vec<Delivery>,
-    pub hurt: Option<Invariant>,
+    pub violation: Option<Invariant>,
 }
 
 fn config(me: MemberId, broken: Option<Rule>) -> Config {
     let mut config = Config::new(me, MEMBERS);
     config.broken = broken;
     config.timing = Timing {
-        // At once.
+        // Immediate.
         write_delay: Duration::ZERO,
         lost_grace: Duration::ZERO,
         change_stagger: Duration::ZERO,
         join_delay: Duration::ZERO,
         put_out: Duration::ZERO,
         put_out_most: Duration::ZERO,
-        // After a while.
-        heartbeat: WHILE,
-        ack_delay: WHILE,
-        ask_delay: WHILE,
-        ask_delay_most: WHILE,
-        read_widen: WHILE,
-        read_retry: WHILE,
-        hold_up: WHILE,
-        change_retry: WHILE,
-        promise_grace: WHILE,
-        change_timeout: 2 * WHILE,
-        // Not by time: it is said when a peer is suspected.
+        // Driven by `Event::Wait`.
+        heartbeat: TICK,
+        ack_delay: TICK,
+        ask_delay: TICK,
+        ask_delay_most: TICK,
+        read_widen: TICK,
+        read_retry: TICK,
+        hold_up: TICK,
+        change_retry: TICK,
+        promise_grace: TICK,
+        change_timeout: 2 * TICK,
+        // Disabled. Suspicion is an explicit event.
         silence: NEVER,
         first_contact: NEVER,
         read_timeout: NEVER,
@@ -128,8 +126,8 @@ fn config(me: MemberId, broken: Option<Rule>) -> Config {
 }
 
 impl Node {
-    /// A member of a group that starts for the first time.
-    pub fn founding(me: MemberId, broken: Option<Rule>) -> (Node, Outcome) {
+    /// A member of a newly bootstrapped group.
+    pub fn bootstrapped(me: MemberId, broken: Option<Rule>) -> (Node, Outcome) {
         let disks: Vec<DiskId> = (0..MEMBERS).map(|member| disk_of(MemberId(member))).collect();
         Node::start(me, Disk::founded(me, &disks), Duration::ZERO, BTreeMap::new(), broken)
     }
@@ -141,48 +139,48 @@ impl Node {
         proposed: BTreeMap<Incarnation, u64>,
         broken: Option<Rule>,
     ) -> (Node, Outcome) {
-        let durable = disk.found();
+        let durable = disk.load();
         assert_eq!(durable.check(MEMBERS), Ok(()));
         let now = now(me, clock);
         let member = Member::new(config(me, broken), durable, now);
-        let (reads, reads_answered, has_dropped) = (Vec::new(), 0, false);
-        let mut node = Node { member, disk, clock, proposed, reads, reads_answered, has_dropped };
-        let mut outcome = Outcome { sent: Vec::new(), delivered: Vec::new(), hurt: None };
+        let (reads, reads_answered, has_truncated) = (Vec::new(), 0, false);
+        let mut node = Node { member, disk, clock, proposed, reads, reads_answered, has_truncated };
+        let mut outcome = Outcome { sent: Vec::new(), delivered: Vec::new(), violation: None };
         node.step(me, Input::Tick, &mut outcome);
         (node, outcome)
     }
 
-    /// Lets something happen. `sent` finds the message of a number.
-    pub fn happen(
+    /// Applies an event to a copy of this node. `message` and `from` resolve interned messages.
+    pub fn handle(
         &self,
         me: MemberId,
-        happening: Happening,
+        event: Event,
         message: impl Fn(u32) -> Message,
         from: impl Fn(u32) -> MemberId,
         broken: Option<Rule>,
     ) -> (Node, Outcome) {
-        if let Happening::Crash { kept, state } = happening {
+        if let Event::Crash { kept, state } = event {
             return self.crash(me, usize::from(kept), state, broken);
         }
         let mut node = self.clone();
-        let mut outcome = Outcome { sent: Vec::new(), delivered: Vec::new(), hurt: None };
-        let input = match happening {
-            Happening::Receive { message: id } => Input::Receive { from: from(id), message: message(id) },
-            Happening::Propose => node.proposal(me),
-            Happening::Read { delivered } => {
+        let mut outcome = Outcome { sent: Vec::new(), delivered: Vec::new(), violation: None };
+        let input = match event {
+            Event::Receive { message: id } => Input::Receive { from: from(id), message: message(id) },
+            Event::Propose => node.proposal(me),
+            Event::Read { delivered } => {
                 let read = ReadId(node.reads_answered + node.reads.len() as u64);
                 node.reads.push((read, delivered));
                 Input::Read { read }
             }
-            Happening::Synced { batches } => Input::Persisted { upto: node.sync(usize::from(batches)) },
-            Happening::Suspect { peer } => Input::PeerLost { peer },
-            Happening::Wait => {
-                node.clock += WHILE;
+            Event::Synced { batches } => Input::Persisted { upto: node.sync(usize::from(batches)) },
+            Event::Suspect { peer } => Input::PeerLost { peer },
+            Event::Wait => {
+                node.clock += TICK;
                 Input::Tick
             }
-            Happening::Agreed { question, by, incarnation, accepted, promised } => {
+            Event::Agreed { question, by, incarnation, accepted, promised } => {
                 let Body::AskChange { question: number, .. } = message(question).body else {
-                    unreachable!("only questions are agreed to")
+                    unreachable!("only pre-votes are granted")
                 };
                 let asker = message(question).envelope.incarnation;
                 let (group, disk) = (disk_of(MemberId(0)), disk_of(by));
@@ -192,7 +190,7 @@ impl Node {
                 let body = Body::AnswerChange { asker, question: number, opinion: Opinion::Agree };
                 Input::Receive { from: by, message: Message { envelope, body } }
             }
-            Happening::Crash { .. } => unreachable!("a crash is no input"),
+            Event::Crash { .. } => unreachable!("a crash is no input"),
         };
         node.step(me, input, &mut outcome);
         (node, outcome)
@@ -211,12 +209,12 @@ impl Node {
         Node::start(me, disk, self.clock, self.proposed.clone(), broken)
     }
 
-    /// What a request says is told by its id, so that nothing else needs to be remembered of it.
+    /// The command is derived from the request id, so the state need not record it.
     fn proposal(&mut self, me: MemberId) -> Input {
         let incarnation = self.disk.durable.incarnation;
         let count = self.proposed.entry(incarnation).or_default();
         *count += 1;
-        let commands = vec![said_by(me, incarnation, *count)];
+        let commands = vec![command_of(me, incarnation, *count)];
         Input::Propose { proposal: ProposalId(*count), commands }
     }
 
@@ -224,13 +222,13 @@ impl Node {
         let mut upto = PersistId(0);
         for _ in 0..batches {
             let (id, writes) = self.disk.sync_next().expect("a batch waits");
-            self.has_dropped |= writes.iter().any(|write| matches!(write, Write::TruncateAfter(_)));
+            self.has_truncated |= writes.iter().any(|write| matches!(write, Write::TruncateAfter(_)));
             upto = id;
         }
         upto
     }
 
-    /// One step of the real thing, and what is due at once after it.
+    /// Steps the member, then runs any timers that are immediately due.
     fn step(&mut self, me: MemberId, input: Input, outcome: &mut Outcome) {
         let now = now(me, self.clock);
         let mut input = Some(input);
@@ -238,65 +236,65 @@ impl Node {
             let mut outputs = Vec::new();
             self.member.step(now, next, &mut outputs);
             for output in outputs {
-                self.carry_out(me, output, outcome);
+                self.execute(me, output, outcome);
             }
             if self.member.next_wakeup().is_some_and(|due| due <= now.monotonic) {
                 input = Some(Input::Tick);
             }
         }
         if self.member.status().counters.impossible > 0 {
-            outcome.hurt = outcome.hurt.or(Some(Invariant::ImpossibleEpoch));
+            outcome.violation = outcome.violation.or(Some(Invariant::ImpossibleEpoch));
         }
     }
 
-    fn carry_out(&mut self, me: MemberId, output: Output, outcome: &mut Outcome) {
-        let mut hurts = |is_hurt: bool, invariant| {
-            if is_hurt {
-                outcome.hurt = outcome.hurt.or(Some(invariant));
+    fn execute(&mut self, me: MemberId, output: Output, outcome: &mut Outcome) {
+        let mut violates = |is_violated: bool, invariant| {
+            if is_violated {
+                outcome.violation = outcome.violation.or(Some(invariant));
             }
         };
         match output {
             Output::Send { to, message } => {
-                hurts(!self.may_say(&message), Invariant::DurableBeforeSaid);
-                outcome.sent.extend(under_way(me, [to], &message));
+                violates(!self.may_send(&message), Invariant::DurableBeforeSent);
+                outcome.sent.extend(in_flight(me, [to], &message));
             }
             Output::SendAll { message, .. } => {
-                hurts(!self.may_say(&message), Invariant::DurableBeforeSaid);
+                violates(!self.may_send(&message), Invariant::DurableBeforeSent);
                 let peers = (0..MEMBERS).map(MemberId).filter(|peer| *peer != me);
-                outcome.sent.extend(under_way(me, peers, &message));
+                outcome.sent.extend(in_flight(me, peers, &message));
             }
             Output::Persist { id, writes, .. } => self.disk.waiting.push_back((id, writes)),
             Output::Deliver(delivery) => {
-                hurts(delivery.slot != self.disk.applied.next(), Invariant::NoHoles);
+                violates(delivery.slot != self.disk.applied.next(), Invariant::NoHoles);
                 self.disk.apply(delivery.slot, delivery.epoch);
                 outcome.delivered.push(delivery);
             }
             Output::Proposed { request, .. } => {
                 let count = self.proposed.get(&request.incarnation);
-                hurts(count != Some(&request.local_seq), Invariant::Validity);
+                violates(count != Some(&request.local_seq), Invariant::Validity);
             }
             Output::ReadReady { read, slot } => {
                 let begun = self.reads.iter().position(|(waiting, _)| *waiting == read);
-                let Some(index) = begun else { return hurts(true, Invariant::LinearizableReads) };
+                let Some(index) = begun else { return violates(true, Invariant::LinearizableReads) };
                 let (_, delivered) = self.reads.remove(index);
                 let is_old = slot.0 < delivered || slot > self.disk.applied;
-                hurts(is_old, Invariant::LinearizableReads);
+                violates(is_old, Invariant::LinearizableReads);
                 self.reads_answered += 1;
             }
             Output::ReadRefused { read, .. } => self.reads.retain(|(waiting, _)| *waiting != read),
-            // It counts as none.
+            // A refused proposal uses no `local_seq`.
             Output::ProposalRefused { .. } => {
                 *self.proposed.entry(self.disk.durable.incarnation).or_default() -= 1;
             }
-            // Nobody loses a disk, so nobody takes a seat anew.
-            Output::Incarnation(_) => hurts(true, Invariant::Validity),
-            // Logs are kept whole, so it can't be needed.
-            Output::NeedSnapshot { .. } => hurts(true, Invariant::NoHoles),
+            // The model loses no disks, so no voter is ever added.
+            Output::Incarnation(_) => violates(true, Invariant::Validity),
+            // The model never purges logs.
+            Output::NeedSnapshot { .. } => violates(true, Invariant::NoHoles),
         }
     }
 
-    /// Acknowledgements and promises are durable before they are said.
-    fn may_say(&self, message: &Message) -> bool {
+    /// Checks that acknowledgements and promises are durable before they are sent.
+    fn may_send(&self, message: &Message) -> bool {
         let Message { envelope, body } = message;
         let durable = &self.disk.durable;
         let acknowledges_truly = envelope.acknowledged == Slot(0)
@@ -311,41 +309,40 @@ impl Node {
         acknowledges_truly && promises_truly
     }
 
-    /// How many batches wait for the disk.
+    /// The number of queued batches.
     pub fn waiting(&self) -> u8 {
         u8::try_from(self.disk.waiting.len()).unwrap()
     }
 }
 
-/// Each member keeps the disk that it founded the group with.
 fn disk_of(member: MemberId) -> DiskId {
     DiskId(u128::from(member.0) + 1)
 }
 
-/// The clocks of the members differ.
+/// Gives each member a different clock offset.
 fn now(me: MemberId, clock: Duration) -> Now {
     Now { monotonic: clock, wall_ms: 1000 - 10 * u64::from(me.0) }
 }
 
 /// The one command of a request.
-pub fn said_by(sender: MemberId, incarnation: Incarnation, local_seq: u64) -> Bytes {
+pub fn command_of(sender: MemberId, incarnation: Incarnation, local_seq: u64) -> Bytes {
     Bytes::from(format!("{sender}/{}#{local_seq}", incarnation.0))
 }
 
-fn under_way(
+fn in_flight(
     from: MemberId,
     peers: impl IntoIterator<Item = MemberId>,
     message: &Message,
 ) -> impl Iterator<Item = Sent> {
-    let is_question = matches!(message.body, Body::AskChange { .. });
-    let receivers = peers.into_iter().enumerate().filter(move |(index, _)| *index == 0 || !is_question);
+    let is_pre_vote = matches!(message.body, Body::AskChange { .. });
+    let receivers = peers.into_iter().enumerate().filter(move |(index, _)| *index == 0 || !is_pre_vote);
     receivers.map(move |(_, peer)| {
-        let to = (!is_question).then_some(peer);
+        let to = (!is_pre_vote).then_some(peer);
         Sent { from, to, message: message.clone() }
     })
 }
 
-/// The member that answers a question for another epoch: one that is not to blame.
+/// Picks a voter for a pre-vote, avoiding the blamed member.
 pub fn answerer(asker: MemberId, question: &Message) -> MemberId {
     let blamed = match &question.body {
         Body::AskChange {

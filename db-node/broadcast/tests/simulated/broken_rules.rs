@@ -1,7 +1,7 @@
-//! The simulator notices when a safety rule is not kept: without that, its silence would show nothing.
+//! Mutation tests: disabling any safety rule must make the simulator fail.
 //!
-//! Most rules are noticed by random schedules within seconds. Eight are hurt so rarely that a story makes sure of it; told with all
-//! rules kept, each story ends well.
+//! Random schedules catch most mutations within seconds. The other eight have scripted scenarios, which must
+//! pass with all rules enabled.
 
 use std::panic::catch_unwind;
 use std::time::{Duration, Instant};
@@ -13,64 +13,64 @@ use crate::world::World;
 use crate::world::plan::Plan;
 use crate::world::shrink::{Failure, failure, try_plan};
 
-/// Far more than it has ever taken.
-const MOST_SCHEDULES: u64 = 20_000;
+/// Far more than any mutation has needed.
+const SCHEDULES_MAX: u64 = 20_000;
 
-/// Runs fresh schedules until an invariant of safety is hurt, which the same schedule does not hurt when the rule is kept.
-fn schedules_notice(rule: Rule) {
+/// Searches for a schedule that violates safety without `rule`, and passes with it.
+fn schedules_detect(rule: Rule) {
     let seed = std::env::var("AGORA_SEED").ok().and_then(|seed| seed.parse().ok());
-    schedules_from_notice(seed.unwrap_or_else(|| rand::random::<u64>() >> 16), rule);
+    schedules_detect_from(seed.unwrap_or_else(|| rand::random::<u64>() >> 16), rule);
 }
 
-fn schedules_from_notice(first: u64, rule: Rule) {
-    let hurts = |seed: u64| {
-        let failure = try_plan(&Plan::of(seed), Some(rule)).0.filter(Failure::is_of_safety)?;
+fn schedules_detect_from(first: u64, rule: Rule) {
+    let violates = |seed: u64| {
+        let failure = try_plan(&Plan::of(seed), Some(rule)).0.filter(Failure::is_safety_violation)?;
         Some((seed, failure))
     };
-    let Some((seed, Failure(how))) = (first..first + MOST_SCHEDULES).find_map(hurts) else {
-        panic!("{rule:?} is not kept, and {MOST_SCHEDULES} schedules from seed {first} on notice nothing")
+    let Some((seed, Failure(how))) = (first..first + SCHEDULES_MAX).find_map(violates) else {
+        panic!("{rule:?} is disabled, and {SCHEDULES_MAX} schedules from seed {first} detect nothing")
     };
-    println!("{rule:?}: noticed by schedule {}, of seed {seed}: {how}", seed - first + 1);
-    assert_eq!(try_plan(&Plan::of(seed), None).0, None, "seed {seed} fails with all rules kept, too");
+    println!("{rule:?}: detected by schedule {}, of seed {seed}: {how}", seed - first + 1);
+    assert_eq!(try_plan(&Plan::of(seed), None).0, None, "seed {seed} fails with all rules enabled, too");
 }
 
-macro_rules! schedules_notice {
+macro_rules! schedules_detect {
     ($($test:ident: $rule:ident,)*) => {
         $(
             #[test]
             fn $test() {
-                schedules_notice(Rule::$rule);
+                schedules_detect(Rule::$rule);
             }
         )*
     };
 }
 
-schedules_notice! {
-    an_acknowledgement_before_the_disk: DurableBeforeAcknowledged,
+schedules_detect! {
+    acknowledging_before_fsync: DurableBeforeAcknowledged,
     a_commit_without_a_majority: CommitByMajority,
     acknowledgements_of_other_epochs: AcknowledgedInThisEpoch,
     storing_after_a_promise: NothingStoredAfterPromise,
-    a_claim_without_the_log: NeverClaimWithLess,
-    a_claim_before_the_disk: DurableBeforeClaimed,
-    keeping_what_differs: DropWhatDiffers,
+    accepting_without_the_initial_log: NeverClaimWithLess,
+    acknowledging_an_epoch_before_fsync: DurableBeforeClaimed,
+    keeping_a_divergent_suffix: DropWhatDiffers,
     turns_after_a_restart: TurnsOfIncarnations,
     assigning_out_of_turn: OnlyTheOwnerAssigns,
-    forgetting_what_was_dropped: DroppedIsPendingAgain,
+    losing_truncated_requests: DroppedIsPendingAgain,
     reads_without_a_majority: ReadByMajority,
-    reads_that_overlook_what_an_epoch_began_with: ReadFloorAtEpochStart,
-    votes_of_the_forgetful: OnlyListedDisksCount,
-    founding_a_group_beside_another: FoundedByAll,
+    reads_that_ignore_the_initial_log: ReadFloorAtEpochStart,
+    counting_learners: OnlyListedDisksCount,
+    bootstrapping_without_all_members: FoundedByAll,
     a_time_that_goes_back: TimeNeverGoesBack,
-    leaving_out_what_a_sender_sent_before: InTheSendersOrder,
-    sequencing_what_is_superseded: SupersededNeverSequenced,
-    starting_again_in_the_same_incarnation: RaisedAtEachStart,
+    skipping_a_senders_request: InTheSendersOrder,
+    sequencing_superseded_requests: SupersededNeverSequenced,
+    restarting_in_the_same_incarnation: RaisedAtEachStart,
 }
 
 #[test]
 fn taking_a_snapshot_of_a_later_epoch() {
-    // It takes thousands of schedules to come upon one that notices. This one does; when a change of the protocol has it take long,
-    // it is time for the one that is told then.
-    schedules_from_notice(191_604_292_835_277, Rule::SnapshotOfNoLaterEpoch);
+    // Only one schedule in thousands detects this, so start at a known seed. If a protocol change makes the
+    // test slow, replace the seed with the one that it prints.
+    schedules_detect_from(191_604_292_835_277, Rule::SnapshotOfNoLaterEpoch);
 }
 
 fn ms(time: u64) -> Duration {
@@ -94,21 +94,21 @@ fn propose(world: &mut World, at: MemberId, command: &'static str) {
     world.propose(at, vec![Bytes::from_static(command.as_bytes())]);
 }
 
-/// No member was to drop what is committed. (That a member refused to is as good a sign as that it did.)
+/// Asserts that no member was asked to truncate a committed slot, even if it refused.
 fn assert_nothing_impossible(world: &World) {
     for member in world.nodes.iter().filter_map(|node| node.member.as_ref()) {
-        assert_eq!(member.status().counters.impossible, 0, "an epoch was to start without what is committed");
+        assert_eq!(member.status().counters.impossible, 0, "an initial log lacked a committed slot");
     }
 }
 
-fn only_a_broken_rule_hurts(rule: Rule, story: fn(Option<Rule>)) {
-    story(None);
+fn scenario_detects(rule: Rule, scenario: fn(Option<Rule>)) {
+    scenario(None);
     let begun = Instant::now();
-    let Err(noticed) = catch_unwind(|| story(Some(rule))) else {
-        panic!("{rule:?} is not kept, and nothing is noticed");
+    let Err(noticed) = catch_unwind(|| scenario(Some(rule))) else {
+        panic!("{rule:?} is disabled, but no violation is detected");
     };
     let Failure(how) = failure(noticed.as_ref());
-    println!("{rule:?}: noticed by a story within {:.0?}: {how}", begun.elapsed());
+    println!("{rule:?}: detected by a scenario within {:.0?}: {how}", begun.elapsed());
 }
 
 /// m2 promises epoch 2, forgets it in a crash, and helps to commit a slot in epoch 1 that epoch 2 does not know.
@@ -137,7 +137,8 @@ fn a_promise_is_forgotten(broken: Option<Rule>) {
     assert_eq!(world.checker.last_delivered().0, 1);
 }
 
-/// m4 alone has slot 4 from epoch 1; the others have another one from epoch 2. Then m4 takes part in the choice of a log.
+/// Only m4 has slot 4 of epoch 1; the others have slot 4 of epoch 2. Then m4's log competes in an epoch
+/// change.
 fn a_log_of_a_lower_epoch_is_as_long(broken: Option<Rule>) {
     let [m0, m3, m4] = [0, 3, 4].map(MemberId);
     let mut world = group(5, broken);
@@ -171,7 +172,7 @@ fn a_log_of_a_lower_epoch_is_as_long(broken: Option<Rule>) {
     assert_nothing_impossible(&world);
 }
 
-/// m2 asks in its first incarnation, and gets the answers in its second, in which it has asked the same again.
+/// m2 restarts and reuses a read round's number, then receives the answers to its previous incarnation.
 fn an_answer_comes_late(broken: Option<Rule>) {
     let [m0, m1, m2] = [0, 1, 2].map(MemberId);
     let mut world = group(3, broken);
@@ -193,7 +194,7 @@ fn an_answer_comes_late(broken: Option<Rule>) {
     assert_eq!(world.reads_answered, 1);
 }
 
-/// m0 asks for an epoch, but nobody gets its Prepare; the others go on without it.
+/// m0's `Prepare` is lost, and the others continue in the old epoch.
 fn nobody_promises(broken: Option<Rule>) {
     let [m0, m1, m2] = [0, 1, 2].map(MemberId);
     let mut world = group(3, broken);
@@ -214,9 +215,9 @@ fn nobody_promises(broken: Option<Rule>) {
     assert_nothing_impossible(&world);
 }
 
-/// m0 founds a group, and loses its disk before anybody hears of that but m1, to whom the news is on its way for long. Meanwhile all
-/// tell m0's new disk that they know of none.
-fn the_founder_is_lost(broken: Option<Rule>) {
+/// m0 bootstraps a group and loses its disk, leaving only a delayed `StartEpoch` to m1. Meanwhile all members
+/// confirm to m0's new disk that they are empty.
+fn the_initiator_is_lost(broken: Option<Rule>) {
     let [m0, m1, m2] = [0, 1, 2].map(MemberId);
     let mut world = World::empty(3, 1, move |config| config.broken = broken);
     world.sync_takes_all = true;
@@ -228,14 +229,18 @@ fn the_founder_is_lost(broken: Option<Rule>) {
     world.run_for(Duration::from_micros(2000));
     world.network.delay = ms(50)..ms(50);
     world.run_for(Duration::from_micros(1500));
-    assert_eq!(world.node(m0).member.as_ref().unwrap().status().epoch.counter, 1, "m0 has founded a group");
+    assert_eq!(
+        world.node(m0).member.as_ref().unwrap().status().epoch.counter,
+        1,
+        "m0 has bootstrapped a group"
+    );
     world.network.delay = ms(1)..ms(1);
     for peer in [m1, m2] {
         world.lose_peer(peer, m0, ms(0));
     }
     world.lose_disk(m0);
     world.run_for(Duration::from_micros(2500));
-    // Both have answered the new disk, which waits for what they said. m1 starts again, and hears nothing but the late news.
+    // Both replies to the new disk are in flight. m1 restarts, and receives only the delayed `StartEpoch`.
     let applied = world.node(m1).disk.applied;
     world.crash_keeping(m1, 0, applied);
     cut(&mut world, m0, m1);
@@ -252,9 +257,9 @@ fn the_founder_is_lost(broken: Option<Rule>) {
     }
 }
 
-/// m0 alone takes turns, since the clocks of the others are wrong. m3 and m4 lose their disks, and m0 hears only the new ones. Then
-/// m0 and m4 are cut off, and m3's old disk turns up again.
-fn two_seats_change_hands(broken: Option<Rule>) {
+/// Clock skew leaves m0 as the only sequencer. m3 and m4 lose their disks, and m0 hears only their new ones.
+/// Then m0 and m4 are partitioned away, and m3's old disk returns.
+fn two_voters_are_replaced(broken: Option<Rule>) {
     let [m0, m1, m2, m3, m4] = [0, 1, 2, 3, 4].map(MemberId);
     let mut world = group(5, broken);
     for (who, ahead) in [(m1, 5000), (m2, -5000), (m3, 9000), (m4, -9000)] {
@@ -262,7 +267,7 @@ fn two_seats_change_hands(broken: Option<Rule>) {
     }
     world.run_for(ms(3000));
     let roster = world.node(m0).member.as_ref().unwrap().status().roster;
-    assert_eq!(roster.iter().map(|seat| seat.member).collect::<Vec<_>>(), [m0]);
+    assert_eq!(roster.iter().map(|entry| entry.member).collect::<Vec<_>>(), [m0]);
     // Otherwise m0 removes nobody until it hears a quorum, and safety must not rest on that.
     let hasty = agora_broadcast::Timing { join_delay: Duration::ZERO, ..Default::default() };
     world.node_mut(m0).member.as_mut().unwrap().set_timing(hasty);
@@ -293,12 +298,13 @@ fn two_seats_change_hands(broken: Option<Rule>) {
     assert_nothing_impossible(&world);
 }
 
-/// m2's seat changes hands while m0 is cut off. m0 installs a snapshot from after that, and dies before its log knows of it. Then it reads,
-/// and hears only m2's old disk, which has turned up again, and m3, which knows no more than that the seat was vacated.
+/// m2's disk is replaced while m0 is down. m0 installs a later snapshot, but crashes before updating its log.
+/// Its read then reaches only m2's returned old disk, and m3, which has seen the removal but not the
+/// addition.
 fn a_state_is_ahead_of_its_list(broken: Option<Rule>) {
     let [m0, m1, m2, m3, m4] = [0, 1, 2, 3, 4].map(MemberId);
     let mut world = group(5, broken);
-    // So m1 alone takes turns, and all of this happens in one epoch.
+    // Makes m1 the only sequencer, so that everything happens in one epoch.
     for (who, ahead) in [(m0, 5000), (m2, -5000), (m3, 9000), (m4, -9000)] {
         world.node_mut(who).clock_offset_ms = ahead;
     }
@@ -313,7 +319,7 @@ fn a_state_is_ahead_of_its_list(broken: Option<Rule>) {
     [m1, m3, m4].into_iter().for_each(|peer| world.lose_peer(peer, m2, ms(0)));
     world.lose_disk(m2);
     world.run_for(ms(500));
-    assert_eq!((world.checker.taken_in, world.node(m3).disk.last()), (1, Slot(1)));
+    assert_eq!((world.checker.promotions, world.node(m3).disk.last()), (1, Slot(1)));
     let (_, base) = world.node(m1).member.as_ref().unwrap().base_at(Slot(2)).unwrap();
     let state = world.node(m1).replica.records();
     world.install_state(m0, &base, state);
@@ -347,41 +353,41 @@ fn a_clock_jumps(broken: Option<Rule>) {
 }
 
 #[test]
-fn helping_to_found_two_groups() {
-    only_a_broken_rule_hurts(Rule::FoundersAreBound, the_founder_is_lost);
+fn ignoring_the_bootstrap_binding() {
+    scenario_detects(Rule::FoundersAreBound, the_initiator_is_lost);
 }
 
 #[test]
-fn two_changes_of_the_list_at_once() {
-    only_a_broken_rule_hurts(Rule::OneListChangeAtATime, two_seats_change_hands);
+fn concurrent_membership_changes() {
+    scenario_detects(Rule::OneListChangeAtATime, two_voters_are_replaced);
 }
 
 #[test]
 fn a_time_far_ahead_of_all_clocks() {
-    only_a_broken_rule_hurts(Rule::TimeNearTheMedian, a_clock_jumps);
+    scenario_detects(Rule::TimeNearTheMedian, a_clock_jumps);
 }
 
 #[test]
 fn an_epoch_without_a_majority() {
-    only_a_broken_rule_hurts(Rule::PromisesOfMajority, nobody_promises);
+    scenario_detects(Rule::PromisesOfMajority, nobody_promises);
 }
 
 #[test]
 fn read_answers_to_an_earlier_incarnation() {
-    only_a_broken_rule_hurts(Rule::ReadOfThisIncarnation, an_answer_comes_late);
+    scenario_detects(Rule::ReadOfThisIncarnation, an_answer_comes_late);
 }
 
 #[test]
-fn a_read_by_a_list_that_a_snapshot_has_overtaken() {
-    only_a_broken_rule_hurts(Rule::ReadWithinTheLog, a_state_is_ahead_of_its_list);
+fn reading_under_an_obsolete_voter_list() {
+    scenario_detects(Rule::ReadWithinTheLog, a_state_is_ahead_of_its_list);
 }
 
 #[test]
-fn a_promise_before_the_disk() {
-    only_a_broken_rule_hurts(Rule::DurableBeforePromised, a_promise_is_forgotten);
+fn promising_before_fsync() {
+    scenario_detects(Rule::DurableBeforePromised, a_promise_is_forgotten);
 }
 
 #[test]
 fn the_longest_log_whatever_its_epoch() {
-    only_a_broken_rule_hurts(Rule::HighestEpochFirst, a_log_of_a_lower_epoch_is_as_long);
+    scenario_detects(Rule::HighestEpochFirst, a_log_of_a_lower_epoch_is_as_long);
 }

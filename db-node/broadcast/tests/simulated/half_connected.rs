@@ -1,4 +1,4 @@
-//! Members that do not all hear each other. Whoever talks to a majority goes on, and so do those whom it talks to.
+//! Partial connectivity: a member that reaches a quorum makes progress, and so do its neighbours.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::world::World;
 
 const SEED: u64 = 11;
 
-/// One of them writes so often, with such pauses, and all get their states to disk now and then.
+/// Writes at a fixed rate, and periodically syncs all state stores.
 fn write(world: &mut World, writer: MemberId, rounds: u64, every_ms: u64) {
     for round in 0..rounds {
         world.propose(writer, vec![Bytes::copy_from_slice(&round.to_be_bytes())]);
@@ -26,7 +26,7 @@ fn cut_off(world: &mut World, one: MemberId, other: MemberId) {
 }
 
 #[test]
-fn a_bare_majority_goes_on_though_two_of_it_do_not_hear_each_other() {
+fn a_bare_quorum_commits_with_one_link_cut() {
     const UNCOMMITTED: u64 = 16;
     let mut world = World::new(5, SEED, |config| config.bounds.max_uncommitted_slots = UNCOMMITTED);
     world.run_for(Duration::from_millis(500));
@@ -42,7 +42,7 @@ fn a_bare_majority_goes_on_though_two_of_it_do_not_hear_each_other() {
 }
 
 #[test]
-fn a_member_that_hears_one_other_only_drops_its_log_as_all_do() {
+fn a_member_with_one_neighbour_purges_its_log() {
     const KEPT: u64 = 200;
     let mut world = World::new(5, SEED, |config| config.bounds.keep_log_slots = KEPT);
     world.run_for(Duration::from_millis(500));
@@ -51,7 +51,7 @@ fn a_member_that_hears_one_other_only_drops_its_log_as_all_do() {
         cut_off(&mut world, apart, MemberId(other));
     }
     write(&mut world, MemberId(0), 1_500, 10);
-    assert_eq!(world.snapshots_installed, 0, "a snapshot drops the log whatever is known of it");
+    assert_eq!(world.snapshots_installed, 0, "a snapshot would purge the log anyway");
     let status = world.node(apart).member.as_ref().unwrap().status();
     assert!(status.last.0 > 5 * KEPT, "it follows: {status:?}");
     assert!(status.last.0 - status.base.0 < 2 * KEPT, "{status:?}");

@@ -35,7 +35,7 @@ fn stale_news_of_a_lost_disk_does_not_remove_a_voter_that_the_quorum_needs() {
         let before = world.checker.last_delivered();
         write(&mut world);
         assert!(world.checker.last_delivered() > before, "seed {seed}");
-        assert!(world.members().all(|member| world.has_seat(member)), "seed {seed}");
+        assert!(world.members().all(|member| world.is_voter(member)), "seed {seed}");
     }
 }
 
@@ -55,5 +55,5 @@ fn the_survivor_reports_a_lost_quorum_until_a_disk_returns() {
     assert!(has_lost_quorum(&mut world));
     world.return_disk(MemberId(1));
     assert!(!has_lost_quorum(&mut world));
-    assert!(world.members().all(|member| world.has_seat(member)));
+    assert!(world.members().all(|member| world.is_voter(member)));
 }

@@ -1,4 +1,4 @@
-//! Whole groups in the simulator of `tests/world`. They are one program, since the simulator takes long to compile.
+//! Tests on the simulator in `tests/world`. They share one binary, because it is slow to compile.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 

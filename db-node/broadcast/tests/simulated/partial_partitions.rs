@@ -14,7 +14,7 @@ const STEP: Duration = Duration::from_millis(50);
 /// Leaves time for the transport to find the fault first.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// The longest that a write at a member of the majority waits, while most members take writes.
+/// The worst write latency within the connected majority, under load from a random set of members.
 fn longest_wait(seed: u64) -> Duration {
     let (mut random, size) = (StdRng::seed_from_u64(seed), [3, 5, 5][(seed % 3) as usize]);
     let mut world =

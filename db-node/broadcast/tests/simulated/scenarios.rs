@@ -1,6 +1,7 @@
-//! Golden scenarios: each script in `tests/scenarios` tells one behaviour, and the trace below each step is the proof.
+//! Runs the golden scripts in `tests/scenarios`. Each traces one behaviour, message by message.
 //!
-//! `UPDATE_GOLDENFILES=1 cargo test -p agora-broadcast --test simulated scenarios::` writes the traces anew; read them before you commit.
+//! To regenerate the traces, run this command and review the diff:
+//! `UPDATE_GOLDENFILES=1 cargo test -p agora-broadcast --test simulated scenarios::`
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -41,7 +42,7 @@ enum Command {
     Read(Id),
     /// Lets time pass.
     Run(Time),
-    /// Loses messages of a kind, or all, on a link; `count` of them, or all that come.
+    /// Drops messages on a link, optionally only of one `kind` or only the next `count`.
     Lose {
         from: Id,
         to: Id,
@@ -50,39 +51,39 @@ enum Command {
         #[arg(key)]
         count: Option<usize>,
     },
-    /// Loses this many of a thousand messages, whichever they are.
+    /// Sets the random loss rate, in permille.
     LoseSome(u32),
-    /// Doubles this many of a thousand messages.
-    Double(u32),
-    /// Messages take between one and this many times the usual time, so that they overtake each other.
-    Jumble(u32),
-    /// Nothing gets to or from a member.
+    /// Sets the duplication rate, in permille.
+    Duplicate(u32),
+    /// Reorders messages by multiplying their delay by a random factor up to this one.
+    Reorder(u32),
+    /// Cuts all links of a member.
     Isolate(Id),
-    /// Whatever is cut or loses messages is whole again.
+    /// Restores all links, and stops loss, duplication and reordering.
     Heal,
-    /// Kills a member; what waits for its disk is gone.
+    /// Kills a member, losing its unsynced writes.
     Crash(Id),
-    /// Starts a member again from its disk.
+    /// Restarts a member from its disk.
     Restart(Id),
     /// A member loses its disk, and starts with an empty one.
     LoseDisk(Id),
-    /// The disk that a member lost last turns up again, and the member starts from that.
+    /// Restarts a member from the disk that it lost last.
     ReturnDisk(Id),
-    /// The connections to a member break: all others notice.
+    /// Reports a broken connection to all of a member's peers.
     Disconnect(Id),
-    /// A member does nothing for this long.
+    /// Freezes a member.
     Pause(Id, Time),
-    /// The messages of a member, or of all, come up to so much later than usual.
-    Late(Who, Time),
-    /// All members write all the time. Only the epochs that begin are told.
+    /// Adds a random delay, up to this long, to the messages of one member or all.
+    Late(Target, Time),
+    /// Writes continuously at all members, and prints only epoch changes.
     Write(Time),
-    /// Sets how long a member's disk takes for a sync.
+    /// Sets a member's fsync latency.
     Disk(Id, Time),
     /// Sets how many milliseconds a member's clock is ahead.
     Clock(Id, i64),
     /// All members make their state durable, so that logs may be purged.
     SyncState,
-    /// Where each member stands.
+    /// Prints each member's status.
     Status,
 }
 
@@ -99,13 +100,13 @@ impl FromStr for Id {
 
 /// One member, or all.
 #[derive(Clone, Copy)]
-struct Who(Option<MemberId>);
+struct Target(Option<MemberId>);
 
-impl FromStr for Who {
+impl FromStr for Target {
     type Err = Box<dyn Error>;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        Ok(Who(if text == "all" { None } else { Some(text.parse::<Id>()?.0) }))
+        Ok(Target(if text == "all" { None } else { Some(text.parse::<Id>()?.0) }))
     }
 }
 
@@ -190,7 +191,7 @@ impl goldenscript::Runner for Script {
                     node.sync_time = sync.map_or(Duration::from_millis(2), |sync| sync.0);
                 }
                 world.run_for(Duration::from_millis(100));
-                world.trace.detail = Detail::Story;
+                world.trace.detail = Detail::Protocol;
             }
             Command::Propose(id, commands) => {
                 let commands = commands.iter().map(|command| Bytes::from(command.clone())).collect();
@@ -207,8 +208,8 @@ impl goldenscript::Runner for Script {
                 self.world()?.network.loses = Some(Box::new(loses));
             }
             Command::LoseSome(permille) => self.world()?.network.lost_permille = *permille,
-            Command::Double(permille) => self.world()?.network.doubled_permille = *permille,
-            Command::Jumble(times) => {
+            Command::Duplicate(permille) => self.world()?.network.duplicated_permille = *permille,
+            Command::Reorder(times) => {
                 let network = &mut self.world()?.network;
                 network.delay = network.delay.start..network.delay.start * *times;
             }
@@ -223,7 +224,7 @@ impl goldenscript::Runner for Script {
                 self.losses.clear();
                 let network = &mut self.world()?.network;
                 network.heal();
-                (network.loses, network.lost_permille, network.doubled_permille) = (None, 0, 0);
+                (network.loses, network.lost_permille, network.duplicated_permille) = (None, 0, 0);
                 network.delay.end = network.delay.start;
             }
             Command::Crash(id) => {
@@ -240,7 +241,7 @@ impl goldenscript::Runner for Script {
                 for node in &mut world.nodes {
                     node.sync_time = Duration::from_millis(2);
                 }
-                world.trace.detail = Detail::Story;
+                world.trace.detail = Detail::Protocol;
                 self.world = Some(world);
             }
             Command::LoseDisk(id) => self.world()?.lose_disk(id.0),
@@ -275,7 +276,7 @@ impl goldenscript::Runner for Script {
     }
 
     fn end_script(&mut self) -> Result<(), Box<dyn Error>> {
-        // The invariants were checked all the way; here just that the script had a group.
+        // Invariants are checked at every step, so only verify that the script started a group.
         self.world().map(|_| ())
     }
 }
@@ -290,8 +291,8 @@ fn write_for(world: &mut World, time: Duration) -> String {
             let statuses = world.nodes.iter().filter_map(|node| Some(node.member.as_ref()?.status()));
             let Some(status) = statuses.max_by_key(|status| status.epoch) else { continue };
             known = status.epoch;
-            let roster: Vec<_> = status.roster.iter().map(|seat| seat.member.to_string()).collect();
-            let why = status.why.as_ref().map_or("nobody knows why".to_owned(), crate::world::trace::reason);
+            let roster: Vec<_> = status.roster.iter().map(|entry| entry.member.to_string()).collect();
+            let why = status.why.as_ref().map_or("unknown reason".to_owned(), crate::world::trace::reason);
             let after = (world.now - begun).as_millis();
             let _ = writeln!(epochs, "after {after} ms: epoch {known}, roster {}: {why}", roster.join(" "));
         }
@@ -309,7 +310,7 @@ fn status(world: &World) -> Result<String, Box<dyn Error>> {
         };
         let status = member.status();
         let roster: Vec<_> =
-            status.roster.iter().map(|seat| format!("{}/{}", seat.member, seat.incarnation.0)).collect();
+            status.roster.iter().map(|entry| format!("{}/{}", entry.member, entry.incarnation.0)).collect();
         writeln!(
             table,
             "{}/{}: {:?}, epoch {}, roster {}, log {}–{}, committed {}, delivered {}, next owner {}",
@@ -350,60 +351,60 @@ macro_rules! scenarios {
 }
 
 scenarios![
-    a_write_at_the_owner_takes_one_multicast_one_sync_and_one_acknowledgement,
-    a_write_elsewhere_takes_one_hop_more,
-    requests_that_wait_together_share_a_slot,
-    an_idle_group_only_beats,
-    a_lost_sequence_is_asked_for_from_its_owner,
-    a_lost_request_is_asked_for_from_its_sender,
-    doubled_and_overtaking_messages_change_nothing,
-    a_slot_is_committed_by_a_majority_of_all,
-    reads_that_wait_share_a_round,
-    a_read_asks_others_when_one_is_late,
-    a_read_sees_every_write_acknowledged_before,
-    a_cut_off_member_refuses_reads_and_writes,
-    too_many_requests_are_refused,
-    too_many_reads_are_refused,
-    a_dead_owner_is_put_out_at_once,
-    a_silent_owner_is_put_out_in_time,
-    a_request_that_died_with_its_sender_keeps_nobody_out,
-    a_restarted_member_takes_no_turn_before_it_is_taken_in,
-    an_observer_that_is_cut_off_disturbs_nobody,
-    an_assignment_that_only_its_dead_owner_knew_is_dropped,
-    an_empty_member_gives_up_an_epoch_that_was_lost_with_its_coordinator,
-    a_coordinator_that_dies_is_replaced,
-    all_members_crash_and_come_back,
-    a_member_that_was_away_catches_up_from_logs,
-    a_member_that_was_away_too_long_needs_a_snapshot,
-    a_member_far_behind_goes_on_fetching_when_the_epoch_changes_again,
-    what_was_fetched_is_left_out_where_the_next_epoch_differs,
-    a_slow_disk_costs_the_turn,
-    an_epoch_begins_however_slow_all_disks_are,
-    an_epoch_begins_where_all_messages_are_slow,
-    a_wrong_clock_costs_the_turn,
-    a_member_that_is_not_heard_is_put_out,
-    an_owner_that_lives_but_holds_up_its_slot_is_put_out,
-    an_owner_that_is_always_late_is_put_out,
-    one_slow_fsync_during_an_epoch_change_costs_no_turn,
-    nobody_is_put_out_where_all_are_late,
-    messages_lost_now_and_then_put_nobody_out,
-    requests_of_who_takes_no_turns_come_with_their_slot,
-    a_paused_owner_wakes_up_too_late,
-    questions_for_what_is_missing_become_rarer,
-    questions_that_came_to_nothing_long_ago_delay_no_later_one,
-    an_owner_that_is_too_far_ahead_of_the_disks_waits,
-    a_clock_that_jumps_takes_nobody_along,
-    a_group_is_founded_once_all_are_empty,
-    a_group_is_not_founded_while_one_does_not_answer,
-    a_member_that_lost_its_disk_is_taken_in_again,
-    a_member_that_lost_its_disk_does_not_vote,
-    a_founder_that_lost_its_disk_founds_no_second_group,
-    a_bond_to_a_lost_founder_ends_when_a_later_disk_of_it_is_in_a_group,
-    a_bond_to_a_lost_founder_ends_when_a_majority_is_in_a_group,
-    a_longer_log_may_ask_for_an_epoch_whatever_the_shorter_one_says_of_seats,
-    a_lost_disk_that_turns_up_again_has_to_be_taken_in_too,
-    two_lost_disks_of_five_are_replaced_one_after_the_other,
-    a_disk_is_lost_while_the_epoch_changes,
-    a_learner_that_crashes_goes_on_where_it_was,
-    a_coordinator_that_dies_with_what_only_it_had_is_replaced,
+    backpressure_on_pending_reads,
+    backpressure_on_uncommitted_slots,
+    backpressure_on_unsequenced_requests,
+    bootstrap_binding_ends_when_a_quorum_is_in_a_group,
+    bootstrap_binding_ends_when_the_initiator_joins_a_group,
+    bootstrap_is_not_repeated_after_the_initiator_loses_its_disk,
+    bootstrap_succeeds_once_all_members_are_empty,
+    bootstrap_waits_for_a_missing_member,
+    catch_up_discards_fetched_slots_that_diverge,
+    catch_up_from_a_snapshot,
+    catch_up_from_peer_logs,
+    catch_up_resumes_across_epoch_changes,
+    clock_jump_is_clamped_to_the_median,
+    commit_needs_a_majority_of_all_members,
+    disk_loss_during_an_epoch_change,
+    disk_losses_are_repaired_one_change_at_a_time,
+    disk_that_returns_after_its_removal_is_a_learner,
+    duplicated_and_reordered_messages_are_harmless,
+    empty_member_abandons_an_epoch_lost_with_its_coordinator,
+    epoch_change_completes_on_a_slow_network,
+    epoch_change_completes_with_slow_disks,
+    epoch_change_drops_a_slot_that_only_its_dead_owner_had,
+    epoch_change_survives_a_coordinator_crash,
+    epoch_change_survives_losing_the_only_copy_of_the_initial_log,
+    idle_group_sends_only_heartbeats,
+    isolated_member_refuses_reads_and_writes,
+    learner_does_not_count_in_a_quorum,
+    learner_is_promoted_after_a_disk_loss,
+    learner_resumes_after_a_crash,
+    nack_backs_off_exponentially,
+    nack_recovers_a_request_from_its_sender,
+    nack_recovers_a_sequence_from_its_owner,
+    owner_relays_requests_from_outside_the_roster,
+    paused_owner_cannot_commit_in_a_superseded_epoch,
+    pre_vote_backoff_resets_when_the_reason_passes,
+    pre_vote_is_granted_to_an_apparent_learner_with_a_longer_log,
+    pre_vote_stops_a_disruptive_member,
+    read_hedges_when_an_answer_is_late,
+    read_sees_every_acknowledged_write,
+    reads_share_a_round,
+    requests_share_a_slot,
+    restart_of_all_members_keeps_committed_slots,
+    restarted_owner_assigns_nothing_until_readmitted,
+    roster_excludes_a_disconnected_owner_immediately,
+    roster_excludes_a_live_owner_that_stalls_its_slot,
+    roster_excludes_a_member_that_cannot_send,
+    roster_excludes_a_member_with_a_skewed_clock,
+    roster_excludes_a_member_with_a_slow_disk,
+    roster_excludes_a_persistently_slow_owner,
+    roster_excludes_a_silent_owner_after_a_timeout,
+    roster_is_unaffected_by_a_dead_senders_request,
+    roster_tolerates_occasional_loss,
+    roster_tolerates_one_slow_fsync_during_an_epoch_change,
+    roster_tolerates_uniform_latency,
+    write_at_another_member_takes_one_more_hop,
+    write_at_the_owner_takes_one_round_trip_and_one_fsync,
 ];

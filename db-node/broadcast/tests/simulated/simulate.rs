@@ -1,7 +1,8 @@
-//! The seeded simulator: whole groups under all kinds of faults, in virtual time. Every invariant is checked at every step;
-//! once the faults stop, everything that was proposed and not lost with its proposer must be delivered everywhere.
+//! Randomized simulation. Every invariant is checked at every step. Once the faults stop, every proposal
+//! whose sender survived must be delivered everywhere.
 //!
-//! `AGORA_SEED=n` replays one schedule and prints its last events; `AGORA_SEEDS=n` runs that many fresh ones.
+//! `AGORA_SEED=n` replays one schedule, `AGORA_TRACE=1` traces the replay, and `AGORA_SEEDS=n` runs n new
+//! ones.
 
 use std::io::Write as _;
 use std::panic::AssertUnwindSafe;
@@ -16,14 +17,14 @@ use crate::world::schedule::run;
 use crate::world::trace::Detail;
 
 const DEFAULT_SEEDS: u64 = 300;
-/// A snapshot takes so long at most, in which logs are purged many times over.
+/// Maximum duration of a snapshot transfer, during which logs are purged many times.
 const SNAPSHOT_MS: u64 = 1000;
 
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().unwrap_or_else(|_| panic!("{name} is a number")))
 }
 
-/// For experiments: AGORA_BREAK names a rule that nobody keeps.
+/// The rule that `AGORA_BREAK` disables, for experiments.
 fn rule_to_break() -> Option<Rule> {
     let name = std::env::var("AGORA_BREAK").ok()?;
     Some(*Rule::ALL.iter().find(|rule| format!("{rule:?}") == name).expect("AGORA_BREAK names a rule"))
@@ -34,20 +35,20 @@ fn replay(seed: u64) {
     run(seed, detail, rule_to_break());
 }
 
-/// Past what the test harness captures: seeds are to be seen when all is well, too.
-fn tell_seeds(first: u64, count: u64) {
+/// Bypasses the harness's output capture, so that passing runs show their seeds too.
+fn print_seeds(first: u64, count: u64) {
     let mut terminal = std::io::stderr();
     writeln!(terminal, "seeds {first} to {}", first + count - 1).unwrap();
 }
 
 #[test]
-fn any_schedule_of_faults_keeps_every_promise() {
+fn random_fault_schedules_keep_all_invariants() {
     if let Some(seed) = number("AGORA_SEED") {
         return replay(seed);
     }
     let seeds = number("AGORA_SEEDS").unwrap_or(DEFAULT_SEEDS);
     let first: u64 = rand::random::<u64>() >> 16;
-    tell_seeds(first, seeds);
+    print_seeds(first, seeds);
     let (next, slots, epochs, reads, snapshots) =
         (AtomicU64::new(0), AtomicU64::new(0), AtomicU64::new(0), AtomicU64::new(0), AtomicU64::new(0));
     let (done, repeated) = (AtomicU64::new(0), AtomicU64::new(0));
@@ -64,8 +65,8 @@ fn any_schedule_of_faults_keeps_every_promise() {
                     epochs.fetch_add(world.highest_epoch.counter, Ordering::Relaxed);
                     reads.fetch_add(world.reads_answered, Ordering::Relaxed);
                     snapshots.fetch_add(world.snapshots_installed, Ordering::Relaxed);
-                    done.fetch_add(world.answers.done, Ordering::Relaxed);
-                    repeated.fetch_add(world.answers.repeated, Ordering::Relaxed);
+                    done.fetch_add(world.responses.done, Ordering::Relaxed);
+                    repeated.fetch_add(world.responses.repeated, Ordering::Relaxed);
                 }
                 Err(_) => {
                     next.store(seeds, Ordering::Relaxed);
@@ -84,18 +85,19 @@ fn any_schedule_of_faults_keeps_every_promise() {
         }
     });
     println!("{slots:?} slots, {epochs:?} epochs, {reads:?} reads, {snapshots:?} snapshots");
-    println!("{done:?} calls did what they were to do, {repeated:?} were repeats");
+    println!("{done:?} calls succeeded, {repeated:?} were retries");
     assert!(slots.into_inner() > 0 && reads.into_inner() > 0);
     assert!(done.into_inner() > 0 && repeated.into_inner() > 0);
 }
 
-/// A new disk helps to commit the slot that gives it its seat, and with that the one before; it is lost before those are delivered.
+/// A new disk helps to commit its own addition, and thereby the previous slot. It is lost before their
+/// delivery.
 #[test]
-fn a_disk_counts_from_the_commit_of_its_seat_on_though_it_is_lost_right_then() {
+fn a_new_voter_counts_for_durability_even_if_lost_before_delivery() {
     replay(272_294_086_665_404);
 }
 
-/// A group that purges its logs at once, and writes all the time. One was away for too long, and takes a snapshot meanwhile.
+/// Whether a member catches up by snapshot, under constant writes and aggressive purging.
 fn catches_up_under_load(seed: u64, hold_log_slots: u64) -> bool {
     let mut world = World::new(3, seed, move |config| {
         config.bounds.keep_log_slots = 8;
@@ -117,16 +119,17 @@ fn catches_up_under_load(seed: u64, hold_log_slots: u64) -> bool {
         world.run_for(Duration::from_millis(5));
         let status = |member| world.node(member).member.as_ref().map(Member::status);
         let (Some(writer), Some(late)) = (status(writers[0]), status(away)) else { continue };
-        let takes_turns = writer.roster.iter().any(|seat| seat.member == away) && writer.epoch == late.epoch;
-        if takes_turns && late.delivered.0 + 8 >= writer.delivered.0 {
-            assert!(world.snapshots_installed > 0, "it needed none");
+        let is_in_roster =
+            writer.roster.iter().any(|entry| entry.member == away) && writer.epoch == late.epoch;
+        if is_in_roster && late.delivered.0 + 8 >= writer.delivered.0 {
+            assert!(world.snapshots_installed > 0, "no snapshot was needed");
             return true;
         }
     }
     false
 }
 
-/// The same while another member goes and comes, so that an epoch begins every 150 ms. Tells how long it took.
+/// The time to catch up by snapshot while a flapping member causes an epoch change every 150 ms.
 fn catches_up_while_epochs_change(seed: u64) -> Duration {
     const BACK: u32 = 400;
     let mut world = World::new(5, seed, |config| {
@@ -134,7 +137,7 @@ fn catches_up_while_epochs_change(seed: u64) -> Duration {
         config.bounds.hold_log_slots = 10_000;
     });
     (world.trace.detail, world.snapshot_ms) = (Detail::Nothing, SNAPSHOT_MS);
-    let (writers, restless, away) = ([0, 1, 2].map(MemberId), MemberId(3), MemberId(4));
+    let (writers, flapping, away) = ([0, 1, 2].map(MemberId), MemberId(3), MemberId(4));
     let goes = |world: &mut World, member| {
         world.crash(member);
         writers.iter().for_each(|writer| world.lose_peer(*writer, member, Duration::ZERO));
@@ -144,8 +147,8 @@ fn catches_up_while_epochs_change(seed: u64) -> Duration {
     for round in 0..4000 {
         match round % 60 {
             _ if round == BACK => world.restart(away),
-            0 if round > BACK => goes(&mut world, restless),
-            5 if round > BACK => world.restart(restless),
+            0 if round > BACK => goes(&mut world, flapping),
+            5 if round > BACK => world.restart(flapping),
             _ => {}
         }
         writers.iter().for_each(|writer| world.propose(*writer, vec![Bytes::from_static(b"x")]));
@@ -156,26 +159,25 @@ fn catches_up_while_epochs_change(seed: u64) -> Duration {
         let status = |member| world.node(member).member.as_ref().map(Member::status);
         let (Some(writer), Some(late)) = (status(writers[0]), status(away)) else { continue };
         if round > BACK && writer.epoch == late.epoch && late.delivered.0 + 40 >= writer.delivered.0 {
-            assert!(world.snapshots_installed > 0, "it needed none");
+            assert!(world.snapshots_installed > 0, "no snapshot was needed");
             return Duration::from_millis(5) * (round - BACK);
         }
     }
     panic!("seed {seed}: it does not catch up")
 }
 
-/// Who gives a snapshot keeps its log from there on. Whoever begins the next epoch does not, and has no say in what is fetched from whom.
+/// Only the donor retains the log, so the recipient must keep fetching from it under a new coordinator.
 #[test]
-fn who_takes_a_snapshot_need_not_take_another_one_for_each_epoch() {
+fn a_snapshot_survives_epoch_changes() {
     const SEEDS: u32 = 60;
     let mean = (0..SEEDS).map(|seed| catches_up_while_epochs_change(seed.into())).sum::<Duration>() / SEEDS;
     println!("it takes {mean:?}");
     assert!(mean < Duration::from_millis(860), "{mean:?}");
 }
 
-/// Two members keep their logs for a third one, which took a snapshot from each of them. It dies, at once or after it has written so many
-/// times, and they go on.
+/// Two donors retain their logs for a member that crashes, immediately or after some writes.
 #[test]
-fn a_dead_member_that_once_took_snapshots_keeps_nobody_from_writing() {
+fn retention_for_a_dead_member_does_not_block_writes() {
     for rounds in [0, 20] {
         let mut world = World::new(3, 1, |config| {
             config.bounds.keep_log_slots = 8;
@@ -194,9 +196,9 @@ fn a_dead_member_that_once_took_snapshots_keeps_nobody_from_writing() {
             }
         };
         world.run_for(Duration::from_millis(100));
-        for giver in writers {
-            let slot = world.node(giver).disk.applied;
-            world.gives_snapshot(giver, away, slot);
+        for donor in writers {
+            let slot = world.node(donor).disk.applied;
+            world.gives_snapshot(donor, away, slot);
         }
         write(&mut world, rounds);
         world.crash(away);
@@ -211,20 +213,20 @@ fn a_dead_member_that_once_took_snapshots_keeps_nobody_from_writing() {
 }
 
 #[test]
-fn who_takes_a_snapshot_catches_up_while_writes_go_on() {
+fn a_snapshot_recipient_catches_up_under_load() {
     let first = number("AGORA_SEED").unwrap_or_else(|| rand::random::<u64>() >> 16);
-    tell_seeds(first, 10);
+    print_seeds(first, 10);
     for seed in first..first + 10 {
         assert!(catches_up_under_load(seed, 10_000), "AGORA_SEED={seed}");
     }
-    // Some do by luck. These seeds are always the same, so that it is not luck whether the test passes.
+    // Control without retention. Some runs catch up by luck, so the seeds are fixed.
     let without = (0..10).filter(|seed| !catches_up_under_load(*seed, 0)).count();
     println!("without the log {without} of 10 do not catch up");
-    assert!(without > 5, "it catches up as well if no log is kept for it, so this shows nothing");
+    assert!(without > 5, "the control catches up without retention");
 }
 
 #[test]
-fn who_has_only_heard_the_lost_disk_leaves_the_seat_to_the_new_one() {
+fn a_peer_that_only_heard_the_lost_disk_does_not_remove_the_new_voter() {
     let seed = number("AGORA_SEED").unwrap_or_else(|| rand::random::<u64>() >> 16);
     println!("seed {seed}");
     let mut world = World::new(5, seed, |_| ());
@@ -234,22 +236,22 @@ fn who_has_only_heard_the_lost_disk_leaves_the_seat_to_the_new_one() {
     world.network.cut(lost, deaf);
     world.lose_disk(lost);
     [0, 2, 3].map(MemberId).into_iter().for_each(|peer| world.lose_peer(peer, lost, Duration::ZERO));
-    // Once is enough, but for some seeds the new disk may have the seat later.
+    // Promotion takes more than one round for some seeds.
     for _ in 0..10 {
         for _ in 0..50 {
             world.propose(MemberId(0), vec![Bytes::from_static(b"x")]);
             world.run_for(Duration::from_millis(10));
         }
-        if world.has_seat(lost) {
+        if world.is_voter(lost) {
             break;
         }
     }
-    // Until the first one has heard of it, too.
+    // Let m0 learn of the promotion.
     world.run_for(Duration::from_millis(100));
     let status = world.node(MemberId(0)).member.as_ref().map(Member::status).unwrap();
     assert_eq!(
         status.members.seats[1].disk,
         world.node(lost).member.as_ref().map(|member| member.status().disk)
     );
-    assert_eq!(world.checker.taken_in, 1, "AGORA_SEED={seed}: the seat was taken from it again");
+    assert_eq!(world.checker.promotions, 1, "AGORA_SEED={seed}: the new voter was removed again");
 }

@@ -10,26 +10,27 @@ use agora_broadcast::{
 
 use super::disk::Disk;
 
-/// What is true of the group as a whole, gathered from all that its members do.
+/// The global history, collected from all members.
 #[derive(Default)]
 pub struct Checker {
-    /// What was sent, by whom it was first proposed, in which group.
+    /// Proposed requests, by group and id.
     sent: HashMap<(DiskId, RequestId), Arc<Request>>,
-    /// What was delivered, slot by slot, whoever delivered it first.
+    /// The first delivery of each slot.
     delivered: Vec<Delivery>,
     delivered_ids: BTreeSet<RequestId>,
     /// Per sender, the incarnation and the local_seq that was delivered last.
     last_of_sender: BTreeMap<MemberId, (Incarnation, u64)>,
-    /// Per group, epoch and slot, what was assigned. There is more than one group only if one was lost before it did anything.
+    /// Assignments by group, epoch and slot. A second group exists only if the first was lost before any
+    /// delivery.
     assigned: BTreeMap<(DiskId, Epoch, Slot), Sequence>,
-    /// Per epoch and slot, the epoch of the slot below in the log that has it.
+    /// The epoch of each entry's predecessor.
     below: BTreeMap<(DiskId, Epoch, Slot), Epoch>,
     rosters: BTreeMap<(DiskId, Epoch), Vec<RosterEntry>>,
     reasons: BTreeMap<(DiskId, Epoch), Reason>,
-    /// The list of members, as the delivered slots have changed it.
+    /// The voter list as of the last delivered slot.
     pub members: Option<MemberList>,
-    /// How often a disk took a seat.
-    pub taken_in: u64,
+    /// The number of learners promoted to voter.
+    pub promotions: u64,
 }
 
 impl Checker {
@@ -47,27 +48,27 @@ impl Checker {
         self.delivered.last().map_or(0, |last| last.time_ms)
     }
 
-    /// A group is founded, or a member joins it at its very start.
+    /// Records that a member bootstrapped a group, or joined it at slot 0.
     pub fn founded(&mut self, members: &MemberList) {
         match &mut self.members {
             Some(known) if known.group == members.group => {}
-            // The last one was lost with its founder.
+            // Any earlier group was lost with its initiator.
             known => {
-                assert!(self.delivered.is_empty(), "a second group is founded");
+                assert!(self.delivered.is_empty(), "a second group is bootstrapped");
                 *known = Some(members.clone());
             }
         }
     }
 
-    /// A member says something.
-    pub fn said(&mut self, message: &Message) {
+    /// Checks an outgoing message.
+    pub fn check_message(&mut self, message: &Message) {
         let group = message.envelope.group;
         match &message.body {
             Body::Sequence { sequence, .. } => self.assigned(group, sequence),
             Body::StartEpoch { epoch, roster, why, .. } => {
                 let known = self.rosters.entry((group, *epoch)).or_insert_with(|| roster.clone());
                 assert_eq!(known, roster, "epoch {epoch} has two rosters");
-                // Who has restarted does not know.
+                // A restarted member has forgotten the reason.
                 if let Some(why) = why {
                     let known = self.reasons.entry((group, *epoch)).or_insert(*why);
                     assert_eq!(known, why, "epoch {epoch} has two reasons");
@@ -83,7 +84,7 @@ impl Checker {
         assert_eq!(known, sequence, "one assignment per epoch and slot");
     }
 
-    /// A disk got an entry, above one of the other epoch.
+    /// Checks a stored entry, whose predecessor is of epoch `below`.
     pub fn stored(&mut self, group: DiskId, entry: &Entry, below: Epoch) {
         self.assigned(group, &entry.sequence);
         let (epoch, slot) = (entry.sequence.epoch, entry.sequence.slot);
@@ -91,8 +92,8 @@ impl Checker {
         assert_eq!(*known, below, "prefix: slot {slot} of epoch {epoch} follows different histories");
     }
 
-    /// A member delivers; the disks of all members as they are.
-    pub fn delivered<'a>(&mut self, delivery: &Delivery, disks: impl Iterator<Item = Seat<'a>> + Clone) {
+    /// Checks a delivery against the history and the current disks.
+    pub fn delivered<'a>(&mut self, delivery: &Delivery, disks: impl Iterator<Item = Disks<'a>> + Clone) {
         let index = usize::try_from(delivery.slot.0 - 1).unwrap();
         if let Some(known) = self.delivered.get(index) {
             assert_eq!(known, delivery, "agreement");
@@ -112,21 +113,21 @@ impl Checker {
         self.check_durable(delivery.slot, disks);
     }
 
-    /// The committed list changes by one seat, and each change fits the one before.
+    /// Applies a committed membership change, which must be valid for the current list.
     fn list_changes(&mut self, change: ListChange) {
-        let members = self.members.as_mut().expect("a group was founded");
+        let members = self.members.as_mut().expect("a group was bootstrapped");
         let (ListChange::Remove { member, .. } | ListChange::Add { member, .. }) = change;
-        let seat = &mut members.seats[usize::from(member.0)].disk;
+        let voter = &mut members.seats[usize::from(member.0)].disk;
         match change {
-            ListChange::Remove { disk, .. } => assert_eq!(seat.take(), Some(disk), "removed without a seat"),
+            ListChange::Remove { disk, .. } => assert_eq!(voter.take(), Some(disk), "a non-voter is removed"),
             ListChange::Add { disk, .. } => {
-                assert_eq!(seat.replace(disk), None, "a seat is taken twice");
-                self.taken_in += 1;
+                assert_eq!(voter.replace(disk), None, "a member id gets two voters");
+                self.promotions += 1;
             }
         }
     }
 
-    /// Whether a disk has its member's seat.
+    /// Whether `disk` is the voter for `member`.
     pub fn names(&self, member: MemberId, disk: DiskId) -> bool {
         self.members.as_ref().is_some_and(|members| members.names(member, disk))
     }
@@ -134,7 +135,7 @@ impl Checker {
     fn check_request(&mut self, request: &Arc<Request>) {
         let group = self.members.as_ref().map(|members| members.group).unwrap_or_default();
         let sent = self.sent.get(&(group, request.id)).expect("validity: nobody sent this");
-        assert_eq!(sent, request, "validity: it was sent otherwise");
+        assert_eq!(sent, request, "validity: the request was altered");
         assert!(self.delivered_ids.insert(request.id), "integrity: {} is delivered twice", request.id);
         let RequestId { sender, incarnation, local_seq } = request.id;
         match self.last_of_sender.insert(sender, (incarnation, local_seq)) {
@@ -144,9 +145,9 @@ impl Checker {
         }
     }
 
-    /// A delivered slot is in the log or below the base of a majority of the disks that have seats. What a lost disk held counts
-    /// until its seat is vacated.
-    pub fn check_durable<'a>(&self, slot: Slot, seats: impl Iterator<Item = Seat<'a>> + Clone) {
+    /// Checks that a quorum of voters has the slot in its log or base. A lost disk counts until it is
+    /// removed.
+    pub fn check_durable<'a>(&self, slot: Slot, nodes: impl Iterator<Item = Disks<'a>> + Clone) {
         let Some(delivered) = self.delivered.get(usize::try_from(slot.0).unwrap() - 1) else { return };
         let has = |disk: &Disk| {
             let is_same = |entry: &Entry| {
@@ -156,24 +157,24 @@ impl Checker {
             };
             disk.durable.base.slot >= slot || disk.entry(slot).is_some_and(is_same)
         };
-        let holds = |seat: &Seat<'_>| {
-            seat.disks().filter(|disk| has(disk)).any(|disk| {
-                self.names(seat.member, disk.durable.disk)
-                    || self.takes_seat(seat.member, disk, seats.clone())
+        let holds = |node: &Disks<'_>| {
+            node.disks().filter(|disk| has(disk)).any(|disk| {
+                self.names(node.member, disk.durable.disk)
+                    || self.is_being_promoted(node.member, disk, nodes.clone())
             })
         };
-        let holders = seats.clone().filter(holds).count();
-        let members = seats.count();
+        let holders = nodes.clone().filter(holds).count();
+        let members = nodes.count();
         assert!(holders > members / 2, "durability: slot {slot} is on {holders} of {members} disks");
     }
 
-    /// Whether the next change of the list gives this disk its vacant seat, and a majority, with this disk, has that slot. That
-    /// majority commits the slots before it, too, and they are delivered first.
-    fn takes_seat<'a>(
+    /// Whether the next membership change adds this disk, and a quorum including it has stored that change.
+    /// This quorum also commits the preceding slots, which are delivered first.
+    fn is_being_promoted<'a>(
         &self,
         member: MemberId,
         disk: &Disk,
-        seats: impl Iterator<Item = Seat<'a>> + Clone,
+        nodes: impl Iterator<Item = Disks<'a>> + Clone,
     ) -> bool {
         let is_vacant = self.members.as_ref().is_some_and(|members| members.seat(member).disk.is_none());
         let mut sequences = disk.durable.entries.iter().map(|entry| &entry.sequence);
@@ -181,23 +182,23 @@ impl Checker {
         let change = Some(ListChange::Add { member, disk: disk.durable.disk });
         let Some(add) = next.filter(|next| is_vacant && next.change == change) else { return false };
         let has = |disk: &Disk| disk.entry(add.slot).is_some_and(|entry| entry.sequence == *add);
-        let holds = |seat: &Seat<'_>| {
-            seat.member == member
-                || seat.disks().any(|disk| self.names(seat.member, disk.durable.disk) && has(disk))
+        let holds = |node: &Disks<'_>| {
+            node.member == member
+                || node.disks().any(|disk| self.names(node.member, disk.durable.disk) && has(disk))
         };
-        seats.clone().filter(holds).count() > seats.count() / 2
+        nodes.clone().filter(holds).count() > nodes.count() / 2
     }
 }
 
 /// A member's disk, and those that it lost.
 #[derive(Clone, Copy)]
-pub struct Seat<'a> {
+pub struct Disks<'a> {
     pub member: MemberId,
     pub disk: &'a Disk,
     pub lost: &'a [Disk],
 }
 
-impl<'a> Seat<'a> {
+impl<'a> Disks<'a> {
     fn disks(&self) -> impl Iterator<Item = &'a Disk> + use<'a> {
         std::iter::once(self.disk).chain(self.lost)
     }

@@ -1,4 +1,4 @@
-//! A disk that forgets what was not synced: writes wait in a queue; a crash keeps some first part of it, and loses the rest.
+//! A simulated disk. Writes are queued, and a crash keeps only a prefix of the queue.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{Hash, Hasher};
@@ -7,10 +7,10 @@ use agora_broadcast::{Base, DiskId, Durable, Entry, Epoch, Incarnation, MemberId
 
 #[derive(Clone, Debug)]
 pub struct Disk {
-    /// What a crash would leave, but for `applied`, which the state store has.
+    /// The synced state. Its `applied` fields are unused.
     pub durable: Durable,
     pub waiting: VecDeque<(PersistId, Vec<Write>)>,
-    /// The state store: applied up to here, and durable up to there.
+    /// The state store's position, of which `state_durable` is synced.
     pub applied: Slot,
     pub state_durable: Slot,
     /// The epochs of the applied slots that a crash may take the state back to.
@@ -18,7 +18,7 @@ pub struct Disk {
 }
 
 impl Hash for Disk {
-    /// Without the ids of what waits, which only tell what comes first.
+    /// Omits the ids of queued writes, which only give the order.
     fn hash<H: Hasher>(&self, state: &mut H) {
         let Disk { durable, waiting, applied, state_durable, applied_epochs } = self;
         state.write_usize(waiting.len());
@@ -28,12 +28,11 @@ impl Hash for Disk {
 }
 
 impl Disk {
-    /// The disk of a founder.
+    /// A disk right after bootstrap.
     pub fn founded(me: MemberId, disks: &[DiskId]) -> Self {
         Disk::with(Durable::founded(me, disks))
     }
 
-    /// A disk with nothing on it.
     pub fn empty(disk: DiskId) -> Self {
         Disk::with(Durable::empty(disk, Incarnation(1)))
     }
@@ -62,7 +61,7 @@ impl Disk {
         self.applied_epochs = self.applied_epochs.split_off(&self.state_durable);
     }
 
-    /// Makes the first batch that waits durable.
+    /// Makes the oldest queued batch durable.
     pub fn sync_next(&mut self) -> Option<(PersistId, Vec<Write>)> {
         let (id, writes) = self.waiting.pop_front()?;
         for write in &writes {
@@ -113,7 +112,7 @@ impl Disk {
         self.durable.base = base.clone();
     }
 
-    /// A crash: of what waits, the first `kept` batches made it to the disk; the state store kept what it chose to.
+    /// Keeps the first `kept` queued batches, and rolls the state store back to `applied`.
     pub fn crash(&mut self, kept: usize, applied: Slot) {
         for _ in 0..kept {
             self.sync_next();
@@ -124,12 +123,11 @@ impl Disk {
         self.applied_epochs.retain(|slot, _| *slot <= applied);
     }
 
-    /// A member starts from it.
     pub fn raise_incarnation(&mut self) {
         self.durable.incarnation.0 += 1;
     }
 
-    pub fn found(&self) -> Durable {
+    pub fn load(&self) -> Durable {
         let applied_epoch = self.applied_epochs[&self.applied];
         Durable { applied: self.applied, applied_epoch, ..self.durable.clone() }
     }

@@ -1,4 +1,4 @@
-//! What is to happen, and when.
+//! The simulator's events.
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -6,17 +6,17 @@ use std::time::Duration;
 use agora_broadcast::{Base, Epoch, MemberId, Message};
 use agora_machine::Record;
 
-/// An event in the queue: by its time, then in the order in which they were planned.
+/// A queued event, ordered by time and then by insertion.
 pub(super) struct Scheduled {
     pub(super) at: Duration,
     pub(super) number: u64,
     pub(super) event: Event,
 }
 
-/// `start`: in which of the node's starts; in another one it is dropped.
+/// An event is dropped if its `start` no longer matches the node's.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// Whatever incarnation is up then gets it.
+    /// Delivered to whichever incarnation is running.
     Arrive {
         from: MemberId,
         from_start: u64,

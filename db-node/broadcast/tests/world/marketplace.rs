@@ -1,5 +1,4 @@
-//! The customer database on top of each member, as in production: what clients call, what each member's database makes of what is
-//! delivered, and what must be true of the answers.
+//! Runs the real customer database on each member, and checks its responses.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -16,10 +15,10 @@ use agora_proto::customer::{
 use bytes::Bytes;
 use prost::Message;
 
-/// So many different calls are made; each of them again and again, which must not do it twice.
+/// The number of distinct calls. Each is retried many times and must execute only idempotency.
 pub const CALLS: u16 = 400;
 
-/// A call of a client, by its number: the same number is the same call with the same idempotency key, wherever it is repeated.
+/// Derives a command and its idempotency key from a call number.
 pub fn command(call: u16) -> Bytes {
     let (kind, nth) = (call % 16, call / 16);
     let few = |n: u16| u8::try_from(nth % n).unwrap_or(0);
@@ -56,9 +55,9 @@ pub fn command(call: u16) -> Bytes {
         .into()
 }
 
-/// A member's database: as it is, and as a crash may find it again.
+/// A member's database, with the versions that a crash may roll back to.
 pub struct Replica {
-    /// The state at each slot since the one that is durable.
+    /// The state at each slot since the last sync.
     states: BTreeMap<Slot, CustomerDb>,
 }
 
@@ -73,40 +72,39 @@ impl Replica {
         self.states.last_key_value().map(|(slot, state)| (*slot, state)).expect("there is always a state")
     }
 
-    /// Applies a slot, and says what is answered, command by command.
+    /// Applies a slot and returns its responses.
     pub fn apply(&mut self, delivery: &Delivery) -> Vec<Bytes> {
         let (last, state) = self.last();
-        assert_eq!(delivery.slot, last.next(), "the database is not where its member is");
+        assert_eq!(delivery.slot, last.next(), "a slot is applied out of order");
         let mut state = state.clone();
         let now = Timestamp(delivery.time_ms);
         let commands = delivery.requests.iter().flat_map(|request| &request.commands);
-        let answers = commands.map(|command| state.apply(now, command)).collect();
-        // A node writes them to its store.
+        let responses = commands.map(|command| state.apply(now, command)).collect();
+        // A real node would write these to its store.
         state.take_changes();
         self.states.insert(delivery.slot, state);
-        answers
+        responses
     }
 
-    /// The state as it is now is on the disk.
+    /// Makes the current state durable.
     pub fn sync(&mut self) {
         let last = self.last().0;
         self.states = self.states.split_off(&last);
     }
 
-    /// A crash takes the state back to a slot: it is loaded from its records.
+    /// Rolls back to `applied`, and reloads the state from its records.
     pub fn crash(&mut self, applied: Slot) {
         self.states.retain(|slot, _| *slot <= applied);
-        assert_eq!(self.last().0, applied, "the database is not where its disk is");
+        assert_eq!(self.last().0, applied, "the replica and its disk disagree");
         let records = self.records();
         self.install(applied, records);
     }
 
-    /// All there is to know about the state.
     pub fn records(&self) -> Vec<Record> {
         self.last().1.records().collect()
     }
 
-    /// Takes a snapshot of this slot in place of what is here.
+    /// Installs a snapshot.
     pub fn install(&mut self, slot: Slot, records: Vec<Record>) {
         let state = CustomerDb::load(records.iter().cloned()).expect("a state's own records are sound");
         assert!(state.records().eq(records), "a state differs from the one that its records were taken from");
@@ -114,52 +112,51 @@ impl Replica {
     }
 }
 
-/// What the databases have answered.
+/// The responses of all replicas.
 #[derive(Default)]
-pub struct Answers {
+pub struct Responses {
     by_slot: Vec<Vec<Bytes>>,
-    /// By idempotency key, the first answer.
+    /// The first response for each idempotency key.
     by_key: HashMap<Bytes, Bytes>,
-    /// Commands that did what they were to do, and such that were answered before.
+    /// The number of successful commands.
     pub done: u64,
     pub repeated: u64,
 }
 
-impl Answers {
-    /// A member's database has answered what was delivered in a slot: as that of any other member, and to who repeats a call as
-    /// it did the first time.
-    pub fn given(&mut self, delivery: &Delivery, answers: Vec<Bytes>) {
+impl Responses {
+    /// Checks that all replicas respond identically, and that a retry gets the original response.
+    pub fn check(&mut self, delivery: &Delivery, responses: Vec<Bytes>) {
         let index = usize::try_from(delivery.slot.0 - 1).unwrap();
         if let Some(known) = self.by_slot.get(index) {
-            assert_eq!(*known, answers, "two databases answer slot {} differently", delivery.slot);
+            assert_eq!(*known, responses, "two databases answer slot {} differently", delivery.slot);
             return;
         }
         assert_eq!(index, self.by_slot.len(), "slots are applied in order");
         let commands = delivery.requests.iter().flat_map(|request| &request.commands);
-        for (command, answer) in commands.zip(&answers) {
-            self.check_repeat(command, answer);
+        for (command, response) in commands.zip(&responses) {
+            self.check_repeat(command, response);
         }
-        self.by_slot.push(answers);
+        self.by_slot.push(responses);
     }
 
-    fn check_repeat(&mut self, command: &[u8], answer: &Bytes) {
-        let Ok(Command { idempotency: Some(once), .. }) = Command::decode(command) else { return };
-        let body = Response::decode(&answer[..]).expect("an answer").body.expect("an answer");
+    fn check_repeat(&mut self, command: &[u8], response: &Bytes) {
+        let Ok(Command { idempotency: Some(idempotency), .. }) = Command::decode(command) else { return };
+        let body = Response::decode(&response[..]).expect("an answer").body.expect("an answer");
         match body {
-            // It may have come further since.
+            // A retry returns the purchase's current state.
             Body::Purchase(_) => return,
-            // Without a session nobody is remembered.
+            // These refusals are not recorded in the deduplication table.
             Body::Refusal(refusal) if refusal.code() == Code::InvalidSession => return,
             Body::Refusal(_) => {}
             _ => self.done += 1,
         }
-        match self.by_key.get(&once.key) {
+        match self.by_key.get(&idempotency.key) {
             Some(first) => {
-                assert_eq!(first, answer, "exactly once: a repeat is answered in another way");
+                assert_eq!(first, response, "exactly idempotency: a retry gets a different response");
                 self.repeated += 1;
             }
             None => {
-                self.by_key.insert(once.key, answer.clone());
+                self.by_key.insert(idempotency.key, response.clone());
             }
         }
     }

@@ -1,9 +1,11 @@
-//! A whole group in virtual time: members that run the very step function of production, disks that forget what was not
-//! synced, a network that loses, doubles, delays and reorders. All of it is decided by a seed.
+//! A deterministic simulator. It runs the production step function in virtual time, with disks that lose
+//! unsynced writes and a network that drops, duplicates, delays and reorders messages.
 
 pub mod checker;
 pub mod disk;
 mod events;
+#[allow(dead_code, reason = "scenarios make their own schedules")]
+pub mod faults;
 #[allow(dead_code, reason = "not every test loses disks")]
 pub mod loss;
 pub mod marketplace;
@@ -11,8 +13,6 @@ pub mod network;
 mod outputs;
 #[allow(dead_code, reason = "scenarios make their own schedules")]
 pub mod plan;
-#[allow(dead_code, reason = "scenarios make their own schedules")]
-pub mod quirks;
 #[allow(dead_code, reason = "scenarios make their own schedules")]
 pub mod schedule;
 #[allow(dead_code, reason = "only what fails is shrunk")]
@@ -32,12 +32,12 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 
 use agora_machine::Record;
-use checker::{Checker, Seat};
+use checker::{Checker, Disks};
 use disk::Disk;
 use events::{Event, Scheduled};
-use marketplace::{Answers, Replica};
+use faults::{Faults, Site};
+use marketplace::{Replica, Responses};
 use network::Network;
-use quirks::{Place, Quirks};
 use trace::Trace;
 
 /// When the virtual clocks start, in milliseconds since the Unix epoch.
@@ -45,29 +45,28 @@ const WALL_START_MS: u64 = 1_000_000;
 
 pub struct World {
     pub now: Duration,
-    /// What chance does.
-    pub quirks: Quirks,
+    pub faults: Faults,
     pub nodes: Vec<Node>,
     pub network: Network,
     pub checker: Checker,
-    pub answers: Answers,
+    pub responses: Responses,
     pub trace: Trace,
     events: BinaryHeap<Reverse<Scheduled>>,
     scheduled: u64,
     proposals: u64,
-    /// Who reads, and what was delivered when it began.
+    /// Pending reads: the reader, and the last slot delivered anywhere when the read began.
     reads: BTreeMap<ReadId, (MemberId, Slot)>,
     reads_begun: u64,
     pub reads_answered: u64,
     pub snapshots_installed: u64,
-    /// Disks that there were.
+    /// The last disk id issued.
     disks: u128,
-    /// Each sync makes durable all that waits, and not just a part of it.
+    /// Whether an fsync covers the whole queue instead of a random prefix.
     pub sync_takes_all: bool,
-    /// A snapshot takes less than this many milliseconds.
+    /// The upper bound on the duration of a snapshot transfer.
     pub snapshot_ms: u64,
-    /// Of a thousand promises and acceptances on their way to disk, those in which the member crashes.
-    pub ambush_permille: u32,
+    /// The probability of a crash around the write of a promise or an acceptance.
+    pub targeted_crash_permille: u32,
     pub highest_epoch: Epoch,
     /// Adjusts the configuration of each member.
     pub configure: Box<dyn Fn(&mut Config)>,
@@ -75,43 +74,41 @@ pub struct World {
 
 pub struct Node {
     pub id: MemberId,
-    /// None: it is down.
+    /// `None` while it is down.
     pub member: Option<Member>,
     pub disk: Disk,
     /// The database on that disk.
     pub replica: Replica,
-    /// Disks that it had before, and the databases on them.
+    /// Its lost disks, parallel to `lost_replicas`.
     pub lost: Vec<Disk>,
     lost_replicas: Vec<Replica>,
-    /// How long a sync takes.
+    /// The fsync latency.
     pub sync_time: Duration,
     pub is_syncing: bool,
     /// Its clock minus the true time.
     pub clock_offset_ms: i64,
-    /// It does nothing before this moment.
     pub paused_until: Duration,
-    /// Counts starts, so that what was meant for an earlier one is dropped.
+    /// Incremented at each start and crash, to invalidate scheduled events.
     start: u64,
-    /// Whom its last crash kept from getting what was under way: a bit per member.
+    /// Bitmask of the peers whose in-flight messages were lost in this node's last crash.
     buffers_lost: u64,
-    /// When it is woken next.
     wakeup: Option<Duration>,
-    /// Count what chance has a say in.
-    doings: u64,
-    delicate_writes: u64,
-    /// Requests proposed here in this start that are not delivered here.
+    /// Counters that number this node's fault sites.
+    decisions: u64,
+    epoch_writes: u64,
+    /// Undelivered local requests of this incarnation.
     pub unanswered: HashSet<RequestId>,
     pub refused: u64,
 }
 
 impl Node {
-    pub fn seat(&self) -> Seat<'_> {
-        Seat { member: self.id, disk: &self.disk, lost: &self.lost }
+    pub fn disks(&self) -> Disks<'_> {
+        Disks { member: self.id, disk: &self.disk, lost: &self.lost }
     }
 }
 
 impl World {
-    /// A group that was founded before.
+    /// A running group that is already bootstrapped.
     pub fn new(members: u16, seed: u64, configure: impl Fn(&mut Config) + 'static) -> Self {
         let disks: Vec<DiskId> = (1..=u128::from(members)).map(DiskId).collect();
         let mut world = World::of(members, seed, configure, |id| Disk::founded(id, &disks));
@@ -146,18 +143,18 @@ impl World {
             start: 0,
             buffers_lost: 0,
             wakeup: None,
-            doings: 0,
-            delicate_writes: 0,
+            decisions: 0,
+            epoch_writes: 0,
             unanswered: HashSet::new(),
             refused: 0,
         };
         World {
             now: Duration::from_secs(1),
-            quirks: Quirks::drawn(seed),
+            faults: Faults::drawn(seed),
             nodes: (0..members).map(node).collect(),
             network: Network::new(members),
             checker: Checker::default(),
-            answers: Answers::default(),
+            responses: Responses::default(),
             trace: Trace::default(),
             events: BinaryHeap::new(),
             scheduled: 0,
@@ -169,7 +166,7 @@ impl World {
             disks: members.into(),
             sync_takes_all: false,
             snapshot_ms: 50,
-            ambush_permille: 0,
+            targeted_crash_permille: 0,
             highest_epoch: Epoch { counter: 1, coordinator: MemberId(0) },
             configure: Box::new(configure),
         }
@@ -191,21 +188,21 @@ impl World {
         self.node(id).member.is_some()
     }
 
-    /// The dice for the next thing that a member does.
-    fn dice(&mut self, id: MemberId) -> SmallRng {
+    /// The generator for a member's next random decision.
+    fn rng(&mut self, id: MemberId) -> SmallRng {
         let node = self.node_mut(id);
-        node.doings += 1;
-        let place = Place::Doing { node: id, number: node.doings };
-        self.quirks.dice(place)
+        node.decisions += 1;
+        let site = Site::Decision { node: id, number: node.decisions };
+        self.faults.rng(site)
     }
 
     pub fn start(&mut self, id: MemberId) {
         let mut config = Config::new(id, u16::try_from(self.nodes.len()).unwrap());
-        config.seed = self.dice(id).random();
+        config.seed = self.rng(id).random();
         (self.configure)(&mut config);
         let now = self.clock(id);
         let node = self.node_mut(id);
-        let durable = node.disk.found();
+        let durable = node.disk.load();
         assert_eq!(durable.check(config.members), Ok(()));
         node.start += 1;
         node.member = Some(Member::new(config, durable, now));
@@ -213,27 +210,27 @@ impl World {
         self.step(id, Input::Tick);
     }
 
-    /// Kills a member. Some first part of what waits for its disk is there later; the rest is forgotten.
+    /// Kills a member, keeping a random prefix of its unsynced writes and state.
     pub fn crash(&mut self, id: MemberId) {
         if !self.is_up(id) {
             return;
         }
         let waiting = self.node(id).disk.waiting.len();
-        let mut dice = self.dice(id);
-        let kept = dice.random_range(0..=waiting);
+        let mut rng = self.rng(id);
+        let kept = rng.random_range(0..=waiting);
         let (durable, applied) = (self.node(id).disk.state_durable, self.node(id).disk.applied);
-        let applied = Slot(dice.random_range(durable.0..=applied.0));
+        let applied = Slot(rng.random_range(durable.0..=applied.0));
         self.crash_keeping(id, kept, applied);
     }
 
-    /// Kills a member, of whose disk and state this much is there later.
+    /// Kills a member, keeping `kept` queued batches and the state up to `applied`.
     pub fn crash_keeping(&mut self, id: MemberId, kept: usize, applied: Slot) {
         self.trace.note(self.now, || format!("{id} crashes"));
         for _ in 0..kept {
             self.sync_next(id);
         }
         self.reads.retain(|_, (reader, _)| *reader != id);
-        let buffers_lost = if self.network.are_buffers_kept { 0 } else { self.dice(id).random() };
+        let buffers_lost = if self.network.are_buffers_kept { 0 } else { self.rng(id).random() };
         let node = self.node_mut(id);
         node.disk.crash(0, applied);
         node.replica.crash(applied);
@@ -244,7 +241,7 @@ impl World {
         node.buffers_lost = buffers_lost;
     }
 
-    /// What a member had sent when it crashed may not have left its buffers: per receiver, all that is under way or none.
+    /// A crash may lose send buffers: for each receiver, all messages in flight or none.
     fn is_lost_with_sender(&self, from: MemberId, from_start: u64, to: MemberId) -> bool {
         let sender = self.node(from);
         sender.start != from_start && sender.buffers_lost & (1 << to.0) != 0
@@ -260,7 +257,7 @@ impl World {
             self.node_mut(id).disk.raise_incarnation();
         }
         let incarnation = self.node(id).disk.durable.incarnation;
-        self.trace.note(self.now, || format!("{id} starts again, in incarnation {}", incarnation.0));
+        self.trace.note(self.now, || format!("{id} restarts in incarnation {}", incarnation.0));
         self.start(id);
     }
 
@@ -289,13 +286,12 @@ impl World {
         }
     }
 
-    /// Runs until a moment.
     pub fn run_until(&mut self, end: Duration) {
         while self.events.peek().is_some_and(|next| next.0.at <= end)
             && let Some(Reverse(next)) = self.events.pop()
         {
             self.now = self.now.max(next.at);
-            self.happen(next.event);
+            self.handle(next.event);
         }
         self.now = self.now.max(end);
     }
@@ -304,7 +300,7 @@ impl World {
         self.run_until(self.now + time);
     }
 
-    fn happen(&mut self, event: Event) {
+    fn handle(&mut self, event: Event) {
         let (id, start) = match &event {
             Event::Arrive { to, .. } => (*to, None),
             Event::Synced { node, start }
@@ -361,21 +357,21 @@ impl World {
                 self.trace.note(self.now, || format!("{id} loses its connection to {peer}"));
                 self.step(id, Input::PeerLost { peer });
             }
-            // An ambush; not any more once the faults have stopped.
-            Event::Crash { .. } if self.ambush_permille > 0 => {
+            // Targeted crashes are cancelled once faults stop.
+            Event::Crash { .. } if self.targeted_crash_permille > 0 => {
                 self.crash(id);
                 let start = self.node(id).start;
-                let after = Duration::from_micros(self.dice(id).random_range(0..20_000));
+                let after = Duration::from_micros(self.rng(id).random_range(0..20_000));
                 self.schedule(after, Event::Restart { node: id, start });
             }
-            Event::LoseDisk { .. } if self.ambush_permille > 0 && self.may_lose_disk(id) => {
+            Event::LoseDisk { .. } if self.targeted_crash_permille > 0 && self.may_lose_disk(id) => {
                 self.lose_disk(id)
             }
             Event::Crash { .. } | Event::LoseDisk { .. } | Event::Restart { .. } => {}
         }
     }
 
-    /// The state is synced now, and the log may be purged.
+    /// Syncs the state store, which allows the log to be purged.
     pub fn sync_state(&mut self, id: MemberId) {
         let start = self.node(id).start;
         self.schedule(Duration::ZERO, Event::StateSynced { node: id, start });
@@ -384,8 +380,8 @@ impl World {
     fn synced(&mut self, id: MemberId) {
         let waiting = self.node(id).disk.waiting.len();
         assert!(waiting > 0, "a sync without a write");
-        // One sync for some of what waits, as a driver does it.
-        let batches = if self.sync_takes_all { waiting } else { self.dice(id).random_range(1..=waiting) };
+        // Group commit, as in a real driver.
+        let batches = if self.sync_takes_all { waiting } else { self.rng(id).random_range(1..=waiting) };
         let mut upto = PersistId(0);
         let mut truncated = None;
         for _ in 0..batches {
@@ -398,18 +394,18 @@ impl World {
             truncated = truncations.chain(truncated).min();
         }
         if let Some(slot) = truncated {
-            let seats = self.nodes.iter().map(Node::seat);
+            let disks = self.nodes.iter().map(Node::disks);
             for slot in slot.0 + 1..=self.checker.last_delivered().0 {
-                self.checker.check_durable(Slot(slot), seats.clone());
+                self.checker.check_durable(Slot(slot), disks.clone());
             }
         }
         self.node_mut(id).is_syncing = false;
         self.sync_if_needed(id);
-        self.trace.note_quietly(self.now, || format!("{id}'s disk is done up to {}", upto.0));
+        self.trace.note_quietly(self.now, || format!("{id} syncs up to {}", upto.0));
         self.step(id, Input::Persisted { upto });
     }
 
-    /// Makes the first batch that waits for a disk durable, and shows the checker what it brings.
+    /// Makes the oldest queued batch durable, and reports it to the checker.
     fn sync_next(&mut self, id: MemberId) -> Option<(PersistId, Vec<Write>)> {
         let disk = &mut self.nodes[usize::from(id.0)].disk;
         let (persisted, writes) = disk.sync_next()?;
@@ -429,7 +425,7 @@ impl World {
         Some((persisted, writes))
     }
 
-    /// A member has begun to give a snapshot.
+    /// Tells a donor that a snapshot transfer has begun.
     pub fn gives_snapshot(&mut self, id: MemberId, to: MemberId, slot: Slot) {
         self.step(id, Input::GivesSnapshot { to, slot });
     }
@@ -439,7 +435,7 @@ impl World {
         self.step(id, Input::SnapshotInstalled { from, epoch, base });
     }
 
-    /// What a driver does with a snapshot before it tells its member.
+    /// Installs a snapshot in the state store, without notifying the member.
     pub fn install_state(&mut self, id: MemberId, base: &Base, state: Vec<Record>) {
         self.trace.note(self.now, || format!("{id} installs a snapshot up to slot {}", base.slot));
         let node = self.node_mut(id);
@@ -468,7 +464,7 @@ impl World {
         let Some(member) = &mut self.node_mut(id).member else { return };
         member.step(now, input, &mut outputs);
         for output in outputs {
-            self.carry_out(id, output, proposed);
+            self.execute(id, output, proposed);
         }
         self.schedule_wakeup(id);
     }

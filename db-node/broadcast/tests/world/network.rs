@@ -1,4 +1,4 @@
-//! A network that loses, doubles, delays and so reorders; links can be cut one way.
+//! A network that drops, duplicates, delays and reorders messages. Links can be cut in one direction.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -7,28 +7,26 @@ use agora_broadcast::{Body, MemberId};
 use rand::Rng;
 use rand::rngs::SmallRng;
 
-use super::quirks::{Place, Quirk, Quirks};
+use super::faults::{Fault, Faults, Site};
 
-/// Whether a message from a member to another is lost.
-pub type Choice = Box<dyn FnMut(MemberId, MemberId, &Body) -> bool>;
+/// Returns true for the messages to drop, given sender, receiver and body.
+pub type DropFilter = Box<dyn FnMut(MemberId, MemberId, &Body) -> bool>;
 
 pub struct Network {
     members: u16,
     pub delay: Range<Duration>,
-    /// Of a thousand messages.
     pub lost_permille: u32,
-    pub doubled_permille: u32,
-    /// Of a thousand messages, those that take up to a hundred times as long.
+    pub duplicated_permille: u32,
+    /// The share of messages delayed up to a hundredfold.
     pub late_permille: u32,
-    /// What a member sends takes so much longer, or less than that: any time up to it.
+    /// The maximum extra delay for each sender.
     pub late: Vec<Duration>,
-    /// What a member has sent arrives even if it crashes right then.
+    /// Whether messages in flight survive their sender's crash.
     pub are_buffers_kept: bool,
     cut: Vec<bool>,
     /// How many messages each link has carried.
     carried: Vec<u64>,
-    /// Messages that are lost by choice.
-    pub loses: Option<Choice>,
+    pub loses: Option<DropFilter>,
 }
 
 impl Network {
@@ -38,7 +36,7 @@ impl Network {
             members,
             delay: Duration::from_micros(100)..Duration::from_micros(300),
             lost_permille: 0,
-            doubled_permille: 0,
+            duplicated_permille: 0,
             late_permille: 0,
             late: vec![Duration::ZERO; usize::from(members)],
             are_buffers_kept: false,
@@ -66,47 +64,47 @@ impl Network {
         self.cut.fill(false);
     }
 
-    /// How long each copy of a message takes that arrives.
-    pub fn carry(&mut self, from: MemberId, to: MemberId, body: &Body, quirks: &mut Quirks) -> Vec<Duration> {
+    /// Returns the delay of each copy that will arrive.
+    pub fn carry(&mut self, from: MemberId, to: MemberId, body: &Body, faults: &mut Faults) -> Vec<Duration> {
         let link = self.link(from, to);
         self.carried[link] += 1;
-        let place = Place::Message { from, to, number: self.carried[link] };
+        let site = Site::Message { from, to, number: self.carried[link] };
         let is_chosen = self.loses.as_mut().is_some_and(|loses| loses(from, to, body));
         if is_chosen || self.cut[link] {
             return Vec::new();
         }
-        let copies = match quirks.at(place, |dice| self.draw(dice)) {
-            Some(Quirk::Copies(copies)) => copies,
+        let copies = match faults.at(site, |rng| self.draw(rng)) {
+            Some(Fault::Copies(copies)) => copies,
             _ => vec![1],
         };
-        let mut dice = quirks.dice(place);
+        let mut rng = faults.rng(site);
         copies
             .into_iter()
-            .map(|times| self.usual_delay(&mut dice) * times + self.lateness(from, &mut dice))
+            .map(|times| self.usual_delay(&mut rng) * times + self.lateness(from, &mut rng))
             .collect()
     }
 
-    fn usual_delay(&self, dice: &mut SmallRng) -> Duration {
-        if self.delay.is_empty() { self.delay.start } else { dice.random_range(self.delay.clone()) }
+    fn usual_delay(&self, rng: &mut SmallRng) -> Duration {
+        if self.delay.is_empty() { self.delay.start } else { rng.random_range(self.delay.clone()) }
     }
 
-    fn lateness(&self, from: MemberId, dice: &mut SmallRng) -> Duration {
+    fn lateness(&self, from: MemberId, rng: &mut SmallRng) -> Duration {
         let late = self.late[usize::from(from.0)];
-        if late.is_zero() { late } else { dice.random_range(Duration::ZERO..=late) }
+        if late.is_zero() { late } else { rng.random_range(Duration::ZERO..=late) }
     }
 
-    fn draw(&self, dice: &mut SmallRng) -> Option<Quirk> {
-        let mut is_one_of = |permille: u32| dice.random_ratio(permille.min(1000), 1000);
-        let copies = match (is_one_of(self.lost_permille), is_one_of(self.doubled_permille)) {
+    fn draw(&self, rng: &mut SmallRng) -> Option<Fault> {
+        let mut is_one_of = |permille: u32| rng.random_ratio(permille.min(1000), 1000);
+        let copies = match (is_one_of(self.lost_permille), is_one_of(self.duplicated_permille)) {
             (true, _) => 0,
             (false, true) => 2,
             (false, false) => 1,
         };
         let lateness = |_| {
-            let is_late = dice.random_ratio(self.late_permille.min(1000), 1000);
-            if is_late { dice.random_range(1..100) } else { 1 }
+            let is_late = rng.random_ratio(self.late_permille.min(1000), 1000);
+            if is_late { rng.random_range(1..100) } else { 1 }
         };
         let copies: Vec<u32> = (0..copies).map(lateness).collect();
-        (copies != [1]).then_some(Quirk::Copies(copies))
+        (copies != [1]).then_some(Fault::Copies(copies))
     }
 }

@@ -1,4 +1,4 @@
-//! What a member's outputs lead to: messages on their way, writes that wait for the disk, deliveries and answers that are checked.
+//! The simulator's driver: executes and checks a member's outputs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,28 +8,28 @@ use bytes::Bytes;
 use rand::Rng;
 
 use super::events::Event;
-use super::quirks::{Place, Quirk};
+use super::faults::{Fault, Site};
 use super::{Node, World};
 
 impl World {
-    pub(super) fn carry_out(&mut self, id: MemberId, output: Output, proposed: &[Bytes]) {
+    pub(super) fn execute(&mut self, id: MemberId, output: Output, proposed: &[Bytes]) {
         match output {
             Output::Send { to, message } => {
                 assert_ne!(to, id, "a member sends to itself");
-                self.checker.said(&message);
-                self.trace.says(self.now, id, Some(to), &message);
+                self.checker.check_message(&message);
+                self.trace.sends(self.now, id, Some(to), &message);
                 self.send(id, to, message);
             }
             Output::SendAll { message, .. } => {
-                self.checker.said(&message);
-                self.trace.says(self.now, id, None, &message);
+                self.checker.check_message(&message);
+                self.trace.sends(self.now, id, None, &message);
                 for to in self.members().filter(|to| *to != id) {
                     self.send(id, to, message.clone());
                 }
             }
             Output::Persist { id: persist, writes, patience } => {
                 self.trace.persists(self.now, id, &writes, patience);
-                self.ambush(id, &writes);
+                self.targeted_crash(id, &writes);
                 self.node_mut(id).disk.waiting.push_back((persist, writes));
                 self.sync_if_needed(id);
             }
@@ -52,10 +52,10 @@ impl World {
                 self.node_mut(id).refused += 1;
             }
             Output::Incarnation(incarnation) => {
-                self.trace.note(self.now, || format!("{id} goes on in incarnation {}", incarnation.0));
+                self.trace.note(self.now, || format!("{id} switches to incarnation {}", incarnation.0));
                 self.node_mut(id).unanswered.clear();
             }
-            Output::NeedSnapshot { from } => self.give_snapshot(id, from),
+            Output::NeedSnapshot { from } => self.send_snapshot(id, from),
         }
     }
 
@@ -67,10 +67,10 @@ impl World {
         for request in &delivery.requests {
             node.unanswered.remove(&request.id);
         }
-        let answers = node.replica.apply(delivery);
-        let seats = self.nodes.iter().map(Node::seat);
-        self.checker.delivered(delivery, seats);
-        self.answers.given(delivery, answers);
+        let responses = node.replica.apply(delivery);
+        let disks = self.nodes.iter().map(Node::disks);
+        self.checker.delivered(delivery, disks);
+        self.responses.check(delivery, responses);
     }
 
     fn read_is_ready(&mut self, id: MemberId, read: ReadId, slot: Slot) {
@@ -81,45 +81,45 @@ impl World {
         self.reads_answered += 1;
     }
 
-    fn give_snapshot(&mut self, id: MemberId, from: MemberId) {
+    fn send_snapshot(&mut self, id: MemberId, from: MemberId) {
         self.trace.note(self.now, || format!("{id} needs a snapshot from {from}"));
-        let giver = self.node(from);
-        let given = giver.member.as_ref().and_then(|member| member.base_at(giver.disk.applied));
+        let donor = self.node(from);
+        let given = donor.member.as_ref().and_then(|member| member.base_at(donor.disk.applied));
         if let Some((epoch, base)) = given.filter(|_| self.network.is_open(from, id)) {
             let start = self.node(id).start;
-            let time = Duration::from_millis(self.dice(id).random_range(1..self.snapshot_ms));
+            let time = Duration::from_millis(self.rng(id).random_range(1..self.snapshot_ms));
             let state = self.node(from).replica.records();
             self.gives_snapshot(from, id, base.slot);
             self.schedule(time, Event::SnapshotArrives { node: id, start, from, epoch, base, state });
         }
     }
 
-    /// The moments around a promise or an acceptance are those in which a crash hurts most.
-    fn ambush(&mut self, id: MemberId, writes: &[Write]) {
-        let is_delicate =
+    /// May schedule a crash around a promise or an acceptance, where it is most likely to expose a bug.
+    fn targeted_crash(&mut self, id: MemberId, writes: &[Write]) {
+        let is_epoch_write =
             writes.iter().any(|write| matches!(write, Write::Promise(_) | Write::Accept { .. }));
-        if !is_delicate {
+        if !is_epoch_write {
             return;
         }
-        let (permille, sync_time) = (self.ambush_permille, self.node(id).sync_time);
+        let (permille, sync_time) = (self.targeted_crash_permille, self.node(id).sync_time);
         let node = self.node_mut(id);
-        node.delicate_writes += 1;
-        let place = Place::DelicateWrite { node: id, number: node.delicate_writes };
-        let ambush = self.quirks.at(place, |dice| {
-            let after = (sync_time + Duration::from_millis(1)).mul_f64(dice.random_range(0.0..2.0));
-            let with_disk = dice.random_ratio(1, 8);
-            let ambush = if with_disk { Quirk::LoseDisk(after) } else { Quirk::Crash(after) };
-            dice.random_ratio(permille, 1000).then_some(ambush)
+        node.epoch_writes += 1;
+        let site = Site::EpochWrite { node: id, number: node.epoch_writes };
+        let targeted_crash = self.faults.at(site, |rng| {
+            let after = (sync_time + Duration::from_millis(1)).mul_f64(rng.random_range(0.0..2.0));
+            let with_disk = rng.random_ratio(1, 8);
+            let targeted_crash = if with_disk { Fault::LoseDisk(after) } else { Fault::Crash(after) };
+            rng.random_ratio(permille, 1000).then_some(targeted_crash)
         });
         let start = self.node(id).start;
-        match ambush {
-            Some(Quirk::Crash(after)) => self.schedule(after, Event::Crash { node: id, start }),
-            Some(Quirk::LoseDisk(after)) => self.schedule(after, Event::LoseDisk { node: id, start }),
+        match targeted_crash {
+            Some(Fault::Crash(after)) => self.schedule(after, Event::Crash { node: id, start }),
+            Some(Fault::LoseDisk(after)) => self.schedule(after, Event::LoseDisk { node: id, start }),
             _ => {}
         }
     }
 
-    /// Crashes a member, which soon starts again.
+    /// Crashes a member and restarts it shortly after.
     pub fn bounce(&mut self, id: MemberId) {
         let start = self.node(id).start;
         self.schedule(Duration::ZERO, Event::Crash { node: id, start });
@@ -136,7 +136,7 @@ impl World {
 
     fn send(&mut self, from: MemberId, to: MemberId, message: Message) {
         self.highest_epoch = self.highest_epoch.max(message.envelope.epoch);
-        for delay in self.network.carry(from, to, &message.body, &mut self.quirks) {
+        for delay in self.network.carry(from, to, &message.body, &mut self.faults) {
             let message = message.clone();
             let from_start = self.node(from).start;
             self.schedule(delay, Event::Arrive { from, from_start, to, message });

@@ -1,4 +1,4 @@
-//! A schedule as a list: what clients do and what breaks, when. It is drawn from a seed; anything may be left out of it.
+//! Schedules of client calls and faults, generated from a seed. Any subset is valid, which allows shrinking.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,74 +9,72 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
+use super::faults::{Fault, Site};
 use super::marketplace::CALLS;
-use super::quirks::{Place, Quirk};
 
-pub fn ms(most: u64) -> Duration {
-    Duration::from_millis(most)
+pub fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
 }
 
 /// A schedule.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Decides what the plan doesn't.
+    /// Seeds all decisions that the plan leaves open.
     pub seed: u64,
     pub members: u16,
-    /// Whether there is a group when it begins.
-    pub founded: Founded,
-    pub temper: Temper,
-    /// By their moments, since the start.
-    pub deeds: Vec<(Duration, Deed)>,
-    /// What chance does to single messages and writes; drawn by the temper's odds if it is not given.
-    pub quirks: Option<BTreeMap<Place, Quirk>>,
+    pub start: Start,
+    pub profile: Profile,
+    /// Sorted by time since the start.
+    pub actions: Vec<(Duration, Action)>,
+    /// Faults of individual messages and writes. If `None`, they are drawn at the profile's rates.
+    pub faults: Option<BTreeMap<Site, Fault>>,
     /// When the faults stop.
     pub end: Duration,
-    /// Who stays away for a while after that, if the others can go on.
+    /// Members that stay down for a while after `end`, if a quorum remains.
     pub absent: Vec<MemberId>,
 }
 
-/// How likely faults are that happen by chance, and how the group is set up.
+/// Fault rates and member configuration.
 #[derive(Clone, Copy, Debug)]
-pub struct Temper {
+pub struct Profile {
     pub lost_permille: u32,
-    pub doubled_permille: u32,
+    pub duplicated_permille: u32,
     pub late_permille: u32,
     pub delay: Duration,
-    pub ambush_permille: u32,
+    pub targeted_crash_permille: u32,
     pub snapshot_ms: u64,
     pub small_bounds: SmallBounds,
-    pub patience: Patience,
+    pub timeouts: Timeouts,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SmallBounds {
     /// The defaults.
     No,
-    /// So small that each is hit.
+    /// Small enough that every bound is reached.
     Yes,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Patience {
-    /// The default times.
-    Usual,
-    /// A tenth of them, so that ten times as much happens.
-    Little,
+pub enum Timeouts {
+    /// The default timeouts.
+    Default,
+    /// A tenth of the defaults, for more events per run.
+    Short,
 }
 
 /// How a schedule begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Founded {
-    /// With a group that was founded before.
-    Before,
-    /// With empty disks, so that the group has to be founded first.
-    Here,
+pub enum Start {
+    /// With an existing group.
+    Bootstrapped,
+    /// With empty disks.
+    Empty,
 }
 
-/// Something that is done at a moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Deed {
-    /// These calls of clients are proposed together.
+pub enum Action {
+    /// Proposes these calls as one request.
     Propose {
         at: MemberId,
         calls: Vec<u16>,
@@ -86,7 +84,7 @@ pub enum Deed {
     },
     /// All make their state durable, so that logs may be purged.
     SyncStates,
-    /// A member crashes; these peers hear of it by their connections.
+    /// A crash, and the peers that see the connection break after a delay.
     Crash {
         who: MemberId,
         heard: Vec<(MemberId, Duration)>,
@@ -94,15 +92,15 @@ pub enum Deed {
     Restart {
         who: MemberId,
     },
-    /// A member crashes, and soon starts again.
+    /// A crash and a quick restart.
     Bounce {
         who: MemberId,
     },
-    /// A member's disk is lost, unless too many are already; it starts again with an empty one.
+    /// A restart with an empty disk, if the fault model allows it.
     LoseDisk {
         who: MemberId,
     },
-    /// The disk that a member lost last turns up again.
+    /// A restart with the disk that was lost last.
     ReturnDisk {
         who: MemberId,
     },
@@ -135,46 +133,46 @@ impl Plan {
         let mut random = StdRng::seed_from_u64(seed);
         let members = *[1, 2, 3, 3, 4, 5, 5, 5].choose(&mut random).unwrap();
         let faults_per_second: u32 = *[0, 5, 20, 50].choose(&mut random).unwrap();
-        let deeds_per_second: u32 = *[10, 20, 100, 400].choose(&mut random).unwrap();
-        let faults_permille = (faults_per_second * 1000 / deeds_per_second).min(1000);
-        let temper = Temper::draw(&mut random);
+        let actions_per_second: u32 = *[10, 20, 100, 400].choose(&mut random).unwrap();
+        let faults_permille = (faults_per_second * 1000 / actions_per_second).min(1000);
+        let profile = Profile::draw(&mut random);
         let end = ms(random.random_range(500..6000));
-        let founded = *[Founded::Before, Founded::Before, Founded::Here].choose(&mut random).unwrap();
-        let mut drawing = Drawing { random, members };
-        let (mut deeds, mut at) = (Vec::new(), Duration::ZERO);
-        if founded == Founded::Here {
-            deeds = drawing.starts();
+        let start = *[Start::Bootstrapped, Start::Bootstrapped, Start::Empty].choose(&mut random).unwrap();
+        let mut generator = Generator { random, members };
+        let (mut actions, mut at) = (Vec::new(), Duration::ZERO);
+        if start == Start::Empty {
+            actions = generator.starts();
         }
         while at < end {
-            let pause = 2_000_000 / u64::from(deeds_per_second);
-            at += Duration::from_micros(drawing.random.random_range(0..pause));
-            deeds.push((at, drawing.of_a_client()));
-            if drawing.random.random_ratio(faults_permille, 1000) {
-                deeds.extend(drawing.fault().into_iter().map(|deed| (at, deed)));
+            let pause = 2_000_000 / u64::from(actions_per_second);
+            at += Duration::from_micros(generator.random.random_range(0..pause));
+            actions.push((at, generator.client_action()));
+            if generator.random.random_ratio(faults_permille, 1000) {
+                actions.extend(generator.fault().into_iter().map(|action| (at, action)));
             }
         }
-        deeds.sort_by_key(|(at, _)| *at);
-        let absent = drawing.absent();
-        Plan { seed, members, founded, temper, deeds, quirks: None, end: at, absent }
+        actions.sort_by_key(|(at, _)| *at);
+        let absent = generator.absent();
+        Plan { seed, members, start, profile, actions, faults: None, end: at, absent }
     }
 }
 
-impl Temper {
-    fn draw(random: &mut impl Rng) -> Temper {
-        Temper {
+impl Profile {
+    fn draw(random: &mut impl Rng) -> Profile {
+        Profile {
             lost_permille: *[0, 0, 10, 100, 300].choose(random).unwrap(),
-            doubled_permille: *[0, 0, 20, 200].choose(random).unwrap(),
+            duplicated_permille: *[0, 0, 20, 200].choose(random).unwrap(),
             late_permille: *[0, 10, 200].choose(random).unwrap(),
             delay: *[ms(0), ms(1), ms(10)].choose(random).unwrap(),
-            ambush_permille: *[0, 100, 500].choose(random).unwrap(),
+            targeted_crash_permille: *[0, 100, 500].choose(random).unwrap(),
             snapshot_ms: *[2, 50, 1000].choose(random).unwrap(),
             small_bounds: *[SmallBounds::No, SmallBounds::Yes].choose(random).unwrap(),
-            patience: *[Patience::Usual, Patience::Little, Patience::Little].choose(random).unwrap(),
+            timeouts: *[Timeouts::Default, Timeouts::Short, Timeouts::Short].choose(random).unwrap(),
         }
     }
 
     pub fn configure(&self, config: &mut Config) {
-        if self.patience == Patience::Little {
+        if self.timeouts == Timeouts::Short {
             let timing = &mut config.timing;
             for time in [
                 &mut timing.heartbeat,
@@ -205,13 +203,12 @@ impl Temper {
     }
 }
 
-/// Draws deeds.
-struct Drawing {
+struct Generator {
     random: StdRng,
     members: u16,
 }
 
-impl Drawing {
+impl Generator {
     fn all(&self) -> impl Iterator<Item = MemberId> + use<> {
         (0..self.members).map(MemberId)
     }
@@ -220,67 +217,70 @@ impl Drawing {
         MemberId(self.random.random_range(0..self.members))
     }
 
-    /// Nobody, or a few.
+    /// Up to half of the members.
     fn absent(&mut self) -> Vec<MemberId> {
         let count = self.random.random_range(0..=usize::from(self.members / 2));
         let all: Vec<_> = self.all().collect();
         all.choose_multiple(&mut self.random, count).copied().collect()
     }
 
-    /// All start for the first time, in any order.
-    fn starts(&mut self) -> Vec<(Duration, Deed)> {
+    /// Starts all members in random order.
+    fn starts(&mut self) -> Vec<(Duration, Action)> {
         let late = *[0, 20, 1000].choose(&mut self.random).unwrap();
-        let start = |who| (ms(self.random.random_range(0..=late)), Deed::Restart { who });
+        let start = |who| (ms(self.random.random_range(0..=late)), Action::Restart { who });
         (0..self.members).map(MemberId).map(start).collect()
     }
 
-    /// What clients and the driver do.
-    fn of_a_client(&mut self) -> Deed {
+    /// A proposal, a read or a state sync.
+    fn client_action(&mut self) -> Action {
         let at = self.any();
         match self.random.random_range(0..10) {
             0..6 => {
                 let count = self.random.random_range(1..4);
-                Deed::Propose { at, calls: (0..count).map(|_| self.random.random_range(0..CALLS)).collect() }
+                Action::Propose {
+                    at,
+                    calls: (0..count).map(|_| self.random.random_range(0..CALLS)).collect(),
+                }
             }
-            6..9 => Deed::Read { at },
-            _ => Deed::SyncStates,
+            6..9 => Action::Read { at },
+            _ => Action::SyncStates,
         }
     }
 
-    fn fault(&mut self) -> Vec<Deed> {
+    fn fault(&mut self) -> Vec<Action> {
         let who = self.any();
-        let deed = match self.random.random_range(0..18) {
+        let action = match self.random.random_range(0..18) {
             0 | 1 => self.crash(who),
-            2..5 => return vec![Deed::Restart { who }, Deed::Read { at: who }],
+            2..5 => return vec![Action::Restart { who }, Action::Read { at: who }],
             5 => return self.all().map(|who| self.crash(who)).collect(),
-            6 | 7 => Deed::Cut { links: self.partition() },
-            8 | 9 => Deed::Heal,
-            10 => Deed::Pause { who, time: ms(self.random.random_range(0..1500)) },
+            6 | 7 => Action::Cut { links: self.partition() },
+            8 | 9 => Action::Heal,
+            10 => Action::Pause { who, time: ms(self.random.random_range(0..1500)) },
             11 => {
                 let sync = ms(*[0, 1, 1, 20, 300, 1500].choose(&mut self.random).unwrap());
-                Deed::SlowDisk { who, sync }
+                Action::SlowDisk { who, sync }
             }
             12 => {
                 let ahead_ms = *[0, 0, -500, 3000, -100_000, 1_000_000].choose(&mut self.random).unwrap();
-                Deed::WrongClock { who, ahead_ms }
+                Action::WrongClock { who, ahead_ms }
             }
-            13 => Deed::Disconnect { who, from: self.any() },
-            14 | 15 => Deed::LoseDisk { who },
-            16 => Deed::ReturnDisk { who },
-            _ => Deed::Bounce { who },
+            13 => Action::Disconnect { who, from: self.any() },
+            14 | 15 => Action::LoseDisk { who },
+            16 => Action::ReturnDisk { who },
+            _ => Action::Bounce { who },
         };
-        vec![deed]
+        vec![action]
     }
 
-    /// A crash, of which the peers mostly hear by their connections.
-    fn crash(&mut self, who: MemberId) -> Deed {
+    /// A crash that most peers detect by a broken connection.
+    fn crash(&mut self, who: MemberId) -> Action {
         let mut heard = Vec::new();
         for peer in self.all().filter(|peer| *peer != who) {
             if self.random.random_ratio(3, 4) {
                 heard.push((peer, Duration::from_micros(self.random.random_range(100..2000))));
             }
         }
-        Deed::Crash { who, heard }
+        Action::Crash { who, heard }
     }
 
     /// Some links are cut, in one direction or in both.
@@ -304,13 +304,13 @@ impl Drawing {
     }
 }
 
-impl fmt::Display for Deed {
+impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Deed::Propose { at, calls } => write!(f, "{at} proposes the calls {calls:?}"),
-            Deed::Read { at } => write!(f, "{at} reads"),
-            Deed::SyncStates => write!(f, "all sync their states"),
-            Deed::Crash { who, heard } => {
+            Action::Propose { at, calls } => write!(f, "{at} proposes the calls {calls:?}"),
+            Action::Read { at } => write!(f, "{at} reads"),
+            Action::SyncStates => write!(f, "all sync their states"),
+            Action::Crash { who, heard } => {
                 write!(f, "{who} crashes")?;
                 let mut separator = "; noticed by ";
                 for (peer, after) in heard {
@@ -319,60 +319,59 @@ impl fmt::Display for Deed {
                 }
                 Ok(())
             }
-            Deed::Restart { who } => write!(f, "{who} starts again"),
-            Deed::Bounce { who } => write!(f, "{who} crashes, and soon starts again"),
-            Deed::LoseDisk { who } => write!(f, "{who} loses its disk, if not too many are lost"),
-            Deed::ReturnDisk { who } => write!(f, "{who} gets back the disk that it lost last, if it may"),
-            Deed::Cut { links } => {
+            Action::Restart { who } => write!(f, "{who} restarts"),
+            Action::Bounce { who } => write!(f, "{who} crashes, and soon restarts"),
+            Action::LoseDisk { who } => write!(f, "{who} loses its disk, if not too many are lost"),
+            Action::ReturnDisk { who } => write!(f, "{who} gets back the disk that it lost last, if it may"),
+            Action::Cut { links } => {
                 write!(f, "cut:")?;
                 links.iter().try_for_each(|(from, to)| write!(f, " {from}→{to}"))
             }
-            Deed::Heal => write!(f, "all links are whole again"),
-            Deed::Pause { who, time } => write!(f, "{who} does nothing for {time:?}"),
-            Deed::SlowDisk { who, sync } => write!(f, "{who}'s disk takes {sync:?}"),
-            Deed::WrongClock { who, ahead_ms } => write!(f, "{who}'s clock is {ahead_ms} ms ahead"),
-            Deed::Disconnect { who, from } => write!(f, "{who} loses its connection to {from}"),
+            Action::Heal => write!(f, "all links heal"),
+            Action::Pause { who, time } => write!(f, "{who} is paused for {time:?}"),
+            Action::SlowDisk { who, sync } => write!(f, "{who}'s disk takes {sync:?}"),
+            Action::WrongClock { who, ahead_ms } => write!(f, "{who}'s clock is {ahead_ms} ms ahead"),
+            Action::Disconnect { who, from } => write!(f, "{who} loses its connection to {from}"),
         }
     }
 }
 
 impl fmt::Display for Plan {
-    /// As a list for people.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (seed, members, founded) = (self.seed, self.members, self.founded);
-        writeln!(f, "seed {seed}, {members} members, founded {founded:?}, {:?}", self.temper)?;
-        for (at, deed) in &self.deeds {
-            writeln!(f, "{:>9.3} ms  {deed}", at.as_secs_f64() * 1e3)?;
+        let (seed, members, start) = (self.seed, self.members, self.start);
+        writeln!(f, "seed {seed}, {members} members, {start:?}, {:?}", self.profile)?;
+        for (at, action) in &self.actions {
+            writeln!(f, "{:>9.3} ms  {action}", at.as_secs_f64() * 1e3)?;
         }
         for who in &self.absent {
             writeln!(
                 f,
-                "{:>9.3} ms  {who} stays away for a while, if the others can go on",
+                "{:>9.3} ms  {who} stays down for a while, if a quorum remains",
                 self.end.as_secs_f64() * 1e3
             )?;
         }
-        for (place, quirk) in self.quirks.iter().flatten() {
-            writeln!(f, "{:>12}  {}", "by chance", quirk_at(place, quirk))?;
+        for (site, fault) in self.faults.iter().flatten() {
+            writeln!(f, "{:>12}  {}", "by chance", describe_fault(site, fault))?;
         }
         Ok(())
     }
 }
 
-fn quirk_at(place: &Place, quirk: &Quirk) -> String {
-    match (place, quirk) {
-        (Place::Message { from, to, number }, Quirk::Copies(copies)) => match &copies[..] {
+fn describe_fault(site: &Site, fault: &Fault) -> String {
+    match (site, fault) {
+        (Site::Message { from, to, number }, Fault::Copies(copies)) => match &copies[..] {
             [] => format!("message {number} {from}→{to} is lost"),
             [times] => format!("message {number} {from}→{to} takes {times} times as long"),
             times => {
                 format!("message {number} {from}→{to} arrives {} times, {times:?} times as late", times.len())
             }
         },
-        (Place::DelicateWrite { node, number }, Quirk::Crash(after)) => {
-            format!("{node} crashes {after:?} after its delicate write {number}")
+        (Site::EpochWrite { node, number }, Fault::Crash(after)) => {
+            format!("{node} crashes {after:?} after its epoch write {number}")
         }
-        (Place::DelicateWrite { node, number }, Quirk::LoseDisk(after)) => {
-            format!("{node} loses its disk {after:?} after its delicate write {number}, if it may")
+        (Site::EpochWrite { node, number }, Fault::LoseDisk(after)) => {
+            format!("{node} loses its disk {after:?} after its epoch write {number}, if it may")
         }
-        (place, quirk) => format!("{place:?}: {quirk:?}"),
+        (site, fault) => format!("{site:?}: {fault:?}"),
     }
 }

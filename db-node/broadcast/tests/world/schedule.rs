@@ -1,85 +1,85 @@
-//! Runs a schedule. At the end the faults stop, and everything must come to an end.
+//! Runs a schedule, then stops the faults and checks liveness.
 
 use std::time::Duration;
 
 use agora_broadcast::{Config, Member, MemberId, Rule, Slot, Standing};
 use bytes::Bytes;
 
+use super::faults::Faults;
 use super::marketplace;
-use super::plan::{Deed, Founded, Plan, ms};
-use super::quirks::Quirks;
+use super::plan::{Action, Plan, Start, ms};
 use super::trace::{Detail, To};
 use super::{Node, World};
 
-/// Once the faults stop, the group has this long to settle: who was put out again and again stays out for up to half a minute.
+/// The time allowed to converge. It exceeds the maximum readmission backoff of 30 s.
 const SETTLE: Duration = Duration::from_secs(60);
 
-/// Runs the schedule of a seed, in a group whose members do not keep one of the rules, if one is given.
+/// Runs the schedule of a seed, optionally with one rule disabled.
 pub fn run(seed: u64, detail: Detail, broken: Option<Rule>) -> World {
     let plan = Plan::of(seed);
     let mut world = prepare(&plan, detail, broken);
-    go_through(&mut world, &plan);
+    run_plan(&mut world, &plan);
     world
 }
 
-/// The group of a plan, before anything happens.
+/// Builds the plan's initial world.
 pub fn prepare(plan: &Plan, detail: Detail, broken: Option<Rule>) -> World {
-    let temper = plan.temper;
+    let profile = plan.profile;
     let configure = move |config: &mut Config| {
         config.broken = broken;
-        temper.configure(config);
+        profile.configure(config);
     };
-    let mut world = match plan.founded {
-        Founded::Before => World::new(plan.members, plan.seed, configure),
-        Founded::Here => World::empty(plan.members, plan.seed, configure),
+    let mut world = match plan.start {
+        Start::Bootstrapped => World::new(plan.members, plan.seed, configure),
+        Start::Empty => World::empty(plan.members, plan.seed, configure),
     };
-    if let Some(quirks) = &plan.quirks {
-        world.quirks = Quirks::given(plan.seed, quirks.clone());
+    if let Some(faults) = &plan.faults {
+        world.faults = Faults::given(plan.seed, faults.clone());
     }
     world.trace.detail = detail;
     world.trace.to = To::Stdout;
-    world.network.lost_permille = temper.lost_permille;
-    world.network.doubled_permille = temper.doubled_permille;
-    world.network.late_permille = temper.late_permille;
-    world.network.delay.end += temper.delay;
-    world.ambush_permille = temper.ambush_permille;
-    world.snapshot_ms = temper.snapshot_ms;
+    world.network.lost_permille = profile.lost_permille;
+    world.network.duplicated_permille = profile.duplicated_permille;
+    world.network.late_permille = profile.late_permille;
+    world.network.delay.end += profile.delay;
+    world.targeted_crash_permille = profile.targeted_crash_permille;
+    world.snapshot_ms = profile.snapshot_ms;
     world
 }
 
-/// Does all that is planned, and lets the group settle.
-pub fn go_through(world: &mut World, plan: &Plan) {
+/// Executes the plan, and lets the group converge.
+pub fn run_plan(world: &mut World, plan: &Plan) {
     let start = world.now;
-    for (at, deed) in &plan.deeds {
+    for (at, action) in &plan.actions {
         world.run_until(start + *at);
-        act(world, deed);
+        act(world, action);
     }
     world.run_until(start + plan.end);
     settle(world, &plan.absent);
 }
 
-fn act(world: &mut World, deed: &Deed) {
-    match deed {
-        Deed::Propose { at, calls } => {
+fn act(world: &mut World, action: &Action) {
+    match action {
+        Action::Propose { at, calls } => {
             world.propose(*at, calls.iter().copied().map(marketplace::command).collect());
         }
-        Deed::Read { at } => world.read(*at),
-        Deed::SyncStates => world.members().for_each(|member| world.sync_state(member)),
-        Deed::Crash { who, heard } => {
+        Action::Read { at } => world.read(*at),
+        Action::SyncStates => world.members().for_each(|member| world.sync_state(member)),
+        Action::Crash { who, heard } => {
             world.crash(*who);
             heard.iter().for_each(|(peer, after)| world.lose_peer(*peer, *who, *after));
         }
-        Deed::Restart { who } => world.restart(*who),
-        Deed::Bounce { who } => world.bounce(*who),
-        Deed::LoseDisk { who } if world.may_lose_disk(*who) => world.lose_disk(*who),
-        Deed::ReturnDisk { who } if world.may_return_disk(*who) => world.return_disk(*who),
-        Deed::LoseDisk { .. } | Deed::ReturnDisk { .. } => {}
-        Deed::Cut { links } => links.iter().for_each(|(from, to)| world.network.cut(*from, *to)),
-        Deed::Heal => world.network.heal(),
-        Deed::Pause { who, time } => world.node_mut(*who).paused_until = world.now + *time,
-        Deed::SlowDisk { who, sync } => world.node_mut(*who).sync_time = *sync,
-        Deed::WrongClock { who, ahead_ms } => world.node_mut(*who).clock_offset_ms = *ahead_ms,
-        Deed::Disconnect { who, from } => {
+        Action::Restart { who } => world.restart(*who),
+        Action::Bounce { who } => world.bounce(*who),
+        Action::LoseDisk { who } if world.may_lose_disk(*who) => world.lose_disk(*who),
+        Action::ReturnDisk { who } if world.may_return_disk(*who) => world.return_disk(*who),
+        Action::LoseDisk { .. } | Action::ReturnDisk { .. } => {}
+        Action::Cut { links } => links.iter().for_each(|(from, to)| world.network.cut(*from, *to)),
+        Action::Heal => world.network.heal(),
+        Action::Pause { who, time } => world.node_mut(*who).paused_until = world.now + *time,
+        Action::SlowDisk { who, sync } => world.node_mut(*who).sync_time = *sync,
+        Action::WrongClock { who, ahead_ms } => world.node_mut(*who).clock_offset_ms = *ahead_ms,
+        Action::Disconnect { who, from } => {
             if who != from {
                 world.lose_peer(*who, *from, ms(0));
             }
@@ -87,43 +87,40 @@ fn act(world: &mut World, deed: &Deed) {
     }
 }
 
-/// The faults stop, but some members stay away: what the others want must come to an end. Then those are back, and everything must.
+/// Stops the faults and requires convergence, first without the `absent` members and then with them.
 fn settle(world: &mut World, absent: &[MemberId]) {
     world.network.heal();
     world.network.delay.end = world.network.delay.start + ms(1);
-    (world.network.lost_permille, world.network.doubled_permille, world.network.late_permille) = (0, 0, 0);
-    world.ambush_permille = 0;
-    world.quirks.stop();
+    (world.network.lost_permille, world.network.duplicated_permille, world.network.late_permille) = (0, 0, 0);
+    world.targeted_crash_permille = 0;
+    world.faults.stop();
     for member in world.members() {
         let node = world.node_mut(member);
         node.sync_time = ms(1);
         node.clock_offset_ms = 0;
         node.paused_until = Duration::ZERO;
-        // That of a member that stood still would come when its pause was to end.
+        // A paused member's wakeup was deferred to the end of its pause.
         node.wakeup = None;
         world.schedule_wakeup(member);
     }
     if world.may_be_absent(absent) {
         absent.iter().for_each(|member| world.crash(*member));
         let present: Vec<_> = world.members().filter(|member| !absent.contains(member)).collect();
-        come_to_an_end(world, &present);
+        converge(world, &present);
     }
     let all: Vec<_> = world.members().collect();
-    come_to_an_end(world, &all);
-    let seats = world.nodes.iter().map(Node::seat);
+    converge(world, &all);
+    let disks = world.nodes.iter().map(Node::disks);
     for slot in 1..=world.checker.last_delivered().0 {
-        world.checker.check_durable(Slot(slot), seats.clone());
+        world.checker.check_durable(Slot(slot), disks.clone());
     }
     let mut states = world.nodes.iter().map(|node| node.replica.records());
     let first = states.next();
-    assert!(
-        states.all(|state| Some(&state) == first.as_ref()),
-        "databases that have applied the same differ"
-    );
+    assert!(states.all(|state| Some(&state) == first.as_ref()), "replicas diverge");
 }
 
-/// These members are up, take turns, and have nothing left to do; then once more after they were given something.
-fn come_to_an_end(world: &mut World, present: &[MemberId]) {
+/// Waits until these members are idle and in the roster, then again after a write and a read at each.
+fn converge(world: &mut World, present: &[MemberId]) {
     present.iter().for_each(|member| world.restart(*member));
     let deadline = world.now + SETTLE;
     let mut proposed = false;
@@ -152,10 +149,10 @@ fn is_settled(world: &World, present: &[MemberId]) -> bool {
     present.iter().map(|member| world.node(*member)).all(|node| {
         let Some(member) = &node.member else { return false };
         let status = member.status();
-        assert_eq!(status.counters.impossible, 0, "an epoch was to start without what is committed");
-        let takes_turns = status.roster.iter().any(|seat| seat.member == node.id);
+        assert_eq!(status.counters.impossible, 0, "an initial log lacked a committed slot");
+        let is_in_roster = status.roster.iter().any(|entry| entry.member == node.id);
         let has_all = node.unanswered.is_empty() && status.delivered == last && world.reads.is_empty();
-        has_all && takes_turns && status.standing == Standing::Serving
+        has_all && is_in_roster && status.standing == Standing::Serving
     })
 }
 

@@ -1,17 +1,17 @@
-//! Makes a schedule that fails shorter, as long as it fails in the same way: milder odds first, then fewer deeds and fewer quirks
-//! (delta debugging: Zeller & Hildebrandt 2002).
+//! Shrinks a failing schedule while preserving its failure: first a milder profile, then fewer actions and
+//! faults (delta debugging: Zeller & Hildebrandt 2002).
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use agora_broadcast::Rule;
 
-use super::plan::{Deed, Patience, Plan, SmallBounds, ms};
-use super::quirks::{Place, Quirk};
-use super::schedule::{go_through, prepare};
+use super::faults::{Fault, Site};
+use super::plan::{Action, Plan, SmallBounds, Timeouts, ms};
+use super::schedule::{prepare, run_plan};
 use super::trace::Detail;
 
-/// How a schedule fails: the first line of what the assertion said, without its numbers.
+/// A failure's signature: the first line of the panic message, without digits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure(pub String);
 
@@ -23,40 +23,39 @@ pub struct Shrunk {
     pub tried: usize,
 }
 
-/// Runs a plan; says how it fails, if it does, and what chance did in it.
-pub fn try_plan(plan: &Plan, broken: Option<Rule>) -> (Option<Failure>, Vec<(Place, Quirk)>) {
+/// Runs a plan, and returns its failure, if any, and the injected faults.
+pub fn try_plan(plan: &Plan, broken: Option<Rule>) -> (Option<Failure>, Vec<(Site, Fault)>) {
     let mut world = prepare(plan, Detail::Nothing, broken);
-    let outcome = catch_unwind(AssertUnwindSafe(|| go_through(&mut world, plan)));
-    (outcome.err().map(|panic| failure(panic.as_ref())), world.quirks.met.into_iter().collect())
+    let outcome = catch_unwind(AssertUnwindSafe(|| run_plan(&mut world, plan)));
+    (outcome.err().map(|panic| failure(panic.as_ref())), world.faults.injected.into_iter().collect())
 }
 
 impl Failure {
-    /// Not that something did not happen in time, but that something happened which never may.
-    pub fn is_of_safety(&self) -> bool {
+    /// Whether safety was violated, as opposed to liveness.
+    pub fn is_safety_violation(&self) -> bool {
         !self.0.contains("liveness: ")
     }
 }
 
-/// What a panic said.
 pub fn failure(panic: &dyn Any) -> Failure {
-    let said = panic.downcast_ref::<String>().map(String::as_str);
-    let said = said.or(panic.downcast_ref::<&str>().copied()).unwrap_or_default();
-    let first_line = said.lines().next().unwrap_or_default();
+    let message = panic.downcast_ref::<String>().map(String::as_str);
+    let message = message.or(panic.downcast_ref::<&str>().copied()).unwrap_or_default();
+    let first_line = message.lines().next().unwrap_or_default();
     Failure(first_line.chars().filter(|character| !character.is_ascii_digit()).collect())
 }
 
 /// Shrinks a plan. None if it does not fail.
 pub fn shrink(plan: &Plan, broken: Option<Rule>) -> Option<Shrunk> {
-    let (failure, quirks) = try_plan(plan, broken);
+    let (failure, faults) = try_plan(plan, broken);
     let mut shrinker = Shrinker { broken, failure: failure?, tried: 1, plan: plan.clone() };
-    shrinker.try_to(|plan| plan.quirks = Some(quirks.into_iter().collect()));
-    shrinker.try_milder_odds();
+    shrinker.try_to(|plan| plan.faults = Some(faults.into_iter().collect()));
+    shrinker.try_milder_profile();
     shrinker.make_proposals_small();
-    // What is left out makes other things needless in turn.
+    // One removal can enable others, so iterate to a fixed point.
     loop {
         let before = shrinker.size();
-        shrinker.leave_out_deeds();
-        shrinker.leave_out_quirks();
+        shrinker.remove_actions();
+        shrinker.remove_faults();
         if shrinker.size() == before {
             break;
         }
@@ -74,7 +73,7 @@ struct Shrinker {
 
 impl Shrinker {
     fn size(&self) -> usize {
-        self.plan.deeds.len() + self.plan.quirks.iter().flatten().count()
+        self.plan.actions.len() + self.plan.faults.iter().flatten().count()
     }
 
     /// Keeps the change if the plan still fails in the same way.
@@ -89,37 +88,37 @@ impl Shrinker {
         fails
     }
 
-    fn try_milder_odds(&mut self) {
-        self.try_to(|plan| plan.quirks.iter_mut().for_each(|quirks| quirks.clear()));
-        self.try_to(|plan| plan.temper.delay = ms(0));
+    fn try_milder_profile(&mut self) {
+        self.try_to(|plan| plan.faults.iter_mut().for_each(|faults| faults.clear()));
+        self.try_to(|plan| plan.profile.delay = ms(0));
         self.try_to(|plan| plan.absent.clear());
-        self.try_to(|plan| plan.temper.small_bounds = SmallBounds::No);
-        self.try_to(|plan| plan.temper.patience = Patience::Usual);
+        self.try_to(|plan| plan.profile.small_bounds = SmallBounds::No);
+        self.try_to(|plan| plan.profile.timeouts = Timeouts::Default);
     }
 
-    /// Each proposal has one command of one byte.
+    /// Reduces each proposal to one command.
     fn make_proposals_small(&mut self) {
         self.try_to(|plan| {
-            for (_, deed) in &mut plan.deeds {
-                if let Deed::Propose { calls, .. } = deed {
+            for (_, action) in &mut plan.actions {
+                if let Action::Propose { calls, .. } = action {
                     calls.truncate(1);
                 }
             }
         });
     }
 
-    fn leave_out_deeds(&mut self) {
-        let deeds = self.plan.deeds.clone();
-        self.leave_out(&deeds, |plan, deeds| plan.deeds = deeds.to_vec());
+    fn remove_actions(&mut self) {
+        let actions = self.plan.actions.clone();
+        self.remove_chunks(&actions, |plan, actions| plan.actions = actions.to_vec());
     }
 
-    fn leave_out_quirks(&mut self) {
-        let quirks: Vec<_> = self.plan.quirks.clone().into_iter().flatten().collect();
-        self.leave_out(&quirks, |plan, quirks| plan.quirks = Some(quirks.iter().cloned().collect()));
+    fn remove_faults(&mut self) {
+        let faults: Vec<_> = self.plan.faults.clone().into_iter().flatten().collect();
+        self.remove_chunks(&faults, |plan, faults| plan.faults = Some(faults.iter().cloned().collect()));
     }
 
-    /// Leaves out parts of a list, half of it first, then smaller and smaller ones, down to single things.
-    fn leave_out<T: Clone>(&mut self, list: &[T], set: impl Fn(&mut Plan, &[T])) {
+    /// Tries to remove chunks of `list`, halving their size down to single elements.
+    fn remove_chunks<T: Clone>(&mut self, list: &[T], set: impl Fn(&mut Plan, &[T])) {
         let mut list = list.to_vec();
         let mut part = list.len().div_ceil(2);
         while part > 0 {

@@ -1,4 +1,4 @@
-//! What happened, in lines for people; kept only if asked for.
+//! Optional human-readable traces.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -8,31 +8,29 @@ use agora_broadcast::{
 };
 use bytes::Bytes;
 
-/// How much is told.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Detail {
     #[default]
     Nothing,
-    /// What members say, persist and deliver, without heartbeats.
-    Story,
-    /// What arrives and what disks do, too.
+    /// Sends, writes and deliveries, without heartbeats.
+    Protocol,
+    /// Also heartbeats, arrivals and fsyncs.
     Everything,
 }
 
 /// Where the lines go.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum To {
-    /// They are kept until they are taken.
+    /// Buffered until `take`.
     #[default]
     Memory,
-    /// They are printed at once, so that they are there when an assertion fails.
+    /// Printed immediately, so that they survive a panic.
     Stdout,
 }
 
 #[derive(Default)]
 pub struct Trace {
     pub detail: Detail,
-    /// Where the lines go.
     pub to: To,
     lines: Vec<String>,
 }
@@ -53,7 +51,7 @@ impl Trace {
     }
 
     pub fn note(&mut self, now: Duration, line: impl FnOnce() -> String) {
-        if self.detail >= Detail::Story {
+        if self.detail >= Detail::Protocol {
             self.add(now, &line());
         }
     }
@@ -64,7 +62,7 @@ impl Trace {
         }
     }
 
-    pub fn says(&mut self, now: Duration, from: MemberId, to: Option<MemberId>, message: &Message) {
+    pub fn sends(&mut self, now: Duration, from: MemberId, to: Option<MemberId>, message: &Message) {
         if self.detail < Detail::Everything && is_routine(&message.body) {
             return;
         }
@@ -79,7 +77,7 @@ impl Trace {
     pub fn persists(&mut self, now: Duration, id: MemberId, writes: &[Write], patience: Duration) {
         self.note(now, || {
             let writes: Vec<String> = writes.iter().map(write).collect();
-            let when = if patience.is_zero() { "" } else { "in a while" };
+            let when = if patience.is_zero() { "" } else { "lazily" };
             format!("{id} writes {} {when}", writes.join(", ")).trim_end().to_owned()
         });
     }
@@ -120,8 +118,8 @@ fn sequence(sequence: &Sequence) -> String {
 
 fn list_change(change: ListChange) -> String {
     match change {
-        ListChange::Remove { member, disk } => format!("{member} loses its seat with disk {disk}"),
-        ListChange::Add { member, disk } => format!("{member} takes its seat with disk {disk}"),
+        ListChange::Remove { member, disk } => format!("{member} is removed as voter with disk {disk}"),
+        ListChange::Add { member, disk } => format!("{member} is added as voter with disk {disk}"),
     }
 }
 
@@ -138,10 +136,10 @@ fn write(write: &Write) -> String {
         Write::Promise(epoch) => format!("promise {epoch}"),
         Write::Accept { epoch, roster } => {
             let roster: Vec<String> =
-                roster.iter().map(|seat| format!("{}/{}", seat.member, seat.incarnation.0)).collect();
+                roster.iter().map(|entry| format!("{}/{}", entry.member, entry.incarnation.0)).collect();
             format!("accept {epoch} with roster {}", roster.join(" "))
         }
-        Write::Bind(founder) => format!("bond to disk {founder}"),
+        Write::Bind(founder) => format!("binding to disk {founder}"),
         Write::Incarnation(incarnation) => format!("incarnation {}", incarnation.0),
         Write::Append(appended) => entries(appended),
         Write::TruncateAfter(slot) => format!("truncation after {slot}"),
@@ -152,15 +150,15 @@ fn write(write: &Write) -> String {
 pub fn reason(reason: &Reason) -> String {
     match reason {
         Reason::IncarnationGone { member, incarnation } => {
-            format!("{member} started again, in incarnation {}", incarnation.0)
+            format!("{member} restarted in incarnation {}", incarnation.0)
         }
         Reason::DiskLost { member } => format!("{member} has lost its disk"),
         Reason::Silent { member } => format!("{member} is silent"),
-        Reason::HoldsUpSlot { member, slot } => format!("{member} holds up slot {slot}"),
+        Reason::HoldsUpSlot { member, slot } => format!("{member} stalls slot {slot}"),
         Reason::Slow { member } => format!("{member} is slow"),
         Reason::Unhealthy { member } => format!("{member} is not healthy"),
         Reason::NeverBegan { promised } => format!("epoch {promised} never began"),
-        Reason::WantsIn => "I want in".to_owned(),
+        Reason::WantsIn => "requests admission".to_owned(),
     }
 }
 
@@ -201,7 +199,7 @@ pub fn describe(message: &Message) -> String {
         Body::AskEmpty { round } => format!("AskEmpty {round}"),
         Body::Empty { founder, round, .. } => format!("Empty {round}, for disk {founder}"),
         Body::StartEpoch { epoch, roster, history, .. } => {
-            let roster: Vec<String> = roster.iter().map(|seat| seat.member.to_string()).collect();
+            let roster: Vec<String> = roster.iter().map(|entry| entry.member.to_string()).collect();
             format!("StartEpoch {epoch} after slot {}, roster {}", history.last(), roster.join(" "))
         }
         Body::AskEpoch => "AskEpoch".to_owned(),
