@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::ids::MemberId;
+use crate::rules::{Rule, RuleSet};
 
 /// A member's configuration. All members must agree on `members` and on the request and slot bounds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,7 +20,7 @@ pub struct Config {
     pub timing: Timing,
     /// A safety rule to disable, for mutation tests.
     #[cfg(feature = "breakable")]
-    pub broken: Option<crate::Rule>,
+    pub broken: Option<Rule>,
 }
 
 /// Limits on buffers and messages.
@@ -65,6 +66,11 @@ impl Bounds {
     /// The log size above which proposals are refused. It is reached if a stalled state store blocks purging.
     pub(crate) fn log_bytes_max(&self) -> usize {
         self.hold_log_bytes.max(2 * self.keep_log_bytes) + self.max_uncommitted_bytes
+    }
+
+    /// Requests buffered per sender. Twice the sender's limit, because its log may be ahead of this one.
+    pub(crate) fn request_window(&self) -> u64 {
+        2 * self.max_unsequenced_requests as u64
     }
 }
 
@@ -164,12 +170,18 @@ impl Config {
     pub fn majority(&self) -> usize {
         usize::from(self.members) / 2 + 1
     }
-}
 
-impl Bounds {
-    /// Requests buffered per sender. Twice the sender's limit, because its log may be ahead of this one.
-    pub(crate) fn request_window(&self) -> u64 {
-        2 * self.max_unsequenced_requests as u64
+    #[inline(always)]
+    pub(crate) fn rules(&self) -> RuleSet {
+        RuleSet {
+            #[cfg(feature = "breakable")]
+            disabled: self.broken,
+        }
+    }
+
+    #[inline(always)]
+    pub(crate) fn enforces(&self, rule: Rule) -> bool {
+        self.rules().enforces(rule)
     }
 }
 

@@ -47,6 +47,11 @@ pub struct RosterEntry {
     pub incarnation: Incarnation,
 }
 
+/// The member's bit in a bitmask of members.
+pub(crate) fn bit(member: MemberId) -> u64 {
+    1 << member.0
+}
+
 impl Epoch {
     /// A group's first epoch.
     pub const FOUNDING: Epoch = Epoch { counter: 1, coordinator: MemberId(0) };

@@ -8,44 +8,32 @@
 //! the time ([`Now`]) to [`Member::step`], and executes every resulting [`Output`]. Production, the simulator
 //! and the model checker all run this one function.
 
-mod acks;
-mod bootstrap;
 mod config;
-mod disk;
-mod epoch_change;
+mod durable;
+mod entry;
 mod history;
 mod ids;
-mod invariants;
 mod log;
 mod member;
-mod members;
 mod message;
-mod nacks;
-mod peers;
 mod pending;
 mod port;
-mod proposals;
 mod random;
-mod reads;
-mod retention;
 mod rules;
 mod sequenced;
-mod sequencing;
-mod slow_owner;
-mod state_hash;
 mod status;
 mod time_base;
+mod voters;
 
 pub use config::{Bounds, Config, NoSuchMember, Timing};
+pub use durable::{BrokenLog, Durable, Write};
+pub use entry::{Base, Entry, Request, Sequence};
 pub use history::{Fork, History, NotAHistory};
 pub use ids::{DiskId, Epoch, Incarnation, MemberId, RequestId, RosterEntry, Slot};
 pub use member::Member;
-pub use members::{ListChange, MemberList, Seat};
 pub use message::{Body, Envelope, Health, Message, Opinion, Reason};
-pub use port::{
-    Base, BrokenLog, Delivery, Durable, Entry, Input, Now, Output, PersistId, ProposalId, ReadId, Refused,
-    Request, Sequence, Write,
-};
+pub use port::{Delivery, Input, Now, Output, PersistId, ProposalId, ReadId, Refused};
 pub use rules::Rule;
 pub use status::{CatchUp, Counters, LeftOut, Means, Outside, Standing, Status};
 pub use time_base::TimeBase;
+pub use voters::{ListChange, MemberList, Seat};

@@ -3,15 +3,12 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use crate::entry::{Base, Entry, entry_bytes};
 use crate::history::History;
 use crate::ids::{Epoch, Slot};
-use crate::members::MemberList;
-use crate::port::{Base, Entry, Request};
 use crate::rules::{Rule, RuleSet};
 use crate::sequenced::Sequenced;
-
-/// Approximate size of a request or entry, excluding its commands.
-const OVERHEAD_BYTES: usize = 64;
+use crate::voters::MemberList;
 
 /// The error for an entry that is not a valid successor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +56,7 @@ impl Tip {
             return Err(DoesNotFollow);
         }
         if let Some(change) = sequence.change {
-            self.members = Arc::new(self.members.after(change, sequence.slot)?);
+            self.members = Arc::new(self.members.after(change, sequence.slot).ok_or(DoesNotFollow)?);
         }
         (self.slot, self.epoch, self.time_ms) = (sequence.slot, sequence.epoch, sequence.time_ms);
         Ok(())
@@ -241,12 +238,4 @@ impl Log {
     pub(crate) fn bytes_after(&self, slot: Slot) -> usize {
         self.entries.iter().rev().take_while(|entry| entry.sequence.slot > slot).map(entry_bytes).sum()
     }
-}
-
-pub(crate) fn request_bytes(request: &Request) -> usize {
-    OVERHEAD_BYTES + request.commands.iter().map(|command| command.len() + 8).sum::<usize>()
-}
-
-pub(crate) fn entry_bytes(entry: &Entry) -> usize {
-    OVERHEAD_BYTES + entry.bodies.iter().map(|body| request_bytes(body)).sum::<usize>()
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use crate::entry::{Entry, Request, Sequence};
 use crate::history::History;
 use crate::ids::{DiskId, Epoch, Incarnation, MemberId, RosterEntry, Slot};
-use crate::members::MemberList;
-use crate::port::{Entry, Request, Sequence};
+use crate::voters::MemberList;
 
 /// A message between members.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

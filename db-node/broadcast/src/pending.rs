@@ -6,9 +6,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use crate::entry::{Entry, Request, request_bytes};
 use crate::ids::{Incarnation, MemberId, RequestId};
-use crate::log::request_bytes;
-use crate::port::{Entry, Request};
 use crate::rules::{Rule, RuleSet};
 use crate::sequenced::Sequenced;
 

@@ -112,18 +112,3 @@ impl RuleSet {
         true
     }
 }
-
-impl crate::config::Config {
-    #[inline(always)]
-    pub(crate) fn rules(&self) -> RuleSet {
-        RuleSet {
-            #[cfg(feature = "breakable")]
-            disabled: self.broken,
-        }
-    }
-
-    #[inline(always)]
-    pub(crate) fn enforces(&self, rule: Rule) -> bool {
-        self.rules().enforces(rule)
-    }
-}

@@ -2,7 +2,7 @@
 
 use std::hash::{Hash, Hasher};
 
-use crate::member::Member;
+use super::Member;
 
 impl Hash for Member {
     /// Omits the configuration and diagnostics.

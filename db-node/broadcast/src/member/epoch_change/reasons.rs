@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use crate::ids::{MemberId, RosterEntry, Slot};
+use crate::ids::{Incarnation, MemberId, RosterEntry, Slot};
 use crate::member::Member;
+use crate::member::peers::Peer;
+use crate::member::slow_owner::Threshold;
 use crate::message::{Envelope, Health, Opinion, Reason};
-use crate::peers::Peer;
-use crate::slow_owner::Threshold;
 
 impl Member {
     /// The most urgent reason for an epoch change.
@@ -53,7 +53,7 @@ impl Member {
             .then_some(Reason::IncarnationGone { member: entry.member, incarnation })
     }
 
-    pub(super) fn known_incarnation(&self, member: MemberId) -> crate::ids::Incarnation {
+    pub(super) fn known_incarnation(&self, member: MemberId) -> Incarnation {
         if member == self.me { self.incarnation } else { self.peers.get(member).incarnation }
     }
 

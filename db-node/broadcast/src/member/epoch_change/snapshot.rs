@@ -1,11 +1,13 @@
 //! Catch-up by snapshot, when peers have purged the missing entries. The driver transfers and installs the
 //! state; this module updates the log.
 
-use crate::disk::OnDurable;
+use crate::durable::Write;
+use crate::entry::Base;
 use crate::ids::{Epoch, MemberId};
 use crate::log::Log;
 use crate::member::Member;
-use crate::port::{Base, Output, Write};
+use crate::member::disk::OnDurable;
+use crate::port::Output;
 use crate::rules::Rule;
 
 impl Member {

@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use crate::acks::bit;
-use crate::ids::{Incarnation, MemberId, Slot};
+use crate::ids::{Incarnation, MemberId, Slot, bit};
 use crate::member::Member;
 use crate::message::{Body, Envelope, Opinion, Reason};
 

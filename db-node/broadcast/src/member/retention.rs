@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
+use super::Member;
 use crate::ids::{MemberId, Slot};
-use crate::member::Member;
 
 #[derive(Clone, Debug, Hash)]
-pub(crate) struct Retention {
+pub(super) struct Retention {
     peers: Vec<Option<Hold>>,
 }
 
@@ -21,14 +21,14 @@ struct Hold {
 }
 
 impl Retention {
-    pub(crate) fn new(members: u16) -> Self {
+    pub(super) fn new(members: u16) -> Self {
         Retention { peers: vec![None; usize::from(members)] }
     }
 }
 
 impl Member {
     /// Starts or renews retention for a peer that receives a snapshot at `slot`.
-    pub(crate) fn retain_log_for(&mut self, to: MemberId, slot: Slot) {
+    pub(super) fn retain_log_for(&mut self, to: MemberId, slot: Slot) {
         if to == self.me || to.0 >= self.config.members {
             self.counters.malformed += 1;
             return;
@@ -43,7 +43,7 @@ impl Member {
 
     /// The slot after which the log must be retained. A peer's progress renews its hold until it has caught
     /// up. Exceeding the bounds drops all holds.
-    pub(crate) fn retained_after(&mut self) -> Option<Slot> {
+    pub(super) fn retained_after(&mut self) -> Option<Slot> {
         if self.retention.peers.iter().all(Option::is_none) {
             return None;
         }

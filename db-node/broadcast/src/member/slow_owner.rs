@@ -6,16 +6,16 @@
 
 use std::time::Duration;
 
+use super::Member;
 use crate::config::Timing;
 use crate::ids::{MemberId, Slot};
-use crate::member::Member;
 
 /// Latency is quantized to this many units per `slow_turn`. Finer units would only enlarge the state space.
 const UNITS: u32 = 8;
 
 /// Turn latencies in the accepted epoch.
 #[derive(Clone, Debug, Hash)]
-pub(crate) struct TurnLatencies {
+pub(super) struct TurnLatencies {
     /// The last slot sampled.
     counted: Slot,
     /// Each member's exponential moving average, in units, scaled by `Timing::TURN_WINDOW`.
@@ -24,7 +24,7 @@ pub(crate) struct TurnLatencies {
 
 /// The evidence required to consider an owner slow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Threshold {
+pub(super) enum Threshold {
     /// Enough to start a pre-vote.
     Propose,
     /// Enough to agree to one. Lower, because members measure different latencies.
@@ -32,12 +32,12 @@ pub(crate) enum Threshold {
 }
 
 impl TurnLatencies {
-    pub(crate) fn new(members: u16) -> Self {
+    pub(super) fn new(members: u16) -> Self {
         TurnLatencies { counted: Slot(0), lateness: vec![0; usize::from(members)] }
     }
 
     /// Discards all samples, for an epoch that starts after `last`.
-    pub(crate) fn reset(&mut self, last: Slot) {
+    pub(super) fn reset(&mut self, last: Slot) {
         self.counted = last;
         self.lateness.fill(0);
     }
@@ -72,7 +72,7 @@ impl TurnLatencies {
 
 impl Member {
     /// Samples the latency of a slot whose assignment has just become known.
-    pub(crate) fn sample_turn(&mut self, slot: Slot) {
+    pub(super) fn sample_turn(&mut self, slot: Slot) {
         let since = self.sequencing.turn_since();
         let late = since.map_or(Duration::ZERO, |since| self.now.monotonic.saturating_sub(since));
         // For this member's successor the sample is a round trip. For other owners it is a difference of
@@ -84,7 +84,7 @@ impl Member {
     }
 
     /// A slow owner, if the roster still holds a quorum without it. A member cannot measure itself.
-    pub(crate) fn slow_owner(&self, threshold: Threshold) -> Option<MemberId> {
+    pub(super) fn slow_owner(&self, threshold: Threshold) -> Option<MemberId> {
         if self.roster.len() <= self.config.majority() {
             return None;
         }

@@ -5,17 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::config::Timing;
-use crate::disk::OnDurable;
+use crate::durable::Write;
+use crate::entry::{Base, Entry};
 use crate::history::{Fork, History};
 use crate::ids::{Epoch, MemberId, RosterEntry, Slot};
 use crate::log::{Log, Tip};
 use crate::member::Member;
-use crate::members::MemberList;
+use crate::member::disk::OnDurable;
+use crate::member::nacks::backoff;
 use crate::message::{Body, Reason};
-use crate::nacks::backoff;
-use crate::port::{Base, Entry, Write};
 use crate::rules::Rule;
 use crate::status::{CatchUp, Means};
+use crate::voters::MemberList;
 
 /// The parameters of the epoch to accept.
 #[derive(Clone, Debug, Hash)]

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::Member;
+use crate::entry::{Request, request_bytes};
 use crate::ids::{Incarnation, MemberId, RequestId};
-use crate::log::request_bytes;
-use crate::member::Member;
 use crate::message::Body;
-use crate::port::{Output, ProposalId, Refused, Request};
+use crate::port::{Output, ProposalId, Refused};
 
 #[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Proposals {
+pub(super) struct Proposals {
     /// The last `local_seq` issued.
     sent: u64,
     /// Consecutive requests, oldest first.
@@ -22,16 +22,16 @@ pub(crate) struct Proposals {
 }
 
 impl Proposals {
-    pub(crate) fn sent(&self) -> u64 {
+    pub(super) fn sent(&self) -> u64 {
         self.sent
     }
 
-    pub(crate) fn take_unsent(&mut self) -> Vec<Arc<Request>> {
+    pub(super) fn take_unsent(&mut self) -> Vec<Arc<Request>> {
         std::mem::take(&mut self.unsent)
     }
 
     /// Drops the requests up to and including `local_seq`.
-    pub(crate) fn delivered(&mut self, local_seq: u64) {
+    pub(super) fn delivered(&mut self, local_seq: u64) {
         while self.undelivered.front().is_some_and(|request| request.id.local_seq <= local_seq) {
             self.undelivered.pop_front();
         }
@@ -53,7 +53,7 @@ impl Proposals {
 }
 
 impl Member {
-    pub(crate) fn propose(&mut self, proposal: ProposalId, commands: Vec<Bytes>) {
+    pub(super) fn propose(&mut self, proposal: ProposalId, commands: Vec<Bytes>) {
         let id =
             RequestId { sender: self.me, incarnation: self.incarnation, local_seq: self.proposals.sent + 1 };
         let request = Arc::new(Request { id, commands });
@@ -86,7 +86,7 @@ impl Member {
     }
 
     /// Restarts request numbering after a higher incarnation has become durable.
-    pub(crate) fn begin_incarnation(&mut self) {
+    pub(super) fn begin_incarnation(&mut self) {
         self.proposals = Proposals::default();
         self.pending.announce(self.me, self.incarnation, 0, &self.log.tip().sequenced);
         self.restart_reads();
@@ -95,7 +95,7 @@ impl Member {
     }
 
     /// Multicasts the requests that were not piggybacked on a sequence.
-    pub(crate) fn send_unsent(&mut self) {
+    pub(super) fn send_unsent(&mut self) {
         let unsent = self.proposals.take_unsent();
         if !unsent.is_empty() {
             self.send_all(Body::Requests(unsent));
@@ -103,7 +103,7 @@ impl Member {
     }
 
     /// Answers a NACK for requests.
-    pub(crate) fn resend_requests(&mut self, to: MemberId, incarnation: Incarnation, from: u64, upto: u64) {
+    pub(super) fn resend_requests(&mut self, to: MemberId, incarnation: Incarnation, from: u64, upto: u64) {
         if incarnation != self.incarnation {
             self.counters.stale += 1;
             return;
@@ -117,7 +117,7 @@ impl Member {
     }
 
     /// Charges `bytes` to the peer's retransmission budget. Returns false if it is exhausted.
-    pub(crate) fn may_resend(&mut self, to: MemberId, bytes: usize) -> bool {
+    pub(super) fn may_resend(&mut self, to: MemberId, bytes: usize) -> bool {
         let may = self.peers.get_mut(to).resend_budget.take(bytes);
         if !may {
             self.counters.over_bound += 1;

@@ -14,8 +14,8 @@ mod transition;
 
 use std::time::Duration;
 
+use super::Member;
 use crate::ids::{Epoch, MemberId};
-use crate::member::Member;
 use crate::message::{Body, Health, Reason};
 
 use pre_vote::{Grant, PreVote};

@@ -1,67 +1,85 @@
 //! A member's state and its step function. Each submodule implements one mechanism and owns its state.
 
+mod acks;
+mod bootstrap;
+mod disk;
+mod epoch_change;
+mod invariants;
+mod membership;
+mod nacks;
+mod peers;
+mod proposals;
+mod reads;
+mod report;
+mod retention;
+mod sequencing;
+mod slow_owner;
+mod state_hash;
+
 use std::time::Duration;
 
-use crate::acks::Acks;
-use crate::bootstrap::Bootstrap;
+use self::acks::Acks;
+use self::bootstrap::Bootstrap;
+use self::disk::Disk;
+use self::epoch_change::{Change, Promised};
+use self::nacks::Nacks;
+use self::peers::Peers;
+use self::proposals::Proposals;
+use self::reads::Reads;
+use self::retention::Retention;
+use self::sequencing::Sequencing;
+use self::slow_owner::TurnLatencies;
 use crate::config::{Config, Timing};
-use crate::disk::Disk;
-use crate::epoch_change::{Change, Promised};
+use crate::durable::Durable;
+use crate::entry::Base;
 use crate::ids::{DiskId, Epoch, Incarnation, MemberId, RosterEntry, Slot};
 use crate::log::Log;
 use crate::message::{Body, Envelope, Message, Reason};
-use crate::nacks::Nacks;
-use crate::peers::Peers;
 use crate::pending::Pending;
-use crate::port::{Base, Durable, Input, Now, Output};
-use crate::proposals::Proposals;
+use crate::port::{Input, Now, Output};
 use crate::random::Random;
-use crate::reads::Reads;
-use crate::retention::Retention;
-use crate::sequencing::Sequencing;
-use crate::slow_owner::TurnLatencies;
 use crate::status::{Counters, LeftOut};
 use crate::time_base::TimeBase;
 
 /// The protocol state of one member, advanced by [`Member::step`].
 #[derive(Clone, Debug)]
 pub struct Member {
-    pub(crate) config: Config,
-    pub(crate) me: MemberId,
-    pub(crate) disk_id: DiskId,
-    pub(crate) incarnation: Incarnation,
+    config: Config,
+    me: MemberId,
+    disk_id: DiskId,
+    incarnation: Incarnation,
     /// A write of a higher incarnation is in flight.
-    pub(crate) is_raising: bool,
-    pub(crate) now: Now,
-    pub(crate) time_base: TimeBase,
-    pub(crate) out: Vec<Output>,
-    pub(crate) counters: Counters,
+    is_raising: bool,
+    now: Now,
+    time_base: TimeBase,
+    out: Vec<Output>,
+    counters: Counters,
     /// The last epoch that this member prepared, and why. For diagnostics only.
-    pub(crate) prepared: Option<(Epoch, Reason)>,
+    prepared: Option<(Epoch, Reason)>,
     /// The reason for the accepted epoch, if known. Not persisted.
-    pub(crate) why: Option<Reason>,
+    why: Option<Reason>,
     /// The last epoch whose roster this member chose, and whom it left out. For diagnostics only.
-    pub(crate) left_out: Option<(Epoch, Vec<(MemberId, LeftOut)>)>,
-    pub(crate) random: Random,
+    left_out: Option<(Epoch, Vec<(MemberId, LeftOut)>)>,
+    random: Random,
     /// Never below `accepted`. While it is above, nothing is stored, acknowledged or assigned.
-    pub(crate) promised: Epoch,
+    promised: Epoch,
     /// The log is a prefix of this epoch's history, and includes the epoch's entire initial log.
-    pub(crate) accepted: Epoch,
-    pub(crate) roster: Vec<RosterEntry>,
-    pub(crate) log: Log,
-    pub(crate) disk: Disk,
-    pub(crate) proposals: Proposals,
-    pub(crate) pending: Pending,
-    pub(crate) sequencing: Sequencing,
-    pub(crate) turns: TurnLatencies,
-    pub(crate) acks: Acks,
-    pub(crate) nacks: Nacks,
-    pub(crate) retention: Retention,
-    pub(crate) reads: Reads,
-    pub(crate) peers: Peers,
-    pub(crate) change: Change,
-    pub(crate) bootstrap: Bootstrap,
-    pub(crate) heartbeat_due: Duration,
+    accepted: Epoch,
+    roster: Vec<RosterEntry>,
+    log: Log,
+    disk: Disk,
+    proposals: Proposals,
+    pending: Pending,
+    sequencing: Sequencing,
+    turns: TurnLatencies,
+    acks: Acks,
+    nacks: Nacks,
+    retention: Retention,
+    reads: Reads,
+    peers: Peers,
+    change: Change,
+    bootstrap: Bootstrap,
+    heartbeat_due: Duration,
 }
 
 impl Member {
@@ -313,21 +331,21 @@ impl Member {
         self.send_acks();
     }
 
-    pub(crate) fn member_ids(&self) -> impl Iterator<Item = MemberId> + use<> {
+    fn member_ids(&self) -> impl Iterator<Item = MemberId> + use<> {
         (0..self.config.members).map(MemberId)
     }
 
-    pub(crate) fn peer_ids(&self) -> impl Iterator<Item = MemberId> + use<> {
+    fn peer_ids(&self) -> impl Iterator<Item = MemberId> + use<> {
         let me = self.me;
         self.member_ids().filter(move |member| *member != me)
     }
 
-    pub(crate) fn owner(&self, slot: Slot) -> RosterEntry {
+    fn owner(&self, slot: Slot) -> RosterEntry {
         owner(&self.roster, slot).unwrap_or(RosterEntry { member: self.me, incarnation: Incarnation(0) })
     }
 
     /// Whether an epoch is promised but not yet accepted.
-    pub(crate) fn is_changing_epoch(&self) -> bool {
+    fn is_changing_epoch(&self) -> bool {
         self.promised > self.accepted
     }
 
@@ -343,7 +361,7 @@ impl Member {
         }
     }
 
-    pub(crate) fn send(&mut self, to: MemberId, body: Body) {
+    fn send(&mut self, to: MemberId, body: Body) {
         debug_assert_ne!(to, self.me);
         let envelope = self.envelope();
         self.peers.get_mut(to).last_ack_sent = envelope.acknowledged;
@@ -359,7 +377,7 @@ impl Member {
         sender.map_or_else(|| self.owner(self.log.last().next()).member, |id| id.sender)
     }
 
-    pub(crate) fn send_all(&mut self, body: Body) {
+    fn send_all(&mut self, body: Body) {
         let envelope = self.envelope();
         for peer in self.peers.iter_mut() {
             peer.last_ack_sent = envelope.acknowledged;
@@ -371,7 +389,7 @@ impl Member {
     }
 }
 
-pub(crate) fn owner(roster: &[RosterEntry], slot: Slot) -> Option<RosterEntry> {
+fn owner(roster: &[RosterEntry], slot: Slot) -> Option<RosterEntry> {
     let turn = slot.0.checked_rem(roster.len() as u64)?;
     roster.get(usize::try_from(turn).ok()?).copied()
 }

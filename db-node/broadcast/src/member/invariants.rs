@@ -3,10 +3,10 @@
 //! The cheap ones are checked in production too: the member panics before the step's outputs leave, and the
 //! group continues without it. The simulator and the model checker cover global invariants such as agreement.
 
-use crate::member::Member;
+use super::Member;
 
 impl Member {
-    pub(crate) fn check_invariants(&self) {
+    pub(super) fn check_invariants(&self) {
         let (base, last) = (self.log.base().slot, self.log.last());
         assert!(self.promised >= self.accepted, "the accepted epoch exceeds the promised epoch");
         assert!(self.log.tip().epoch <= self.accepted, "the log goes beyond the accepted epoch");

@@ -21,19 +21,20 @@
 
 use std::time::Duration;
 
-use crate::disk::OnDurable;
+use super::Member;
+use super::disk::OnDurable;
+use crate::durable::{Durable, Write};
+use crate::entry::Base;
 use crate::ids::{DiskId, Epoch, Incarnation, MemberId, RosterEntry, Slot};
 use crate::log::Log;
-use crate::member::Member;
-use crate::members::MemberList;
 use crate::message::{Body, Envelope};
-use crate::port::{Base, Durable, Write};
 use crate::rules::Rule;
+use crate::voters::MemberList;
 
 const INITIATOR: MemberId = MemberId(0);
 
 #[derive(Clone, Debug, Hash)]
-pub(crate) struct Bootstrap {
+pub(super) struct Bootstrap {
     /// The `Empty` replies of this round, by member id.
     answers: Vec<Option<(DiskId, Incarnation)>>,
     round: u64,
@@ -46,11 +47,11 @@ pub(crate) struct Bootstrap {
     /// The incarnation and round of that initiator's last `AskEmpty`.
     asked_in: (Incarnation, u64),
     /// Whether this member has durably joined a group.
-    pub(crate) is_in_group: bool,
+    pub(super) is_in_group: bool,
 }
 
 impl Bootstrap {
-    pub(crate) fn new(durable: &Durable, members: u16, now: Duration) -> Self {
+    pub(super) fn new(durable: &Durable, members: u16, now: Duration) -> Self {
         let (answers, bound) = (vec![None; usize::from(members)], durable.bound);
         Bootstrap {
             answers,
@@ -75,11 +76,11 @@ impl Member {
         self.knows_no_group() && self.me == INITIATOR && !self.is_in_transition()
     }
 
-    pub(crate) fn bootstrap_due(&self) -> Option<Duration> {
+    pub(super) fn bootstrap_due(&self) -> Option<Duration> {
         self.may_bootstrap().then_some(self.bootstrap.ask_due)
     }
 
-    pub(crate) fn run_bootstrap_timer(&mut self) {
+    pub(super) fn run_bootstrap_timer(&mut self) {
         if !self.may_bootstrap() || self.now.monotonic < self.bootstrap.ask_due {
             return;
         }
@@ -92,7 +93,7 @@ impl Member {
         self.bootstrap_if_all_empty();
     }
 
-    pub(crate) fn on_ask_empty(&mut self, from: MemberId, envelope: &Envelope, round: u64) {
+    pub(super) fn on_ask_empty(&mut self, from: MemberId, envelope: &Envelope, round: u64) {
         let initiator = envelope.disk;
         if from != INITIATOR {
             self.counters.malformed += 1;
@@ -115,7 +116,7 @@ impl Member {
         self.send(INITIATOR, Body::Empty { founder: initiator, asker, round });
     }
 
-    pub(crate) fn binding_is_durable(&mut self, initiator: DiskId) {
+    pub(super) fn binding_is_durable(&mut self, initiator: DiskId) {
         self.bootstrap.durable_binding = Some(initiator);
         if self.knows_no_group() && !self.is_in_transition() && self.bootstrap.bound == Some(initiator) {
             self.send_empty(initiator);
@@ -123,7 +124,7 @@ impl Member {
     }
 
     /// Counts an `Empty` reply if it matches this initiator's disk, incarnation and round.
-    pub(crate) fn on_empty(
+    pub(super) fn on_empty(
         &mut self,
         from: MemberId,
         envelope: &Envelope,
@@ -173,7 +174,7 @@ impl Member {
     }
 
     /// Whether this empty member's binding lets it join the group of `list`.
-    pub(crate) fn may_join(&self, list: &MemberList) -> bool {
+    pub(super) fn may_join(&self, list: &MemberList) -> bool {
         let Some(initiator) = self.bootstrap.bound.filter(|_| self.config.enforces(Rule::FoundersAreBound))
         else {
             return true;
@@ -187,7 +188,7 @@ impl Member {
     }
 
     /// Once this voter's addition is committed, raises its incarnation above those of all its earlier disks.
-    pub(crate) fn raise_incarnation(&mut self) {
+    pub(super) fn raise_incarnation(&mut self) {
         let list = self.voters();
         let generation = list.seat(self.me).generation;
         let is_settled = list.names(self.me, self.disk_id) && list.changed <= self.acks.settled;
@@ -199,7 +200,7 @@ impl Member {
         }
     }
 
-    pub(crate) fn incarnation_is_durable(&mut self, incarnation: Incarnation) {
+    pub(super) fn incarnation_is_durable(&mut self, incarnation: Incarnation) {
         self.is_raising = false;
         self.incarnation = incarnation;
         self.begin_incarnation();

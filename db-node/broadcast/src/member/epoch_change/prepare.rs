@@ -3,16 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::acks::bit;
-use crate::disk::OnDurable;
+use crate::durable::Write;
 use crate::history::History;
-use crate::ids::{DiskId, Epoch, Incarnation, MemberId, RosterEntry};
+use crate::ids::{DiskId, Epoch, Incarnation, MemberId, RosterEntry, bit};
 use crate::member::Member;
-use crate::members::MemberList;
+use crate::member::disk::OnDurable;
 use crate::message::{Body, Health, Reason};
-use crate::port::Write;
 use crate::rules::Rule;
 use crate::status::LeftOut;
+use crate::voters::MemberList;
 
 use super::transition::{Role, Start};
 

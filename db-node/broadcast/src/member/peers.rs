@@ -5,14 +5,14 @@
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
+use super::Member;
 use crate::config::Timing;
 use crate::ids::{DiskId, Epoch, Incarnation, MemberId, Slot};
-use crate::member::Member;
 use crate::message::{Body, Envelope, Health};
 use crate::rules::Rule;
 
 #[derive(Clone, Debug, Hash)]
-pub(crate) struct Peers {
+pub(super) struct Peers {
     peers: Vec<Peer>,
     started: Duration,
     /// Messages before this time are too old to justify removing a voter.
@@ -20,40 +20,40 @@ pub(crate) struct Peers {
 }
 
 #[derive(Clone, Debug, Hash)]
-pub(crate) struct Peer {
+pub(super) struct Peer {
     /// The peer's current disk, which all other fields describe.
-    pub(crate) disk: Option<DiskId>,
+    pub(super) disk: Option<DiskId>,
     /// Its group id; 0 if it has no group.
-    pub(crate) group: DiskId,
+    pub(super) group: DiskId,
     /// The highest incarnation seen; 0 before the first message.
-    pub(crate) incarnation: Incarnation,
+    pub(super) incarnation: Incarnation,
     /// The highest accepted epoch that this incarnation has reported.
-    pub(crate) epoch: Epoch,
+    pub(super) epoch: Epoch,
     /// Its acknowledgement in `epoch`.
-    pub(crate) acknowledged: Slot,
+    pub(super) acknowledged: Slot,
     /// Its highest promised epoch. `stuck_since` is set while it has not accepted that epoch.
-    pub(crate) promised: Epoch,
-    pub(crate) stuck_since: Option<Duration>,
+    pub(super) promised: Epoch,
+    pub(super) stuck_since: Option<Duration>,
     /// The last acknowledgement sent to it.
-    pub(crate) last_ack_sent: Slot,
+    pub(super) last_ack_sent: Slot,
     /// The slot up to which its reads wait for this member's acknowledgement.
-    pub(crate) awaits: Slot,
-    pub(crate) health: Health,
+    pub(super) awaits: Slot,
+    pub(super) health: Health,
     /// Its wall clock minus the local monotonic clock, so that local clock steps do not affect it.
-    pub(crate) clock_offset_ms: Option<i64>,
-    pub(crate) exclusion: Exclusion,
-    pub(crate) resend_budget: ResendBudget,
+    pub(super) clock_offset_ms: Option<i64>,
+    pub(super) exclusion: Exclusion,
+    pub(super) resend_budget: ResendBudget,
     last_heard: Option<Duration>,
     lost: Option<Duration>,
 }
 
 /// Bytes that may be retransmitted to a peer before the next heartbeat.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ResendBudget(usize);
+pub(super) struct ResendBudget(usize);
 
 impl ResendBudget {
     /// Deducts `bytes` unless the budget is exhausted. The last retransmission may overshoot.
-    pub(crate) fn take(&mut self, bytes: usize) -> bool {
+    pub(super) fn take(&mut self, bytes: usize) -> bool {
         let may = self.0 > 0;
         self.0 = self.0.saturating_sub(bytes);
         may
@@ -69,18 +69,18 @@ impl Hash for ResendBudget {
 
 /// Exponential readmission backoff for a member excluded from the roster.
 #[derive(Clone, Copy, Debug, Default, Hash)]
-pub(crate) struct Exclusion {
+pub(super) struct Exclusion {
     until: Duration,
     length: Duration,
 }
 
 impl Exclusion {
-    pub(crate) fn is_active(&self, now: Duration) -> bool {
+    pub(super) fn is_active(&self, now: Duration) -> bool {
         now < self.until
     }
 
     /// Starts a backoff of at least `first`, doubling the previous one if that was recent.
-    pub(crate) fn start(&mut self, now: Duration, first: Duration, timing: &Timing) {
+    pub(super) fn start(&mut self, now: Duration, first: Duration, timing: &Timing) {
         let is_repeated = self.length > Duration::ZERO && now < self.until + timing.put_out_most;
         self.length = if is_repeated { first.max(self.length * 2) } else { first }.min(timing.put_out_most);
         self.until = now + self.length;
@@ -111,42 +111,42 @@ impl Peer {
 }
 
 impl Peers {
-    pub(crate) fn new(members: u16, now: Duration) -> Self {
+    pub(super) fn new(members: u16, now: Duration) -> Self {
         Peers { peers: vec![Peer::unknown(); usize::from(members)], started: now, stale_until: None }
     }
 
-    pub(crate) fn get(&self, member: MemberId) -> &Peer {
+    pub(super) fn get(&self, member: MemberId) -> &Peer {
         &self.peers[usize::from(member.0)]
     }
 
-    pub(crate) fn get_mut(&mut self, member: MemberId) -> &mut Peer {
+    pub(super) fn get_mut(&mut self, member: MemberId) -> &mut Peer {
         &mut self.peers[usize::from(member.0)]
     }
 
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Peer> {
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Peer> {
         self.peers.iter_mut()
     }
 
     /// Whether any peer has yet to be sent this acknowledgement.
-    pub(crate) fn any_ack_due(&self, me: MemberId, acknowledged: Slot) -> bool {
+    pub(super) fn any_ack_due(&self, me: MemberId, acknowledged: Slot) -> bool {
         let others = self.peers.iter().enumerate().filter(|(index, _)| *index != usize::from(me.0));
         others.map(|(_, peer)| peer).any(|peer| peer.last_ack_sent < acknowledged)
     }
 
     /// Records a peer's new disk, and discards the state of its old one.
-    pub(crate) fn set_disk(&mut self, member: MemberId, disk: DiskId) {
+    pub(super) fn set_disk(&mut self, member: MemberId, disk: DiskId) {
         let peer = self.get_mut(member);
         *peer = Peer { disk: Some(disk), resend_budget: peer.resend_budget, ..Peer::unknown() };
     }
 
     /// Like `set_disk`, for a disk learned from the voter list. It gets a full failure-detection timeout.
-    pub(crate) fn expect_disk(&mut self, member: MemberId, disk: DiskId, now: Duration) {
+    pub(super) fn expect_disk(&mut self, member: MemberId, disk: DiskId, now: Duration) {
         self.set_disk(member, disk);
         self.get_mut(member).last_heard = Some(now);
     }
 
     /// Records an envelope, which must not be from a stale incarnation.
-    pub(crate) fn heard(&mut self, from: MemberId, envelope: &Envelope, now: Duration, timing: &Timing) {
+    pub(super) fn heard(&mut self, from: MemberId, envelope: &Envelope, now: Duration, timing: &Timing) {
         let peer = self.get_mut(from);
         if envelope.incarnation > peer.incarnation {
             peer.incarnation = envelope.incarnation;
@@ -176,7 +176,7 @@ impl Peers {
     }
 
     /// Whether the peer is disconnected or has not been heard from within `limit`.
-    pub(crate) fn is_silent(
+    pub(super) fn is_silent(
         &self,
         member: MemberId,
         now: Duration,
@@ -192,7 +192,7 @@ impl Peers {
 }
 
 impl Member {
-    pub(crate) fn peer_lost(&mut self, peer: MemberId) {
+    pub(super) fn peer_lost(&mut self, peer: MemberId) {
         if peer == self.me || peer.0 >= self.config.members {
             self.counters.malformed += 1;
             return;
@@ -201,16 +201,16 @@ impl Member {
         self.change.schedule_check(self.now.monotonic);
     }
 
-    pub(crate) fn is_silent(&self, member: MemberId) -> bool {
+    pub(super) fn is_silent(&self, member: MemberId) -> bool {
         self.is_silent_for(member, self.config.timing.silence)
     }
 
-    pub(crate) fn is_silent_for(&self, member: MemberId, limit: Duration) -> bool {
+    pub(super) fn is_silent_for(&self, member: MemberId, limit: Duration) -> bool {
         member != self.me && self.peers.is_silent(member, self.now.monotonic, limit, &self.config.timing)
     }
 
     /// Whether the live voters, including this member, form a quorum.
-    pub(crate) fn hears_majority(&self) -> bool {
+    pub(super) fn hears_majority(&self) -> bool {
         // A peer not yet heard from is presumed to be a live voter until `first_contact`.
         let may_count = |member: MemberId| self.disk_of(member).is_none() || self.is_voter(member);
         let heard = |member: &MemberId| may_count(*member) && !self.is_silent(*member);
@@ -218,7 +218,7 @@ impl Member {
     }
 
     /// Called before each message: a member that was cut off or paused first reads a backlog.
-    pub(crate) fn note_isolation(&mut self) {
+    pub(super) fn note_isolation(&mut self) {
         if !self.hears_majority() {
             self.distrust_backlog(2 * self.config.timing.join_delay);
         }
@@ -226,20 +226,20 @@ impl Member {
 
     /// Stops counting messages received before `delay` ends as proof of life. A zero `join_delay` disables
     /// this.
-    pub(crate) fn distrust_backlog(&mut self, delay: Duration) {
+    pub(super) fn distrust_backlog(&mut self, delay: Duration) {
         if !self.config.timing.join_delay.is_zero() {
             self.peers.stale_until = self.peers.stale_until.max(Some(self.now.monotonic + delay));
         }
     }
 
     /// Whether a member is live and was heard from after the last backlog and the last disk change.
-    pub(crate) fn is_heard_live(&self, member: MemberId) -> bool {
+    pub(super) fn is_heard_live(&self, member: MemberId) -> bool {
         member == self.me
             || (!self.is_silent(member) && self.peers.get(member).last_heard >= self.peers.stale_until)
     }
 
     /// Sends a heartbeat and refills the retransmission budgets.
-    pub(crate) fn send_heartbeat(&mut self) {
+    pub(super) fn send_heartbeat(&mut self) {
         let budget = self.config.bounds.max_resend_bytes_per_interval;
         for peer in self.peers.iter_mut() {
             peer.resend_budget = ResendBudget(budget);
@@ -248,7 +248,7 @@ impl Member {
         self.send_all(Body::Heartbeat { wall_ms, health, settled });
     }
 
-    pub(crate) fn on_heartbeat(&mut self, from: MemberId, wall_ms: u64, health: Health) {
+    pub(super) fn on_heartbeat(&mut self, from: MemberId, wall_ms: u64, health: Health) {
         let offset = self.offset_of_clock(wall_ms);
         let peer = self.peers.get_mut(from);
         peer.clock_offset_ms = Some(offset);
@@ -261,7 +261,7 @@ impl Member {
         i64::try_from(wall_ms).unwrap_or(i64::MAX).saturating_sub(running)
     }
 
-    pub(crate) fn health(&self) -> Health {
+    pub(super) fn health(&self) -> Health {
         if self.disk.is_slow(self.now.monotonic, &self.config.timing) {
             return Health::SlowDisk;
         }
@@ -289,7 +289,7 @@ impl Member {
 
     /// Whether the local clock has been compared with a peer's. Until then the member must not assign slots,
     /// because a timestamp far in the future cannot be undone.
-    pub(crate) fn is_clock_checked(&self) -> bool {
+    pub(super) fn is_clock_checked(&self) -> bool {
         self.config.members == 1
             || self.config.timing.clock_skew == Duration::MAX
             || !self.config.enforces(Rule::TimeNearTheMedian)

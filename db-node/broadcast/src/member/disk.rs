@@ -4,19 +4,19 @@ use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
-use crate::acks::bit;
+use super::Member;
 use crate::config::Timing;
-use crate::ids::{DiskId, Epoch, Incarnation, Slot};
-use crate::log::entry_bytes;
-use crate::member::Member;
-use crate::port::{Entry, Output, PersistId, Write};
+use crate::durable::Write;
+use crate::entry::{Entry, entry_bytes};
+use crate::ids::{DiskId, Epoch, Incarnation, Slot, bit};
+use crate::port::{Output, PersistId};
 use crate::rules::Rule;
 
 /// An append of this size skips the group-commit delay: it indicates load, so many writers would wait.
 const EAGER_WRITE_BYTES: usize = 4 << 10;
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Disk {
+pub(super) struct Disk {
     last: PersistId,
     in_flight: VecDeque<InFlight>,
     /// Entries appended during this step.
@@ -25,7 +25,7 @@ pub(crate) struct Disk {
     unwritten_senders: u64,
     slow_until: Duration,
     /// The latency of the last write.
-    pub(crate) latency: Duration,
+    pub(super) latency: Duration,
     /// The group-commit delay is disabled until this time.
     eager_until: Duration,
 }
@@ -40,7 +40,7 @@ struct InFlight {
 
 /// The action to take when a write is durable.
 #[derive(Clone, Debug, Hash)]
-pub(crate) enum OnDurable {
+pub(super) enum OnDurable {
     /// Acknowledge `slot`, immediately to the members in the `senders` bitmask.
     Stored {
         epoch: Epoch,
@@ -76,13 +76,13 @@ impl Hash for Disk {
 
 impl Disk {
     /// Whether a write is overdue, or recently was.
-    pub(crate) fn is_slow(&self, now: Duration, timing: &Timing) -> bool {
+    pub(super) fn is_slow(&self, now: Duration, timing: &Timing) -> bool {
         now < self.slow_until
             || self.in_flight.front().is_some_and(|oldest| now > oldest.since + timing.slow_disk)
     }
 
     /// Whether every appended entry has been handed to the driver.
-    pub(crate) fn is_flushed(&self) -> bool {
+    pub(super) fn is_flushed(&self) -> bool {
         self.unwritten.is_empty()
     }
 
@@ -95,7 +95,7 @@ impl Disk {
 }
 
 impl Member {
-    pub(crate) fn persist(&mut self, writes: Vec<Write>, then: OnDurable) {
+    pub(super) fn persist(&mut self, writes: Vec<Write>, then: OnDurable) {
         self.persist_within(Duration::ZERO, writes, then);
     }
 
@@ -111,14 +111,14 @@ impl Member {
     }
 
     /// Queues an entry for the batched write at the end of the step.
-    pub(crate) fn queue_entry(&mut self, entry: Entry) {
+    pub(super) fn queue_entry(&mut self, entry: Entry) {
         for id in &entry.sequence.requests {
             self.disk.unwritten_senders |= 1 << id.sender.0;
         }
         self.disk.unwritten.push(entry);
     }
 
-    pub(crate) fn flush_entries(&mut self) {
+    pub(super) fn flush_entries(&mut self) {
         if self.disk.unwritten.is_empty() {
             return;
         }
@@ -157,7 +157,7 @@ impl Member {
         }
     }
 
-    pub(crate) fn persisted(&mut self, upto: PersistId) {
+    pub(super) fn persisted(&mut self, upto: PersistId) {
         while self.disk.in_flight.front().is_some_and(|oldest| oldest.id <= upto)
             && let Some(done) = self.disk.in_flight.pop_front()
         {

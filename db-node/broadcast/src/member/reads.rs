@@ -11,9 +11,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::acks::{Acks, bit};
-use crate::ids::{Incarnation, MemberId, Slot};
-use crate::member::Member;
+use super::Member;
+use super::acks::Acks;
+use crate::ids::{Incarnation, MemberId, Slot, bit};
 use crate::message::{Body, Envelope};
 use crate::port::{Output, ReadId, Refused};
 use crate::rules::Rule;
@@ -22,7 +22,7 @@ use crate::rules::Rule;
 const ALL: u64 = u64::MAX;
 
 #[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Reads {
+pub(super) struct Reads {
     /// Reads waiting for a round.
     waiting: Vec<Waiting>,
     rounds: VecDeque<Round>,
@@ -55,7 +55,7 @@ struct Round {
 }
 
 impl Reads {
-    pub(crate) fn due(&self) -> Option<Duration> {
+    pub(super) fn due(&self) -> Option<Duration> {
         self.rounds.iter().map(|round| round.retry).chain(self.expiry_due).min()
     }
 
@@ -77,7 +77,7 @@ impl Member {
         self.reads.count > 0 || self.peer_ids().any(|peer| self.peers.get(peer).awaits > stored)
     }
 
-    pub(crate) fn read(&mut self, read: ReadId) {
+    pub(super) fn read(&mut self, read: ReadId) {
         let is_full = self.reads.count >= self.config.bounds.max_waiting_reads;
         let why = if is_full { Some(Refused::Overloaded) } else { None };
         let may_serve = self.hears_majority() && self.is_full_member();
@@ -93,7 +93,7 @@ impl Member {
     }
 
     /// Starts one round for all waiting reads, unless too many rounds are in flight.
-    pub(crate) fn start_read_rounds(&mut self) {
+    pub(super) fn start_read_rounds(&mut self) {
         if self.reads.waiting.is_empty() || self.reads.rounds.len() >= self.config.bounds.max_read_rounds {
             return;
         }
@@ -146,7 +146,7 @@ impl Member {
         }
     }
 
-    pub(crate) fn on_read_query(&mut self, from: MemberId, envelope: &Envelope, round: u64) {
+    pub(super) fn on_read_query(&mut self, from: MemberId, envelope: &Envelope, round: u64) {
         let slot = self.read_floor();
         let awaits = self.log.last();
         let peer = self.peers.get_mut(from);
@@ -154,7 +154,7 @@ impl Member {
         self.send(from, Body::ReadAnswer { reader: envelope.incarnation, round, slot });
     }
 
-    pub(crate) fn on_read_answer(
+    pub(super) fn on_read_answer(
         &mut self,
         from: MemberId,
         envelope: &Envelope,
@@ -185,7 +185,7 @@ impl Member {
         self.answer_ready_reads();
     }
 
-    pub(crate) fn answer_ready_reads(&mut self) {
+    pub(super) fn answer_ready_reads(&mut self) {
         // A snapshot may have taken the state past membership changes that the log lacks, so the round may
         // have used an obsolete voter list. Waiting for the log restarts the round at the first such change,
         // which is at or below the read slot.
@@ -202,7 +202,7 @@ impl Member {
     }
 
     /// Restarts all reads, because an epoch or membership change invalidates their quorums.
-    pub(crate) fn restart_reads(&mut self) {
+    pub(super) fn restart_reads(&mut self) {
         let mut reads = Vec::new();
         for group in self.reads.all() {
             reads.append(group);
@@ -212,7 +212,7 @@ impl Member {
         self.reads.waiting = reads;
     }
 
-    pub(crate) fn run_read_timers(&mut self) {
+    pub(super) fn run_read_timers(&mut self) {
         let now = self.now.monotonic;
         if self.reads.expiry_due.is_some_and(|due| now >= due) {
             self.expire_reads();

@@ -7,16 +7,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::Member;
+use crate::entry::{Entry, Request, Sequence, request_bytes};
 use crate::ids::{Epoch, MemberId, RequestId, RosterEntry, Slot};
-use crate::log::{DoesNotFollow, request_bytes};
-use crate::member::Member;
+use crate::log::DoesNotFollow;
 use crate::message::{Body, Envelope};
 use crate::pending::Offered;
-use crate::port::{Entry, Request, Sequence};
 use crate::rules::Rule;
 
 #[derive(Clone, Debug, Hash)]
-pub(crate) struct Sequencing {
+pub(super) struct Sequencing {
     /// The reorder buffer: sequences beyond the end of the log, of the accepted or an upcoming epoch.
     future: BTreeMap<Slot, Assigned>,
     future_epoch: Epoch,
@@ -42,7 +42,7 @@ impl Assigned {
 }
 
 impl Sequencing {
-    pub(crate) fn new(accepted: Epoch) -> Self {
+    pub(super) fn new(accepted: Epoch) -> Self {
         Sequencing {
             future: BTreeMap::new(),
             future_epoch: accepted,
@@ -52,22 +52,22 @@ impl Sequencing {
         }
     }
 
-    pub(crate) fn turn_since(&self) -> Option<Duration> {
+    pub(super) fn turn_since(&self) -> Option<Duration> {
         self.turn_since
     }
 
     /// The lowest buffered slot of `epoch`.
-    pub(crate) fn first_future(&self, epoch: Epoch) -> Option<Slot> {
+    pub(super) fn first_future(&self, epoch: Epoch) -> Option<Slot> {
         self.future.first_key_value().map(|(slot, _)| *slot).filter(|_| self.future_epoch == epoch)
     }
 
     /// The highest buffered slot of `epoch`.
-    pub(crate) fn last_future(&self, epoch: Epoch) -> Option<Slot> {
+    pub(super) fn last_future(&self, epoch: Epoch) -> Option<Slot> {
         self.future.last_key_value().map(|(slot, _)| *slot).filter(|_| self.future_epoch == epoch)
     }
 
     /// Keeps only the buffered sequences of `epoch` after `last`.
-    pub(crate) fn enter_epoch(&mut self, epoch: Epoch, last: Slot) {
+    pub(super) fn enter_epoch(&mut self, epoch: Epoch, last: Slot) {
         if self.future_epoch == epoch {
             self.future = self.future.split_off(&last.next());
             self.future_requests = self.future.values().map(Assigned::requests).sum();
@@ -92,7 +92,7 @@ impl Sequencing {
 
 impl Member {
     /// Buffers a peer's own requests, and those that it relays with a sequence that has `listed` them.
-    pub(crate) fn on_requests(
+    pub(super) fn on_requests(
         &mut self,
         from: MemberId,
         envelope: &Envelope,
@@ -126,7 +126,7 @@ impl Member {
         }
     }
 
-    pub(crate) fn on_sequence(&mut self, from: MemberId, envelope: &Envelope, sequence: Arc<Sequence>) {
+    pub(super) fn on_sequence(&mut self, from: MemberId, envelope: &Envelope, sequence: Arc<Sequence>) {
         let (epoch, slot) = (sequence.epoch, sequence.slot);
         let has_promised = epoch < self.promised && self.config.enforces(Rule::NothingStoredAfterPromise);
         if epoch < self.accepted || has_promised || (epoch == self.accepted && slot <= self.log.last()) {
@@ -158,7 +158,7 @@ impl Member {
     }
 
     /// Appends and assigns as many slots as possible.
-    pub(crate) fn advance(&mut self) {
+    pub(super) fn advance(&mut self) {
         let may_store = !self.is_changing_epoch() || !self.config.enforces(Rule::NothingStoredAfterPromise);
         while may_store && (self.follow_owner() || self.assign()) {}
         let waits = self.has_live_requests() && !self.is_changing_epoch() && !self.has_too_much_uncommitted();
@@ -211,7 +211,7 @@ impl Member {
     }
 
     /// Appends the next entry of the accepted epoch's history.
-    pub(crate) fn append(&mut self, entry: Entry) -> Result<(), DoesNotFollow> {
+    pub(super) fn append(&mut self, entry: Entry) -> Result<(), DoesNotFollow> {
         debug_assert!(
             !self.is_changing_epoch() || !self.config.enforces(Rule::NothingStoredAfterPromise),
             "nothing is stored once a higher epoch is promised"

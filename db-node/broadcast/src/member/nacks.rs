@@ -3,15 +3,14 @@
 
 use std::time::Duration;
 
+use super::Member;
 use crate::config::Timing;
+use crate::entry::{Entry, entry_bytes};
 use crate::ids::{Epoch, Incarnation, MemberId, Slot};
-use crate::log::entry_bytes;
-use crate::member::Member;
 use crate::message::Body;
-use crate::port::Entry;
 
 #[derive(Clone, Debug, Hash)]
-pub(crate) struct Nacks {
+pub(super) struct Nacks {
     /// The gap at the end of the log.
     entries: Option<Gap<Slot>>,
     /// The first gap in each sender's requests.
@@ -58,35 +57,35 @@ impl<Position: PartialEq> Gap<Position> {
     }
 }
 
-pub(crate) fn backoff(attempt: u32, timing: &Timing) -> Duration {
+pub(super) fn backoff(attempt: u32, timing: &Timing) -> Duration {
     timing.ask_delay.saturating_mul(1 << attempt.min(16)).min(timing.ask_delay_most)
 }
 
 impl Nacks {
-    pub(crate) fn new(members: u16) -> Self {
+    pub(super) fn new(members: u16) -> Self {
         Nacks { entries: None, requests: vec![None; usize::from(members)], donor: None }
     }
 
-    pub(crate) fn set_donor(&mut self, donor: MemberId) {
+    pub(super) fn set_donor(&mut self, donor: MemberId) {
         self.donor = Some(Donor { member: donor, unanswered: 0 });
     }
 
-    pub(crate) fn donor(&self) -> Option<MemberId> {
+    pub(super) fn donor(&self) -> Option<MemberId> {
         self.donor.map(|donor| donor.member)
     }
 
-    pub(crate) fn clear_donor(&mut self) {
+    pub(super) fn clear_donor(&mut self) {
         self.donor = None;
     }
 
-    pub(crate) fn record_progress(&mut self, peer: MemberId) {
+    pub(super) fn record_progress(&mut self, peer: MemberId) {
         if let Some(donor) = self.donor.as_mut().filter(|donor| donor.member == peer) {
             donor.unanswered = 0;
         }
     }
 
     /// Directs every second NACK to the donor.
-    pub(crate) fn donor_for_attempt(&mut self, attempt: u32) -> Option<MemberId> {
+    pub(super) fn donor_for_attempt(&mut self, attempt: u32) -> Option<MemberId> {
         let donor = self.donor.as_mut().filter(|_| attempt % 2 == 1)?;
         donor.unanswered += 1;
         let member = donor.member;
@@ -94,7 +93,7 @@ impl Nacks {
         Some(member)
     }
 
-    pub(crate) fn due(&self) -> Option<Duration> {
+    pub(super) fn due(&self) -> Option<Duration> {
         let requests = self.requests.iter().flatten().map(|gap| gap.due);
         self.entries.iter().map(|gap| gap.due).chain(requests).min()
     }
@@ -102,20 +101,20 @@ impl Nacks {
 
 impl Member {
     /// The last slot known to be assigned in the accepted epoch's history.
-    pub(crate) fn highest_known(&self) -> Slot {
+    pub(super) fn highest_known(&self) -> Slot {
         let acknowledged = self.peer_ids().map(|peer| self.acknowledged_by(peer));
         let future = self.sequencing.last_future(self.accepted);
         acknowledged.chain(future).chain([self.log.last()]).max().unwrap_or_default()
     }
 
     /// A peer's acknowledgement in the accepted epoch.
-    pub(crate) fn acknowledged_by(&self, peer: MemberId) -> Slot {
+    pub(super) fn acknowledged_by(&self, peer: MemberId) -> Slot {
         let peer = self.peers.get(peer);
         if peer.epoch == self.accepted { peer.acknowledged } else { Slot(0) }
     }
 
     /// Detects gaps. During an epoch change, the transition fetches missing slots instead.
-    pub(crate) fn detect_gaps(&mut self) {
+    pub(super) fn detect_gaps(&mut self) {
         let (now, last) = (self.now.monotonic, self.log.last());
         let is_behind = !self.is_changing_epoch() && self.highest_known() > last;
         Gap::watch(&mut self.nacks.entries, is_behind.then_some(last), now, &self.config.timing);
@@ -128,7 +127,7 @@ impl Member {
         }
     }
 
-    pub(crate) fn run_nack_timers(&mut self) {
+    pub(super) fn run_nack_timers(&mut self) {
         let now = self.now.monotonic;
         if let Some(gap) = self.nacks.entries
             && now >= gap.due
@@ -190,7 +189,7 @@ impl Member {
     }
 
     /// Answers a NACK for slots.
-    pub(crate) fn resend_entries(&mut self, to: MemberId, history: Epoch, from: Slot, upto: Slot) {
+    pub(super) fn resend_entries(&mut self, to: MemberId, history: Epoch, from: Slot, upto: Slot) {
         if history != self.accepted {
             self.counters.stale += 1;
             return;
@@ -204,7 +203,7 @@ impl Member {
         }
     }
 
-    pub(crate) fn on_entries(&mut self, from: MemberId, history: Epoch, base: Slot, entries: Vec<Entry>) {
+    pub(super) fn on_entries(&mut self, from: MemberId, history: Epoch, base: Slot, entries: Vec<Entry>) {
         if self.is_changing_epoch() {
             self.on_transition_entries(from, history, base, entries);
             return;

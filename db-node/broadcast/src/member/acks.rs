@@ -6,32 +6,33 @@
 
 use std::time::Duration;
 
+use super::Member;
+use super::disk::OnDurable;
 use crate::config::Config;
-use crate::disk::OnDurable;
-use crate::ids::{Epoch, MemberId, Slot};
-use crate::log::entry_bytes;
-use crate::member::Member;
-use crate::members::MemberList;
+use crate::durable::Write;
+use crate::entry::{Entry, entry_bytes};
+use crate::ids::{Epoch, Slot, bit};
 use crate::message::Body;
-use crate::port::{Delivery, Entry, Output, Write};
+use crate::port::{Delivery, Output};
 use crate::rules::Rule;
+use crate::voters::MemberList;
 
 /// Limits on one purge, which bound a step's latency. Dropping excess slots may exceed the byte limit.
 const PURGE_BYTES: usize = 16 << 20;
 const PURGE_SLOTS: u64 = 20_000;
 
 #[derive(Clone, Debug, Hash)]
-pub(crate) struct Acks {
+pub(super) struct Acks {
     /// The last durable slot in the accepted epoch; 0 until the acceptance itself is durable.
     stored: Slot,
     /// The end of the log when the current epoch was accepted.
-    pub(crate) epoch_floor: Slot,
+    pub(super) epoch_floor: Slot,
     /// The last slot known to be committed. Only a snapshot moves it beyond the log.
-    pub(crate) committed: Slot,
+    pub(super) committed: Slot,
     /// The last slot at which the local log is known to hold the committed entry. It can trail `committed`
     /// and `delivered`, because a log that a snapshot has overtaken may have diverged.
-    pub(crate) settled: Slot,
-    pub(crate) delivered: Slot,
+    pub(super) settled: Slot,
+    pub(super) delivered: Slot,
     state_durable: Slot,
     undelivered_bytes: usize,
     /// Bitmask of the peers to acknowledge at the end of this step.
@@ -42,7 +43,7 @@ pub(crate) struct Acks {
 
 impl Acks {
     /// The log must match the applied state up to `settled`.
-    pub(crate) fn new(settled: Slot, last: Slot, applied: Slot, epoch_floor: Slot) -> Self {
+    pub(super) fn new(settled: Slot, last: Slot, applied: Slot, epoch_floor: Slot) -> Self {
         Acks {
             stored: last,
             epoch_floor,
@@ -56,49 +57,49 @@ impl Acks {
         }
     }
 
-    pub(crate) fn due(&self) -> Option<Duration> {
+    pub(super) fn due(&self) -> Option<Duration> {
         self.due
     }
 }
 
 impl Member {
     /// The slot to acknowledge in the accepted epoch; 0 once a higher epoch is promised.
-    pub(crate) fn acknowledged(&self) -> Slot {
+    pub(super) fn acknowledged(&self) -> Slot {
         let has_promised = self.is_changing_epoch() && self.config.enforces(Rule::NothingStoredAfterPromise);
         if has_promised { Slot(0) } else { self.acks.stored }
     }
 
-    pub(crate) fn is_committed(&self, slot: Slot) -> bool {
+    pub(super) fn is_committed(&self, slot: Slot) -> bool {
         slot <= self.acks.committed
     }
 
-    pub(crate) fn stored_slot(&self) -> Slot {
+    pub(super) fn stored_slot(&self) -> Slot {
         self.acks.stored
     }
 
     /// The slot to report in a read round. It covers this member's acknowledgements and, through the epoch's
     /// initial log, every slot committed in earlier epochs.
-    pub(crate) fn read_floor(&self) -> Slot {
+    pub(super) fn read_floor(&self) -> Slot {
         if !self.config.enforces(Rule::ReadFloorAtEpochStart) {
             return self.acks.stored;
         }
         self.acks.stored.max(self.acks.epoch_floor)
     }
 
-    pub(crate) fn count_undelivered(&mut self, entry: &Entry) {
+    pub(super) fn count_undelivered(&mut self, entry: &Entry) {
         if entry.sequence.slot > self.acks.delivered {
             self.acks.undelivered_bytes += entry_bytes(entry);
         }
     }
 
-    pub(crate) fn has_too_much_uncommitted(&self) -> bool {
+    pub(super) fn has_too_much_uncommitted(&self) -> bool {
         let bounds = &self.config.bounds;
         self.log.last().0.saturating_sub(self.acks.committed.0) >= bounds.max_uncommitted_slots
             || self.acks.undelivered_bytes >= bounds.max_uncommitted_bytes
     }
 
     /// Records that the log is durable up to `slot`.
-    pub(crate) fn stored(&mut self, epoch: Epoch, slot: Slot, senders: u64) {
+    pub(super) fn stored(&mut self, epoch: Epoch, slot: Slot, senders: u64) {
         if epoch != self.accepted {
             return;
         }
@@ -115,7 +116,7 @@ impl Member {
     }
 
     /// Records that the acceptance of `epoch` and its initial log are durable.
-    pub(crate) fn accept_is_durable(&mut self, epoch: Epoch, slot: Slot) {
+    pub(super) fn accept_is_durable(&mut self, epoch: Epoch, slot: Slot) {
         self.bootstrap.is_in_group = true;
         if epoch != self.accepted {
             return;
@@ -126,7 +127,7 @@ impl Member {
     }
 
     /// Resets acknowledgements for a new epoch. None is sent until the acceptance is durable.
-    pub(crate) fn begin_acks(&mut self, floor: Slot) {
+    pub(super) fn begin_acks(&mut self, floor: Slot) {
         self.acks.stored =
             if self.config.enforces(Rule::DurableBeforeClaimed) { Slot(0) } else { self.log.last() };
         self.acks.epoch_floor = floor;
@@ -136,7 +137,7 @@ impl Member {
     }
 
     /// Acknowledges to waiting peers now, and to the rest after `ack_delay` unless it is piggybacked first.
-    pub(crate) fn send_acks(&mut self) {
+    pub(super) fn send_acks(&mut self) {
         let acknowledged = self.acknowledged();
         let is_due = self.acks.due.is_some_and(|due| self.now.monotonic >= due);
         let immediate = std::mem::take(&mut self.acks.immediate);
@@ -159,7 +160,7 @@ impl Member {
     }
 
     /// The highest slot that a quorum of `list` has acknowledged in the accepted epoch.
-    pub(crate) fn quorum_acknowledged(&self, list: &MemberList) -> Slot {
+    pub(super) fn quorum_acknowledged(&self, list: &MemberList) -> Slot {
         let mut acknowledged = [Slot(0); Config::MOST_MEMBERS as usize];
         let members = usize::from(self.config.members);
         for (slot, member) in acknowledged.iter_mut().zip(self.member_ids()) {
@@ -180,7 +181,7 @@ impl Member {
 
     /// Commits up to the highest slot acknowledged by a quorum of the voter list in force at that slot. Stops
     /// at the end of the local log, because a missing slot may change the list.
-    pub(crate) fn commit(&mut self) {
+    pub(super) fn commit(&mut self) {
         let mut upto = self.log.last();
         for (first, list) in self.log.lists() {
             let by_quorum = self.quorum_acknowledged(list).min(upto);
@@ -195,7 +196,7 @@ impl Member {
 
     /// Adopts a peer's commit point, which is safe because logs of one epoch are prefixes of one history.
     /// Otherwise a member that hears no quorum would stop delivering, purging and eventually assigning.
-    pub(crate) fn on_peer_commit(&mut self, epoch: Epoch, slot: Slot) {
+    pub(super) fn on_peer_commit(&mut self, epoch: Epoch, slot: Slot) {
         if epoch == self.accepted {
             self.settle_upto(slot.min(self.log.last()));
         }
@@ -208,7 +209,7 @@ impl Member {
         }
     }
 
-    pub(crate) fn deliver(&mut self) {
+    pub(super) fn deliver(&mut self) {
         let upto = self.acks.committed.min(self.acks.stored);
         while self.acks.delivered < upto {
             let slot = self.acks.delivered.next();
@@ -234,20 +235,20 @@ impl Member {
     }
 
     /// Marks the slots covered by a snapshot as committed and delivered.
-    pub(crate) fn skip_delivery_to(&mut self, slot: Slot) {
+    pub(super) fn skip_delivery_to(&mut self, slot: Slot) {
         self.acks.committed = self.acks.committed.max(slot);
         self.acks.delivered = self.acks.delivered.max(slot);
         self.acks.undelivered_bytes = self.log.bytes_after(self.acks.delivered);
     }
 
-    pub(crate) fn state_durable(&mut self, slot: Slot) {
+    pub(super) fn state_durable(&mut self, slot: Slot) {
         self.acks.state_durable = self.acks.state_durable.max(slot.min(self.acks.delivered));
         self.purge();
     }
 
     /// Purges a bounded batch of old entries once the log exceeds its target size by an eighth. Entries
     /// retained for a snapshot's recipient stay.
-    pub(crate) fn purge(&mut self) {
+    pub(super) fn purge(&mut self) {
         let bounds = &self.config.bounds;
         let (keep_bytes, keep_slots) = (bounds.keep_log_bytes, bounds.keep_log_slots);
         if self.log.bytes() <= keep_bytes + keep_bytes / 8 && self.log.len() <= keep_slots + keep_slots / 8 {
@@ -268,8 +269,4 @@ impl Member {
             self.persist(vec![Write::Purge(base)], OnDurable::Nothing);
         }
     }
-}
-
-pub(crate) fn bit(member: MemberId) -> u64 {
-    1 << member.0
 }
