@@ -7,6 +7,9 @@
 //! The crate contains no sockets, disks, clocks, entropy or async code. A *driver* passes each [`Input`] and
 //! the time ([`Now`]) to [`Member::step`], and executes every resulting [`Output`]. Production, the simulator
 //! and the model checker all run this one function.
+//!
+//! Start with `examples/kv.rs`, a replicated key-value store with a minimal driver:
+//! `cargo run -p agora-broadcast --example kv`.
 
 mod config;
 mod durable;
