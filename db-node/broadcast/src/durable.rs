@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::entry::{Base, Entry};
 use crate::ids::{DiskId, Epoch, Incarnation, MemberId, RosterEntry, Slot};
-use crate::log::{DoesNotFollow, Tip};
+use crate::log::Tip;
 use crate::rules::RuleSet;
 use crate::voters::MemberList;
 
@@ -71,7 +71,7 @@ pub enum BrokenLog {
         after: Slot,
     },
     /// An entry of a later epoch than the accepted one.
-    #[error("the log goes on to epoch {last}, beyond the accepted epoch {accepted}")]
+    #[error("the log extends to epoch {last}, beyond the accepted epoch {accepted}")]
     BeyondAccepted {
         /// The last entry's epoch.
         last: Epoch,

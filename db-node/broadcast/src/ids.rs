@@ -61,7 +61,7 @@ impl Incarnation {
     /// The generation occupies the high bits.
     const GENERATION_SHIFT: u32 = 40;
 
-    /// The first incarnation of a [generation](crate::Seat::generation), above all of earlier generations.
+    /// The first incarnation of a [generation](crate::Seat::generation), above those of earlier ones.
     #[must_use]
     pub fn of_generation(generation: u32) -> Incarnation {
         // Saturates after two million disk replacements.

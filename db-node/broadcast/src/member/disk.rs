@@ -169,7 +169,7 @@ impl Member {
                 }
                 OnDurable::Promised(epoch) => self.promise_is_durable(epoch),
                 OnDurable::Accepted { epoch, slot } => self.accept_is_durable(epoch, slot),
-                OnDurable::Bound(founder) => self.binding_is_durable(founder),
+                OnDurable::Bound(initiator) => self.binding_is_durable(initiator),
                 OnDurable::Raised(incarnation) => self.incarnation_is_durable(incarnation),
                 OnDurable::Nothing => {}
             }

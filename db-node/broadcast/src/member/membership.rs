@@ -74,8 +74,8 @@ impl Member {
         }
     }
 
-    /// A removal takes effect when stored, so the remaining voters must be a live quorum. On stale news it could remove a disk that
-    /// has returned and is now needed.
+    /// A removal takes effect when stored, so the remaining voters must be a live quorum. On stale news it
+    /// could remove a disk that has returned and is now needed.
     fn may_remove(&self, member: MemberId) -> bool {
         let remains =
             |other: &MemberId| *other != member && self.is_voter(*other) && self.is_heard_live(*other);

@@ -129,7 +129,7 @@ impl Node {
     /// A member of a newly bootstrapped group.
     pub fn bootstrapped(me: MemberId, broken: Option<Rule>) -> (Node, Outcome) {
         let disks: Vec<DiskId> = (0..MEMBERS).map(|member| disk_of(MemberId(member))).collect();
-        Node::start(me, Disk::founded(me, &disks), Duration::ZERO, BTreeMap::new(), broken)
+        Node::start(me, Disk::bootstrapped(me, &disks), Duration::ZERO, BTreeMap::new(), broken)
     }
 
     fn start(

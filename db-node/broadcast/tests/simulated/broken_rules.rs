@@ -111,7 +111,8 @@ fn scenario_detects(rule: Rule, scenario: fn(Option<Rule>)) {
     println!("{rule:?}: detected by a scenario within {:.0?}: {how}", begun.elapsed());
 }
 
-/// m2 promises epoch 2, forgets it in a crash, and helps to commit a slot in epoch 1 that epoch 2 does not know.
+/// m2 promises epoch 2, forgets it in a crash, and helps to commit a slot in epoch 1 that epoch 2 does not
+/// know.
 fn a_promise_is_forgotten(broken: Option<Rule>) {
     let [m0, m1, m2] = [0, 1, 2].map(MemberId);
     let mut world = group(3, broken);

@@ -1,4 +1,5 @@
-//! A majority whose members all hear each other commits, whichever other links are cut in whichever direction.
+//! A majority whose members all hear each other commits, whichever other links are cut in whichever
+//! direction.
 
 use std::time::Duration;
 

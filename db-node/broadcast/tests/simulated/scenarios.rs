@@ -391,7 +391,7 @@ scenarios![
     read_hedges_when_an_answer_is_late,
     read_sees_every_acknowledged_write,
     reads_share_a_round,
-    requests_share_a_slot,
+    requests_are_sequenced_in_rotation,
     restart_of_all_members_keeps_committed_slots,
     restarted_owner_assigns_nothing_until_readmitted,
     roster_excludes_a_disconnected_owner_immediately,

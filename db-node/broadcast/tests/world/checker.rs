@@ -49,7 +49,7 @@ impl Checker {
     }
 
     /// Records that a member bootstrapped a group, or joined it at slot 0.
-    pub fn founded(&mut self, members: &MemberList) {
+    pub fn bootstrapped(&mut self, members: &MemberList) {
         match &mut self.members {
             Some(known) if known.group == members.group => {}
             // Any earlier group was lost with its initiator.

@@ -29,7 +29,7 @@ impl Hash for Disk {
 
 impl Disk {
     /// A disk right after bootstrap.
-    pub fn founded(me: MemberId, disks: &[DiskId]) -> Self {
+    pub fn bootstrapped(me: MemberId, disks: &[DiskId]) -> Self {
         Disk::with(Durable::founded(me, disks))
     }
 
@@ -86,7 +86,7 @@ impl Disk {
                 durable.accepted = *epoch;
                 durable.roster.clone_from(roster);
             }
-            Write::Bind(founder) => durable.bound = Some(*founder),
+            Write::Bind(initiator) => durable.bound = Some(*initiator),
             Write::Incarnation(incarnation) => {
                 assert!(*incarnation > durable.incarnation, "an incarnation goes back");
                 durable.incarnation = *incarnation;

@@ -111,9 +111,9 @@ impl World {
     /// A running group that is already bootstrapped.
     pub fn new(members: u16, seed: u64, configure: impl Fn(&mut Config) + 'static) -> Self {
         let disks: Vec<DiskId> = (1..=u128::from(members)).map(DiskId).collect();
-        let mut world = World::of(members, seed, configure, |id| Disk::founded(id, &disks));
-        let founded = Disk::founded(MemberId(0), &disks);
-        world.checker.founded(&founded.durable.base.members);
+        let mut world = World::of(members, seed, configure, |id| Disk::bootstrapped(id, &disks));
+        let first = Disk::bootstrapped(MemberId(0), &disks);
+        world.checker.bootstrapped(&first.durable.base.members);
         world.members().for_each(|id| world.start(id));
         world
     }
@@ -411,7 +411,7 @@ impl World {
         let (persisted, writes) = disk.sync_next()?;
         for write in &writes {
             match write {
-                Write::Purge(base) if base.slot == Slot(0) => self.checker.founded(&base.members),
+                Write::Purge(base) if base.slot == Slot(0) => self.checker.bootstrapped(&base.members),
                 Write::Append(entries) => {
                     for entry in entries {
                         let below = disk.entry(Slot(entry.sequence.slot.0 - 1));

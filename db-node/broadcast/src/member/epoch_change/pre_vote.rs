@@ -98,8 +98,8 @@ impl Member {
         self.now.monotonic < grant.until && !self.is_silent(grant.with)
     }
 
-    /// Whether this member already backs another change, its own included. Of two competing pre-votes, one
-    /// that reports a stall wins, then the lower member id.
+    /// Whether this member already backs another change. Its own pre-vote takes precedence over that of a
+    /// higher member id, unless only the latter reports a stall.
     fn backs_other_change(&self, asker: MemberId, reason: Reason) -> bool {
         let with_other =
             self.change.grant.is_some_and(|grant| grant.with != asker && self.is_grant_active(grant));

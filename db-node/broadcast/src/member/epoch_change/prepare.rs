@@ -223,8 +223,9 @@ impl Member {
         }
     }
 
-    /// Dropping a healthy sequencer for one slow fsync would cost it a backoff, and the group a second epoch change. So it gets
-    /// longer, but less than half the change's timeout, after which peers would back another coordinator.
+    /// Dropping a healthy sequencer for one slow fsync would cost it a backoff, and the group a second epoch
+    /// change. So it gets longer, but less than half the change's timeout, after which peers would back
+    /// another coordinator.
     fn grace_for(&self, member: MemberId, preparation: &Preparation) -> Duration {
         let entry = RosterEntry { member, incarnation: self.known_incarnation(member) };
         if self.roster.contains(&entry) && self.health_of(member) == Health::Healthy {

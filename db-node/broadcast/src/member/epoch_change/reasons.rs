@@ -96,8 +96,8 @@ impl Member {
         (member != self.me).then_some(Reason::HoldsUpSlot { member, slot })
     }
 
-    /// Since when requests have waited for the next slot, if that is longer than it takes to remove a dead owner.
-    /// A gap counts too: the only member that has the slot may not hear NACKs.
+    /// Since when requests have waited for the next slot, if that is longer than it takes to remove a dead
+    /// owner. A gap counts too: the only member that has the slot may not hear NACKs.
     pub(super) fn stalled_since(&self) -> Option<Duration> {
         let timing = &self.config.timing;
         let limit = timing.hold_up.max(timing.silence.saturating_add(timing.change_timeout));
