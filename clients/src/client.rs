@@ -1,5 +1,4 @@
-//! Who calls: a way to the marketplace, a session token, and what is said about the next call. What buyers and sellers have in common
-//! is here; what only one of them can ask for is in `buyer` and `seller`.
+//! The client handle, idempotency keys, and the calls that both roles share.
 
 use std::marker::PhantomData;
 use std::path::Path;
@@ -18,23 +17,29 @@ use crate::model::{AccountCreated, Credentials, NewAccount, OpenedSession, Probl
 use crate::options::ClientOptions;
 use crate::transport::{Answer, Request, Transport};
 
-/// What a client is at the marketplace: [`Buyer`](crate::Buyer) or [`Seller`](crate::Seller). Each has frontends of its own.
+/// Selects a client's API: [`Buyer`](crate::Buyer) or [`Seller`](crate::Seller). Each role has its own
+/// frontends.
 pub trait Role: Clone + 'static {
-    /// `buyers` or `sellers`, as in the path of their accounts.
+    /// The path segment of this role's accounts: `buyers` or `sellers`.
     const PEOPLE: &'static str;
 
-    /// Which of the ids that may come with a session is that of this role.
+    /// Picks this role's user id from a login response.
     fn id(buyer: Option<u64>, seller: Option<u64>) -> Option<u64>;
 }
 
-/// Lets a command line extend the keys that a client makes, and print the current one when interrupted.
+/// Lets the CLI append to generated idempotency keys, and print the current one when interrupted.
 #[derive(Default)]
 pub(crate) struct KeyWatch {
     pub suffix: String,
     pub current: Mutex<Option<String>>,
 }
 
-/// Somebody at the marketplace. Clones share the session.
+/// A client for one user, with failover between frontends.
+///
+/// Clones are cheap and share the login session. Use [`sibling`](Self::sibling) for another user.
+///
+/// Any call can fail with any [`Error`] variant, and one that needs a login also with `missing_token` or
+/// `invalid_session`. A method's "Errors" section lists the main [codes](Error::code) specific to it.
 #[derive(Clone)]
 pub struct Client<R: Role> {
     transport: Transport,
@@ -54,19 +59,21 @@ impl<R: Role> std::fmt::Debug for Client<R> {
 }
 
 impl<R: Role> Client<R> {
-    /// One who knows these frontends (`http://host:port`), all of them for this role. Nothing is sent yet.
-    /// `https` servers are verified against the system's roots.
+    /// Creates a client for the given frontends (`http://host:port`), which must all serve this role.
+    ///
+    /// Connections are opened on first use. `https` servers are verified against the system's roots.
     ///
     /// # Errors
-    /// There is no server among them, or one that is no address.
+    /// [`Error::Configuration`] if `servers` is empty or contains an invalid address.
     pub fn new(servers: Vec<String>, options: ClientOptions) -> Result<Self, Error> {
         Ok(Self::over(Transport::new(&servers, options, None)?))
     }
 
-    /// [`Client::new`] that, given a PEM file, trusts only the CAs in it and takes `host:port` for `https`.
+    /// Like [`new`](Self::new), but if `ca_cert` names a PEM file, trusts only the CAs in it and uses `https`
+    /// for a bare `host:port`.
     ///
     /// # Errors
-    /// Those of [`Client::new`], or the file holds no certificate.
+    /// Those of [`new`](Self::new), and [`Error::Configuration`] if no certificate can be read from the file.
     pub fn with_ca_cert(
         servers: Vec<String>,
         options: ClientOptions,
@@ -75,85 +82,88 @@ impl<R: Role> Client<R> {
         Ok(Self::over(Transport::new(&servers, options, ca_cert)?))
     }
 
-    /// Another one, not logged in, who shares connections and what is known of the frontends' health.
+    /// Returns a logged-out client that shares this one's connection pool and view of frontend health.
     #[must_use]
     pub fn sibling(&self) -> Self {
         Client { deadline: self.deadline, ..Self::over(self.transport.sibling()) }
     }
 
     fn over(transport: Transport) -> Self {
-        // Shared, so that a program which makes a client for each call leaves no session behind with each.
+        // Process-wide, so that creating a client per call does not leak a client session per call.
         static SESSIONS: LazyLock<SessionPool> = LazyLock::new(SessionPool::default);
         let (token, sessions) = (Default::default(), SESSIONS.child());
         Client { transport, token, key: None, sessions, watch: None, deadline: None, role: PhantomData }
     }
 
-    /// The same one, whose next change goes under this idempotency key instead of a fresh one. Make one for each call.
+    /// Returns a clone whose writes use `key` instead of a generated idempotency key.
+    ///
+    /// Use the clone for a single write and its retries. A different request under the same key is refused
+    /// with `idempotency_key_reused`.
     #[must_use]
     pub fn with_key(&self, key: impl Into<String>) -> Self {
         Client { key: Some(key.into()), ..self.clone() }
     }
 
-    /// The same one, making its keys from these client sessions.
+    /// Returns a clone that generates its keys from `sessions`.
     pub(crate) fn with_sessions(&self, sessions: SessionPool, watch: Arc<KeyWatch>) -> Self {
         Client { sessions, watch: Some(watch), ..self.clone() }
     }
 
-    /// The same one, whose calls have this deadline.
+    /// Returns a clone that overrides [`ClientOptions::deadline`].
     #[must_use]
     pub fn with_deadline(&self, deadline: Duration) -> Self {
         Client { deadline: Some(deadline), ..self.clone() }
     }
 
-    /// The token of the session, if there is one.
+    /// Returns the session token, if logged in.
     #[must_use]
     pub fn token(&self) -> Option<String> {
         self.token.lock().as_deref().map(str::to_owned)
     }
 
-    /// Takes up a session that was opened elsewhere, or forgets the one that there is.
+    /// Resumes the session with this token. `None` forgets the current session without ending it.
     pub fn set_token(&self, token: Option<String>) {
         *self.token.lock() = token.map(Arc::from);
     }
 
-    /// The frontend that this client stays with at present.
+    /// Returns the URL of the preferred frontend, which the next call tries first unless it is down.
     #[must_use]
     pub fn server(&self) -> &str {
         self.transport.preferred_url()
     }
 
-    /// The frontends that this client knows, each as [`server`](Self::server) tells it.
+    /// Returns the URLs of all configured frontends.
     pub fn servers(&self) -> impl Iterator<Item = &str> {
         self.transport.urls()
     }
 
-    /// Lets the next call go to this frontend first, as [`server`](Self::server) told it; to one that was not given, never.
+    /// Sets the preferred frontend. Does nothing unless `server` is one of [`servers`](Self::servers).
     pub fn begin_at(&self, server: &str) {
         self.transport.prefer(server);
     }
 
-    /// Creates an account, and gives its id.
+    /// Creates an account and returns its id. Does not log in.
     ///
     /// # Errors
-    /// `username_taken`, `invalid_field`, or see [`Error`].
+    /// `username_taken`, `invalid_field`.
     pub async fn create_account(&self, account: &NewAccount) -> Result<u64, Error> {
         let request = Request::change(Method::POST, format!("/{}", R::PEOPLE)).json(account)?;
-        let created: AccountCreated = self.change(request).await?;
+        let created: AccountCreated = self.write(request).await?;
         Ok(created.user_id)
     }
 
-    /// Opens a session, which all later calls of this client belong to.
+    /// Opens a session, which this client and its clones use for all later calls.
     ///
     /// # Errors
-    /// `bad_credentials`, or see [`Error`].
+    /// `bad_credentials`.
     pub async fn login(&self, username: &str, password: &str) -> Result<Session, Error> {
         self.open_session(&Credentials { username, password, token_format: None }).await
     }
 
-    /// [`login`](Self::login) with a signed JWT for a token.
+    /// Like [`login`](Self::login), but the token is a signed JWT.
     ///
     /// # Errors
-    /// `bad_credentials`, or see [`Error`].
+    /// `bad_credentials`.
     pub async fn login_with_jwt(&self, username: &str, password: &str) -> Result<Session, Error> {
         self.open_session(&Credentials { username, password, token_format: Some("jwt") }).await
     }
@@ -161,8 +171,8 @@ impl<R: Role> Client<R> {
     async fn open_session(&self, credentials: &Credentials<'_>) -> Result<Session, Error> {
         let request = Request::change(Method::POST, "/sessions").json(credentials)?;
         let OpenedSession { token, buyer_id, seller_id, idle_timeout_s } =
-            self.change(request.meant_as(Purpose::Login)).await?;
-        // Frontends of both kinds open sessions; one of the other kind would be of no use here.
+            self.write(request.meant_as(Purpose::Login)).await?;
+        // The other role's frontends serve this route too, but their sessions are useless to this client.
         let user_id = R::id(buyer_id, seller_id).ok_or_else(|| {
             Error::BadAnswer(format!("{} is not a frontend for {}", self.server(), R::PEOPLE))
         })?;
@@ -173,31 +183,28 @@ impl<R: Role> Client<R> {
     /// Changes the password, and ends the user's other sessions.
     ///
     /// # Errors
-    /// `bad_credentials`, `invalid_field`, or see [`Error`].
+    /// `bad_credentials`, `invalid_field`.
     pub async fn change_password(&self, current: &str, new: &str) -> Result<(), Error> {
         let body = json!({ "current_password": current, "new_password": new });
-        self.change_answer(Request::change(Method::PUT, "/password").json(&body)?).await.map(drop)
+        self.write_raw(Request::change(Method::PUT, "/password").json(&body)?).await.map(drop)
     }
 
-    /// Closes the account for good. A seller's items go off sale.
+    /// Closes the account permanently. A seller's items go off sale.
     ///
     /// # Errors
-    /// `bad_credentials`, or see [`Error`].
+    /// `bad_credentials`.
     pub async fn close_account(&self, password: &str) -> Result<(), Error> {
         let body = json!({ "password": password });
-        self.change_answer(Request::change(Method::POST, "/account/close").json(&body)?).await?;
+        self.write_raw(Request::change(Method::POST, "/account/close").json(&body)?).await?;
         self.set_token(None);
         Ok(())
     }
 
-    /// Ends the session, and drops the cart that it may have.
-    ///
-    /// # Errors
-    /// `invalid_session`, or see [`Error`].
+    /// Ends the session and discards its cart. The saved cart is kept.
     pub async fn logout(&self) -> Result<(), Error> {
         let request = Request::change(Method::DELETE, "/session").meant_as(Purpose::Logout);
         let answer = self.send_keyed(request).await?;
-        // A repeat finds the session ended by the attempt whose answer was lost.
+        // A 401 on a retry is success: the attempt whose response was lost ended the session.
         if !(answer.repeated.is_some() && answer.status == 401) {
             accept(answer)?;
         }
@@ -205,36 +212,33 @@ impl<R: Role> Client<R> {
         Ok(())
     }
 
-    /// Ends all sessions of this user, wherever they were opened.
-    ///
-    /// # Errors
-    /// `invalid_session`, or see [`Error`].
+    /// Ends all of this user's sessions.
     pub async fn logout_everywhere(&self) -> Result<(), Error> {
-        self.change_answer(Request::change(Method::DELETE, "/sessions")).await?;
+        self.write_raw(Request::change(Method::DELETE, "/sessions")).await?;
         self.set_token(None);
         Ok(())
     }
 
-    /// What is known of a seller.
+    /// Returns a seller's rating.
     ///
     /// # Errors
-    /// `seller_not_found`, or see [`Error`].
+    /// `seller_not_found`.
     pub async fn seller_rating(&self, seller_id: u64) -> Result<Rating, Error> {
         self.read(Request::get(format!("/sellers/{seller_id}/rating"), Vec::new())).await
     }
 
-    /// A call that changes nothing.
+    /// Sends a read, which needs no idempotency key.
     pub(crate) async fn read<T: DeserializeOwned>(&self, request: Request) -> Result<T, Error> {
         parse(accept(self.send(&request).await?)?)
     }
 
-    /// A call that changes something and answers with a body.
-    pub(crate) async fn change<T: DeserializeOwned>(&self, request: Request) -> Result<T, Error> {
-        parse(self.change_answer(request).await?)
+    /// Sends a write and parses the response body.
+    pub(crate) async fn write<T: DeserializeOwned>(&self, request: Request) -> Result<T, Error> {
+        parse(self.write_raw(request).await?)
     }
 
-    /// The same, for those who look at the status too.
-    pub(crate) async fn change_answer(&self, request: Request) -> Result<Answer, Error> {
+    /// Sends a write and returns the unparsed response.
+    pub(crate) async fn write_raw(&self, request: Request) -> Result<Answer, Error> {
         accept(self.send_keyed(request).await?)
     }
 

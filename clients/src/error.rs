@@ -1,56 +1,59 @@
-//! How a call ends when it does not end well.
+//! Client errors.
 
 use std::time::Duration;
 
 /// How rustls words a failed verification. Its error type does not survive the layers above it.
 pub(crate) const BAD_CERTIFICATE: &str = "invalid peer certificate";
 
-/// Why a call gave no result.
+/// Why a call failed.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Error {
-    /// The marketplace said no. Repeating the call unchanged is useless, unless an earlier attempt [may have taken
-    /// effect](Error::may_have_happened).
+    /// The server refused the request. Retrying it unchanged is useful only if an earlier attempt [may have
+    /// taken effect](Error::may_have_happened).
     #[error("{detail} ({code})")]
     Refused {
         /// The HTTP status.
         status: u16,
-        /// The stable code: `item_not_found`, `insufficient_stock`…
+        /// A stable, machine-readable code, such as `item_not_found`.
         code: String,
-        /// For people: what was wrong.
+        /// A human-readable explanation.
         detail: String,
-        /// The field at fault, if one is.
+        /// The invalid request field, if any.
         field: Option<String>,
-        /// The idempotency key, if an earlier attempt of this call had no answer, and the refusal is that of a repeat. If the
-        /// marketplace's rules refused, that is the call's one answer, under its key, and the earlier attempt had no effect;
-        /// else it may have had: repeat the call with the same key.
+        /// The idempotency key, if this refusal answered a retry after an attempt with an unknown outcome.
+        ///
+        /// That attempt had no effect if the refusal is [definitive](Error::is_the_one_answer). Otherwise,
+        /// retry with this key.
         repeated: Option<String>,
     },
-    /// No frontend could serve the call before its deadline. It certainly had no effect.
+    /// No frontend could serve the call before its deadline. The call had no effect.
     #[error("the marketplace can't {what}: {0}", what = .0.what())]
     Unavailable(Failure),
-    /// The deadline passed after an attempt that may have taken effect. Repeat the call with the same idempotency key.
+    /// The client gave up after an attempt that may have taken effect. Retry with [`Failure::key`].
     #[error("it is not known whether this was done: {0}")]
     OutcomeUnknown(Failure),
-    /// An answer came, but it is none that this client understands.
+    /// The response was malformed, or came from a frontend of the other role.
     #[error("invalid response from the server: {0}")]
     BadAnswer(String),
-    /// The client was set up wrongly: no server, or one that is no URL.
+    /// The client's configuration is invalid, for example its server list or CA file.
     #[error("{0}")]
     Configuration(String),
 }
 
-/// What was tried before a call was given up.
+/// Details of a call that the client gave up on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// What the last attempt failed of; if nothing was done, and any frontend has said why it can't serve, what that said last.
+    /// Why the last attempt failed. For [`Error::Unavailable`], the last reason that a frontend gave takes
+    /// precedence.
     pub reason: String,
-    /// The stable code of what a frontend has said: `unavailable` or `rate_limited`. None if the reason is another one.
+    /// `unavailable` or `rate_limited`, if the reason came from a frontend.
     pub code: Option<&'static str>,
-    /// How many times the call was sent, or was tried to be sent.
+    /// The number of attempts, including those that failed to connect.
     pub attempts: u32,
-    /// How long that took.
+    /// The time spent on the call.
     pub elapsed: Duration,
-    /// The idempotency key of the call: repeat a call whose outcome is unknown with it.
+    /// The idempotency key to pass to [`Client::with_key`](crate::Client::with_key) for a retry. Reads have
+    /// none.
     pub key: Option<String>,
 }
 
@@ -68,7 +71,7 @@ impl std::fmt::Display for Failure {
 }
 
 impl Error {
-    /// The stable code of a refusal.
+    /// Returns the code of an [`Error::Refused`].
     #[must_use]
     pub fn code(&self) -> Option<&str> {
         match self {
@@ -77,21 +80,23 @@ impl Error {
         }
     }
 
-    /// Whether this is a refusal by the marketplace's rules, remembered under the idempotency key: had any attempt under this
-    /// key taken effect, this one would have got its success instead. Other refusals come before anyone looks for the key:
-    /// the session may have ended between two attempts, or the card's month. But a wrong password was as wrong before, and a key
-    /// that belongs to another call belonged to it then.
+    /// Returns whether this refusal is definitive: no attempt with the same idempotency key took effect.
+    ///
+    /// Business-rule refusals are definitive because they are deduplicated: had an earlier attempt succeeded,
+    /// the server would have replayed that success. A wrong password or a reused key is too, since it would
+    /// also have failed the earlier attempts. Other refusals precede deduplication and prove nothing: the
+    /// session or the card may have expired between two attempts.
     #[must_use]
     pub fn is_the_one_answer(&self) -> bool {
         match self.code() {
             Some("bad_credentials" | "idempotency_key_reused") => true,
-            // The frontends of the other role say so.
+            // Sent by the other role's frontends, which never look up the key.
             Some("not_found" | "wrong_role") => false,
             _ => matches!(self, Error::Refused { status: 402 | 403 | 404 | 409, .. }),
         }
     }
 
-    /// Whether the call may have taken effect, or may yet.
+    /// Returns whether the call may have taken effect, or still may.
     #[must_use]
     pub fn may_have_happened(&self) -> bool {
         match self {

@@ -1,15 +1,12 @@
-//! The marketplace's client library: buyers and sellers who do not notice that frontends, leaders and members die.
+//! An async client for the Agora marketplace's REST API, with failover and safe retries.
 //!
-//! [`BuyerClient`] and [`SellerClient`], which are [`Client`]s of the two roles, know several frontends, stay with one while it is well, and move on to any other when
-//! it is not, keeping the session and the idempotency key, so that a call takes effect once however often it was sent.
-//!
-//! Layers, each knowing only the one below it: the clients (one method per call of the contract) → [`model`] (what goes over
-//! the wire, typed) → `transport` (attempts, retries, health, budgets; knows nothing of the marketplace). The command lines
-//! in [`cli`] stand on top and use nothing but what this library offers to everyone.
+//! [`BuyerClient`] and [`SellerClient`] have one method per API call, and run on Tokio. Requests and
+//! responses are in [`model`].
 //!
 //! ```no_run
 //! # async fn shop() -> Result<(), agora_clients::Error> {
 //! use agora_clients::{BuyerClient, ClientOptions, model::Search};
+//!
 //! let servers = vec!["http://127.0.0.1:8201".into(), "http://127.0.0.1:8202".into()];
 //! let buyer = BuyerClient::new(servers, ClientOptions::default())?;
 //! buyer.login("ada", "secret").await?;
@@ -18,6 +15,16 @@
 //! }
 //! # Ok(()) }
 //! ```
+//!
+//! # Failover and retries
+//!
+//! A client uses one frontend while it is healthy, and fails over to another when it is not. The login
+//! session is valid on all of them. A call is retried until its [deadline](ClientOptions::deadline), so a
+//! crashed frontend or a leader election shows as latency rather than as an error.
+//!
+//! All attempts of a write carry the same idempotency key, so the write takes effect at most once. If it
+//! fails, [`Error::may_have_happened`] says whether its outcome is unknown. Retry such a write through
+//! [`Client::with_key`]: calling the method again would use a new key, and could apply the write twice.
 
 mod buyer;
 pub mod cli;

@@ -1,47 +1,56 @@
-//! How patient a client is, and how hard it tries.
+//! Timeouts and retry policy.
 
 use std::time::Duration;
 
-/// With which frontend a client begins.
+/// Which frontend a new client tries first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Start {
-    /// Any: spreads clients over the frontends.
+    /// A random one, which spreads clients over the frontends.
     #[default]
     Random,
-    /// The one at this position in the list of servers (counted round).
+    /// The one at this index, modulo the number of servers.
     At(usize),
 }
 
-/// How a client behaves. The defaults suit people and programs alike.
+/// Timeouts and retry policy of a [`Client`](crate::Client). The defaults suit interactive and batch use.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClientOptions {
-    /// The hard deadline of a call, all of its attempts together.
+    /// Time limit for a call, including all retries. Default: 30 s.
     pub deadline: Duration,
-    /// How long one attempt waits for the answer of a frontend that lives. After a fifth of this without
-    /// progress, the call is also sent on another connection.
+    /// Time limit for one attempt. Default: 5 s.
+    ///
+    /// After a fifth of this without progress, the request is hedged: also sent on another connection.
     pub attempt_timeout: Duration,
-    /// The same for an attempt to purchase: a frontend may take ten seconds for it, because it pays on the way. Whoever waits
-    /// less takes a frontend for hung that is well.
+    /// Time limit for one attempt at a purchase. Default: 11 s.
+    ///
+    /// A frontend may take 10 s, because it waits for the payment. A shorter timeout may abandon a healthy
+    /// frontend.
     pub purchase_timeout: Duration,
-    /// After this long without an answer, and then as often, the frontend is probed. If it stays silent for as
-    /// long again plus two round trips, the call is also sent to another one.
+    /// Interval between health probes of a frontend while a request is unanswered. Default: 200 ms.
+    ///
+    /// If a probe gets no response within this interval plus two round trips, the request is hedged to
+    /// another frontend.
     pub check_every: Duration,
-    /// How long one attempt waits for its connection, TLS included. A short timeout discards handshakes that a
-    /// busy frontend has half done; failover does not wait for it.
+    /// Time limit for connecting, including the TLS handshake. Default: 4 s.
+    ///
+    /// Failover does not wait for it. A shorter timeout wastes handshakes that a busy frontend has half done.
     pub connect_timeout: Duration,
-    /// With which frontend to begin.
+    /// The frontend to try first. Default: a random one.
     pub start: Start,
-    /// The pause before a repeat is a random share of a bound that doubles from here…
+    /// Initial bound of the exponential backoff. Default: 20 ms.
+    ///
+    /// A retry waits for a random fraction of the bound, which then doubles.
     pub backoff_first: Duration,
-    /// …up to here.
+    /// Maximum bound of the exponential backoff. Default: 1 s.
     pub backoff_max: Duration,
-    /// A server's `Retry-After` is honoured up to this.
+    /// Cap on the delay that a server can request with `Retry-After`. Default: 2 s.
     pub retry_after_max: Duration,
-    /// Repeats that may be made at once. Each costs one token of a bucket this large.
+    /// Capacity of the retry budget, a token bucket that prevents retry storms. A retry costs one token.
+    /// Default: 20.
     pub retry_burst: u32,
-    /// Tokens that come back every second.
+    /// Tokens added to the retry budget per second. Default: 4.
     pub retry_rate: f64,
-    /// Tokens that come back with every call that succeeds.
+    /// Tokens added to the retry budget per successful call. Default: 0.1.
     pub retry_share: f64,
 }
 

@@ -1,4 +1,4 @@
-//! Everything that a seller can ask for.
+//! The seller API.
 
 use reqwest::Method;
 
@@ -11,14 +11,14 @@ use crate::model::{
 use crate::transport::Request;
 use crate::{Cents, ItemId};
 
-/// The status of an item that is new, and not merged into an equal one.
+/// The HTTP status for an item that was created rather than merged.
 const CREATED: u16 = 201;
 
-/// The role of those who sell.
+/// The seller [`Role`].
 #[derive(Clone, Copy, Debug)]
 pub enum Seller {}
 
-/// A seller at the marketplace. Clones share the session.
+/// A [`Client`] for seller frontends.
 pub type SellerClient = Client<Seller>;
 
 impl Role for Seller {
@@ -30,74 +30,65 @@ impl Role for Seller {
 }
 
 impl Client<Seller> {
-    /// What is known of this seller.
-    ///
-    /// # Errors
-    /// See [`Error`].
+    /// Returns this seller's rating.
     pub async fn rating(&self) -> Result<Rating, Error> {
         self.read(Request::get("/rating", Vec::new())).await
     }
 
-    /// Puts an item on sale. One that equals another of this seller in all but its quantity is added to it.
+    /// Puts an item on sale. If this seller has an item that differs only in quantity, adds the units to it.
     ///
     /// # Errors
-    /// `invalid_field`, or see [`Error`].
+    /// `invalid_field`.
     pub async fn register_item(&self, item: &NewItem) -> Result<RegisteredItem, Error> {
-        let answer = self.change_answer(Request::change(Method::POST, "/items").json(item)?).await?;
+        let answer = self.write_raw(Request::change(Method::POST, "/items").json(item)?).await?;
         let merged = answer.status != CREATED;
         let registered: RegisteredItem = parse(answer)?;
         Ok(RegisteredItem { merged, ..registered })
     }
 
-    /// The seller's own items, those without units too.
-    ///
-    /// # Errors
-    /// See [`Error`].
+    /// Lists this seller's items, including sold-out ones.
     pub async fn items(&self, page: &Page) -> Result<ItemPage, Error> {
         self.read(Request::get("/items", page.query())).await
     }
 
-    /// Changes what a unit costs.
+    /// Changes an item's unit price.
     ///
     /// # Errors
-    /// `item_not_found`, `not_owner`, `invalid_field`, or see [`Error`].
+    /// `item_not_found`, `not_owner`, `invalid_field`.
     pub async fn change_price(&self, item: ItemId, price: Cents) -> Result<Item, Error> {
         let request =
             Request::change(Method::PATCH, format!("/items/{item}")).json(&ChangePrice { price })?;
-        self.change(request).await
+        self.write(request).await
     }
 
     /// Changes an item's name, keywords, condition or price, atomically.
     ///
     /// # Errors
-    /// `item_not_found`, `not_owner`, `invalid_field`, or see [`Error`].
+    /// `item_not_found`, `not_owner`, `invalid_field`.
     pub async fn edit_item(&self, item: ItemId, edit: &ItemEdit) -> Result<Item, Error> {
-        self.change(Request::change(Method::PATCH, format!("/items/{item}")).json(edit)?).await
+        self.write(Request::change(Method::PATCH, format!("/items/{item}")).json(edit)?).await
     }
 
-    /// What the seller has sold, newest first.
-    ///
-    /// # Errors
-    /// See [`Error`].
+    /// Lists this seller's sales, newest first.
     pub async fn sales(&self, page: &Page) -> Result<SalePage, Error> {
         self.read(Request::get("/sales", page.query())).await
     }
 
-    /// Adds units, or takes units away.
+    /// Adds `delta`, which may be negative, to an item's stock.
     ///
     /// # Errors
-    /// `insufficient_stock`, `item_not_found`, `not_owner`, or see [`Error`].
+    /// `insufficient_stock`, `item_not_found`, `not_owner`.
     pub async fn update_units(&self, item: ItemId, delta: i64) -> Result<UnitsOnSale, Error> {
         let request =
             Request::change(Method::POST, format!("/items/{item}/units")).json(&UpdateUnits { delta })?;
-        self.change(request).await
+        self.write(request).await
     }
 
     /// Takes an item off sale.
     ///
     /// # Errors
-    /// `item_not_found`, `not_owner`, or see [`Error`].
+    /// `item_not_found`, `not_owner`.
     pub async fn remove_item(&self, item: ItemId) -> Result<(), Error> {
-        self.change_answer(Request::change(Method::DELETE, format!("/items/{item}"))).await.map(drop)
+        self.write_raw(Request::change(Method::DELETE, format!("/items/{item}"))).await.map(drop)
     }
 }

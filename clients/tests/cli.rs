@@ -1,5 +1,5 @@
-//! The programs `buyer` and `seller` as people run them: exit codes, what is printed where, the session that is remembered,
-//! and the shell. Servers are real ones on the loopback, scripted by each test.
+//! The `buyer` and `seller` binaries against scripted servers: exit codes, output, the stored session and the
+//! shell.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -16,12 +16,12 @@ const CART: &str = r#"{"lines":[{"item_id":"3-17","name":"Lamp","price":"19.99",
 const UNSAVED_CART: &str = r#"{"lines":[{"item_id":"3-17","name":"Lamp","price":"19.99","quantity":2,"available":5}],
     "total":"39.98","saved_version":0}"#;
 const LOGIN: &str = r#"{"token":"t-9","buyer_id":7,"idle_timeout_s":300}"#;
-/// For calls that must fail, but not before their first answer, though the machine may stand still for seconds.
+/// For calls that must fail, but only after a first response, even if the machine stalls for seconds.
 const TIMEOUT_S: &str = "4";
-/// What those answers ask for. Clients wait for two seconds then, and give up at once when less time is left.
+/// Clients cap this at 2 s, and give up at once when less time is left.
 const RETRY_AFTER_S: u32 = 60;
 
-/// A place of its own for the session of a test.
+/// A test's own state directory.
 struct Home {
     directory: TempDir,
 }
@@ -59,7 +59,7 @@ impl Home {
     async fn run_with_input(&self, program: &str, server: &str, args: &[&str], input: &str) -> Output {
         let mut child = self.start(program, server, args);
         let mut stdin = child.stdin.take().unwrap();
-        // A program that reads nothing may be gone by now.
+        // A command that reads no input may have exited already.
         drop(stdin.write_all(input.as_bytes()).await);
         drop(stdin);
         child.wait_with_output().await.unwrap()
@@ -89,8 +89,8 @@ fn stderr(output: &Output) -> String {
 #[tokio::test]
 async fn done_is_0_refused_is_1_usage_is_2_unavailable_is_3() {
     let home = Home::new();
-    let well = Server::playing([Step::ok(CART)]).await;
-    assert_eq!(code(&home.run("buyer", &well.url(), &["cart"]).await), 0);
+    let healthy = Server::playing([Step::ok(CART)]).await;
+    assert_eq!(code(&home.run("buyer", &healthy.url(), &["cart"]).await), 0);
 
     let refuses = Server::playing([Step::problem(404, "item_not_found", "there is no item 3-99")]).await;
     let output = home.run("buyer", &refuses.url(), &["item", "3-99"]).await;
@@ -109,7 +109,7 @@ async fn done_is_0_refused_is_1_usage_is_2_unavailable_is_3() {
         &["--server", "nonsense", "cart"],
         &["--server", "nobody.invalid:8201", "cart"],
     ] {
-        assert_eq!(code(&home.run("buyer", &well.url(), wrong).await), 2, "{wrong:?}");
+        assert_eq!(code(&home.run("buyer", &healthy.url(), wrong).await), 2, "{wrong:?}");
     }
 
     let output = home.run("buyer", &Refusing::somewhere().url(), &["--timeout", "1", "cart"]).await;
@@ -122,7 +122,7 @@ async fn done_is_0_refused_is_1_usage_is_2_unavailable_is_3() {
 }
 
 #[tokio::test]
-async fn what_frontends_say_of_why_they_can_not_serve_is_told() {
+async fn reports_why_a_frontend_is_unavailable() {
     let home = Home::new();
     let refusal = Step::problem(429, "rate_limited", "too many calls").retry_after(RETRY_AFTER_S);
     let server = Server::playing([refusal]).await;
@@ -134,7 +134,7 @@ async fn what_frontends_say_of_why_they_can_not_serve_is_told() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn what_can_not_be_written_is_no_success() {
+async fn unwritable_output_exits_with_4() {
     let home = Home::new();
     let server = Server::playing([Step::ok(CART)]).await;
     let full = std::fs::File::create("/dev/full").unwrap();
@@ -143,7 +143,7 @@ async fn what_can_not_be_written_is_no_success() {
 }
 
 #[tokio::test]
-async fn a_call_whose_outcome_is_unknown_can_be_repeated_with_the_key_that_is_told() {
+async fn unknown_outcome_prints_a_key_to_retry_with() {
     let home = Home::logged_in().await;
     let unanswered = Step::problem(504, "outcome_unknown", "?").retry_after(RETRY_AFTER_S);
     let unknown = Server::playing([unanswered]).await;
@@ -154,7 +154,7 @@ async fn a_call_whose_outcome_is_unknown_can_be_repeated_with_the_key_that_is_to
     let key = error["error"]["idempotency_key"].as_str().unwrap();
     assert_eq!(unknown.seen()[0].key.as_deref(), Some(key));
 
-    // A repeat that did nothing leaves it open what the first call did.
+    // A retry without effect leaves the first call's outcome unknown.
     let away = Server::playing([Step::problem(503, "unavailable", "?").retry_after(RETRY_AFTER_S)]).await;
     let again = ["--json", "--timeout", TIMEOUT_S, "clear", "--idempotency-key", key];
     let output = home.run("buyer", &away.url(), &again).await;
@@ -162,31 +162,32 @@ async fn a_call_whose_outcome_is_unknown_can_be_repeated_with_the_key_that_is_to
     assert_eq!((code(&output), &error["error"]["code"]), (3, &"outcome_unknown".into()), "{error}");
     assert_eq!(error["error"]["idempotency_key"], key);
 
-    let well = Server::playing([Step::status(204, "")]).await;
-    let output = home.run("buyer", &well.url(), &["clear", "--idempotency-key", key]).await;
-    assert_eq!((code(&output), well.seen()[0].key.as_deref()), (0, Some(key)));
+    let healthy = Server::playing([Step::status(204, "")]).await;
+    let output = home.run("buyer", &healthy.url(), &["clear", "--idempotency-key", key]).await;
+    assert_eq!((code(&output), healthy.seen()[0].key.as_deref()), (0, Some(key)));
 }
 
 #[tokio::test]
-async fn a_refusal_that_says_nothing_of_an_attempt_without_an_answer_leaves_its_outcome_unknown() {
+async fn inconclusive_refusal_of_a_retry_is_an_unknown_outcome() {
     let home = Home::logged_in().await;
     let ended = Step::problem(401, "invalid_session", "no such session");
     let server = Server::playing([Step::Close, ended]).await;
     let output = home.run("buyer", &server.url(), &["clear"]).await;
     let key = server.seen()[0].key.clone().unwrap();
-    let said = stderr(&output);
-    assert_eq!(code(&output), 3, "{said}");
+    let message = stderr(&output);
+    assert_eq!(code(&output), 3, "{message}");
     assert!(
-        said.contains("agora buyer login USERNAME") && said.contains(&format!("--idempotency-key {key}")),
-        "{said}"
+        message.contains("agora buyer login USERNAME")
+            && message.contains(&format!("--idempotency-key {key}")),
+        "{message}"
     );
 
-    // The same with the key, when the session has ended: it is known no better.
+    // So does a manual retry after the session has ended.
     let home = Home::logged_in().await;
     let server = Server::playing([Step::problem(401, "invalid_session", "no such session")]).await;
     let output = home.run("buyer", &server.url(), &["clear", "--idempotency-key", &key]).await;
-    let said = stderr(&output);
-    assert!(code(&output) == 3 && said.contains(&format!("--idempotency-key {key}")), "{said}");
+    let message = stderr(&output);
+    assert!(code(&output) == 3 && message.contains(&format!("--idempotency-key {key}")), "{message}");
 }
 
 #[tokio::test]
@@ -205,14 +206,14 @@ async fn the_session_is_kept_in_a_file_that_only_its_owner_can_read() {
 }
 
 #[tokio::test]
-async fn who_is_not_logged_in_is_told_so_in_the_same_way_by_every_command() {
+async fn every_command_reports_a_missing_login_alike() {
     let home = Home::new();
     let detail = "log in, and send the header Authorization";
     let server = Server::playing([Step::problem(401, "missing_token", detail)]).await;
     for command in ["cart", "clear", "logout", "whoami", "purchases"] {
         let output = home.run("buyer", &server.url(), &[command]).await;
-        let said = "error: not logged in\n  Log in first: agora buyer login USERNAME\n";
-        assert_eq!((code(&output), stderr(&output).as_str()), (1, said), "{command}");
+        let message = "error: not logged in\n  Log in first: agora buyer login USERNAME\n";
+        assert_eq!((code(&output), stderr(&output).as_str()), (1, message), "{command}");
         let output = home.run("buyer", &server.url(), &[command, "--json"]).await;
         let error: Value = serde_json::from_str(&stderr(&output)).unwrap();
         assert_eq!(error["error"]["code"], "missing_token", "{command}");
@@ -220,7 +221,7 @@ async fn who_is_not_logged_in_is_told_so_in_the_same_way_by_every_command() {
 }
 
 #[tokio::test]
-async fn a_frontend_of_the_other_kind_is_told_from_one_of_ours() {
+async fn detects_a_frontend_of_the_other_role() {
     let home = Home::new();
     let other = Server::playing([
         Step::problem(404, "not_found", "there is nothing at this path"),
@@ -255,13 +256,13 @@ async fn a_negative_number_is_a_wrong_value_and_not_an_unknown_option() {
         ("buyer", ["rating", "-1"].to_vec()),
     ] {
         let output = home.run(program, "127.0.0.1:1", &wrong).await;
-        let said = stderr(&output);
-        assert!(code(&output) == 2 && said.contains("invalid value '-1' for"), "{wrong:?}: {said}");
+        let message = stderr(&output);
+        assert!(code(&output) == 2 && message.contains("invalid value '-1' for"), "{wrong:?}: {message}");
     }
 }
 
 #[tokio::test]
-async fn a_wrong_command_line_is_json_too_when_that_is_asked_for() {
+async fn usage_errors_honor_json() {
     let home = Home::new();
     for (wrong, named) in [
         (&["item", "--json"][..], "<ITEM_ID>"),
@@ -286,21 +287,21 @@ async fn a_wrong_command_line_is_json_too_when_that_is_asked_for() {
 #[tokio::test]
 async fn a_command_begins_at_the_frontend_that_answered_the_last_one() {
     let home = Home::new();
-    let (hangs, well) = (Server::playing([Step::Hang]).await, Server::playing([Step::ok(CART)]).await);
-    assert_eq!(code(&home.run("buyer", &well.url(), &["cart"]).await), 0);
-    let both = format!("{},{}", hangs.url(), well.url());
+    let (hangs, healthy) = (Server::playing([Step::Hang]).await, Server::playing([Step::ok(CART)]).await);
+    assert_eq!(code(&home.run("buyer", &healthy.url(), &["cart"]).await), 0);
+    let both = format!("{},{}", hangs.url(), healthy.url());
     for _ in 0..6 {
         assert_eq!(code(&home.run("buyer", &both, &["cart"]).await), 0);
     }
-    assert_eq!((hangs.seen().len(), well.seen().len()), (0, 7));
-    // Remembered or not, only frontends that are named are called.
+    assert_eq!((hangs.seen().len(), healthy.seen().len()), (0, 7));
+    // The cached frontend is used only if it is still configured.
     let other = Server::playing([Step::ok(CART)]).await;
     assert_eq!(code(&home.run("buyer", &other.url(), &["cart"]).await), 0);
-    assert_eq!((other.seen().len(), well.seen().len()), (1, 7));
+    assert_eq!((other.seen().len(), healthy.seen().len()), (1, 7));
 }
 
 #[tokio::test]
-async fn a_session_that_has_ended_is_forgotten_but_not_on_the_word_of_a_server_that_never_had_it() {
+async fn only_its_own_cluster_invalidates_a_stored_session() {
     let home = Home::new();
     let ended = || Step::problem(401, "invalid_session", "no such session");
     let own = Server::playing([Step::status(201, LOGIN), ended()]).await;
@@ -316,7 +317,7 @@ async fn a_session_that_has_ended_is_forgotten_but_not_on_the_word_of_a_server_t
 }
 
 #[tokio::test]
-async fn who_logs_out_of_a_session_that_has_ended_is_logged_out_but_nobody_knows_about_everywhere() {
+async fn expired_session_satisfies_logout_but_not_logout_everywhere() {
     for (args, done) in [(&["logout"][..], true), (&["logout", "--everywhere"], false)] {
         let home = Home::new();
         let ended = Step::problem(401, "invalid_session", "no such session");
@@ -348,7 +349,7 @@ async fn a_password_can_come_from_standard_input_and_is_shown_nowhere() {
 }
 
 #[tokio::test]
-async fn tables_are_for_people_and_json_for_machines() {
+async fn prints_a_table_or_one_line_of_json() {
     let home = Home::new();
     let server = Server::playing([Step::ok(CART)]).await;
     let table = stdout(&home.run("buyer", &server.url(), &["cart"]).await);
@@ -381,7 +382,7 @@ async fn all_pages_are_fetched_one_after_the_other() {
 }
 
 #[tokio::test]
-async fn the_card_is_asked_for_and_the_purchase_shown() {
+async fn buy_reads_the_card_and_prints_the_purchase() {
     let home = Home::logged_in().await;
     let bought = r#"{"purchase_id":"p-1","lines":[{"item_id":"3-17","name":"Lamp","seller_id":12,"price":"19.99","quantity":2}],"total":"39.98"}"#;
     let server = Server::playing([Step::status(201, bought)]).await;
@@ -399,7 +400,7 @@ async fn the_card_is_asked_for_and_the_purchase_shown() {
 }
 
 #[tokio::test]
-async fn a_purchase_that_is_repeated_with_its_key_expects_the_same_total() {
+async fn retried_purchase_expects_the_same_total() {
     let home = Home::logged_in().await;
     let card = "--card-name Ada --card-number 4111111111111111 --expiry 12/2099 --security-code 737";
     let buy: Vec<&str> =
@@ -412,13 +413,13 @@ async fn a_purchase_that_is_repeated_with_its_key_expects_the_same_total() {
     let tried = server.seen();
     assert!(tried[0].body.ends_with(r#","expected_total":"39.98"}"#), "{tried:?}");
     let bought = r#"{"purchase_id":"p-1","lines":[],"total":"39.98"}"#;
-    let well = Server::playing([Step::status(201, bought)]).await;
-    home.run("buyer", &well.url(), &[&buy[..], &["--idempotency-key", key]].concat()).await;
-    assert_eq!(well.seen().first(), tried.first());
+    let healthy = Server::playing([Step::status(201, bought)]).await;
+    home.run("buyer", &healthy.url(), &[&buy[..], &["--idempotency-key", key]].concat()).await;
+    assert_eq!(healthy.seen().first(), tried.first());
 }
 
 #[tokio::test]
-async fn the_seller_can_take_units_away() {
+async fn units_accepts_a_negative_delta() {
     let home = Home::new();
     let server = Server::playing([Step::ok(r#"{"item_id":"3-17","quantity":4}"#)]).await;
     let output = home.run("seller", &server.url(), &["units", "3-17", "-3"]).await;
@@ -430,7 +431,7 @@ async fn the_seller_can_take_units_away() {
 }
 
 #[tokio::test]
-async fn the_shell_takes_the_same_commands_and_goes_on_after_a_refusal() {
+async fn shell_continues_after_errors() {
     let home = Home::new();
     let steps = [
         Step::status(201, LOGIN),
@@ -440,7 +441,7 @@ async fn the_shell_takes_the_same_commands_and_goes_on_after_a_refusal() {
     let server = Server::playing(steps).await;
     let script = "help\nnonsense\n\nlogin ada --password secret\nremove 3-1 \"\n  remove 3-1\ncart --json\nwhoami\nexit\ncart\n";
     let output = home.run_with_input("buyer", &server.url(), &["shell"], script).await;
-    // No terminal: programs want to know that a command failed. The first that did was none at all.
+    // Without a terminal, the exit code is that of the first failure: `nonsense`.
     assert_eq!(code(&output), 2, "{}", stderr(&output));
     let (out, err) = (stdout(&output), stderr(&output));
     assert!(
@@ -453,7 +454,7 @@ async fn the_shell_takes_the_same_commands_and_goes_on_after_a_refusal() {
     );
     assert_eq!(server.seen().len(), 3, "nothing is done after `exit`");
     let history = home.session("buyer").with_file_name("buyer-history");
-    assert!(!history.exists(), "what a program wrote is nobody's history");
+    assert!(!history.exists(), "a script leaves no history");
 }
 
 #[tokio::test]
@@ -474,7 +475,7 @@ async fn the_shell_accepts_a_pasted_program_name() {
 }
 
 #[tokio::test]
-async fn a_shell_in_which_all_went_well_ends_well() {
+async fn script_exits_with_0_only_if_every_command_succeeds() {
     let home = Home::new();
     let server = Server::playing([Step::ok(CART)]).await;
     let output = home.run_with_input("buyer", &server.url(), &["shell"], "help\ncart\n# done\n").await;
@@ -486,20 +487,20 @@ async fn a_shell_in_which_all_went_well_ends_well() {
 }
 
 #[tokio::test]
-async fn an_interrupt_ends_the_call_and_tells_how_to_repeat_it_and_nothing_more_of_a_script_is_done() {
+async fn interrupt_prints_the_retry_key_and_aborts_the_script() {
     let home = Home::new();
     let server = Server::playing([Step::Hang]).await;
     let mut child = home.start("buyer", &server.url(), &["shell"]);
     let mut stdin = child.stdin.take().unwrap();
     stdin.write_all(b"clear\n").await.unwrap();
-    server.is_asked().await;
+    server.wait_for_request().await;
     let pid = nix::unistd::Pid::from_raw(child.id().unwrap().try_into().unwrap());
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).unwrap();
-    // It may have ended by now.
+    // It may have exited already.
     drop(stdin.write_all(b"cart --json\n").await);
     let output = child.wait_with_output().await.unwrap();
     assert_eq!(code(&output), 130, "{}", stderr(&output));
-    // The same may have been asked again, if the server seemed to stand still.
+    // The stalled request may have been hedged.
     let asked = server.seen();
     assert!(asked.iter().all(|again| *again == asked[0]), "{asked:?}");
     let key = asked[0].key.clone().unwrap();
@@ -516,7 +517,7 @@ async fn an_interrupt_ends_a_scripted_shell_also_between_two_commands() {
     let mut child = home.start("buyer", &server.url(), &["shell"]);
     let mut stdin = child.stdin.take().unwrap();
     stdin.write_all(b"cart\n").await.unwrap();
-    // It has printed the cart: now it waits for the next command.
+    // Once it has printed the cart, it waits for the next command.
     let mut shown = [0; 1];
     child.stdout.as_mut().unwrap().read_exact(&mut shown).await.unwrap();
     let pid = nix::unistd::Pid::from_raw(child.id().unwrap().try_into().unwrap());
@@ -525,7 +526,7 @@ async fn an_interrupt_ends_a_scripted_shell_also_between_two_commands() {
 }
 
 #[tokio::test]
-async fn help_tells_of_examples_the_environment_and_exit_codes() {
+async fn help_lists_examples_environment_and_exit_codes() {
     let home = Home::new();
     for program in ["buyer", "seller"] {
         let output = home.run(program, "127.0.0.1:1", &["--help"]).await;
@@ -538,7 +539,7 @@ async fn help_tells_of_examples_the_environment_and_exit_codes() {
 }
 
 #[tokio::test]
-async fn a_commands_own_options_come_before_those_of_all_commands() {
+async fn help_lists_global_options_last() {
     let home = Home::new();
     for (program, command, own) in [("buyer", "search", "--all"), ("seller", "sell", "--quantity")] {
         let help = stdout(&home.run(program, "127.0.0.1:1", &[command, "--help"]).await);

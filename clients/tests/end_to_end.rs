@@ -1,6 +1,7 @@
-//! Both programs against a real cluster: every call by hand, then again while frontends and database nodes die.
+//! Both CLIs against a real cluster: every command, then failover while frontends and database nodes are
+//! killed.
 //!
-//! There is no test harness here: the cluster starts its processes from this very program, called by their names.
+//! There is no test harness, because the cluster starts its processes by re-executing this binary.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -14,7 +15,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
 /// Generous: the machine may be busy.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The financial service declines one card in ten.
 const CARD_TRIES: usize = 50;
@@ -38,32 +39,32 @@ fn main() -> ExitCode {
     runtime.block_on(async {
         let directory = tempfile::tempdir().unwrap();
         let mut options = StartOptions::standard(directory.path().join("data"), Ports::Free).unwrap();
-        options.ready_within = PATIENCE;
+        options.ready_within = TIMEOUT;
         let cluster = Cluster::start(options).await.unwrap();
-        let people = People { state: directory.path(), endpoints: cluster.endpoints() };
-        println!("every call works by hand");
-        let item = sells(&people).await;
-        buys(&people, &item).await;
+        let users = Users { state: directory.path(), endpoints: cluster.endpoints() };
+        println!("every command works");
+        let item = sells(&users).await;
+        buys(&users, &item).await;
         println!("a shop is imported, edited, searched and closed");
-        let shop = People { state: &directory.path().join("shop"), endpoints: cluster.endpoints() };
+        let shop = Users { state: &directory.path().join("shop"), endpoints: cluster.endpoints() };
         imports(&shop).await;
-        edits_and_closes(&shop, &people).await;
+        edits_and_closes(&shop, &users).await;
         println!("a session outlives all frontends but one of each kind, leaders and a sequencer");
-        outlives(&cluster, &people, &item).await;
+        outlives(&cluster, &users, &item).await;
         println!("without any frontend the programs say so");
-        says_so(&cluster, &people).await;
+        reports_unavailable(&cluster, &users).await;
         cluster.stop().await;
     });
     println!("ok");
     ExitCode::SUCCESS
 }
 
-struct People<'a> {
+struct Users<'a> {
     state: &'a Path,
     endpoints: Endpoints,
 }
 
-impl People<'_> {
+impl Users<'_> {
     fn command(&self, program: &str, args: &[&str]) -> Command {
         let (path, servers) = match program {
             "buyer" => (env!("CARGO_BIN_EXE_buyer"), &self.endpoints.buyer),
@@ -75,7 +76,7 @@ impl People<'_> {
             command.args(["--server", server]);
         }
         if !args.contains(&"--timeout") {
-            command.args(["--timeout", &PATIENCE.as_secs().to_string()]);
+            command.args(["--timeout", &TIMEOUT.as_secs().to_string()]);
         }
         command.kill_on_drop(true);
         command
@@ -102,12 +103,12 @@ impl People<'_> {
     }
 }
 
-async fn sells(people: &People<'_>) -> String {
-    people.done("seller", &["create-account", "bert", "--display-name", "Bert's Lamps"]).await;
-    assert_eq!(people.refused("seller", &["create-account", "bert"]).await, "username_taken");
-    assert_eq!(people.refused("seller", &["items"]).await, "missing_token");
-    assert_eq!(people.refused("seller", &["login", "bert", "--password", "wrong"]).await, "bad_credentials");
-    people.done("seller", &["login", "bert"]).await;
+async fn sells(users: &Users<'_>) -> String {
+    users.done("seller", &["create-account", "bert", "--display-name", "Bert's Lamps"]).await;
+    assert_eq!(users.refused("seller", &["create-account", "bert"]).await, "username_taken");
+    assert_eq!(users.refused("seller", &["items"]).await, "missing_token");
+    assert_eq!(users.refused("seller", &["login", "bert", "--password", "wrong"]).await, "bad_credentials");
+    users.done("seller", &["login", "bert"]).await;
     let lamp = [
         "sell",
         "Desk lamp",
@@ -122,97 +123,97 @@ async fn sells(people: &People<'_>) -> String {
         "--quantity",
         "10",
     ];
-    let sold = people.done("seller", &lamp).await;
-    let again = people.done("seller", &lamp).await;
+    let sold = users.done("seller", &lamp).await;
+    let again = users.done("seller", &lamp).await;
     assert_eq!(
         (&again["item_id"], &again["quantity"], &again["merged"]),
         (&sold["item_id"], &20.into(), &true.into())
     );
     let item = sold["item_id"].as_str().unwrap();
-    assert_eq!(people.done("seller", &["price", item, "17.50"]).await["price"], "17.50");
-    assert_eq!(people.done("seller", &["units", item, "-5"]).await["quantity"], 15);
-    assert_eq!(people.refused("seller", &["units", item, "-16"]).await, "insufficient_stock");
-    let attic = people
+    assert_eq!(users.done("seller", &["price", item, "17.50"]).await["price"], "17.50");
+    assert_eq!(users.done("seller", &["units", item, "-5"]).await["quantity"], 15);
+    assert_eq!(users.refused("seller", &["units", item, "-16"]).await, "insufficient_stock");
+    let attic = users
         .done("seller", &["sell", "Old chair", "--category", "4", "--price", "1", "--condition", "used"])
         .await;
-    people.done("seller", &["remove", attic["item_id"].as_str().unwrap()]).await;
-    let items = people.done("seller", &["items", "--all"]).await;
+    users.done("seller", &["remove", attic["item_id"].as_str().unwrap()]).await;
+    let items = users.done("seller", &["items", "--all"]).await;
     assert_eq!(items["items"].as_array().unwrap().len(), 1);
-    assert_eq!(people.done("seller", &["rating"]).await["items_sold"], 0);
-    rates_another(people).await;
+    assert_eq!(users.done("seller", &["rating"]).await["items_sold"], 0);
+    reads_another_sellers_rating(users).await;
     item.to_owned()
 }
 
-/// A seller looks at what is known of another one.
-async fn rates_another(people: &People<'_>) {
-    let rival = people.done("seller", &["create-account", "rita"]).await["seller_id"].to_string();
-    let rating = people.done("seller", &["rating", &rival]).await;
+async fn reads_another_sellers_rating(users: &Users<'_>) {
+    let rival = users.done("seller", &["create-account", "rita"]).await["seller_id"].to_string();
+    let rating = users.done("seller", &["rating", &rival]).await;
     assert_eq!((rating["seller_id"].to_string(), &rating["items_sold"]), (rival, &0.into()));
-    assert_eq!(people.refused("seller", &["rating", "999999"]).await, "seller_not_found");
+    assert_eq!(users.refused("seller", &["rating", "999999"]).await, "seller_not_found");
 }
 
-async fn buys(people: &People<'_>, item: &str) {
-    people.done("buyer", &["create-account", "ada"]).await;
-    people.done("buyer", &["login", "ada"]).await;
-    assert_eq!(people.done("buyer", &["whoami"]).await["username"], "ada");
-    let found = people.done("buyer", &["search", "LAMP", "--category", "3"]).await;
+async fn buys(users: &Users<'_>, item: &str) {
+    users.done("buyer", &["create-account", "ada"]).await;
+    users.done("buyer", &["login", "ada"]).await;
+    assert_eq!(users.done("buyer", &["whoami"]).await["username"], "ada");
+    let found = users.done("buyer", &["search", "LAMP", "--category", "3"]).await;
     assert_eq!(found["items"][0]["item_id"], item);
-    let shown = people.done("buyer", &["item", item]).await;
+    let shown = users.done("buyer", &["item", item]).await;
     assert_eq!((&shown["price"], &shown["quantity"]), (&"17.50".into(), &15.into()));
-    assert_eq!(people.refused("buyer", &["item", "3-999"]).await, "item_not_found");
-    assert_eq!(people.refused("buyer", &["add", item, "16"]).await, "insufficient_stock");
-    assert_eq!(people.done("buyer", &["add", item, "3"]).await["total"], "52.50");
-    assert_eq!(people.done("buyer", &["remove", item, "1"]).await["lines"][0]["quantity"], 2);
-    assert_eq!(people.refused("buyer", &["remove", item, "3"]).await, "not_in_cart");
-    people.done("buyer", &["save"]).await;
-    people.done("buyer", &["logout", "--everywhere"]).await;
-    people.done("buyer", &["login", "ada"]).await;
-    assert_eq!(people.done("buyer", &["cart"]).await["lines"][0]["quantity"], 2, "the saved cart came back");
-    let bought = pay(people).await;
+    assert_eq!(users.refused("buyer", &["item", "3-999"]).await, "item_not_found");
+    assert_eq!(users.refused("buyer", &["add", item, "16"]).await, "insufficient_stock");
+    assert_eq!(users.done("buyer", &["add", item, "3"]).await["total"], "52.50");
+    assert_eq!(users.done("buyer", &["remove", item, "1"]).await["lines"][0]["quantity"], 2);
+    assert_eq!(users.refused("buyer", &["remove", item, "3"]).await, "not_in_cart");
+    users.done("buyer", &["save"]).await;
+    users.done("buyer", &["logout", "--everywhere"]).await;
+    users.done("buyer", &["login", "ada"]).await;
+    assert_eq!(users.done("buyer", &["cart"]).await["lines"][0]["quantity"], 2, "the saved cart came back");
+    let bought = pay(users).await;
     assert_eq!(bought["total"], "35.00");
-    assert_eq!(people.refused("buyer", &[&["buy"][..], &CARD].concat()).await, "cart_empty");
-    let purchases = people.done("buyer", &["purchases"]).await;
+    assert_eq!(users.refused("buyer", &[&["buy"][..], &CARD].concat()).await, "cart_empty");
+    let purchases = users.done("buyer", &["purchases"]).await;
     assert_eq!(purchases["purchases"][0]["purchase_id"], bought["purchase_id"]);
-    assert_eq!(people.done("buyer", &["feedback", item, "up"]).await["thumbs_up"], 1);
+    assert_eq!(users.done("buyer", &["feedback", item, "up"]).await["thumbs_up"], 1);
     let seller = shown["seller_id"].to_string();
-    let rating = people.done("buyer", &["rating", &seller]).await;
+    let rating = users.done("buyer", &["rating", &seller]).await;
     assert_eq!((&rating["thumbs_up"], &rating["items_sold"]), (&1.into(), &2.into()));
-    // A later vote takes the place of the first one.
-    let votes = people.done("buyer", &["feedback", item, "down"]).await;
+    // A later vote replaces the first.
+    let votes = users.done("buyer", &["feedback", item, "down"]).await;
     assert_eq!((&votes["thumbs_up"], &votes["thumbs_down"]), (&0.into(), &1.into()));
-    let rating = people.done("buyer", &["rating", &seller]).await;
+    let rating = users.done("buyer", &["rating", &seller]).await;
     assert_eq!((&rating["thumbs_up"], &rating["thumbs_down"]), (&0.into(), &1.into()));
-    people.done("buyer", &["add", item]).await;
-    people.done("buyer", &["clear"]).await;
-    assert_eq!(people.done("buyer", &["cart"]).await["lines"], Value::Array(Vec::new()));
-    buys_in_a_shell(people, item).await;
+    users.done("buyer", &["add", item]).await;
+    users.done("buyer", &["clear"]).await;
+    assert_eq!(users.done("buyer", &["cart"]).await["lines"], Value::Array(Vec::new()));
+    buys_in_a_shell(users, item).await;
 }
 
-/// One unit, with a card that may be declined a few times: then nothing is left in the cart, and nothing more is bought.
-async fn buys_in_a_shell(people: &People<'_>, item: &str) {
+/// Buys one unit. The script repeats `buy` in case of declines; after a success the rest find an empty cart.
+async fn buys_in_a_shell(users: &Users<'_>, item: &str) {
     let buy = shlex::try_join([&["buy"][..], &CARD].concat()).unwrap();
     let script = format!("search lamp\nadd {item}\n{}", format!("{buy}\n").repeat(SHELL_TRIES));
-    let mut command = people.command("buyer", &["shell"]);
+    let mut command = users.command("buyer", &["shell"]);
     let mut shell =
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut stdin = shell.stdin.take().unwrap();
     stdin.write_all(script.as_bytes()).await.unwrap();
     drop(stdin);
     let output = shell.wait_with_output().await.unwrap();
-    let (told, said) = (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap());
-    let shown: Vec<Value> = told.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-    let [found, cart, bought] = &shown[..] else { panic!("{told}{said}") };
+    let (stdout, stderr) =
+        (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap());
+    let shown: Vec<Value> = stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let [found, cart, bought] = &shown[..] else { panic!("{stdout}{stderr}") };
     assert_eq!((&found["items"][0]["item_id"], &cart["total"]), (&item.into(), &"17.50".into()));
-    let purchases = people.done("buyer", &["purchases"]).await;
+    let purchases = users.done("buyer", &["purchases"]).await;
     assert_eq!(purchases["purchases"][0]["purchase_id"], bought["purchase_id"]);
     assert_eq!(purchases["purchases"].as_array().unwrap().len(), 2);
-    assert_eq!(output.status.code(), Some(1), "later it was refused: {said}");
+    assert_eq!(output.status.code(), Some(1), "later it was refused: {stderr}");
 }
 
-/// Until the card is accepted.
-async fn pay(people: &People<'_>) -> Value {
+/// Retries until the card is accepted.
+async fn pay(users: &Users<'_>) -> Value {
     for _ in 0..CARD_TRIES {
-        let (code, json) = people.run("buyer", &[&["buy"][..], &CARD].concat()).await;
+        let (code, json) = users.run("buyer", &[&["buy"][..], &CARD].concat()).await;
         if code == 0 {
             return json;
         }
@@ -221,36 +222,36 @@ async fn pay(people: &People<'_>) -> Value {
     panic!("declined {CARD_TRIES} times");
 }
 
-async fn outlives(cluster: &Cluster, people: &People<'_>, item: &str) {
+async fn outlives(cluster: &Cluster, users: &Users<'_>, item: &str) {
     for (n, node) in [(1, "product-leader"), (3, "customer-sequencer"), (2, "product-leader")] {
         cluster.kill(&format!("buyer-{n}")).await.unwrap();
         cluster.kill(&format!("seller-{n}")).await.unwrap();
-        kill_whoever_is(cluster, node).await;
-        people.done("buyer", &["add", item]).await;
-        people.done("seller", &["units", item, "1"]).await;
+        kill_role(cluster, node).await;
+        users.done("buyer", &["add", item]).await;
+        users.done("seller", &["units", item, "1"]).await;
     }
-    assert_eq!(people.done("buyer", &["cart"]).await["lines"][0]["quantity"], 3);
-    pay(people).await;
-    assert_eq!(people.done("buyer", &["item", item]).await["quantity"], 15 - 2 - 1 + 3 - 3);
+    assert_eq!(users.done("buyer", &["cart"]).await["lines"][0]["quantity"], 3);
+    pay(users).await;
+    assert_eq!(users.done("buyer", &["item", item]).await["quantity"], 15 - 2 - 1 + 3 - 3);
 }
 
-/// Nodes that stand still for a moment do not tell who plays a part: then they are asked again.
-async fn kill_whoever_is(cluster: &Cluster, part: &str) {
-    let give_up = Instant::now() + PATIENCE;
-    while let Err(error) = cluster.kill(part).await {
+/// Retries, because a role can't be resolved to a node while nodes stall.
+async fn kill_role(cluster: &Cluster, role: &str) {
+    let give_up = Instant::now() + TIMEOUT;
+    while let Err(error) = cluster.kill(role).await {
         let is_unknown = matches!(error, ClusterError::Unresolved { .. });
         assert!(is_unknown && Instant::now() < give_up, "{error}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
-async fn says_so(cluster: &Cluster, people: &People<'_>) {
+async fn reports_unavailable(cluster: &Cluster, users: &Users<'_>) {
     cluster.kill("buyer-4").await.unwrap();
-    let (code, json) = people.run("buyer", &["cart", "--timeout", "1"]).await;
+    let (code, json) = users.run("buyer", &["cart", "--timeout", "1"]).await;
     assert_eq!((code, &json["error"]["code"]), (3, &"unavailable".into()));
 }
 
-async fn imports(shop: &People<'_>) {
+async fn imports(shop: &Users<'_>) {
     const ROWS: usize = 300;
     shop.done("seller", &["create-account", "Cleo"]).await;
     shop.done("seller", &["login", "cleo"]).await;
@@ -278,12 +279,12 @@ async fn imports(shop: &People<'_>) {
     assert_eq!(items().await.iter().map(|item| item["quantity"].clone()).collect::<Vec<_>>(), [2; ROWS]);
 }
 
-async fn edits_and_closes(shop: &People<'_>, people: &People<'_>) {
+async fn edits_and_closes(shop: &Users<'_>, users: &Users<'_>) {
     let edit =
         ["edit", "9-2", "--name", "Coffee mug", "-k", "red,mug", "--condition", "Used", "-p", "$1,299.00"];
     let mug = shop.done("seller", &edit).await;
     assert_eq!((&mug["keywords"][1], &mug["price"]), (&"mug".into(), &"1299.00".into()));
-    assert!(people.done("seller", &["sales"]).await["sales"][0]["buyer_name"].is_string());
+    assert!(users.done("seller", &["sales"]).await["sales"][0]["buyer_name"].is_string());
     shop.done("buyer", &["create-account", "cleo"]).await;
     shop.done("buyer", &["login", "cleo"]).await;
     assert_eq!(shop.done("buyer", &["search", "--text", "coff mugs"]).await["items"][0], mug);

@@ -1,5 +1,4 @@
-//! What the client library does when frontends refuse connections, hang, close, stumble, or ask for patience. Servers are
-//! real ones on the loopback, scripted by each test.
+//! The client library against scripted frontends that refuse connections, hang, disconnect, fail or throttle.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,13 +13,13 @@ use tokio::time::Instant;
 const CART: &str = r#"{"lines":[],"total":"0.00","saved_version":0}"#;
 const EMPTY_PAGE: &str = r#"{"items":[],"next_cursor":null}"#;
 
-/// Much longer than anything takes here, also on a machine that stands still for seconds.
+/// Never reached, even if the machine stalls for seconds.
 const LONG: Duration = Duration::from_secs(60);
-/// Beyond every deadline: who is asked to wait so long gives up at once.
+/// A `Retry-After` beyond every deadline, which makes the client give up at once.
 const TOO_LONG_S: u32 = 3_600;
 const TICK: Duration = Duration::from_millis(5);
 
-/// Patient: nothing is repeated or given up only because the machine is busy. Tests that need less say so.
+/// Long timeouts, so that a busy machine causes no retries. Tests shorten them as needed.
 fn options() -> ClientOptions {
     ClientOptions {
         deadline: LONG,
@@ -34,12 +33,12 @@ fn options() -> ClientOptions {
     }
 }
 
-/// From now on time goes on tick by tick, and each tick waits for this thread. Client and servers all run on
-/// it: when it stands still, so does time, and nobody is late.
-fn let_time_wait_for_us() {
+/// Advances virtual time in ticks driven by this thread. The client and the servers run on it too, so a stall
+/// of the thread also stops the clock and triggers no timeout.
+fn use_virtual_time() {
     let (ticks, mut ticking) = mpsc::channel(1);
     tokio::time::pause();
-    // While this runs, the clock does not go on by itself.
+    // A running blocking task inhibits Tokio's auto-advance.
     tokio::task::spawn_blocking(move || {
         while ticks.blocking_send(()).is_ok() {
             std::thread::sleep(TICK);
@@ -72,16 +71,16 @@ fn assert_one_call(attempts: &[Seen], count: usize) {
 
 #[tokio::test]
 async fn a_refused_connection_moves_the_call_to_the_next_frontend() {
-    let (refusing, well) = (Refusing::somewhere(), Server::playing([Step::ok(CART)]).await);
-    let buyer = buyer(vec![refusing.url(), well.url()], options());
+    let (refusing, healthy) = (Refusing::somewhere(), Server::playing([Step::ok(CART)]).await);
+    let buyer = buyer(vec![refusing.url(), healthy.url()], options());
     buyer.add_to_cart("3-1".parse().unwrap(), 2).await.unwrap();
-    assert_one_call(&well.seen(), 1);
-    assert_eq!(buyer.server(), well.url(), "the client stays where it was served");
+    assert_one_call(&healthy.seen(), 1);
+    assert_eq!(buyer.server(), healthy.url(), "the client stays where it was served");
 }
 
 #[tokio::test]
-async fn every_kind_of_failure_is_repeated_with_the_same_key_token_and_body() {
-    let_time_wait_for_us();
+async fn retries_keep_key_token_and_body() {
+    use_virtual_time();
     let impatient = ClientOptions { attempt_timeout: Duration::from_millis(300), ..options() };
     let failures = [
         Step::Hang,
@@ -95,11 +94,11 @@ async fn every_kind_of_failure_is_repeated_with_the_same_key_token_and_body() {
     ];
     for failure in failures {
         let name = format!("{failure:?}");
-        let (ill, well) =
+        let (failing, healthy) =
             (Server::playing([failure, Step::ok(CART)]).await, Server::playing([Step::ok(CART)]).await);
-        let buyer = buyer(vec![ill.url(), well.url()], impatient.clone());
+        let buyer = buyer(vec![failing.url(), healthy.url()], impatient.clone());
         buyer.add_to_cart("3-1".parse().unwrap(), 2).await.unwrap_or_else(|error| panic!("{name}: {error}"));
-        assert_one_call(&attempts(&[&ill, &well]), 2);
+        assert_one_call(&attempts(&[&failing, &healthy]), 2);
     }
 }
 
@@ -117,7 +116,7 @@ async fn two_calls_have_two_keys_and_reads_have_none() {
 }
 
 #[tokio::test]
-async fn a_refusal_is_an_answer_and_is_not_repeated() {
+async fn refusal_is_not_retried() {
     let server = Server::playing([Step::problem(409, "insufficient_stock", "only 1 left")]).await;
     let other = Server::playing([Step::ok(CART)]).await;
     let buyer = buyer(vec![server.url(), other.url()], options());
@@ -134,7 +133,7 @@ async fn a_refusal_is_an_answer_and_is_not_repeated() {
 }
 
 #[tokio::test]
-async fn a_refusal_after_a_lost_answer_is_the_answer_unless_it_says_nothing_of_the_first_attempt() {
+async fn only_a_definitive_refusal_resolves_a_lost_response() {
     for (status, code, in_doubt) in [
         (402, "payment_declined", false),
         (403, "not_owner", false),
@@ -156,7 +155,7 @@ async fn a_refusal_after_a_lost_answer_is_the_answer_unless_it_says_nothing_of_t
 }
 
 #[tokio::test]
-async fn a_logout_whose_answer_was_lost_is_done_when_the_repeat_finds_no_session() {
+async fn retried_logout_succeeds_if_the_session_is_gone() {
     let server =
         Server::playing([Step::Close, Step::problem(401, "invalid_session", "no such session")]).await;
     let buyer = buyer(vec![server.url()], options());
@@ -165,7 +164,7 @@ async fn a_logout_whose_answer_was_lost_is_done_when_the_repeat_finds_no_session
 }
 
 #[tokio::test]
-async fn fresh_keys_say_what_they_are_for_where_they_can_and_given_ones_stay_as_they_are() {
+async fn only_generated_keys_get_a_purpose_prefix() {
     let server =
         Server::playing((0..5).map(|_| Step::problem(401, "invalid_session", "no such session"))).await;
     let buyer = buyer(vec![server.url()], options());
@@ -181,7 +180,7 @@ async fn fresh_keys_say_what_they_are_for_where_they_can_and_given_ones_stay_as_
 }
 
 #[tokio::test]
-async fn a_logout_everywhere_is_not_taken_for_done_because_its_own_session_has_ended() {
+async fn retried_logout_everywhere_fails_if_the_session_is_gone() {
     let server =
         Server::playing([Step::Close, Step::problem(401, "invalid_session", "no such session")]).await;
     let error = buyer(vec![server.url()], options()).logout_everywhere().await.unwrap_err();
@@ -203,7 +202,7 @@ async fn when_the_deadline_passes_the_outcome_is_unknown_if_any_attempt_may_have
 }
 
 #[tokio::test]
-async fn when_nothing_can_have_arrived_the_call_is_certainly_not_done() {
+async fn call_without_possible_effect_is_unavailable() {
     let busy = Server::playing([
         Step::problem(503, "unavailable", "starting"),
         Step::problem(429, "rate_limited", "slower").retry_after(TOO_LONG_S),
@@ -223,13 +222,13 @@ async fn when_nothing_can_have_arrived_the_call_is_certainly_not_done() {
 }
 
 #[tokio::test]
-async fn a_purchase_is_waited_for_as_long_as_a_frontend_may_take_for_one() {
+async fn purchase_uses_the_longer_timeout() {
     const MADE: &str = r#"{"purchase_id":"8f6b0d63-6d3c-4d55-a1a1-6a2a4a0d4c11","lines":[],"total":"0.00"}"#;
     let default = ClientOptions::default();
     let at_the_frontend = Duration::from_millis(10_500);
     assert!(default.purchase_timeout > at_the_frontend && default.deadline > 2 * default.purchase_timeout);
 
-    let_time_wait_for_us();
+    use_virtual_time();
     let paid = Arc::new(Notify::new());
     let slow = Server::playing([Step::When(Arc::clone(&paid), Box::new(Step::status(201, MADE)))]).await;
     let other = Server::playing([Step::status(201, MADE)]).await;
@@ -245,28 +244,28 @@ async fn a_purchase_is_waited_for_as_long_as_a_frontend_may_take_for_one() {
         };
         async move { buyer.purchase(&card).await }
     });
-    slow.is_asked().await;
-    // Whatever else is asked for is given up meanwhile, again and again.
+    slow.wait_for_request().await;
+    // Meanwhile, attempts of other calls time out repeatedly.
     let hung = Server::playing([Step::Hang]).await;
     let reader = BuyerClient::new(vec![hung.url()], impatient).unwrap();
     let given_up = reader.with_deadline(Duration::from_millis(400)).cart().await.unwrap_err();
     assert!(matches!(&given_up, Error::Unavailable(failure) if failure.attempts >= 2), "{given_up:?}");
     paid.notify_one();
     bought.await.unwrap().unwrap();
-    assert_eq!((slow.seen().len(), other.seen().len()), (1, 0), "one attempt, and the frontend is well");
+    assert_eq!((slow.seen().len(), other.seen().len()), (1, 0), "one attempt, and the frontend is healthy");
     assert_eq!(buyer.server(), slow.url());
 }
 
 #[tokio::test]
-async fn a_frontend_that_stands_still_is_left_long_before_one_that_is_slow() {
-    let_time_wait_for_us();
+async fn frozen_frontend_is_abandoned_before_the_attempt_timeout() {
+    use_virtual_time();
     let watchful = ClientOptions { check_every: Duration::from_millis(200), ..options() };
-    let (frozen, well) = (Server::playing([Step::Freeze]).await, Server::playing([Step::ok(CART)]).await);
+    let (frozen, healthy) = (Server::playing([Step::Freeze]).await, Server::playing([Step::ok(CART)]).await);
     let started = Instant::now();
-    let client = buyer(vec![frozen.url(), well.url()], watchful.clone());
+    let client = buyer(vec![frozen.url(), healthy.url()], watchful.clone());
     client.add_to_cart("3-1".parse().unwrap(), 2).await.unwrap();
     assert!(started.elapsed() < Duration::from_secs(10), "{:?}", started.elapsed());
-    assert_one_call(&attempts(&[&frozen, &well]), 2);
+    assert_one_call(&attempts(&[&frozen, &healthy]), 2);
 
     let client = buyer(vec![frozen.url()], ClientOptions { deadline: Duration::from_secs(1), ..watchful });
     let error = client.clear_cart().await.unwrap_err();
@@ -274,19 +273,19 @@ async fn a_frontend_that_stands_still_is_left_long_before_one_that_is_slow() {
 }
 
 #[tokio::test]
-async fn a_frontend_that_is_slow_or_ends_in_good_order_is_waited_for() {
-    let_time_wait_for_us();
+async fn slow_or_draining_frontend_is_not_abandoned() {
+    use_virtual_time();
     let watchful = ClientOptions { check_every: Duration::from_millis(200), ..options() };
     for ends in [false, true] {
         let done = Arc::new(Notify::new());
         let slow = Server::playing([Step::When(Arc::clone(&done), Box::new(Step::ok(CART)))]).await;
         let client = buyer(vec![slow.url()], watchful.clone());
         let call = tokio::spawn(async move { client.clear_cart().await });
-        slow.is_asked().await;
+        slow.wait_for_request().await;
         if ends {
-            slow.takes_no_more_connections();
+            slow.drain();
         }
-        while slow.checks() < 2 {
+        while slow.probes() < 2 {
             assert!(!call.is_finished(), "{:?}", call.await);
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
@@ -308,21 +307,21 @@ async fn retry_after_is_honoured_and_bounded() {
 }
 
 #[tokio::test]
-async fn a_frontend_that_asked_for_patience_is_left_alone_by_later_calls_too() {
+async fn retry_after_applies_to_later_calls() {
     let busy = Server::playing([Step::problem(503, "unavailable", "starting").retry_after(TOO_LONG_S)]).await;
-    let well = Server::playing([Step::ok(CART)]).await;
-    let first = buyer(vec![busy.url(), well.url()], options());
+    let healthy = Server::playing([Step::ok(CART)]).await;
+    let first = buyer(vec![busy.url(), healthy.url()], options());
     for _ in 0..3 {
         first.cart().await.unwrap();
     }
-    // One that begins with the busy frontend, and shares what is known.
+    // A sibling prefers the busy frontend, but shares its health state.
     let second = first.sibling();
     second.cart().await.unwrap();
-    assert_eq!((busy.seen().len(), well.seen().len()), (1, 4));
+    assert_eq!((busy.seen().len(), healthy.seen().len()), (1, 4));
 }
 
 #[tokio::test]
-async fn no_call_fails_untried() {
+async fn every_call_gets_one_attempt() {
     let steps = [Step::problem(503, "unavailable", "starting").retry_after(TOO_LONG_S), Step::ok(CART)];
     let server = Server::playing(steps).await;
     let client = buyer(vec![server.url()], options());
@@ -332,8 +331,8 @@ async fn no_call_fails_untried() {
 }
 
 #[tokio::test]
-async fn repeats_are_paid_from_a_budget() {
-    let_time_wait_for_us();
+async fn budget_limits_retries() {
+    use_virtual_time();
     let tight = ClientOptions {
         deadline: Duration::from_millis(1_000),
         retry_burst: 2,
@@ -351,16 +350,16 @@ async fn repeats_are_paid_from_a_budget() {
     for call in calls.collect::<Vec<_>>() {
         assert!(matches!(call.await.unwrap(), Err(Error::Unavailable(_))));
     }
-    let repeats = server.seen().len() - 10;
-    assert!((1..=7).contains(&repeats), "2 at once and 4 a second, not ten times as many: {repeats}");
+    let retries = server.seen().len() - 10;
+    assert!((1..=7).contains(&retries), "2 at once and 4 a second, not ten times as many: {retries}");
 }
 
 #[tokio::test]
-async fn many_calls_of_one_client_leave_a_dead_frontend_at_once() {
+async fn first_failover_needs_no_retry_budget() {
     let tight = ClientOptions { retry_burst: 1, retry_rate: 0.1, ..options() };
     let dead = Server::playing([Step::Close]).await;
-    let well = Server::playing([Step::ok(CART)]).await;
-    let client = buyer(vec![dead.url(), well.url()], tight);
+    let healthy = Server::playing([Step::ok(CART)]).await;
+    let client = buyer(vec![dead.url(), healthy.url()], tight);
     let calls = (0..50).map(|_| {
         let client = client.clone();
         tokio::spawn(async move { client.cart().await })
@@ -368,11 +367,11 @@ async fn many_calls_of_one_client_leave_a_dead_frontend_at_once() {
     for call in calls.collect::<Vec<_>>() {
         call.await.unwrap().unwrap();
     }
-    assert_eq!(well.seen().len(), 50);
+    assert_eq!(healthy.seen().len(), 50);
 }
 
 #[tokio::test]
-async fn an_answer_that_can_not_be_read_is_an_error() {
+async fn malformed_response_is_an_error() {
     for answer in ["", "{}", "[1]", "{\"lines\":[],\"total\":-1,\"saved_version\":0}", "\u{0}\u{1}"] {
         let server = Server::playing([Step::ok(answer)]).await;
         let error = buyer(vec![server.url()], options()).cart().await.unwrap_err();
@@ -381,16 +380,16 @@ async fn an_answer_that_can_not_be_read_is_an_error() {
 }
 
 #[tokio::test]
-async fn a_stranger_at_a_frontend_s_address_answers_for_nobody() {
-    let_time_wait_for_us();
-    let stranger = || Server::playing([Step::status(404, "<html>not here</html>")]);
-    let (there, well) = (stranger().await, Server::playing([Step::ok(CART)]).await);
-    let client = buyer(vec![there.url(), well.url()], options());
+async fn response_from_a_foreign_server_is_not_a_refusal() {
+    use_virtual_time();
+    let foreign = || Server::playing([Step::status(404, "<html>not here</html>")]);
+    let (there, healthy) = (foreign().await, Server::playing([Step::ok(CART)]).await);
+    let client = buyer(vec![there.url(), healthy.url()], options());
     client.add_to_cart("3-1".parse().unwrap(), 2).await.unwrap();
-    assert_one_call(&attempts(&[&there, &well]), 2);
-    assert_eq!(client.server(), well.url());
-    // With nobody else to ask, the caller gets the key to repeat the call with.
-    let only = stranger().await;
+    assert_one_call(&attempts(&[&there, &healthy]), 2);
+    assert_eq!(client.server(), healthy.url());
+    // With no other frontend, the caller gets the key to retry with.
+    let only = foreign().await;
     let error = buyer(vec![only.url()], options()).clear_cart().await.unwrap_err();
     assert!(matches!(&error, Error::OutcomeUnknown(failure) if failure.key.is_some()), "{error:?}");
 }
@@ -411,7 +410,7 @@ async fn login_opens_a_session_that_later_calls_carry_to_any_frontend() {
 }
 
 #[tokio::test]
-async fn calls_have_the_shape_of_the_contract() {
+async fn requests_match_the_rest_api() {
     let server =
         Server::playing([Step::ok(EMPTY_PAGE), Step::status(201, r#"{"item_id":"3-1","quantity":5}"#)]).await;
     let search = Search {
@@ -446,7 +445,7 @@ fn probing() -> ClientOptions {
     ClientOptions { check_every: ClientOptions::default().check_every, ..options() }
 }
 
-/// A frontend that goes silent for so many seconds at its first call.
+/// A frontend that stalls at its first request.
 async fn pausing(seconds: u64) -> Server {
     Server::playing([Step::Pause(Duration::from_secs(seconds), Box::new(Step::ok(CART))), Step::ok(CART)])
         .await
@@ -454,9 +453,9 @@ async fn pausing(seconds: u64) -> Server {
 
 #[tokio::test]
 async fn a_silent_frontend_is_left_early_and_avoided_until_it_answers_a_probe() {
-    let_time_wait_for_us();
-    let (silent, well) = (pausing(4).await, Server::playing([Step::ok(CART)]).await);
-    let (client, started) = (buyer(vec![silent.url(), well.url()], probing()), Instant::now());
+    use_virtual_time();
+    let (silent, healthy) = (pausing(4).await, Server::playing([Step::ok(CART)]).await);
+    let (client, started) = (buyer(vec![silent.url(), healthy.url()], probing()), Instant::now());
     client.clear_cart().await.unwrap();
     assert!(started.elapsed() < Duration::from_secs(1), "{:?} of virtual time", started.elapsed());
     // Each sibling prefers the silent one.
@@ -466,12 +465,12 @@ async fn a_silent_frontend_is_left_early_and_avoided_until_it_answers_a_probe() 
         tokio::time::sleep(10 * TICK).await;
     }
     assert!(started.elapsed() >= Duration::from_secs(4));
-    assert_eq!(silent.checks(), 1);
+    assert_eq!(silent.probes(), 1);
 }
 
 #[tokio::test]
 async fn a_failed_hedge_does_not_fail_a_call_that_the_first_frontend_still_answers() {
-    let_time_wait_for_us();
+    use_virtual_time();
     for hedge in [
         Step::Hang,
         Step::problem(429, "rate_limited", "slower").retry_after(TOO_LONG_S),
@@ -485,12 +484,12 @@ async fn a_failed_hedge_does_not_fail_a_call_that_the_first_frontend_still_answe
 
 #[tokio::test]
 async fn when_all_frontends_stall_calls_share_a_probe_and_reach_each_only_once() {
-    let_time_wait_for_us();
+    use_virtual_time();
     let servers = [pausing(2).await, pausing(2).await];
     let client = buyer(servers.iter().map(Server::url).collect(), probing());
     let call = |client: BuyerClient| async move { client.clear_cart().await.unwrap() };
     (0..20).map(|_| call(client.clone())).collect::<tokio::task::JoinSet<_>>().join_all().await;
-    assert_eq!(servers.each_ref().map(Server::checks), [1, 1]);
+    assert_eq!(servers.each_ref().map(Server::probes), [1, 1]);
     assert_eq!(servers.each_ref().map(|server| server.seen().len()), [20, 20]);
 }
 
@@ -500,7 +499,7 @@ fn defaults() -> ClientOptions {
 
 #[tokio::test]
 async fn a_stalled_request_is_hedged_although_its_frontend_answers_probes() {
-    let_time_wait_for_us();
+    use_virtual_time();
     for frontends in [1, 2] {
         let stalled = Server::playing([Step::Hang, Step::ok(CART)]).await;
         let (other, started) = (Server::playing([Step::ok(CART)]).await, Instant::now());
@@ -513,7 +512,7 @@ async fn a_stalled_request_is_hedged_although_its_frontend_answers_probes() {
 
 #[tokio::test]
 async fn when_all_frontends_are_slow_only_a_few_calls_are_hedged() {
-    let_time_wait_for_us();
+    use_virtual_time();
     let servers = [Server::playing([Step::Hang]).await, Server::playing([Step::Hang]).await];
     let client = buyer(servers.iter().map(Server::url).collect(), defaults());
     let call = |client: BuyerClient| async move { client.clear_cart().await };
@@ -525,8 +524,8 @@ async fn when_all_frontends_are_slow_only_a_few_calls_are_hedged() {
 }
 
 #[tokio::test]
-async fn a_hedged_call_is_certainly_not_done_once_every_attempt_was_refused() {
-    let_time_wait_for_us();
+async fn hedged_call_is_unavailable_once_every_attempt_was_refused() {
+    use_virtual_time();
     let refusal = Step::problem(429, "rate_limited", "slower").retry_after(TOO_LONG_S);
     let slow = Server::playing([Step::Pause(Duration::from_secs(1), Box::new(refusal.clone()))]).await;
     let other = Server::playing([refusal]).await;

@@ -1,4 +1,4 @@
-//! The shell at a terminal, as people use it: what it shows, what it completes, and what it remembers.
+//! The shell on a pseudo-terminal: prompts, completion and history.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -16,15 +16,15 @@ const CART: &str = r#"{"lines":[{"item_id":"3-17","name":"Lamp","price":"19.99",
 const BOUGHT: &str = r#"{"purchase_id":"p-1","lines":[{"item_id":"3-17","name":"Lamp","seller_id":12,"price":"19.99","quantity":2}],
     "total":"39.98"}"#;
 /// Generous: the machine may be busy.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A program at a terminal of its own.
+/// A child process on its own pseudo-terminal.
 struct Terminal {
     child: Child,
     keyboard: File,
     screen: Arc<Mutex<Vec<u8>>>,
-    /// So much of the screen was looked at.
-    looked_at: usize,
+    /// Bytes of `screen` already matched.
+    matched: usize,
 }
 
 impl Terminal {
@@ -39,29 +39,29 @@ impl Terminal {
         let keyboard = File::from(pty.master);
         let (mut output, screen) = (keyboard.try_clone().unwrap(), Arc::<Mutex<Vec<u8>>>::default());
         let shown = Arc::clone(&screen);
-        // Ends with an error when nobody has the other end any more.
+        // The read fails once the child's end is closed.
         std::thread::spawn(move || {
             let mut bytes = [0; 4096];
             while let Ok(read @ 1..) = output.read(&mut bytes) {
                 shown.lock().unwrap().extend_from_slice(&bytes[..read]);
             }
         });
-        Terminal { child, keyboard, screen, looked_at: 0 }
+        Terminal { child, keyboard, screen, matched: 0 }
     }
 
     fn types(&mut self, keys: &str) {
         self.keyboard.write_all(keys.as_bytes()).unwrap();
     }
 
-    /// Waits until this is shown, after what was waited for before.
+    /// Waits for `text` to appear after the previous match.
     #[track_caller]
     fn shows(&mut self, text: &str) {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         loop {
             let screen = self.screen.lock().unwrap().clone();
-            let new = &screen[self.looked_at..];
+            let new = &screen[self.matched..];
             if let Some(at) = new.windows(text.len()).position(|window| window == text.as_bytes()) {
-                self.looked_at += at + text.len();
+                self.matched += at + text.len();
                 return;
             }
             assert!(Instant::now() < until, "no {text:?} in {:?}", String::from_utf8_lossy(new));
@@ -69,7 +69,7 @@ impl Terminal {
         }
     }
 
-    /// All that was ever shown.
+    /// Waits for a successful exit, and returns all output.
     fn ends(mut self) -> String {
         assert_eq!(self.child.wait().unwrap().code(), Some(0));
         String::from_utf8_lossy(&self.screen.lock().unwrap()).into_owned()
@@ -116,7 +116,7 @@ async fn the_shell_prompts_completes_and_remembers_no_secrets() {
     shell.types("\r");
     shell.shows("+0 -1");
     shell.shows("buyer ada> ");
-    // Whoever repeats a purchase has an empty cart by now, maybe.
+    // A retry shows no cart, which may be empty by then.
     for (command, shown_first) in [("buyer buy", "Total 39.98"), ("buy --idempotency-key k", "-key k")] {
         shell.types(&format!("{command}\r"));
         shell.shows(shown_first);
@@ -165,7 +165,7 @@ async fn an_interrupt_ends_a_call_and_not_the_shell() {
     let mut shell = Terminal::buyers_shell(state.path(), &server.url());
     shell.shows("buyer (not logged in)> ");
     shell.types("clear\r");
-    server.is_asked().await;
+    server.wait_for_request().await;
     let pid = nix::unistd::Pid::from_raw(shell.child.id().try_into().unwrap());
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).unwrap();
     shell.shows("interrupted");

@@ -1,4 +1,4 @@
-//! The command line `buyer`.
+//! The `buyer` binary.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! The command line `seller`.
+//! The `seller` binary.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! Accounts and sessions: the same for buyers and sellers.
+//! Account and session commands, shared by both roles.
 
 use std::io::IsTerminal;
 
@@ -6,14 +6,14 @@ use serde_json::json;
 
 use super::arguments::Account;
 use super::failure::CliError;
-use super::password::{new_secret, secret};
+use super::output::{Output, note};
 use super::program::Program;
-use super::session_file::{Remembered, SessionFile};
-use super::shown::{Shown, note};
+use super::prompt::{new_secret, secret};
+use super::session_file::{SessionFile, StoredSession};
 use crate::model::NewAccount;
 use crate::{Client, Error};
 
-/// The command with all that had to be asked for: from here on nobody is waited for but servers.
+/// An account command whose prompts have all been answered.
 #[derive(Clone)]
 pub(super) enum AccountCall {
     Create(NewAccount),
@@ -33,7 +33,7 @@ impl Account {
         lacks && std::io::stdin().is_terminal()
     }
 
-    pub fn asked(self) -> Result<AccountCall, CliError> {
+    pub fn prompt(self) -> Result<AccountCall, CliError> {
         Ok(match self {
             Account::Create { username, display_name, password } => {
                 let password = new_secret(password, "password")?;
@@ -58,7 +58,7 @@ impl Account {
 
 impl AccountCall {
     /// Prompts again if the new password was refused: only the server knows the minimum length.
-    pub fn corrected(&mut self, error: &CliError) -> Result<bool, CliError> {
+    pub fn prompt_again(&mut self, error: &CliError) -> Result<bool, CliError> {
         let CliError::Call(Error::Refused { field: Some(field), detail, .. }) = error else {
             return Ok(false);
         };
@@ -72,7 +72,7 @@ impl AccountCall {
         Ok(true)
     }
 
-    pub fn changes(&self) -> bool {
+    pub fn is_write(&self) -> bool {
         !matches!(self, AccountCall::Whoami)
     }
 }
@@ -81,8 +81,8 @@ pub(super) async fn run<P: Program>(
     client: &Client<P>,
     call: AccountCall,
     file: &SessionFile,
-) -> Result<Shown, CliError> {
-    let role = P::TEXTS.name;
+) -> Result<Output, CliError> {
+    let role = P::METADATA.name;
     match call {
         AccountCall::Create(account) => {
             let id = client.create_account(&account).await?;
@@ -90,53 +90,56 @@ pub(super) async fn run<P: Program>(
                 "Created {role} {} with id {id}. Now log in: agora {role} login {}",
                 account.username, account.username
             );
-            Shown::new(human, &json!({ format!("{role}_id"): id }))
+            Output::new(human, &json!({ format!("{role}_id"): id }))
         }
         AccountCall::Login { username, password } => {
             let session = client.login(&username, &password).await?;
             let servers = client.servers().map(str::to_owned).collect();
-            let remembered = Remembered { username, user_id: session.user_id, token: session.token, servers };
-            file.save(&remembered)?;
+            let stored = StoredSession { username, user_id: session.user_id, token: session.token, servers };
+            file.save(&stored)?;
             let cart = if role == "buyer" { " The session starts with your saved cart, if any." } else { "" };
-            let human =
-                format!("Logged in as {} ({role} {}).{cart}", remembered.username, remembered.user_id);
+            let human = format!("Logged in as {} ({role} {}).{cart}", stored.username, stored.user_id);
             let id = format!("{role}_id");
-            Shown::new(
+            Output::new(
                 human,
-                &json!({ "username": remembered.username, id: remembered.user_id, "idle_timeout_s": session.idle_timeout_s }),
+                &json!({ "username": stored.username, id: stored.user_id, "idle_timeout_s": session.idle_timeout_s }),
             )
         }
         AccountCall::Logout { everywhere } => {
             let session = file.current().ok_or(CliError::NotLoggedIn)?;
             let username = &session.username;
             let outcome = if everywhere { client.logout_everywhere().await } else { client.logout().await };
-            let had_ended =
-                |error: &Error| error.code() == Some("invalid_session") && session.is_of(client.server());
+            let had_ended = |error: &Error| {
+                error.code() == Some("invalid_session") && session.belongs_to(client.server())
+            };
             let human = match outcome {
                 Ok(()) if everywhere => format!("Logged out {username} everywhere."),
                 Ok(()) => format!("Logged out {username}."),
-                // That is all that was wanted; of other sessions it says nothing.
+                // Success for a plain logout. With `--everywhere`, other sessions may still be open.
                 Err(error) if !everywhere && had_ended(&error) => {
                     format!("The session of {username} had ended already.")
                 }
                 Err(error) => return Err(error.into()),
             };
             file.forget()?;
-            Shown::new(human, &json!({ "username": username }))
+            Output::new(human, &json!({ "username": username }))
         }
         AccountCall::ChangePassword { current, new } => {
             client.change_password(&current, &new).await?;
-            Shown::new("The password is changed, and your other sessions have ended.", &json!({}))
+            Output::new("The password is changed, and your other sessions have ended.", &json!({}))
         }
         AccountCall::Close { password } => {
             client.close_account(&password).await?;
             file.forget()?;
-            Shown::new("The account is closed.", &json!({}))
+            Output::new("The account is closed.", &json!({}))
         }
         AccountCall::Whoami => {
             let session = file.current().ok_or(CliError::NotLoggedIn)?;
             let human = format!("{} ({role} {})", session.username, session.user_id);
-            Shown::new(human, &json!({ "username": session.username, format!("{role}_id"): session.user_id }))
+            Output::new(
+                human,
+                &json!({ "username": session.username, format!("{role}_id"): session.user_id }),
+            )
         }
     }
 }

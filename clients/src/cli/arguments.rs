@@ -1,15 +1,15 @@
-//! What both programs understand: options for all commands, accounts and sessions, and the shell.
+//! Arguments shared by both roles: global options, account commands and the shell.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Command, Parser, Subcommand};
 
-use super::program::Texts;
+use super::program::Metadata;
 use crate::{ClientOptions, Start};
 
-/// Above the options that every command has, so that they don't hide its own.
-const FOR_ALL: &str = "Options for all commands";
+/// Separates the global options from a command's own in the help.
+const GLOBAL_HEADING: &str = "Options for all commands";
 
 /// The whole command line.
 #[derive(Parser)]
@@ -32,7 +32,7 @@ pub(super) struct Line<C: Subcommand> {
 }
 
 #[derive(Args, Clone, Debug)]
-#[command(next_help_heading = FOR_ALL)]
+#[command(next_help_heading = GLOBAL_HEADING)]
 pub(super) struct Common {
     /// Frontends, as in 127.0.0.1:8201, comma-separated or repeated; calls fail over between them
     #[arg(long = "server", value_name = "URL", value_delimiter = ',', global = true)]
@@ -53,9 +53,9 @@ pub(super) struct Common {
     pub verbose: bool,
 }
 
-/// What can be said anew for each call, also in the shell.
+/// Options that each line of the shell can also set.
 #[derive(Args, Clone, Debug)]
-#[command(next_help_heading = FOR_ALL)]
+#[command(next_help_heading = GLOBAL_HEADING)]
 pub(super) struct PerCall {
     /// Print one line of JSON instead of a table (errors too, on standard error)
     #[arg(long, global = true)]
@@ -66,16 +66,16 @@ pub(super) struct PerCall {
 }
 
 impl Common {
-    /// As given, else from the environment, else where `cluster up` puts them.
-    pub fn servers(&self, texts: &Texts) -> Vec<String> {
+    /// From `--server`, else the environment, else the default ports of `agora up`.
+    pub fn servers(&self, metadata: &Metadata) -> Vec<String> {
         if !self.servers.is_empty() {
             return self.servers.clone();
         }
-        let named = std::env::var(texts.servers_variable).unwrap_or_default();
+        let named = std::env::var(metadata.servers_variable).unwrap_or_default();
         let named: Vec<String> =
             named.split([',', ' ']).filter(|server| !server.is_empty()).map(str::to_owned).collect();
         let scheme = if self.ca_cert.is_some() { "https:" } else { "http:" };
-        let defaults = texts.default_servers().into_iter().map(|url| url.replace("http:", scheme));
+        let defaults = metadata.default_servers().into_iter().map(|url| url.replace("http:", scheme));
         if named.is_empty() { defaults.collect() } else { named }
     }
 
@@ -88,8 +88,7 @@ impl Common {
     }
 }
 
-/// Takes `-1` for a value wherever a value may stand, so that it is told what is wrong with that value, and not that there is
-/// no option `-1`.
+/// Parses `-1` as a value, so that the error is about the value and not about an unknown option.
 pub(super) fn with_negative_numbers(command: Command) -> Command {
     let names: Vec<String> = command.get_subcommands().map(|command| command.get_name().to_owned()).collect();
     let command = command.mut_args(|argument| match argument.get_action().takes_values() {
@@ -147,7 +146,7 @@ pub(super) enum Account {
     },
     /// Log out: ends the session at the marketplace, and forgets it here
     Logout {
-        /// End all sessions of this user, wherever they were opened
+        /// End all of this user's sessions
         #[arg(long)]
         everywhere: bool,
     },
@@ -160,7 +159,7 @@ pub(super) enum Account {
         #[arg(long, env = "AGORA_NEW_PASSWORD", hide_env_values = true)]
         new_password: Option<String>,
     },
-    /// Close your account for good; a seller's items go off sale
+    /// Close your account permanently; a seller's items go off sale
     #[command(name = "close-account")]
     Close {
         /// The password, as confirmation; never taken from the environment [default: prompt]

@@ -1,4 +1,4 @@
-//! How a command ends when it does not end well: the exit code, and the text or JSON on standard error.
+//! CLI errors, their exit codes and their JSON form.
 
 use std::process::ExitCode;
 
@@ -6,40 +6,38 @@ use agora_catalog::Problem;
 use serde_json::json;
 
 use super::hints::hint;
-use super::program::Texts;
-use super::shown::note;
+use super::output::note;
+use super::program::Metadata;
 use crate::Error;
 
-/// Done.
 pub(super) const DONE: u8 = 0;
-/// The marketplace said no.
+/// The server refused the call.
 pub(super) const REFUSED: u8 = 1;
-/// The command was not understood, or can't be carried out here.
+/// Invalid arguments, or a local failure.
 pub(super) const USAGE: u8 = 2;
-/// The marketplace could not be reached, or it is not known whether the call was done.
+/// The marketplace is unavailable, or the outcome is unknown.
 pub(super) const UNAVAILABLE: u8 = 3;
-/// Done, but nobody can see what came of it.
+/// The call succeeded, but writing its output failed.
 pub(super) const NOT_WRITTEN: u8 = 4;
-/// Ctrl-C, as shells count it.
+/// 128 + SIGINT, by shell convention.
 pub(super) const INTERRUPTED: u8 = 130;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CliError {
     #[error(transparent)]
     Call(#[from] Error),
-    /// Something about this machine or these arguments; the text says what to do.
+    /// A problem with the arguments or the environment. The message includes the remedy.
     #[error("{0}")]
     Local(String),
-    /// The first of a file's problems, and how many it has.
+    /// An invalid import file: its first problems, and the total count.
     #[error("nothing was imported; problems in the file: {count}")]
     BadFile { problems: Vec<Problem>, count: usize },
     /// Some of an import's calls may have taken effect.
     #[error("the import stopped: {0}")]
     Unfinished(Error),
-    /// The marketplace wants to know who calls, or the command itself does.
     #[error("not logged in")]
     NotLoggedIn,
-    /// Standard output takes no more, as on a full disk.
+    /// Writing to standard output failed, for example on a full disk.
     #[error("the call succeeded, but its output can't be written: {0}")]
     NotWritten(std::io::Error),
     #[error("interrupted")]
@@ -62,24 +60,24 @@ impl CliError {
     }
 
     /// Tells of it on standard error, and gives the exit code.
-    pub fn report(&self, texts: &Texts, json: bool) -> ExitCode {
-        self.tell(texts, json);
+    pub fn report(&self, metadata: &Metadata, json: bool) -> ExitCode {
+        self.tell(metadata, json);
         ExitCode::from(self.exit_code())
     }
 
     /// Tells of it on standard error.
-    pub fn tell(&self, texts: &Texts, json: bool) {
+    pub fn tell(&self, metadata: &Metadata, json: bool) {
         if json {
             note(&self.json().to_string());
         } else {
             note(&format!("error: {}", super::table::printable(&self.to_string())));
-            if let Some(hint) = hint(self, texts) {
+            if let Some(hint) = hint(self, metadata) {
                 note(&format!("  {hint}"));
             }
         }
     }
 
-    /// The key with which the call can be repeated, if it may have been done.
+    /// The idempotency key to retry with, if the outcome is unknown.
     pub fn key(&self) -> Option<&str> {
         match self {
             CliError::Call(Error::OutcomeUnknown(failure)) => failure.key.as_deref(),

@@ -1,16 +1,16 @@
 //! What to do about an error.
 
 use super::failure::CliError;
-use super::program::Texts;
+use super::program::Metadata;
 use crate::Error;
 use crate::error::BAD_CERTIFICATE;
 
 /// How frontends word it. The code is `unavailable` whichever service is down.
 const PAYMENTS_DOWN: &str = "the financial service is unavailable";
 
-/// The next step for someone who sees this error.
-pub(super) fn hint(error: &CliError, texts: &Texts) -> Option<String> {
-    let name = texts.name;
+/// Suggests the user's next step.
+pub(super) fn hint(error: &CliError, metadata: &Metadata) -> Option<String> {
+    let name = metadata.name;
     match error {
         CliError::BadFile { problems, count } => {
             let more = (*count > problems.len()).then(|| format!("and {} more", count - problems.len()));
@@ -24,13 +24,13 @@ pub(super) fn hint(error: &CliError, texts: &Texts) -> Option<String> {
             if failure.reason.contains(PAYMENTS_DOWN) =>
         {
             let unchanged = "Nothing was bought, and the cart is unchanged. Try again later.";
-            Some(format!("Payments are down. {}", error.key().map_or(unchanged.to_owned(), make_sure)))
+            Some(format!("Payments are down. {}", error.key().map_or(unchanged.to_owned(), retry_hint)))
         }
         CliError::Unfinished(_) => Some("Run it again to import the rest; no stock is doubled.".to_owned()),
         CliError::NotLoggedIn => refusal("missing_token", None, name),
         CliError::Call(Error::Refused { code, field, .. }) => {
             let first_attempt =
-                error.key().map(|key| format!("An earlier attempt had no answer. {}", make_sure(key)));
+                error.key().map(|key| format!("An earlier attempt had no answer. {}", retry_hint(key)));
             let hints = [refusal(code, field.as_deref(), name), first_attempt];
             hints.into_iter().flatten().reduce(|first, second| format!("{first}\n  {second}"))
         }
@@ -42,10 +42,10 @@ pub(super) fn hint(error: &CliError, texts: &Texts) -> Option<String> {
         ),
         CliError::Call(Error::Unavailable(_)) => Some(format!(
             "Nothing was done. Is the cluster up (`agora up`)? Name its {name} frontends with --server or {}.",
-            texts.servers_variable
+            metadata.servers_variable
         )),
         CliError::Call(Error::OutcomeUnknown(_)) | CliError::Interrupted { key: Some(_) } => {
-            error.key().map(make_sure)
+            error.key().map(retry_hint)
         }
         CliError::Call(Error::BadAnswer(_)) => {
             Some(format!("Is this a {name} frontend of the marketplace, of this version? See --server."))
@@ -57,14 +57,14 @@ pub(super) fn hint(error: &CliError, texts: &Texts) -> Option<String> {
     }
 }
 
-fn make_sure(key: &str) -> String {
+fn retry_hint(key: &str) -> String {
     format!(
         "It may or may not have been done. Repeat the command with --idempotency-key {key} to apply it exactly once."
     )
 }
 
-/// What people type for this field.
-fn as_typed(field: &str) -> String {
+/// Maps an API field to its command-line name.
+fn argument_name(field: &str) -> String {
     match field {
         "card.name" => "--card-name".to_owned(),
         "card.number" => "--card-number".to_owned(),
@@ -110,7 +110,7 @@ fn refusal(code: &str, field: Option<&str>, name: &str) -> Option<String> {
          card). Repeat that call exactly to get its outcome; for a new call, omit --idempotency-key."
                 .to_owned(),
         "idempotency_key_expired" => "Check whether the first call took effect before you run the command without --idempotency-key.".to_owned(),
-        "invalid_field" => format!("Fix {} and try again.", as_typed(field?)),
+        "invalid_field" => format!("Fix {} and try again.", argument_name(field?)),
         _ => return None,
     };
     Some(text)

@@ -1,7 +1,7 @@
 //! `seller import`.
 //!
-//! A repeat doubles no stock, and needs no local state: items that the seller already has are skipped, and each
-//! idempotency key is a hash of its item, which covers calls that were still in flight.
+//! Rerunning an import doubles no stock and needs no local state: items that the seller already has are
+//! skipped, and each idempotency key is a hash of its item, which covers calls that were still in flight.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -15,8 +15,8 @@ use serde_json::json;
 
 use super::failure::CliError;
 use super::items;
+use super::output::Output;
 use super::paging::Paging;
-use super::shown::Shown;
 use super::table::printable;
 use crate::model::NewItem;
 use crate::{Error, ItemId, SellerClient};
@@ -52,7 +52,7 @@ impl ImportArguments {
         Ok(ImportArguments { catalog: valid(catalog)?, ..self })
     }
 
-    pub async fn run(mut self, client: &SellerClient) -> Result<Shown, CliError> {
+    pub async fn run(mut self, client: &SellerClient) -> Result<Output, CliError> {
         let before = if self.dry_run { Listings::default() } else { listed(client).await? };
         let skipped = self.catalog.skip_listed(&before);
         let Catalog { items, truncated, ignored_columns, notes, .. } = valid(self.catalog)?;
@@ -85,7 +85,7 @@ impl ImportArguments {
             }
         }
         lines.extend(notes.iter().map(|note| printable(note)));
-        Ok(Shown { human: lines.join("\n"), json })
+        Ok(Output { human: lines.join("\n"), json })
     }
 }
 

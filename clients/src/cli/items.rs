@@ -1,16 +1,16 @@
-//! Items and ratings as both programs show them.
+//! Item and rating output, shared by both roles.
 
 use serde_json::json;
 
 use super::failure::CliError;
 use super::key_values::key_values;
+use super::output::Output;
 use super::paging::{Paging, more};
-use super::shown::Shown;
 use super::table::{Column, table};
 use crate::model::{Item, Rating};
 use crate::{Error, SellerClient};
 
-/// A seller's own items, and the cursor of the rest.
+/// Fetches the seller's items and the next cursor.
 pub(super) async fn own(
     client: &SellerClient,
     paging: &Paging,
@@ -18,7 +18,7 @@ pub(super) async fn own(
     paging.fetch(async |page| client.items(&page).await.map(|page| (page.items, page.next_cursor))).await
 }
 
-pub(super) fn items(items: &[Item], next: Option<&str>) -> Result<Shown, CliError> {
+pub(super) fn items(items: &[Item], next: Option<&str>) -> Result<Output, CliError> {
     use Column::{Left, Right};
     let columns = [
         Left("item"),
@@ -43,10 +43,10 @@ pub(super) fn items(items: &[Item], next: Option<&str>) -> Result<Shown, CliErro
         ]
     });
     let human = if items.is_empty() { "No items.".to_owned() } else { table(&columns, rows) };
-    Shown::new(human + &more(next), &json!({ "items": items, "next_cursor": next }))
+    Output::new(human + &more(next), &json!({ "items": items, "next_cursor": next }))
 }
 
-pub(super) fn item(item: &Item) -> Result<Shown, CliError> {
+pub(super) fn item(item: &Item) -> Result<Output, CliError> {
     let human = key_values(&[
         ("item", item.item_id.to_string()),
         ("name", item.name.clone()),
@@ -58,17 +58,17 @@ pub(super) fn item(item: &Item) -> Result<Shown, CliError> {
         ("feedback", thumbs(item.thumbs_up, item.thumbs_down)),
         ("seller", item.seller_id.to_string()),
     ]);
-    Shown::new(human, item)
+    Output::new(human, item)
 }
 
-pub(super) fn rating(rating: &Rating) -> Result<Shown, CliError> {
+pub(super) fn rating(rating: &Rating) -> Result<Output, CliError> {
     let human = key_values(&[
         ("seller", rating.seller_id.to_string()),
         ("name", rating.display_name.clone()),
         ("feedback", thumbs(rating.thumbs_up, rating.thumbs_down)),
         ("items sold", rating.items_sold.to_string()),
     ]);
-    Shown::new(human, rating)
+    Output::new(human, rating)
 }
 
 pub(super) fn thumbs(up: u64, down: u64) -> String {

@@ -1,4 +1,4 @@
-//! One thing, shown as lines of a name and a value.
+//! Formats a record as aligned name-value lines.
 
 use super::table::printable;
 

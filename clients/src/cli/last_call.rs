@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use agora_proto::SessionPool;
 use agora_proto::system::Sequence;
 
-use super::program::Texts;
+use super::program::Metadata;
 use super::session_file::{SessionFile, replace};
 
 pub(super) struct LastCall {
@@ -15,8 +15,8 @@ pub(super) struct LastCall {
 }
 
 impl LastCall {
-    pub fn beside(session: &SessionFile, texts: &Texts) -> Self {
-        LastCall { path: session.beside(&format!("{}-last-call", texts.name)).ok() }
+    pub fn beside(session: &SessionFile, metadata: &Metadata) -> Self {
+        LastCall { path: session.beside(&format!("{}-last-call", metadata.name)).ok() }
     }
 
     /// Takes the saved session. The rename gives it to one of several concurrent commands.

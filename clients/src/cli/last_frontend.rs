@@ -1,26 +1,25 @@
-//! The frontend that answered last, remembered beside the session: the next command begins there, and does not find out anew which
-//! frontends hang.
+//! Caches the frontend that last responded, so that the next command need not rediscover which ones hang.
 
 use std::path::PathBuf;
 
-use super::program::Texts;
+use super::program::Metadata;
 use super::session_file::{SessionFile, replace};
 
-/// What can't be read is as if nothing was remembered, and what can't be written is not missed.
+/// Best effort: I/O errors are ignored.
 pub(super) struct LastFrontend {
     path: Option<PathBuf>,
 }
 
 impl LastFrontend {
-    pub fn beside(session: &SessionFile, texts: &Texts) -> Self {
-        LastFrontend { path: session.beside(&format!("{}-last-frontend", texts.name)).ok() }
+    pub fn beside(session: &SessionFile, metadata: &Metadata) -> Self {
+        LastFrontend { path: session.beside(&format!("{}-last-frontend", metadata.name)).ok() }
     }
 
     pub fn url(&self) -> Option<String> {
         std::fs::read_to_string(self.path.as_ref()?).ok()
     }
 
-    pub fn remember(&self, url: &str) {
+    pub fn save(&self, url: &str) {
         if let Some(path) = self.path.as_ref().filter(|_| self.url().as_deref() != Some(url)) {
             drop(replace(path, url.as_bytes()));
         }

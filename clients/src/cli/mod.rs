@@ -1,5 +1,4 @@
-//! The command lines `buyer` and `seller`. They use the library as anyone would, and add what people need: arguments,
-//! tables, a remembered session, and an interactive shell.
+//! The `buyer` and `seller` CLIs: arguments, tables, a stored session and an interactive shell.
 
 mod account;
 mod arguments;
@@ -11,15 +10,15 @@ mod items;
 mod key_values;
 mod last_call;
 mod last_frontend;
+mod output;
 mod paging;
-mod password;
 mod program;
+mod prompt;
 mod run;
 mod seller;
 mod servers;
 mod session_file;
 mod shell;
-mod shown;
 mod table;
 mod usage;
 
@@ -28,12 +27,12 @@ use std::process::ExitCode;
 
 use crate::{Buyer, Seller};
 
-/// The whole of the program `buyer`.
+/// Runs the `buyer` CLI. The first argument is the program name.
 pub fn buyer_main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     run::main::<Buyer>(args)
 }
 
-/// The whole of the program `seller`.
+/// Runs the `seller` CLI. The first argument is the program name.
 pub fn seller_main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     run::main::<Seller>(args)
 }

@@ -1,12 +1,12 @@
-//! `--limit`, `--cursor` and `--all`: listings page by page, or whole.
+//! Pagination: `--limit`, `--cursor` and `--all`.
 
 use clap::Args;
 
 use crate::Error;
 use crate::model::Page;
 
-/// Entries of a page when all pages are fetched.
-const PAGE_OF_ALL: u32 = 100;
+/// The default page size with `--all`.
+const BULK_PAGE_SIZE: u32 = 100;
 
 #[derive(Args, Clone, Debug, Default)]
 pub(super) struct Paging {
@@ -31,12 +31,12 @@ impl Paging {
         self.cursor.is_some()
     }
 
-    /// Fetches one page, or all from here on; gives the entries and the cursor of what is left.
+    /// Fetches one page, or all remaining ones. Returns the entries and the next cursor.
     pub async fn fetch<T>(
         &self,
         mut page: impl AsyncFnMut(Page) -> Result<(Vec<T>, Option<String>), Error>,
     ) -> Result<(Vec<T>, Option<String>), Error> {
-        let limit = self.limit.or(self.all.then_some(PAGE_OF_ALL));
+        let limit = self.limit.or(self.all.then_some(BULK_PAGE_SIZE));
         let mut entries = Vec::new();
         let mut cursor = self.cursor.clone();
         loop {
@@ -50,7 +50,7 @@ impl Paging {
     }
 }
 
-/// The line beneath a page that is not the last.
+/// The footer of a page that is not the last.
 pub(super) fn more(next: Option<&str>) -> String {
     next.map(|cursor| format!("\nMore results: --cursor {cursor}, or --all")).unwrap_or_default()
 }

@@ -1,14 +1,14 @@
-//! What the two programs have in common: what the command line needs to know of a role.
+//! The role-specific parts of a CLI.
 
 use clap::Subcommand;
 
 use super::failure::CliError;
-use super::shown::Shown;
+use super::output::Output;
 use crate::{Client, Role};
 
-/// The fixed texts of a program.
-pub(super) struct Texts {
-    /// `buyer` or `seller`: the command, and the role that it plays.
+/// A CLI's names, help texts and defaults.
+pub(super) struct Metadata {
+    /// `buyer` or `seller`.
     pub name: &'static str,
     pub about: &'static str,
     pub examples: &'static str,
@@ -16,48 +16,48 @@ pub(super) struct Texts {
     pub servers_variable: &'static str,
     /// The environment variable with the session file.
     pub session_variable: &'static str,
-    /// The servers when none are named: where `cluster up` puts them.
+    /// The default port of this role's first frontend under `agora up`.
     pub first_port: u16,
 }
 
-impl Texts {
+impl Metadata {
     pub fn default_servers(&self) -> Vec<String> {
         (self.first_port..self.first_port + 4).map(|port| format!("http://127.0.0.1:{port}")).collect()
     }
 }
 
-/// A role that can be played from the command line.
+/// A role that has a CLI.
 pub(super) trait Program: Role {
-    /// What only this role can do; accounts and sessions are common to both.
+    /// The role's own commands. Account commands are shared.
     type Command: Subcommand;
-    const TEXTS: Texts;
+    const METADATA: Metadata;
 
-    /// What people are shown before they are asked for what the command still needs. The command then counts on it.
-    async fn before_asking(
+    /// Fetches output to show before prompting, and may make the command conditional on it.
+    async fn preview(
         _client: &Client<Self>,
         _command: &mut Self::Command,
-    ) -> Result<Option<Shown>, CliError> {
+    ) -> Result<Option<Output>, CliError> {
         Ok(None)
     }
-    /// What the idempotency key of a new call ends with.
+    /// The suffix for a generated idempotency key.
     fn key_suffix(_command: &Self::Command) -> String {
         String::new()
     }
-    /// Has the command ask for what it asked for when it was given this key.
-    fn repeat(_command: &mut Self::Command, _key: &str) {}
-    /// Asks for what the command still needs, so that later nobody is waited for but servers.
+    /// Restores the arguments that [`Self::key_suffix`] encoded, for a retry.
+    fn restore_from_key(_command: &mut Self::Command, _key: &str) {}
+    /// Prompts for or reads missing input, so that [`Self::run`] waits only for servers.
     fn prepare(command: Self::Command) -> Result<Self::Command, CliError> {
         Ok(command)
     }
-    /// Tells the command that its output goes to a program.
+    /// Adapts the command to `--json`.
     fn for_json(_command: &mut Self::Command) {}
 
-    /// Whether it makes many calls, so that taking long is no sign of trouble.
+    /// Whether the command makes many calls, and so is expected to be slow.
     fn is_bulk(_command: &Self::Command) -> bool {
         false
     }
 
-    /// Whether it changes anything: then its outcome can be in doubt.
-    fn changes(command: &Self::Command) -> bool;
-    async fn run(client: &Client<Self>, command: Self::Command) -> Result<Shown, CliError>;
+    /// Whether the command writes, and so can have an unknown outcome.
+    fn is_write(command: &Self::Command) -> bool;
+    async fn run(client: &Client<Self>, command: Self::Command) -> Result<Output, CliError>;
 }

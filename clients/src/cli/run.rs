@@ -1,4 +1,4 @@
-//! From the arguments to the exit code: one command, or the shell.
+//! The entry point: parses the arguments, then runs one command or the shell.
 
 use std::convert::Infallible;
 use std::ffi::OsString;
@@ -18,53 +18,54 @@ use super::arguments::{Account, Arguments, Common, PerCall, Top, with_negative_n
 use super::failure::{CliError, DONE, INTERRUPTED};
 use super::last_call::LastCall;
 use super::last_frontend::LastFrontend;
+use super::output::note;
 use super::program::Program;
 use super::servers;
-use super::session_file::{Remembered, SessionFile};
+use super::session_file::{SessionFile, StoredSession};
 use super::shell;
-use super::shown::note;
 use super::usage;
 use crate::client::KeyWatch;
 use crate::{Client, Error};
 
-/// After so long without an answer a person wonders.
-const TAKES_LONG: Duration = Duration::from_secs(2);
+const SLOW_NOTICE_AFTER: Duration = Duration::from_secs(2);
 
 pub(super) fn command<P: Program>() -> clap::Command {
-    let texts = P::TEXTS;
-    let command = Arguments::<P::Command>::command().name(texts.name).about(texts.about);
-    with_negative_numbers(command.after_help(texts.examples).after_long_help(long_help::<P>()))
+    let metadata = P::METADATA;
+    let command = Arguments::<P::Command>::command().name(metadata.name).about(metadata.about);
+    with_negative_numbers(command.after_help(metadata.examples).after_long_help(long_help::<P>()))
 }
 
 pub(super) fn main<P: Program>(args: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let texts = P::TEXTS;
+    let metadata = P::METADATA;
     let args: Vec<OsString> = args.into_iter().collect();
     let matches = command::<P>().try_get_matches_from(&args);
     let arguments = match matches.and_then(|matches| Arguments::<P::Command>::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,
-        Err(error) => return ExitCode::from(usage::tell(&error, &texts, usage::wants_json(&args))),
+        Err(error) => return ExitCode::from(usage::tell(&error, &metadata, usage::wants_json(&args))),
     };
     let json = arguments.common.per_call.json;
     match start::<P>(arguments) {
         Ok(code) => ExitCode::from(code),
-        Err(error) => error.report(&texts, json),
+        Err(error) => error.report(&metadata, json),
     }
 }
 
-/// Gives the exit code of what told of its failures itself.
+/// Returns the exit code. The shell reports its own errors, so `Ok` may be nonzero.
 fn start<P: Program>(arguments: Arguments<P::Command>) -> Result<u8, CliError> {
     let common = arguments.common;
-    log(common.verbose);
-    let desk = Desk::<P>::open(&common)?;
+    init_logging(common.verbose);
+    let executor = Executor::<P>::open(&common)?;
     match arguments.command {
-        Top::Account(account) => desk.serve(Ask::Account(account), &common.per_call).map(|_| DONE),
-        Top::Call(command) => desk.serve(Ask::Call(command), &common.per_call).map(|_| DONE),
-        Top::Shell => shell::run(&desk, &common.per_call),
+        Top::Account(account) => {
+            executor.execute(Invocation::Account(account), &common.per_call).map(|_| DONE)
+        }
+        Top::Call(command) => executor.execute(Invocation::Call(command), &common.per_call).map(|_| DONE),
+        Top::Shell => shell::run(&executor, &common.per_call),
     }
 }
 
-/// What was asked for, on the command line or in the shell.
-pub(super) enum Ask<C> {
+/// A command from the arguments or the shell.
+pub(super) enum Invocation<C> {
     Account(Account),
     Call(C),
 }
@@ -83,41 +84,40 @@ impl Key<'_> {
     const NEW: Self = Key::New { suffix: String::new() };
 }
 
-/// Where commands are served: a client, and the session that is remembered.
-pub(super) struct Desk<P: Program> {
+pub(super) struct Executor<P: Program> {
     client: Client<P>,
     pub file: SessionFile,
     last_frontend: LastFrontend,
     runtime: Runtime,
-    /// Whether a call is under way.
-    calls: Arc<AtomicBool>,
+    /// Set while a call is responsible for handling Ctrl-C.
+    in_call: Arc<AtomicBool>,
 }
 
-impl<P: Program> Desk<P> {
+impl<P: Program> Executor<P> {
     fn open(common: &Common) -> Result<Self, CliError> {
-        let servers = common.servers(&P::TEXTS);
+        let servers = common.servers(&P::METADATA);
         let client = Client::with_ca_cert(servers.clone(), common.options(), common.ca_cert.as_deref())?;
         servers::look_up(&servers)?;
-        let file = SessionFile::open(common.session_file.clone(), &P::TEXTS)?;
+        let file = SessionFile::open(common.session_file.clone(), &P::METADATA)?;
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime =
             runtime.map_err(|error| CliError::Local(format!("can't start the async runtime: {error}")))?;
-        let last_frontend = LastFrontend::beside(&file, &P::TEXTS);
+        let last_frontend = LastFrontend::beside(&file, &P::METADATA);
         if let Some(url) = last_frontend.url() {
             client.begin_at(&url);
         }
-        Ok(Desk { client, file, last_frontend, runtime, calls: Arc::default() })
+        Ok(Executor { client, file, last_frontend, runtime, in_call: Arc::default() })
     }
 
-    /// From now on Ctrl-C ends this program also between two calls. A call that is under way ends by itself then, and tells of it.
-    pub fn end_when_interrupted(&self) -> Result<(), CliError> {
-        let (calls, _entered) = (Arc::clone(&self.calls), self.runtime.enter());
+    /// Makes Ctrl-C exit the process between calls. A call in flight reports the interrupt itself.
+    pub fn exit_on_interrupt(&self) -> Result<(), CliError> {
+        let (in_call, _entered) = (Arc::clone(&self.in_call), self.runtime.enter());
         let interrupts = signal(SignalKind::interrupt());
         let mut interrupts =
             interrupts.map_err(|error| CliError::Local(format!("can't listen for Ctrl-C: {error}")))?;
         self.runtime.spawn(async move {
             while interrupts.recv().await.is_some() {
-                if !calls.load(Ordering::SeqCst) {
+                if !in_call.load(Ordering::SeqCst) {
                     std::process::exit(INTERRUPTED.into());
                 }
             }
@@ -125,33 +125,33 @@ impl<P: Program> Desk<P> {
         Ok(())
     }
 
-    /// Carries out a command and prints what came of it; gives it, too.
-    pub fn serve(&self, ask: Ask<P::Command>, per_call: &PerCall) -> Result<Value, CliError> {
+    /// Runs a command, prints its output, and returns the output as JSON.
+    pub fn execute(&self, invocation: Invocation<P::Command>, per_call: &PerCall) -> Result<Value, CliError> {
         let given = per_call.idempotency_key.as_deref();
-        // Who is not logged in is logged out, and needs no session to log in.
-        let needs_session = matches!(ask, Ask::Call(_));
-        let (shown, changes) = match ask {
-            Ask::Account(account) => {
+        // Login needs no session, and a logout without one has reached its goal.
+        let needs_session = matches!(invocation, Invocation::Call(_));
+        let (output, is_write) = match invocation {
+            Invocation::Account(account) => {
                 let prompts = account.prompts_for_new_password();
-                let mut call = account.asked()?;
-                let changes = call.changes();
+                let mut call = account.prompt()?;
+                let is_write = call.is_write();
                 loop {
                     let run = async |client| account::run(&client, call.clone(), &self.file).await;
-                    match self.call(run, given.map_or(Key::NEW, Key::Given), changes) {
-                        Err(error) if prompts && call.corrected(&error)? => {}
-                        shown => break (shown, changes),
+                    match self.call(run, given.map_or(Key::NEW, Key::Given), is_write) {
+                        Err(error) if prompts && call.prompt_again(&error)? => {}
+                        output => break (output, is_write),
                     }
                 }
             }
-            Ask::Call(mut command) => {
+            Invocation::Call(mut command) => {
                 let key = match given {
-                    // A repeat is about what was in the cart then.
+                    // No preview: a retry refers to the cart of the original call.
                     Some(key) => {
-                        P::repeat(&mut command, key);
+                        P::restore_from_key(&mut command, key);
                         Key::Given(key)
                     }
                     None => {
-                        self.show_before_asking(&mut command)?;
+                        self.show_preview(&mut command)?;
                         Key::New { suffix: P::key_suffix(&command) }
                     }
                 };
@@ -160,26 +160,26 @@ impl<P: Program> Desk<P> {
                 }
                 let key = if P::is_bulk(&command) { Key::Bulk } else { key };
                 let command = P::prepare(command)?;
-                let changes = P::changes(&command);
-                (self.call(async |client| P::run(&client, command).await, key, changes), changes)
+                let is_write = P::is_write(&command);
+                (self.call(async |client| P::run(&client, command).await, key, is_write), is_write)
             }
         };
-        if matches!(shown, Ok(_) | Err(CliError::Call(Error::Refused { .. }))) {
-            self.last_frontend.remember(self.client.server());
+        if matches!(output, Ok(_) | Err(CliError::Call(Error::Refused { .. }))) {
+            self.last_frontend.save(self.client.server());
         }
-        // That a repeat has done nothing says nothing of the call that it repeats.
-        let shown = shown.map_err(|error| match error {
+        // A retry that had no effect leaves the original call's outcome unknown.
+        let output = output.map_err(|error| match error {
             CliError::Call(Error::Unavailable(failure)) if given.is_some() && failure.key.is_some() => {
                 CliError::Call(Error::OutcomeUnknown(failure))
             }
             CliError::Call(Error::Refused { status, code, detail, field, repeated: None })
-                if changes && code == "invalid_session" =>
+                if is_write && code == "invalid_session" =>
             {
                 let repeated = given.map(str::to_owned);
                 CliError::Call(Error::Refused { status, code, detail, field, repeated })
             }
-            // Nor does it that nobody is logged in any more.
-            CliError::NotLoggedIn if changes && needs_session && given.is_some() => {
+            // So does a retry after the session is gone.
+            CliError::NotLoggedIn if is_write && needs_session && given.is_some() => {
                 CliError::Call(Error::Refused {
                     status: 401,
                     code: "missing_token".into(),
@@ -190,15 +190,15 @@ impl<P: Program> Desk<P> {
             }
             error => error,
         })?;
-        shown.print(per_call.json)?;
-        Ok(shown.json)
+        output.print(per_call.json)?;
+        Ok(output.json)
     }
 
-    fn show_before_asking(&self, command: &mut P::Command) -> Result<(), CliError> {
+    fn show_preview(&self, command: &mut P::Command) -> Result<(), CliError> {
         if std::io::stdin().is_terminal() {
-            let first = async |client| P::before_asking(&client, command).await;
-            if let Some(shown) = self.call(first, Key::NEW, false)? {
-                note(&shown.human);
+            let first = async |client| P::preview(&client, command).await;
+            if let Some(output) = self.call(first, Key::NEW, false)? {
+                note(&output.human);
             }
         }
         Ok(())
@@ -208,11 +208,11 @@ impl<P: Program> Desk<P> {
         &self,
         call: impl AsyncFnOnce(Client<P>) -> Result<T, CliError>,
         key: Key<'_>,
-        changes: bool,
+        is_write: bool,
     ) -> Result<T, CliError> {
         self.client.set_token(self.file.current().map(|session| session.token));
-        let last_call = LastCall::beside(&self.file, &P::TEXTS);
-        let sessions = changes.then(|| last_call.take()).flatten().unwrap_or_default();
+        let last_call = LastCall::beside(&self.file, &P::METADATA);
+        let sessions = is_write.then(|| last_call.take()).flatten().unwrap_or_default();
         let is_bulk = matches!(key, Key::Bulk);
         let (client, watch) = match key {
             Key::Bulk => (self.client.clone(), KeyWatch::default()),
@@ -224,71 +224,72 @@ impl<P: Program> Desk<P> {
         };
         let watch = Arc::new(watch);
         let client = client.with_sessions(sessions.clone(), Arc::clone(&watch));
-        self.calls.store(true, Ordering::SeqCst);
+        self.in_call.store(true, Ordering::SeqCst);
         let outcome = self.runtime.block_on(async {
             tokio::select! {
-                // In this order: nothing is sent before an interrupt is listened for, or it could end us without a word on what was sent.
+                // Install the Ctrl-C handler before sending, or the process could die without printing the
+                // key.
                 biased;
-                _ = tokio::signal::ctrl_c() => Err(CliError::Interrupted { key: watch.current.lock().take().filter(|_| changes) }),
+                _ = tokio::signal::ctrl_c() => Err(CliError::Interrupted { key: watch.current.lock().take().filter(|_| is_write) }),
                 outcome = call(client) => outcome,
-                never = tell_that_it_takes_long(), if !is_bulk => match never {},
+                never = notify_if_slow(), if !is_bulk => match never {},
             }
         });
         last_call.save(&sessions);
-        // An interrupted call is still to be told of, and whoever ends this program at an interrupt may hear of
-        // this one only now.
-        self.calls.store(matches!(outcome, Err(CliError::Interrupted { .. })), Ordering::SeqCst);
-        let is_its_own = |session: Remembered| session.is_of(self.client.server());
-        if outcome.as_ref().is_err_and(ended) && self.file.current().is_some_and(is_its_own) {
-            // What the call came to matters more than a file that stays: the next call finds out again that its session has ended.
+        // Stays set after an interrupt: the `exit_on_interrupt` task may see the signal late, and must not
+        // exit before the error is printed.
+        self.in_call.store(matches!(outcome, Err(CliError::Interrupted { .. })), Ordering::SeqCst);
+        let is_same_cluster = |session: StoredSession| session.belongs_to(self.client.server());
+        if outcome.as_ref().is_err_and(is_invalid_session) && self.file.current().is_some_and(is_same_cluster)
+        {
+            // Do not mask the call's error. If the file stays, the next call tries again.
             drop(self.file.forget());
         }
-        outcome.map_err(in_our_words)
+        outcome.map_err(map_missing_token)
     }
 }
 
-/// Tells whoever watches that nothing hangs. Goes on for ever.
-async fn tell_that_it_takes_long() -> Infallible {
-    tokio::time::sleep(TAKES_LONG).await;
+/// Tells an interactive user that the call is still being retried.
+async fn notify_if_slow() -> Infallible {
+    tokio::time::sleep(SLOW_NOTICE_AFTER).await;
     if std::io::stderr().is_terminal() {
         note("no answer yet: retrying until --timeout (--verbose shows each attempt)");
     }
     std::future::pending().await
 }
 
-/// What a frontend says of HTTP headers does not help anyone who types commands.
-fn in_our_words(error: CliError) -> CliError {
+/// The server's message is about HTTP headers, which mean nothing to a CLI user.
+fn map_missing_token(error: CliError) -> CliError {
     match error {
         CliError::Call(error) if error.code() == Some("missing_token") => CliError::NotLoggedIn,
         error => error,
     }
 }
 
-/// The frontend knows no such session, or no more.
-fn ended(error: &CliError) -> bool {
+fn is_invalid_session(error: &CliError) -> bool {
     matches!(error, CliError::Call(error) if error.code() == Some("invalid_session"))
 }
 
-fn log(verbose: bool) {
+fn init_logging(verbose: bool) {
     if verbose {
         let lines =
             tracing_subscriber::fmt().with_writer(std::io::stderr).with_env_filter("agora_clients=debug");
-        // Nobody else has set up logging in these programs.
+        // Fails only if a subscriber is already installed.
         drop(lines.try_init());
     }
 }
 
 fn long_help<P: Program>() -> String {
-    let texts = P::TEXTS;
+    let metadata = P::METADATA;
     format!(
         "{}\n\nEnvironment:\n  {:22}  frontends, separated by commas [default: {}]\n  {:22}  the session file [default: in \
          $XDG_STATE_HOME/agora or ~/.local/state/agora]\n  {:22}  the password, for programs\n\nExit codes:\n  0  done\n  \
          1  refused\n  2  wrong usage\n  3  the marketplace can't be reached, or it is not known whether the call was done\n  \
          4  done, but the answer can't be written",
-        texts.examples,
-        texts.servers_variable,
-        texts.default_servers().join(","),
-        texts.session_variable,
+        metadata.examples,
+        metadata.servers_variable,
+        metadata.default_servers().join(","),
+        metadata.session_variable,
         "AGORA_PASSWORD",
     )
 }

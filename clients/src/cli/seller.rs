@@ -7,9 +7,9 @@ use serde_json::json;
 use super::failure::CliError;
 use super::import::ImportArguments;
 use super::items;
+use super::output::Output;
 use super::paging::{Paging, more};
-use super::program::{Program, Texts};
-use super::shown::Shown;
+use super::program::{Metadata, Program};
 use super::table::{Column, table};
 use crate::model::{Condition, ItemEdit, NewItem};
 use crate::{Cents, ItemId, Seller, SellerClient};
@@ -119,7 +119,7 @@ fn delta(text: &str) -> Result<i64, String> {
 
 impl Program for Seller {
     type Command = SellerCommand;
-    const TEXTS: Texts = Texts {
+    const METADATA: Metadata = Metadata {
         name: "seller",
         about: "Put items on sale at the marketplace and manage them",
         examples: "Examples:\n  \
@@ -135,7 +135,7 @@ impl Program for Seller {
         first_port: 8101,
     };
 
-    fn changes(command: &SellerCommand) -> bool {
+    fn is_write(command: &SellerCommand) -> bool {
         !matches!(
             command,
             SellerCommand::Items { .. } | SellerCommand::Sales(_) | SellerCommand::Rating { .. }
@@ -153,7 +153,7 @@ impl Program for Seller {
         }
     }
 
-    async fn run(client: &SellerClient, command: SellerCommand) -> Result<Shown, CliError> {
+    async fn run(client: &SellerClient, command: SellerCommand) -> Result<Output, CliError> {
         match command {
             SellerCommand::Sell(item) => sell(client, item).await,
             SellerCommand::Items { csv: false, paging } => {
@@ -163,7 +163,7 @@ impl Program for Seller {
             SellerCommand::Items { csv: true, paging } => {
                 let (items, _) = items::own(client, &paging.whole()).await?;
                 let csv = agora_catalog::write(&Vec::from_iter(items.into_iter().map(NewItem::from)));
-                Shown::new(&csv, &json!({ "csv": csv }))
+                Output::new(&csv, &json!({ "csv": csv }))
             }
             SellerCommand::Import(import) => import.run(client).await,
             SellerCommand::Sales(paging) => sales(client, &paging).await,
@@ -177,11 +177,11 @@ impl Program for Seller {
             }
             SellerCommand::Units { item_id, delta } => {
                 let units = client.update_units(item_id, delta).await?;
-                Shown::new(format!("Units of {item_id} on sale now: {}.", units.quantity), &units)
+                Output::new(format!("Units of {item_id} on sale now: {}.", units.quantity), &units)
             }
             SellerCommand::Remove { item_id } => {
                 client.remove_item(item_id).await?;
-                Shown::new(format!("{item_id} is off sale."), &json!({ "item_id": item_id.to_string() }))
+                Output::new(format!("{item_id} is off sale."), &json!({ "item_id": item_id.to_string() }))
             }
             SellerCommand::Rating { seller_id: None } => items::rating(&client.rating().await?),
             SellerCommand::Rating { seller_id: Some(id) } => items::rating(&client.seller_rating(id).await?),
@@ -189,18 +189,18 @@ impl Program for Seller {
     }
 }
 
-async fn sell(client: &SellerClient, item: SellArguments) -> Result<Shown, CliError> {
+async fn sell(client: &SellerClient, item: SellArguments) -> Result<Output, CliError> {
     let SellArguments { name, category, keywords, condition, price, quantity } = item;
     let item = NewItem { name, category, keywords: typed::keywords(&keywords), condition, price, quantity };
     let registered = client.register_item(&item).await?;
     let what = if registered.merged { "Added to your identical item" } else { "On sale as" };
-    Shown::new(
+    Output::new(
         format!("{what} {}. Units on sale now: {}.", registered.item_id, registered.quantity),
         &registered,
     )
 }
 
-async fn sales(client: &SellerClient, paging: &Paging) -> Result<Shown, CliError> {
+async fn sales(client: &SellerClient, paging: &Paging) -> Result<Output, CliError> {
     use Column::{Left, Right};
     let fetch = async |page| client.sales(&page).await.map(|page| (page.sales, page.next_cursor));
     let (sales, next) = paging.fetch(fetch).await?;
@@ -216,5 +216,5 @@ async fn sales(client: &SellerClient, paging: &Paging) -> Result<Shown, CliError
         ]
     });
     let human = if sales.is_empty() { "No sales yet.".to_owned() } else { table(&columns, rows) };
-    Shown::new(human + &more(next.as_deref()), &json!({ "sales": sales, "next_cursor": next }))
+    Output::new(human + &more(next.as_deref()), &json!({ "sales": sales, "next_cursor": next }))
 }

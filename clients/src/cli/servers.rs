@@ -1,10 +1,10 @@
-//! Whether servers can exist at all: a mistyped name is told at once, and not after many tries to reach it.
+//! Resolves server names up front, so that a typo fails at once instead of at the deadline.
 
 use std::net::ToSocketAddrs;
 
 use super::failure::CliError;
 
-/// Finds a machine behind at least one of these servers, which are addresses as the library takes them.
+/// Succeeds if at least one server's host resolves.
 pub(super) fn look_up(servers: &[String]) -> Result<(), CliError> {
     let mut unknown = Vec::new();
     for server in servers {
@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_that_nobody_has_is_told() {
+    fn fails_only_if_no_host_resolves() {
         let nobody = "nobody.invalid:8201".to_owned();
         let error = look_up(std::slice::from_ref(&nobody)).unwrap_err();
         assert!(error.exit_code() == 2 && error.to_string().contains("nobody.invalid"), "{error}");

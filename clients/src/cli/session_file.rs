@@ -1,7 +1,7 @@
-//! The session that is remembered between commands: a file that only its owner can read, because who has the token is
-//! logged in.
+//! Stores the login session between commands, in an owner-only file because it holds the bearer token.
 //!
-//! A process reads it once, when it begins. A shell that looked again would act as whoever has logged in at another terminal.
+//! A process loads the session once, at startup. Otherwise a running shell would switch users after a login
+//! in another terminal.
 
 use std::cell::RefCell;
 use std::fs::{self, DirBuilder, OpenOptions};
@@ -12,38 +12,38 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::failure::CliError;
-use super::program::Texts;
+use super::program::Metadata;
 
-/// Who is logged in.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Remembered {
+pub(super) struct StoredSession {
     pub username: String,
     pub user_id: u64,
     pub token: String,
-    /// Where it was opened: the frontends that were known then. Files of earlier versions do not tell.
+    /// The frontends configured at login. Absent from older files.
     #[serde(default)]
     pub servers: Vec<String>,
 }
 
-impl Remembered {
-    /// Whether this frontend can know that the session has ended. Another one may be of a marketplace that never had it.
-    pub fn is_of(&self, server: &str) -> bool {
+impl StoredSession {
+    /// Whether `server` belongs to this session's cluster. Another cluster's `invalid_session` does not mean
+    /// that the session has ended.
+    pub fn belongs_to(&self, server: &str) -> bool {
         self.servers.is_empty() || self.servers.iter().any(|known| known == server)
     }
 }
 
 pub(super) struct SessionFile {
     path: PathBuf,
-    current: RefCell<Option<Remembered>>,
+    current: RefCell<Option<StoredSession>>,
 }
 
 impl SessionFile {
-    /// As named by the argument, by the environment, or below the user's directory for state.
-    pub fn open(argument: Option<PathBuf>, texts: &Texts) -> Result<Self, CliError> {
-        let named = argument.or_else(|| std::env::var_os(texts.session_variable).map(PathBuf::from));
+    /// The path comes from the argument, else the environment, else the XDG state directory.
+    pub fn open(argument: Option<PathBuf>, metadata: &Metadata) -> Result<Self, CliError> {
+        let named = argument.or_else(|| std::env::var_os(metadata.session_variable).map(PathBuf::from));
         let path = match named {
             Some(path) => path,
-            None => state_directory(texts)?.join(format!("{}-session.json", texts.name)),
+            None => state_directory(metadata)?.join(format!("{}-session.json", metadata.name)),
         };
         Self::at(path)
     }
@@ -54,18 +54,18 @@ impl SessionFile {
         Ok(file)
     }
 
-    /// Who is logged in here.
-    pub fn current(&self) -> Option<Remembered> {
+    /// This process's session.
+    pub fn current(&self) -> Option<StoredSession> {
         self.current.borrow().clone()
     }
 
-    /// A file that lies beside it, in a directory that is there.
+    /// Returns the path of a sibling file, creating the directory if needed.
     pub fn beside(&self, name: &str) -> std::io::Result<PathBuf> {
         create_private_directory(self.path.parent())?;
         Ok(self.path.with_file_name(name))
     }
 
-    fn read(&self) -> Result<Option<Remembered>, CliError> {
+    fn read(&self) -> Result<Option<StoredSession>, CliError> {
         let text = match fs::read_to_string(&self.path) {
             Ok(text) => text,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -78,8 +78,8 @@ impl SessionFile {
                 "other users can read the session file {path}. Restrict it (chmod 600 {path}), or remove it and log in again."
             )));
         }
-        let remembered = serde_json::from_str(&text);
-        remembered.map(Some).map_err(|_| {
+        let session = serde_json::from_str(&text);
+        session.map(Some).map_err(|_| {
             CliError::Local(format!(
                 "{} is not a session file. Remove it and log in again.",
                 self.path.display()
@@ -87,13 +87,13 @@ impl SessionFile {
         })
     }
 
-    /// Replaces the file as a whole: a reader sees the old session or the new one.
-    pub fn save(&self, session: &Remembered) -> Result<(), CliError> {
+    /// Replaces the file atomically.
+    pub fn save(&self, session: &StoredSession) -> Result<(), CliError> {
         self.current.replace(Some(session.clone()));
         self.try_save(session).map_err(|error| self.error("can't be written", &error))
     }
 
-    /// Forgets who was logged in here. Whoever has logged in at another terminal since is remembered on.
+    /// Forgets this process's session. Keeps the file if another process has since stored its own.
     pub fn forget(&self) -> Result<(), CliError> {
         if self.current.take() != self.read()? {
             return Ok(());
@@ -104,7 +104,7 @@ impl SessionFile {
         }
     }
 
-    fn try_save(&self, session: &Remembered) -> std::io::Result<()> {
+    fn try_save(&self, session: &StoredSession) -> std::io::Result<()> {
         create_private_directory(self.path.parent())?;
         replace(&self.path, &serde_json::to_vec(session)?)
     }
@@ -117,12 +117,12 @@ impl SessionFile {
     }
 }
 
-/// Writes a file that only its owner can read, in place of the one that is there.
+/// Atomically replaces `path` with an owner-only file.
 pub(super) fn replace(path: &Path, content: &[u8]) -> std::io::Result<()> {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(format!(".{}.new", std::process::id()));
     let new = path.with_file_name(name);
-    // A left-over of a process that died and had the same id.
+    // A crashed process with the same pid may have left one.
     drop(fs::remove_file(&new));
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
     file.write_all(content)?;
@@ -139,11 +139,11 @@ fn create_private_directory(directory: Option<&Path>) -> std::io::Result<()> {
     }
 }
 
-fn state_directory(texts: &Texts) -> Result<PathBuf, CliError> {
+fn state_directory(metadata: &Metadata) -> Result<PathBuf, CliError> {
     let absolute = |name: &str| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let state = absolute("XDG_STATE_HOME").or_else(|| absolute("HOME").map(|home| home.join(".local/state")));
     state.map(|state| state.join("agora")).ok_or_else(|| {
-        let variable = texts.session_variable;
+        let variable = metadata.session_variable;
         CliError::Local(format!(
             "HOME is not set, so the session can't be stored. Name a file with --session-file or {variable}."
         ))
@@ -156,21 +156,21 @@ mod tests {
 
     use super::*;
 
-    fn ada() -> Remembered {
+    fn ada() -> StoredSession {
         let servers = vec!["http://127.0.0.1:8201".into()];
-        Remembered { username: "ada".into(), user_id: 7, token: "secret".into(), servers }
+        StoredSession { username: "ada".into(), user_id: 7, token: "secret".into(), servers }
     }
 
     #[test]
-    fn a_session_is_of_the_servers_that_it_was_opened_at_or_of_any_if_its_file_is_old() {
-        let old: Remembered =
+    fn session_matches_its_servers_or_any_if_none_are_stored() {
+        let old: StoredSession =
             serde_json::from_str(r#"{"username":"ada","user_id":7,"token":"secret"}"#).unwrap();
-        assert!(old.is_of("http://127.0.0.1:9") && ada().is_of("http://127.0.0.1:8201"));
-        assert!(!ada().is_of("http://127.0.0.1:9"));
+        assert!(old.belongs_to("http://127.0.0.1:9") && ada().belongs_to("http://127.0.0.1:8201"));
+        assert!(!ada().belongs_to("http://127.0.0.1:9"));
     }
 
     #[test]
-    fn only_the_owner_can_read_what_is_saved_also_when_it_is_replaced() {
+    fn file_stays_owner_only_when_replaced() {
         let directory = tempfile::tempdir().unwrap();
         let file = SessionFile::at(directory.path().join("new/state/session.json")).unwrap();
         for _ in 0..2 {
@@ -185,10 +185,10 @@ mod tests {
     }
 
     #[test]
-    fn who_logs_in_at_another_terminal_is_nobody_here() {
+    fn login_in_another_process_is_neither_adopted_nor_deleted() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("session.json");
-        let bert = || Remembered { username: "bert".into(), token: "other".into(), ..ada() };
+        let bert = || StoredSession { username: "bert".into(), token: "other".into(), ..ada() };
         let here = SessionFile::at(path.clone()).unwrap();
         here.save(&ada()).unwrap();
         SessionFile::at(path.clone()).unwrap().save(&bert()).unwrap();
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_others_can_read_or_that_is_none_is_refused_with_the_way_out() {
+    fn exposed_or_malformed_file_is_rejected_with_a_remedy() {
         let directory = tempfile::tempdir().unwrap();
         let file = SessionFile::at(directory.path().join("session.json")).unwrap();
         file.save(&ada()).unwrap();

@@ -1,4 +1,4 @@
-//! The interactive shell: the same commands, with history, completion, and a prompt that says who is logged in.
+//! The interactive shell, with history and completion.
 
 mod completion;
 
@@ -15,57 +15,57 @@ use rustyline::history::FileHistory;
 
 use super::arguments::{InShell, Line, PerCall, with_negative_numbers};
 use super::failure::{CliError, DONE};
-use super::password::at_terminal;
+use super::output::note;
 use super::program::Program;
-use super::run::{Ask, Desk};
-use super::shown::note;
+use super::prompt::terminal_config;
+use super::run::{Executor, Invocation};
 use super::usage;
-use completion::{Assistant, ItemIds, Words};
+use completion::{ItemIds, ShellHelper, Words};
 
 const HISTORY_LINES: usize = 1_000;
-/// Options whose values are nobody's business, also not the history's.
+/// Lines with these options are kept out of the history.
 const SECRETS: [&str; 6] =
     ["--password", "--new-password", "--card-name", "--card-number", "--security-code", "--expiry"];
 
-/// Runs until `exit`, Ctrl-D or the end of the input. People have seen how each command ended; for programs, which write the
-/// commands into a pipe, the exit code is that of the first that failed.
-pub(super) fn run<P: Program>(desk: &Desk<P>, defaults: &PerCall) -> Result<u8, CliError> {
-    let for_people = std::io::stdin().is_terminal();
-    if for_people && !defaults.json {
+/// Runs until `exit` or end of input. Returns 0 if interactive, and otherwise the exit code of the first
+/// failed command.
+pub(super) fn run<P: Program>(executor: &Executor<P>, defaults: &PerCall) -> Result<u8, CliError> {
+    let interactive = std::io::stdin().is_terminal();
+    if interactive && !defaults.json {
         note(&format!(
             "The marketplace's {} shell. `help` shows the commands, Tab completes, Ctrl-D leaves.",
-            P::TEXTS.name
+            P::METADATA.name
         ));
     }
-    if !for_people {
-        desk.end_when_interrupted()?;
+    if !interactive {
+        executor.exit_on_interrupt()?;
     }
-    let first_failure = serve_lines(desk, defaults, for_people)?;
-    Ok(if for_people { DONE } else { first_failure.unwrap_or(DONE) })
+    let first_failure = run_lines(executor, defaults, interactive)?;
+    Ok(if interactive { DONE } else { first_failure.unwrap_or(DONE) })
 }
 
-/// Gives the exit code of the first command that failed, if any did.
-fn serve_lines<P: Program>(
-    desk: &Desk<P>,
+/// Returns the exit code of the first failed command.
+fn run_lines<P: Program>(
+    executor: &Executor<P>,
     defaults: &PerCall,
-    for_people: bool,
+    interactive: bool,
 ) -> Result<Option<u8>, CliError> {
     let command = line_command::<P>();
     let mut lines = Lines {
         words: Arc::new(Words::of(&command)),
         items: ItemIds::default(),
         pasted: VecDeque::new(),
-        for_people,
-        // What programs write into a pipe is no history of what people typed. One that can't be kept is no reason not to work.
-        history: match for_people {
-            true => desk.file.beside(&format!("{}-history", P::TEXTS.name)).ok(),
+        interactive,
+        // History is for interactive use only, and best effort.
+        history: match interactive {
+            true => executor.file.beside(&format!("{}-history", P::METADATA.name)).ok(),
             false => None,
         },
     };
     let mut first_failure = None;
     loop {
-        // Standard output is for the answers alone where programs read them.
-        let prompt = if for_people { prompt(desk) } else { String::new() };
+        // Keep prompts out of a script's output.
+        let prompt = if interactive { prompt(executor) } else { String::new() };
         let line = match lines.next(&prompt) {
             Ok(line) => line,
             Err(ReadlineError::Interrupted | ReadlineError::Signal(_)) => continue,
@@ -78,18 +78,18 @@ fn serve_lines<P: Program>(
         match parse::<P>(&line, &command, defaults.json) {
             Ok(parsed) => {
                 let per_call = PerCall { json: defaults.json || parsed.per_call.json, ..parsed.per_call };
-                let ask = match parsed.command {
-                    InShell::Account(account) => Ask::Account(account),
-                    InShell::Call(call) => Ask::Call(call),
+                let invocation = match parsed.command {
+                    InShell::Account(account) => Invocation::Account(account),
+                    InShell::Call(call) => Invocation::Call(call),
                     InShell::Exit => break,
                 };
-                match desk.serve(ask, &per_call) {
-                    Ok(shown) => lines.items.note(&shown),
+                match executor.execute(invocation, &per_call) {
+                    Ok(output) => lines.items.note(&output),
                     Err(error) => {
-                        error.tell(&P::TEXTS, per_call.json);
+                        error.tell(&P::METADATA, per_call.json);
                         if matches!(error, CliError::Interrupted { .. }) {
-                            // What follows in a script counts on what came before.
-                            if !for_people {
+                            // Later lines may depend on the interrupted one.
+                            if !interactive {
                                 return Ok(Some(error.exit_code()));
                             }
                             lines.pasted.clear();
@@ -105,76 +105,75 @@ fn serve_lines<P: Program>(
     Ok(first_failure)
 }
 
-/// Where lines come from.
 struct Lines {
     words: Arc<Words>,
     items: ItemIds,
-    /// Lines that came with the last one.
+    /// The remaining lines of a multi-line paste.
     pasted: VecDeque<String>,
-    for_people: bool,
+    interactive: bool,
     history: Option<PathBuf>,
 }
 
 impl Lines {
-    /// The next line. Each has an editor of its own: an editor takes over the process's signals while it lives, and while a
-    /// command runs, Ctrl-C must reach the command; nor may two editors be there, when a command asks for a password.
+    /// Creates an editor per line. A live editor captures signals, but Ctrl-C must reach the running command,
+    /// and a password prompt needs to be the only editor.
     fn next(&mut self, prompt: &str) -> rustyline::Result<String> {
         if let Some(line) = self.pasted.pop_front() {
-            // As it would look if it had been typed.
+            // Echo the line as if it had been typed.
             note(&format!("{prompt}{}", super::table::printable(&line)));
             return Ok(line);
         }
-        let config = if self.for_people { at_terminal() } else { Config::builder() }
+        let config = if self.interactive { terminal_config() } else { Config::builder() }
             .max_history_size(HISTORY_LINES)?
             .history_ignore_dups(true)?
             .history_ignore_space(true)
             .completion_type(CompletionType::List)
             .build();
-        let mut editor = Editor::<Assistant, FileHistory>::with_config(config)?;
-        editor.set_helper(Some(Assistant { words: Arc::clone(&self.words), items: self.items.clone() }));
+        let mut editor = Editor::<ShellHelper, FileHistory>::with_config(config)?;
+        editor.set_helper(Some(ShellHelper { words: Arc::clone(&self.words), items: self.items.clone() }));
         if let Some(history) = &self.history {
-            // There is none before the first time.
+            // The file does not exist on first use.
             drop(editor.load_history(history));
         }
         let line = editor.readline(prompt)?;
-        // Among pasted lines there may be what a command is to ask for.
+        // A multi-line paste may contain answers to secret prompts.
         let secret = line.trim_end().contains('\n') || SECRETS.iter().any(|secret| line.contains(secret));
         if let (Some(history), false) = (&self.history, secret) {
             drop(editor.add_history_entry(&line));
-            // Other shells write there as well.
+            // Append, because other shells share the file.
             drop(editor.append_history(history));
         }
-        // The editor takes what is pasted for one line.
+        // rustyline returns a paste as a single line.
         self.pasted = line.lines().map(str::to_owned).collect();
         Ok(self.pasted.pop_front().unwrap_or_default())
     }
 }
 
 fn line_command<P: Program>() -> clap::Command {
-    with_negative_numbers(Line::<P::Command>::command().name("").bin_name("").about(P::TEXTS.about))
+    with_negative_numbers(Line::<P::Command>::command().name("").bin_name("").about(P::METADATA.about))
 }
 
-fn prompt<P: Program>(desk: &Desk<P>) -> String {
-    let role = P::TEXTS.name;
-    match desk.file.current() {
+fn prompt<P: Program>(executor: &Executor<P>) -> String {
+    let role = P::METADATA.name;
+    match executor.file.current() {
         Some(session) => format!("{role} {}> ", super::table::printable(&session.username)),
         None => format!("{role} (not logged in)> "),
     }
 }
 
-/// Understands a line, or tells what it wants instead and gives the exit code for that: `help` comes here, too.
+/// Parses a line. On an error or `help`, prints the message and returns the exit code.
 fn parse<P: Program>(line: &str, command: &clap::Command, json: bool) -> Result<Line<P::Command>, u8> {
     let Some(mut words) = shlex::split(line) else {
         let error = CliError::Local("a quotation mark is missing".into());
-        error.tell(&P::TEXTS, json);
+        error.tell(&P::METADATA, json);
         return Err(error.exit_code());
     };
-    // Help and hints name commands as they are typed outside.
+    // Accept the `agora buyer` prefix that help and hints show.
     let role_at = usize::from(words.first().is_some_and(|word| word == "agora"));
-    if words.get(role_at).is_some_and(|word| word == P::TEXTS.name) {
+    if words.get(role_at).is_some_and(|word| word == P::METADATA.name) {
         words.drain(..=role_at);
     }
     let matches = command.clone().try_get_matches_from(&words);
     let parsed = matches.and_then(|matches| Line::from_arg_matches(&matches));
-    parsed.map_err(|error| usage::tell(&error, &P::TEXTS, json || usage::wants_json(&words)))
+    parsed.map_err(|error| usage::tell(&error, &P::METADATA, json || usage::wants_json(&words)))
 }

@@ -1,9 +1,9 @@
-//! Tables for people. Names come from strangers, so nothing of them reaches the terminal but printable characters.
+//! Table output. Cells hold untrusted text, so they are sanitized.
 
 use comfy_table::presets::UTF8_FULL_CONDENSED;
 use comfy_table::{Cell, CellAlignment, ContentArrangement, Table};
 
-/// A column's title, and on which side its cells stand.
+/// A column's alignment and title.
 pub(super) enum Column {
     Left(&'static str),
     Right(&'static str),
@@ -26,13 +26,13 @@ pub(super) fn table(columns: &[Column], rows: impl IntoIterator<Item = Vec<Strin
     table.to_string()
 }
 
-/// Without control characters, which could steer the terminal, and without characters that turn the writing's direction.
+/// Replaces control characters, which could inject escape sequences, and bidirectional formatting characters.
 pub(super) fn printable(text: &str) -> String {
-    let steers = |c: char| {
+    let is_unsafe = |c: char| {
         c.is_control()
             || matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
     };
-    text.chars().map(|c| if steers(c) { '\u{fffd}' } else { c }).collect()
+    text.chars().map(|c| if is_unsafe(c) { '\u{fffd}' } else { c }).collect()
 }
 
 #[cfg(test)]
@@ -40,9 +40,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_can_not_steer_the_terminal() {
-        let shown = table(&[Column::Left("name")], [vec!["\u{1b}[2Jlamp\u{202e}\r\n".to_owned()]]);
-        assert!(shown.contains("lamp"));
-        assert!(!shown.contains('\u{1b}') && !shown.contains('\u{202e}') && !shown.contains('\r'));
+    fn cells_cannot_inject_escape_sequences() {
+        let output = table(&[Column::Left("name")], [vec!["\u{1b}[2Jlamp\u{202e}\r\n".to_owned()]]);
+        assert!(output.contains("lamp"));
+        assert!(!output.contains('\u{1b}') && !output.contains('\u{202e}') && !output.contains('\r'));
     }
 }

@@ -1,28 +1,28 @@
-//! A command line that is none: told as people or as programs want it.
+//! Reports argument errors as text or JSON.
 
 use std::ffi::OsStr;
 
 use super::failure::{CliError, DONE, USAGE};
-use super::program::Texts;
+use super::program::Metadata;
 
-/// Whether errors are to be JSON: the arguments were not understood, so that is all that can be known.
+/// Looks for `--json` in arguments that failed to parse.
 pub(super) fn wants_json(args: &[impl AsRef<OsStr>]) -> bool {
     args.iter().map(AsRef::as_ref).take_while(|arg| *arg != "--").any(|arg| arg == "--json")
 }
 
-/// Tells what is wrong, or the help that was asked for. Gives the exit code.
-pub(super) fn tell(error: &clap::Error, texts: &Texts, json: bool) -> u8 {
+/// Prints the error or the requested help, and returns the exit code.
+pub(super) fn tell(error: &clap::Error, metadata: &Metadata, json: bool) -> u8 {
     let is_help = !error.use_stderr();
     if json && !is_help {
-        CliError::Local(in_one_line(error)).tell(texts, json);
+        CliError::Local(in_one_line(error)).tell(metadata, json);
     } else {
-        // Nothing is left to do if even that can't be printed.
+        // There is nowhere left to report a failure to print.
         drop(error.print());
     }
     if is_help { DONE } else { USAGE }
 }
 
-/// What is wrong, without the usage and the help that follow it.
+/// The message without clap's usage and help footer.
 fn in_one_line(error: &clap::Error) -> String {
     let text = error.to_string();
     let rest = ["\n\nUsage:", "\n\nFor more information"].iter().filter_map(|rest| text.find(rest));

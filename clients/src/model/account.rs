@@ -16,7 +16,7 @@ pub struct NewAccount {
 }
 
 impl NewAccount {
-    /// An account by its three texts.
+    /// Creates the request from its fields.
     pub fn new(
         username: impl Into<String>,
         password: impl Into<String>,
@@ -50,7 +50,7 @@ pub(crate) struct AccountCreated {
     pub user_id: u64,
 }
 
-/// A session as a frontend of either kind gives it.
+/// The login response of either role's frontend.
 #[derive(Deserialize)]
 pub(crate) struct OpenedSession {
     pub token: String,
@@ -59,14 +59,14 @@ pub(crate) struct OpenedSession {
     pub idle_timeout_s: u64,
 }
 
-/// A session that was opened.
+/// A login session. `Debug` redacts the token.
 #[derive(Clone, PartialEq, Eq, Serialize)]
 pub struct Session {
-    /// What proves, in every later call, who is calling. A secret.
+    /// The secret bearer token that authenticates later calls.
     pub token: String,
     /// The id of the buyer or seller.
     pub user_id: u64,
-    /// The session ends when it is not used for this long.
+    /// Seconds of inactivity after which the session expires.
     pub idle_timeout_s: u64,
 }
 

@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 
 use super::text;
 
-/// A cart as it would be bought now.
+/// A session's cart, with current prices and stock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cart {
-    /// In order of item id.
+    /// The lines, ordered by item id.
     pub lines: Vec<CartLine>,
-    /// At the prices of now.
+    /// The total at current prices.
     #[serde(with = "text")]
     pub total: Cents,
     /// The version of the saved cart; 0 if the cart was never saved.
@@ -24,18 +24,18 @@ pub struct CartLine {
     /// The item.
     #[serde(with = "text")]
     pub item_id: ItemId,
-    /// What it is called.
+    /// The item's name.
     pub name: String,
-    /// The price of a unit now.
+    /// The current unit price.
     #[serde(with = "text")]
     pub price: Cents,
     /// Units in the cart.
     pub quantity: u32,
-    /// Units on sale now.
+    /// Units in stock.
     pub available: u64,
 }
 
-/// What became of saving a cart.
+/// The result of saving a cart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedCart {
     /// The new version of the saved cart.

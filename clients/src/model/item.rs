@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::text;
 
-/// Changes to an item. What is `None` stays as it is.
+/// Changes to an item. A field that is `None` is left unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ItemEdit {
     /// At most 32 characters.
@@ -19,44 +19,44 @@ pub struct ItemEdit {
     /// New or used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub condition: Option<Condition>,
-    /// The price of a unit.
+    /// The unit price.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "text::serialize_some")]
     pub price: Option<Cents>,
 }
 
-/// An item as the marketplace shows it.
+/// A listed item.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Item {
-    /// Its id.
+    /// The item's id.
     #[serde(with = "text")]
     pub item_id: ItemId,
-    /// Who sells it.
+    /// The seller's id.
     pub seller_id: u64,
-    /// What it is called.
+    /// The item's name.
     pub name: String,
-    /// The category that it was registered in.
+    /// The category, fixed at registration.
     pub category: u32,
-    /// What it is found by.
+    /// Search keywords.
     pub keywords: Vec<String>,
     /// New or used.
     pub condition: Condition,
-    /// The price of a unit.
+    /// The unit price.
     #[serde(with = "text")]
     pub price: Cents,
     /// Units on sale.
     pub quantity: u64,
-    /// Buyers who liked it.
+    /// The number of up votes.
     pub thumbs_up: u64,
-    /// Buyers who did not.
+    /// The number of down votes.
     pub thumbs_down: u64,
 }
 
 /// A page of items.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ItemPage {
-    /// The items, in the order of the listing.
+    /// The items on this page.
     pub items: Vec<Item>,
-    /// Give it back for the next page. None: this was the last.
+    /// The [cursor](super::Page::cursor) of the next page, or `None` on the last page.
     #[serde(default)]
     pub next_cursor: Option<String>,
 }
@@ -67,26 +67,26 @@ impl From<Item> for NewItem {
     }
 }
 
-/// What became of an item that was put on sale.
+/// The result of registering an item.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegisteredItem {
-    /// Its id.
+    /// The item's id.
     #[serde(with = "text")]
     pub item_id: ItemId,
-    /// Units on sale now.
+    /// Units in stock after the call.
     pub quantity: u64,
-    /// The seller had an equal item already; the units were added to it.
+    /// Whether the units were added to an identical item of this seller.
     #[serde(default)]
     pub merged: bool,
 }
 
-/// How many units of an item are on sale.
+/// An item's stock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnitsOnSale {
     /// The item.
     #[serde(with = "text")]
     pub item_id: ItemId,
-    /// Its units on sale now.
+    /// Units in stock after the call.
     pub quantity: u64,
 }
 
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prices_and_ids_are_texts_on_the_wire() {
+    fn prices_and_ids_are_strings_on_the_wire() {
         let json = r#"{"item_id":"3-17","seller_id":4,"name":"Lamp","category":3,"keywords":["desk"],"condition":"used",
             "price":"12.30","quantity":5,"thumbs_up":0,"thumbs_down":1}"#;
         let item: Item = serde_json::from_str(json).unwrap();
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_price_that_is_no_amount_is_an_error() {
+    fn malformed_ids_and_quantities_are_rejected() {
         let json = r#"{"item_id":"3-17","quantity":1}"#;
         assert!(serde_json::from_str::<UnitsOnSale>(json).is_ok());
         assert!(serde_json::from_str::<UnitsOnSale>(&json.replace("3-17", "3")).is_err());

@@ -1,5 +1,5 @@
-//! What clients and frontends say to each other, typed. Prices are [`Cents`](crate::Cents) and item ids
-//! [`ItemId`](crate::ItemId) here, and texts (`"12.34"`, `"3-17"`) on the wire.
+//! Request and response types. Prices ([`Cents`](crate::Cents)) and item ids ([`ItemId`](crate::ItemId)) are
+//! strings in JSON: `"12.34"`, `"3-17"`.
 
 mod account;
 mod cart;

@@ -1,15 +1,15 @@
-//! Asking for listings page by page.
+//! Pagination and search queries.
 
 use agora_proto::Cents;
 
 use super::Condition;
 
-/// Which page of a listing is wanted.
+/// Selects a page of a list. The default is the first page.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Page {
-    /// Most entries; none: as the server likes.
+    /// The maximum number of entries, or `None` for the server's default.
     pub limit: Option<u32>,
-    /// Where the last page said that the next one begins; none: the first page.
+    /// The previous page's `next_cursor`, or `None` for the first page.
     pub cursor: Option<String>,
 }
 
@@ -21,25 +21,25 @@ impl Page {
     }
 }
 
-/// What a buyer is looking for.
+/// A search by category and keywords.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Search {
     /// Only in this category.
     pub category: Option<u32>,
-    /// An item is found if any of these is among its keywords. None at all: every item of the category.
+    /// Matches items with any of these keywords. If empty, matches every item of the category.
     pub keywords: Vec<String>,
-    /// Which page.
+    /// The page to return.
     pub page: Page,
 }
 
 impl Search {
-    /// Everything in a category.
+    /// Matches every item in a category.
     #[must_use]
     pub fn category(category: u32) -> Self {
         Search { category: Some(category), ..Search::default() }
     }
 
-    /// By keywords, in all categories.
+    /// Matches items with any of the keywords, in all categories.
     pub fn keywords<K: Into<String>>(keywords: impl IntoIterator<Item = K>) -> Self {
         Search { keywords: keywords.into_iter().map(Into::into).collect(), ..Search::default() }
     }
@@ -54,7 +54,7 @@ impl Search {
 /// A search in names and keywords, best match first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TextSearch {
-    /// Words or word prefixes, all of which an item must have. Empty: any item.
+    /// Words or word prefixes, all of which an item must have. If empty, matches every item.
     pub text: String,
     /// The lowest price.
     pub min_price: Option<Cents>,
@@ -67,7 +67,7 @@ pub struct TextSearch {
 }
 
 impl TextSearch {
-    /// By text alone.
+    /// Searches for `text`, without filters.
     pub fn new(text: impl Into<String>) -> Self {
         TextSearch { text: text.into(), ..TextSearch::default() }
     }

@@ -1,4 +1,4 @@
-//! `application/problem+json`: how a frontend says no.
+//! Error responses (`application/problem+json`).
 
 use serde::Deserialize;
 
@@ -12,12 +12,12 @@ pub(crate) struct Problem {
 }
 
 impl Problem {
-    /// Reads what can be read; a body that is no problem document gives an empty one.
+    /// Returns an empty problem if the body is malformed.
     pub(crate) fn read(body: &[u8]) -> Self {
         serde_json::from_slice(body).unwrap_or_default()
     }
 
-    /// For people.
+    /// The human-readable message.
     pub(crate) fn text(&self) -> &str {
         if self.detail.is_empty() { &self.title } else { &self.detail }
     }

@@ -1,4 +1,4 @@
-//! Purchases and how they are paid.
+//! Purchases and payment cards.
 
 use std::fmt;
 
@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use super::text;
 
-/// A payment card. Its debug form shows none of it.
+/// A payment card. `Debug` redacts every field.
 #[derive(Clone, PartialEq, Eq, Serialize)]
 pub struct Card {
-    /// The name on it.
+    /// The cardholder's name.
     pub name: String,
     /// 13 to 19 digits.
     pub number: String,
@@ -34,35 +34,35 @@ pub(crate) struct MakePurchase<'a> {
     pub expected_total: Option<String>,
 }
 
-/// A purchase that was made.
+/// A completed purchase.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Purchase {
-    /// Its id.
+    /// The purchase's id.
     pub purchase_id: String,
-    /// When it was made: RFC 3339. Listings give it.
+    /// The time of purchase (RFC 3339). Present in a [`PurchasePage`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<String>,
-    /// What was bought.
+    /// The items bought.
     pub lines: Vec<PurchaseLine>,
-    /// What was paid.
+    /// The amount paid.
     #[serde(with = "text")]
     pub total: Cents,
 }
 
-/// An item that was bought.
+/// One item of a purchase.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PurchaseLine {
     /// The item.
     #[serde(with = "text")]
     pub item_id: ItemId,
-    /// What it was called.
+    /// The item's name at the time of purchase.
     pub name: String,
-    /// Who sold it.
+    /// The seller's id.
     pub seller_id: u64,
-    /// What a unit cost.
+    /// The unit price paid.
     #[serde(with = "text")]
     pub price: Cents,
-    /// How many units.
+    /// Units bought.
     pub quantity: u32,
 }
 
@@ -71,10 +71,10 @@ pub struct PurchaseLine {
 pub struct PurchasePage {
     /// The purchases.
     pub purchases: Vec<Purchase>,
-    /// Give it back for the next page. None: this was the last.
+    /// The [cursor](super::Page::cursor) of the next page, or `None` on the last page.
     #[serde(default)]
     pub next_cursor: Option<String>,
-    /// All units that the buyer has ever bought, on whatever page.
+    /// Total units that the buyer has bought, across all pages.
     #[serde(default)]
     pub items_purchased: u64,
 }
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_card_does_not_show_itself() {
+    fn debug_redacts_the_card() {
         let card = Card {
             name: "Ada Example".into(),
             number: "4111111111111111".into(),

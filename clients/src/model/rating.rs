@@ -1,4 +1,4 @@
-//! Feedback on items, and what it makes of their sellers.
+//! Item feedback and seller ratings.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,26 +17,26 @@ pub(crate) struct GiveFeedback {
     pub vote: Vote,
 }
 
-/// All standing votes on an item.
+/// An item's vote counts. Only each buyer's latest vote counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Feedback {
-    /// Buyers who like it.
+    /// The number of up votes.
     pub thumbs_up: u64,
-    /// Buyers who do not.
+    /// The number of down votes.
     pub thumbs_down: u64,
 }
 
-/// What is known of a seller.
+/// A seller's feedback and sales totals.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rating {
     /// The seller.
     pub seller_id: u64,
-    /// What the seller is called; empty if the frontend is of a version that does not tell.
+    /// The seller's display name. Empty if the frontend is too old to send it.
     #[serde(default)]
     pub display_name: String,
-    /// Standing votes up, over all of the seller's items.
+    /// Up votes on all of the seller's items.
     pub thumbs_up: u64,
-    /// Standing votes down.
+    /// Down votes on all of the seller's items.
     pub thumbs_down: u64,
     /// Units that the seller has sold.
     pub items_sold: u64,

@@ -1,4 +1,4 @@
-//! What a seller has sold.
+//! A seller's sales history.
 
 use agora_proto::Cents;
 use agora_proto::common::ItemId;
@@ -11,7 +11,7 @@ use super::text;
 pub struct Sale {
     /// The purchase.
     pub purchase_id: String,
-    /// When: RFC 3339.
+    /// The time of purchase (RFC 3339).
     pub at: String,
     /// The item.
     #[serde(with = "text")]
@@ -21,7 +21,7 @@ pub struct Sale {
     /// Its unit price at that time.
     #[serde(with = "text")]
     pub price: Cents,
-    /// How many units.
+    /// Units sold.
     pub quantity: u32,
     /// The buyer.
     pub buyer_id: u64,
@@ -34,6 +34,6 @@ pub struct Sale {
 pub struct SalePage {
     /// Newest first.
     pub sales: Vec<Sale>,
-    /// `None` on the last page.
+    /// The [cursor](super::Page::cursor) of the next page, or `None` on the last page.
     pub next_cursor: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! Serde for values that travel as texts: prices and item ids.
+//! Serde adapter for values that are strings in JSON: prices and item ids.
 
 use std::fmt::Display;
 use std::str::FromStr;

@@ -1,7 +1,4 @@
-//! A real HTTP server on the loopback that does what a test scripts, request by request, and remembers what it was asked.
-
-// Each test binary uses its own part of this.
-#![allow(dead_code)]
+//! A scripted HTTP server on loopback that records its requests.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -16,19 +13,22 @@ use tokio::sync::Notify;
 /// What to do with a request.
 #[derive(Clone, Debug)]
 pub enum Step {
-    /// Answer it.
-    Answer { status: u16, headers: Vec<(&'static str, String)>, body: String },
-    /// Do it when the test says so.
+    Answer {
+        status: u16,
+        headers: Vec<(&'static str, String)>,
+        body: String,
+    },
+    /// Run the inner step once notified.
     When(Arc<Notify>, Box<Step>),
-    /// Read it and never answer. The server still says that it lives.
+    /// Never respond, but keep answering health probes.
     Hang,
-    /// From now on answer nothing at all.
+    /// Stop responding altogether, including to probes.
     Freeze,
-    /// Answer nothing, not even probes, for this long; then do it.
+    /// Freeze for this long, then run the inner step.
     Pause(Duration, Box<Step>),
-    /// Begin an answer, and close the connection in the middle of it.
+    /// Close the connection in the middle of the response.
     CloseMidAnswer,
-    /// Read it and close the connection without a word.
+    /// Close the connection without responding.
     Close,
 }
 
@@ -59,7 +59,7 @@ impl Step {
     }
 }
 
-/// What a request said.
+/// A recorded request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
     pub method: String,
@@ -71,45 +71,44 @@ pub struct Seen {
 
 pub struct Server {
     pub address: SocketAddr,
-    played: Arc<Played>,
+    shared: Arc<Shared>,
 }
 
-/// What all connections of a server share.
-struct Played {
+struct Shared {
     script: Mutex<VecDeque<Step>>,
     seen: Mutex<Vec<Seen>>,
-    /// How often it was asked whether it lives.
-    checks: AtomicUsize,
-    ends: AtomicBool,
+    /// Health probes received.
+    probes: AtomicUsize,
+    draining: AtomicBool,
     frozen: AtomicBool,
     /// Held during a pause.
     paused: tokio::sync::Mutex<()>,
 }
 
 impl Server {
-    /// Plays the steps in order, one a request, and then the last one for ever.
+    /// Runs one step per request, and repeats the last step forever.
     pub async fn playing(steps: impl IntoIterator<Item = Step>) -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let played = Arc::new(Played {
+        let shared = Arc::new(Shared {
             script: Mutex::new(steps.into_iter().collect()),
             seen: Mutex::default(),
-            checks: AtomicUsize::new(0),
-            ends: AtomicBool::new(false),
+            probes: AtomicUsize::new(0),
+            draining: AtomicBool::new(false),
             frozen: AtomicBool::new(false),
             paused: tokio::sync::Mutex::default(),
         });
-        let plays = Arc::clone(&played);
+        let state = Arc::clone(&shared);
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                if plays.ends.load(Ordering::SeqCst) {
-                    plays.checks.fetch_add(1, Ordering::SeqCst);
+                if state.draining.load(Ordering::SeqCst) {
+                    state.probes.fetch_add(1, Ordering::SeqCst);
                 } else {
-                    tokio::spawn(serve(stream, Arc::clone(&plays)));
+                    tokio::spawn(serve(stream, Arc::clone(&state)));
                 }
             }
         });
-        Server { address, played }
+        Server { address, shared }
     }
 
     pub fn url(&self) -> String {
@@ -117,27 +116,26 @@ impl Server {
     }
 
     pub fn seen(&self) -> Vec<Seen> {
-        self.played.seen.lock().unwrap().clone()
+        self.shared.seen.lock().unwrap().clone()
     }
 
-    /// Waits until it was asked for something.
-    pub async fn is_asked(&self) {
+    pub async fn wait_for_request(&self) {
         while self.seen().is_empty() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }
 
-    /// Closes those that come, and goes on with what is under way.
-    pub fn takes_no_more_connections(&self) {
-        self.played.ends.store(true, Ordering::SeqCst);
+    /// Closes new connections, but finishes requests in flight.
+    pub fn drain(&self) {
+        self.shared.draining.store(true, Ordering::SeqCst);
     }
 
-    pub fn checks(&self) -> usize {
-        self.played.checks.load(Ordering::SeqCst)
+    pub fn probes(&self) -> usize {
+        self.shared.probes.load(Ordering::SeqCst)
     }
 }
 
-/// An address that refuses connections, because nobody listens there. While this is held, nobody else can.
+/// An address that refuses connections: the port is bound, to reserve it, but not listening.
 pub struct Refusing {
     port: TcpSocket,
 }
@@ -154,31 +152,31 @@ impl Refusing {
     }
 }
 
-async fn serve(mut stream: TcpStream, plays: Arc<Played>) {
+async fn serve(mut stream: TcpStream, state: Arc<Shared>) {
     let mut buffer = Vec::new();
     while let Some(seen) = read_request(&mut stream, &mut buffer).await {
-        if plays.frozen.load(Ordering::SeqCst) {
+        if state.frozen.load(Ordering::SeqCst) {
             return std::future::pending().await;
         }
         if seen.path == "/healthz" {
-            plays.checks.fetch_add(1, Ordering::SeqCst);
-            drop(plays.paused.lock().await);
+            state.probes.fetch_add(1, Ordering::SeqCst);
+            drop(state.paused.lock().await);
             if stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await.is_err() {
                 return;
             }
             continue;
         }
-        plays.seen.lock().unwrap().push(seen);
+        state.seen.lock().unwrap().push(seen);
         let step = {
-            let mut script = plays.script.lock().unwrap();
+            let mut script = state.script.lock().unwrap();
             if script.len() > 1 { script.pop_front() } else { script.front().cloned() }
         };
         let mut step = step.expect("a script has at least one step");
-        while let Step::When(said, then) = step {
-            said.notified().await;
+        while let Step::When(signal, then) = step {
+            signal.notified().await;
             step = *then;
         }
-        let paused = plays.paused.lock().await;
+        let paused = state.paused.lock().await;
         if let Step::Pause(time, then) = step {
             tokio::time::sleep(time).await;
             step = *then;
@@ -196,7 +194,7 @@ async fn serve(mut stream: TcpStream, plays: Arc<Played>) {
             }
             Step::When(..) | Step::Pause(..) | Step::Hang => std::future::pending().await,
             Step::Freeze => {
-                plays.frozen.store(true, Ordering::SeqCst);
+                state.frozen.store(true, Ordering::SeqCst);
                 std::future::pending().await
             }
             Step::Close => return,

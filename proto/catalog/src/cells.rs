@@ -1,4 +1,4 @@
-//! One cell to one field, under the servers' limits.
+//! Parses cells into item fields, enforcing the servers' limits.
 
 use agora_proto::Cents;
 use agora_proto::limits::{ITEM_NAME_CHARS, KEYWORD_CHARS, KEYWORDS, PRICE_MAX_CENTS};
@@ -17,7 +17,7 @@ pub fn name(cell: &str) -> Result<String, String> {
     printable(unescape(cell).replace(['\n', '\t'], " "))
 }
 
-/// As much of a name as fits, without splitting a letter from its accents.
+/// Truncates at a grapheme boundary.
 pub fn truncated(name: &str) -> Result<String, String> {
     let mut chars = 0;
     let fits = |grapheme: &&str| {

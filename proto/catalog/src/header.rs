@@ -13,7 +13,7 @@ const COLUMNS_MAX: usize = 16_384;
 pub struct Header {
     pub delimiter: u8,
     pub row: Row,
-    /// What each cell names.
+    /// The field of each column, if recognized.
     columns: Vec<Option<&'static str>>,
     /// Whether each column has any text below the header.
     filled: Vec<bool>,
@@ -43,7 +43,7 @@ impl Header {
         Ok(header)
     }
 
-    /// What is wrong, by column.
+    /// Missing and duplicate columns.
     pub fn problems(&self) -> impl Iterator<Item = (&'static str, String)> {
         COLUMNS.into_iter().filter_map(|name| {
             match self.columns.iter().filter(|it| **it == Some(name)).count() {
@@ -72,7 +72,7 @@ impl Header {
         unknown.filter_map(title).collect()
     }
 
-    /// Without the empty cells at its end.
+    /// The number of columns, without trailing empty ones.
     fn width(&self) -> usize {
         self.row.cells.len() - self.row.cells.iter().rev().take_while(|cell| cell.is_empty()).count()
     }
@@ -94,7 +94,8 @@ impl Header {
         (self.filled.len()..row.cells.len()).find(|at| !row.cells[*at].is_empty())
     }
 
-    /// The cell that holds a whole row's delimiters. In prose, a space follows each.
+    /// Finds a cell that absorbed the next row through a stray quote. In an ignored column, a delimiter
+    /// followed by a space counts as prose.
     pub fn swallowed_row(&self, row: &Row) -> Option<usize> {
         row.cells.iter().zip(&self.columns).position(|(cell, column)| {
             let parts = cell.split(char::from(self.delimiter));

@@ -1,4 +1,4 @@
-//! What one row describes.
+//! The item of a catalog row, its identity and its idempotency key.
 
 use std::collections::BTreeSet;
 
@@ -8,13 +8,13 @@ use clap::builder::PossibleValue;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::json;
 
-/// Whether an item was used before.
+/// An item's condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Condition {
-    /// It is new.
+    /// Never used.
     New,
-    /// It is used.
+    /// Second-hand.
     Used,
 }
 
@@ -49,10 +49,10 @@ pub struct NewItem {
     pub keywords: Vec<String>,
     /// New or used.
     pub condition: Condition,
-    /// The price of a unit: more than nothing.
+    /// The unit price. Must be positive.
     #[serde(serialize_with = "dollars")]
     pub price: Cents,
-    /// How many units.
+    /// Units to put on sale.
     pub quantity: u64,
 }
 

@@ -1,4 +1,4 @@
-//! A seller's items as a CSV file. Knows neither files nor servers.
+//! Parses and writes a seller's catalog as CSV. Does no I/O.
 
 mod cells;
 mod header;
@@ -37,18 +37,18 @@ const QUOTED_CHARS: usize = 48;
 pub enum LongNames {
     /// Report a problem.
     Refuse,
-    /// Cut it.
+    /// Truncate the name.
     Truncate,
 }
 
-/// A mistake in a file.
+/// A validation error in a file.
 #[derive(Debug, Serialize)]
 pub struct Problem {
-    /// From 1, as a spreadsheet counts.
+    /// The spreadsheet row number, from 1.
     pub row: usize,
-    /// Its name, or else its number.
+    /// The column's name, or else its number.
     pub column: String,
-    /// What is wrong.
+    /// A human-readable explanation.
     pub detail: String,
 }
 
@@ -61,17 +61,17 @@ impl fmt::Display for Problem {
 /// A checked file. Import it only if it has no problems.
 #[derive(Default)]
 pub struct Catalog {
-    /// In the file's order. Rows of identical items are added up.
+    /// The items, in file order. Rows of identical items are merged.
     pub items: Vec<NewItem>,
-    /// How many names were cut.
+    /// The number of truncated names.
     pub truncated: usize,
     /// Headers that name no field.
     pub ignored_columns: Vec<String>,
-    /// The first thousand.
+    /// The first 1,000 problems.
     pub problems: Vec<Problem>,
-    /// Including those not listed.
+    /// The total number of problems.
     pub problem_count: usize,
-    /// Sentences on what was guessed, changed or left out.
+    /// Messages about what was guessed, changed or ignored.
     pub notes: Vec<String>,
     /// The first row of each item.
     rows: Vec<usize>,
@@ -80,7 +80,7 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    /// Fails only if the file as a whole is unusable.
+    /// Parses a file. Fails only if it is unusable as a whole; errors in rows go to [`Self::problems`].
     pub fn read(bytes: &[u8], long_names: LongNames) -> Result<Self, String> {
         let sheet = Sheet::decode(bytes)?;
         let header = Header::find(&sheet)?;
@@ -232,7 +232,7 @@ impl Catalog {
     }
 }
 
-/// What [`Catalog::read`] reads, with formulas neutralized.
+/// Formats items as CSV for [`Catalog::read`], escaping spreadsheet formulas.
 pub fn write(items: &[NewItem]) -> String {
     let text = |text: &str| format!("\"{}\"", escape(text).replace('"', "\"\""));
     let rows = items.iter().map(|NewItem { name, category, keywords, condition, price, quantity }| {

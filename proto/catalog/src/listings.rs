@@ -10,7 +10,7 @@ use crate::item::{NewItem, identity};
 
 type Hash = [u8; 32];
 
-/// A seller's items, each as its identity and its likeness.
+/// A seller's listed items, each as a hash for exact matches and one for near matches.
 #[derive(Default)]
 pub struct Listings(BTreeMap<ItemId, (Hash, Hash)>);
 
@@ -32,10 +32,11 @@ impl Listings {
         let identities: Vec<_> = file.iter().map(identity).collect();
         let in_file: HashSet<_> = identities.iter().collect();
         let unmatched = self.0.iter().filter(|(_, (identity, _))| !in_file.contains(identity));
-        let unmatched: HashMap<_, _> = unmatched.map(|(id, (_, likeness))| (likeness, *id)).collect();
+        let unmatched: HashMap<_, _> =
+            unmatched.map(|(id, (_, near_identity))| (near_identity, *id)).collect();
         let compare = |(item, identity)| match listed.contains(identity) {
             true => Match::Listed,
-            false => unmatched.get(&likeness(item)).map_or(Match::New, |id| Match::Changed(*id)),
+            false => unmatched.get(&near_identity(item)).map_or(Match::New, |id| Match::Changed(*id)),
         };
         file.iter().zip(&identities).map(compare).collect()
     }
@@ -43,11 +44,11 @@ impl Listings {
 
 impl Extend<(ItemId, NewItem)> for Listings {
     fn extend<I: IntoIterator<Item = (ItemId, NewItem)>>(&mut self, items: I) {
-        self.0.extend(items.into_iter().map(|(id, item)| (id, (identity(&item), likeness(&item)))));
+        self.0.extend(items.into_iter().map(|(id, item)| (id, (identity(&item), near_identity(&item)))));
     }
 }
 
-fn likeness(item: &NewItem) -> Hash {
+fn near_identity(item: &NewItem) -> Hash {
     key_hash(&[json!([keyword::folded(item.name.trim()), item.category, item.condition])
         .to_string()
         .as_bytes()])

@@ -1,4 +1,4 @@
-//! From the bytes of a CSV file to numbered rows.
+//! Decodes a CSV file into numbered rows.
 
 use csv::{ReaderBuilder, StringRecord, Trim};
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
@@ -61,7 +61,7 @@ impl Row {
 
 /// A byte order mark overrides it.
 fn likely_encoding(bytes: &[u8]) -> &'static Encoding {
-    // Windows-1252 is rarely valid UTF-8 by chance, so a file that mostly is has been corrupted.
+    // Windows-1252 is rarely valid UTF-8 by chance, so treat a mostly valid file as corrupt UTF-8.
     let (valid, invalid) = bytes.utf8_chunks().fold((0, 0), |(valid, invalid), chunk| {
         (valid + chunk.valid().chars().filter(|c| !c.is_ascii()).count(), invalid + chunk.invalid().len())
     });

@@ -10,7 +10,7 @@ fn items(bytes: &[u8]) -> Vec<NewItem> {
     catalog.items
 }
 
-fn places(text: &str, long_names: LongNames) -> Vec<String> {
+fn problem_cells(text: &str, long_names: LongNames) -> Vec<String> {
     let problems = Catalog::read(text.as_bytes(), long_names).unwrap().problems;
     problems.iter().map(|problem| format!("{} {}", problem.row, problem.column)).collect()
 }
@@ -38,9 +38,9 @@ fn every_way_to_save_a_sheet_gives_the_same_items() {
 fn every_problem_has_its_row_and_column() {
     let rows = "\"two\nlines\",1,,new,1,1\n\n,x,,old,\"1,299\",1\nmug,1,,new,24,90,1\nmug,1,\"red,new,1,1\n";
     let expected = ["4 name", "4 category", "4 condition", "4 price", "5 7", "6 3"];
-    assert_eq!(places(&format!("{HEADER}{rows}"), LongNames::Refuse), expected);
+    assert_eq!(problem_cells(&format!("{HEADER}{rows}"), LongNames::Refuse), expected);
     assert_eq!(
-        places("name,category,keywords,conditon,price,Price", LongNames::Refuse),
+        problem_cells("name,category,keywords,conditon,price,Price", LongNames::Refuse),
         ["1 condition", "1 price", "1 quantity"]
     );
 }
@@ -49,9 +49,9 @@ fn every_problem_has_its_row_and_column() {
 fn truncation_keeps_letters_whole_and_items_apart() {
     let start = "x".repeat(31);
     let one = format!("{HEADER}{start}e\u{301},1,,new,1,1\n");
-    assert_eq!(places(&one, LongNames::Refuse), ["2 name"]);
+    assert_eq!(problem_cells(&one, LongNames::Refuse), ["2 name"]);
     assert_eq!(items(one.as_bytes())[0].name, start);
-    assert_eq!(places(&format!("{one}{start} red,1,,new,1,1"), LongNames::Truncate), ["3 name"]);
+    assert_eq!(problem_cells(&format!("{one}{start} red,1,,new,1,1"), LongNames::Truncate), ["3 name"]);
 }
 
 #[test]
@@ -98,8 +98,8 @@ fn a_corrected_row_is_refused_but_a_further_variant_is_not() {
 #[test]
 fn currencies_do_not_mix() {
     let sheet = |title, one, two| format!("name,category,{title},quantity\nA,1,{one},1\nB,1,{two},1");
-    assert_eq!(places(&sheet("price", "¥500", "€5"), LongNames::Refuse), ["3 price"]);
-    assert_eq!(places(&sheet("Price (EUR)", "5 €", "$5"), LongNames::Refuse), ["3 price"]);
+    assert_eq!(problem_cells(&sheet("price", "¥500", "€5"), LongNames::Refuse), ["3 price"]);
+    assert_eq!(problem_cells(&sheet("Price (EUR)", "5 €", "$5"), LongNames::Refuse), ["3 price"]);
     assert_eq!(
         read(&sheet("Price (EUR)", "5", "6")).notes,
         ["Prices in EUR are read as dollars, not converted."]
@@ -109,7 +109,7 @@ fn currencies_do_not_mix() {
 }
 
 #[test]
-fn a_price_split_at_its_comma_is_told_from_a_price_and_a_quantity() {
+fn split_price_is_distinguished_from_price_and_quantity() {
     for (rest, expected) in [
         (",notes\nA,3,a,new,1,299,5", &["2 price"][..]),
         (",notes\nA,3,a,new,1,299,5\nB,3,a,new,24,90,5", &["2 price", "3 price"]),
@@ -118,14 +118,14 @@ fn a_price_split_at_its_comma_is_told_from_a_price_and_a_quantity() {
         (",notes\nA,3,a,new,1,299,fragile", &[]),
         ("\nA,3,a,new,5,10,\nB,3,a,new,5,10,", &[]),
     ] {
-        assert_eq!(places(&format!("{}{rest}", HEADER.trim()), LongNames::Refuse), expected, "{rest}");
+        assert_eq!(problem_cells(&format!("{}{rest}", HEADER.trim()), LongNames::Refuse), expected, "{rest}");
     }
 }
 
 #[test]
 fn a_stray_quote_swallows_no_row() {
     let rows = "\"Big lamp,1,a,new,5,1\nTV 24\",2,b,used,9,3";
-    assert_eq!(places(&format!("{HEADER}{rows}"), LongNames::Truncate), ["2 1"]);
+    assert_eq!(problem_cells(&format!("{HEADER}{rows}"), LongNames::Truncate), ["2 1"]);
     let prose = ",notes\nLamp,1,a,new,5,1,\"red, green, blue, black,\nwhite, grey, pink\"";
     assert_eq!(items(format!("{}{prose}", HEADER.trim()).as_bytes()).len(), 1);
 }

@@ -1,13 +1,13 @@
-//! Values as people type them and spreadsheets save them. What has two readings is refused.
+//! Lenient parsers for user and spreadsheet input. Ambiguous input is rejected.
 
 use agora_proto::Cents;
 
-/// Each with its code first. Nothing is converted.
+/// Each currency's code, then its symbols. Amounts are never converted.
 const CURRENCIES: [&[&str]; 6] =
     [&["USD", "US$", "$"], &["EUR", "€"], &["GBP", "£"], &["CHF"], &["JPY", "¥"], &["INR", "₹"]];
 const GROUP_MARKS: [char; 8] = [',', '.', ' ', '\u{a0}', '\u{2009}', '\u{202f}', '\'', '’'];
 
-/// `24.90`, `$24.90`, `24,90 €`, `1,299.00`, `1.299,00`.
+/// Parses a price such as `24.90`, `$24.90`, `24,90 €`, `1,299.00` or `1.299,00`.
 pub fn price(text: &str) -> Result<Cents, String> {
     let text = text.trim().to_ascii_uppercase();
     let bare =
@@ -25,7 +25,7 @@ pub(crate) fn currency(text: &str) -> Option<&'static str> {
     CURRENCIES.iter().find(|signs| signs.iter().any(|sign| text.contains(sign))).map(|signs| signs[0])
 }
 
-/// `12`, `12.00`, `1 200`.
+/// Parses a whole number up to `most`, such as `12`, `12.00` or `1 200`.
 pub fn count(text: &str, most: u64) -> Result<u64, String> {
     let expected = format!("a whole number from 0 to {most}");
     let (whole, fraction) = decimal(text, &expected)?;
@@ -53,13 +53,13 @@ fn decimal(text: &str, expected: &str) -> Result<(String, String), String> {
     Ok((format!("0{}", groups.concat()), fraction.trim_end_matches('0').to_owned()))
 }
 
-/// Splits `red, mug` in two.
+/// Splits comma-separated lists such as `red, mug`.
 pub fn keywords(given: &[String]) -> Vec<String> {
     let words = given.iter().flat_map(|list| list.split(',')).map(str::trim);
     words.filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
 
-/// Year and month of `12/2040`, `12/40` or `1-2040`.
+/// Parses `12/2040`, `12/40` or `1-2040` into year and month.
 pub fn expiry(text: &str) -> Option<(u16, u8)> {
     let (month, year) = text.split_once(['/', '-', '.'])?;
     let month = month.trim().parse().ok().filter(|month| (1..=12).contains(month))?;

@@ -1,17 +1,17 @@
-//! Showing the cart.
+//! Cart output.
 
 use serde_json::json;
 
 use crate::Error;
 use crate::cli::failure::CliError;
-use crate::cli::shown::Shown;
+use crate::cli::output::Output;
 use crate::cli::table::{Column, table};
 use crate::model::{Cart, SavedCart};
 
-pub(super) fn show(cart: &Cart) -> Result<Shown, CliError> {
+pub(super) fn show(cart: &Cart) -> Result<Output, CliError> {
     use Column::{Left, Right};
     if cart.lines.is_empty() {
-        return Shown::new(format!("The cart is empty.{}", version(cart.saved_version)), cart);
+        return Output::new(format!("The cart is empty.{}", version(cart.saved_version)), cart);
     }
     let columns = [Left("item"), Left("name"), Right("price"), Right("quantity"), Right("on sale")];
     let rows = cart.lines.iter().map(|line| {
@@ -24,11 +24,11 @@ pub(super) fn show(cart: &Cart) -> Result<Shown, CliError> {
         ]
     });
     let human = format!("{}\nTotal {}.{}", table(&columns, rows), cart.total, version(cart.saved_version));
-    Shown::new(human, cart)
+    Output::new(human, cart)
 }
 
-/// The cart that is about to be bought. That it is empty had better be told before a card is asked for.
-pub(super) fn to_buy(cart: &Cart) -> Result<Shown, CliError> {
+/// Shows the cart before a purchase. An empty cart fails here, before the card prompts.
+pub(super) fn to_buy(cart: &Cart) -> Result<Output, CliError> {
     if cart.lines.is_empty() {
         let (code, detail) = ("cart_empty".to_owned(), "the cart is empty".to_owned());
         return Err(Error::Refused { status: 409, code, detail, field: None, repeated: None }.into());
@@ -36,12 +36,12 @@ pub(super) fn to_buy(cart: &Cart) -> Result<Shown, CliError> {
     show(cart)
 }
 
-pub(super) fn saved(saved: SavedCart) -> Result<Shown, CliError> {
-    Shown::new(format!("Saved as version {}.", saved.saved_version), &saved)
+pub(super) fn saved(saved: SavedCart) -> Result<Output, CliError> {
+    Output::new(format!("Saved as version {}.", saved.saved_version), &saved)
 }
 
-pub(super) fn cleared((): ()) -> Result<Shown, CliError> {
-    Shown::new("The cart and the saved cart are empty.", &json!({}))
+pub(super) fn cleared((): ()) -> Result<Output, CliError> {
+    Output::new("The cart and the saved cart are empty.", &json!({}))
 }
 
 /// A sentence to append about the saved cart, if there is one.

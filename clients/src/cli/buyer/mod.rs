@@ -8,8 +8,8 @@ use clap::Subcommand;
 
 use super::failure::CliError;
 use super::items;
-use super::program::{Program, Texts};
-use super::shown::Shown;
+use super::output::Output;
+use super::program::{Metadata, Program};
 use crate::model::Vote;
 use crate::{Buyer, BuyerClient, ItemId};
 
@@ -69,7 +69,7 @@ pub(in crate::cli) enum BuyerCommand {
 
 impl Program for Buyer {
     type Command = BuyerCommand;
-    const TEXTS: Texts = Texts {
+    const METADATA: Metadata = Metadata {
         name: "buyer",
         about: "Search, fill a cart and buy at the marketplace",
         examples: "Examples:\n  \
@@ -86,10 +86,7 @@ impl Program for Buyer {
         first_port: 8201,
     };
 
-    async fn before_asking(
-        client: &BuyerClient,
-        command: &mut BuyerCommand,
-    ) -> Result<Option<Shown>, CliError> {
+    async fn preview(client: &BuyerClient, command: &mut BuyerCommand) -> Result<Option<Output>, CliError> {
         match command {
             BuyerCommand::Buy(payment) if !payment.is_complete() => {
                 let cart = client.cart().await?;
@@ -104,15 +101,15 @@ impl Program for Buyer {
         if let BuyerCommand::Buy(payment) = command { payment.key_suffix() } else { String::new() }
     }
 
-    fn repeat(command: &mut BuyerCommand, key: &str) {
+    fn restore_from_key(command: &mut BuyerCommand, key: &str) {
         if let BuyerCommand::Buy(payment) = command {
-            payment.repeat(key);
+            payment.restore_from_key(key);
         }
     }
 
     fn prepare(command: BuyerCommand) -> Result<BuyerCommand, CliError> {
         match command {
-            BuyerCommand::Buy(payment) => Ok(BuyerCommand::Buy(payment.asked()?)),
+            BuyerCommand::Buy(payment) => Ok(BuyerCommand::Buy(payment.prompt()?)),
             command => Ok(command),
         }
     }
@@ -123,12 +120,12 @@ impl Program for Buyer {
         }
     }
 
-    fn changes(command: &BuyerCommand) -> bool {
+    fn is_write(command: &BuyerCommand) -> bool {
         use BuyerCommand::{Cart, Item, Purchases, Rating, Search};
         !matches!(command, Search(_) | Item { .. } | Cart | Purchases(_) | Rating { .. })
     }
 
-    async fn run(client: &BuyerClient, command: BuyerCommand) -> Result<Shown, CliError> {
+    async fn run(client: &BuyerClient, command: BuyerCommand) -> Result<Output, CliError> {
         match command {
             BuyerCommand::Search(search) => search::search(client, &search).await,
             BuyerCommand::Item { item_id } => items::item(&client.item(item_id).await?),

@@ -1,4 +1,4 @@
-//! Paying, what was bought, and what the buyer thinks of it.
+//! `buyer buy`, `purchases` and `feedback`.
 
 use agora_catalog::typed;
 use agora_proto::system::Sequence;
@@ -7,18 +7,17 @@ use serde_json::json;
 
 use crate::cli::failure::CliError;
 use crate::cli::items::thumbs;
+use crate::cli::output::Output;
 use crate::cli::paging::{Paging, more};
-use crate::cli::password::{ask_line, secret, until_valid};
-use crate::cli::shown::Shown;
+use crate::cli::prompt::{ask_line, secret, until_valid};
 use crate::cli::table::{Column, table};
 use crate::model::{Card, Feedback, Purchase, PurchaseLine};
 use crate::{BuyerClient, Cents, ItemId};
 
-/// Stands in the key of a purchase between what is random and the total that is expected.
-const FOR: &str = "-for-";
+/// Separates the unique part of a purchase's idempotency key from the expected total.
+const TOTAL_SEPARATOR: &str = "-for-";
 
-/// The card, and what it may be charged. What is missing of the card is asked for, so that no secret need stand in the
-/// shell's history.
+/// Missing card details are prompted for, which keeps them out of the shell's history.
 #[derive(Args)]
 pub(in crate::cli) struct PaymentArguments {
     /// The name on the card [default: prompt]
@@ -47,7 +46,7 @@ impl PaymentArguments {
         [card_name, card_number, expiry, security_code].iter().all(|given| given.is_some())
     }
 
-    pub(super) fn asked(self) -> Result<Self, CliError> {
+    pub(super) fn prompt(self) -> Result<Self, CliError> {
         let name = |name: &str| {
             require((1..=64).contains(&name.trim().chars().count()), "Enter 1 to 64 characters.")
         };
@@ -70,18 +69,18 @@ impl PaymentArguments {
         })
     }
 
-    /// Whoever repeats a purchase is shown no cart, and has to expect the same total all the same: so the key tells it.
+    /// A retry shows no cart but must expect the same total, so the total travels in the key.
     pub(super) fn key_suffix(&self) -> String {
-        self.expected_total.map(|total| format!("{FOR}{total}")).unwrap_or_default()
+        self.expected_total.map(|total| format!("{TOTAL_SEPARATOR}{total}")).unwrap_or_default()
     }
 
-    /// Expects the total that this key tells, if it is one of ours.
-    pub(super) fn repeat(&mut self, key: &str) {
+    /// Restores the expected total from a key that this CLI generated.
+    pub(super) fn restore_from_key(&mut self, key: &str) {
         self.is_retry = true;
         let is_ours =
             |key: &str| Sequence::of_key(key.as_bytes()).is_some() || uuid::Uuid::try_parse(key).is_ok();
-        let told = key.split_once(FOR).filter(|(unique, _)| is_ours(unique));
-        self.expected_total = self.expected_total.or_else(|| told?.1.parse().ok());
+        let parts = key.split_once(TOTAL_SEPARATOR).filter(|(unique, _)| is_ours(unique));
+        self.expected_total = self.expected_total.or_else(|| parts?.1.parse().ok());
     }
 
     pub(super) fn card(self) -> Result<Card, CliError> {
@@ -89,7 +88,7 @@ impl PaymentArguments {
             || CliError::Local("the card details are incomplete; see `agora buyer buy --help`".into());
         let expiry = self.expiry.ok_or_else(missing)?;
         Ok(Card {
-            // Nobody sees a blank at an end, and a repeat has to name the same card.
+            // Surrounding spaces are invisible, and a retry must send an identical card.
             name: self.card_name.ok_or_else(missing)?.trim().to_owned(),
             number: self.card_number.ok_or_else(missing)?.replace([' ', '-'], ""),
             expiry: typed::expiry(&expiry).map_or(expiry, |(year, month)| format!("{month:02}/{year:04}")),
@@ -107,13 +106,13 @@ fn require(holds: bool, otherwise: &str) -> Result<(), String> {
     if holds { Ok(()) } else { Err(otherwise.into()) }
 }
 
-pub(super) fn bought(purchase: &Purchase) -> Result<Shown, CliError> {
+pub(super) fn bought(purchase: &Purchase) -> Result<Output, CliError> {
     let human =
         format!("{}\nBought for {}: purchase {}", lines(purchase), purchase.total, purchase.purchase_id);
-    Shown::new(human, purchase)
+    Output::new(human, purchase)
 }
 
-pub(super) async fn list(client: &BuyerClient, paging: &Paging) -> Result<Shown, CliError> {
+pub(super) async fn list(client: &BuyerClient, paging: &Paging) -> Result<Output, CliError> {
     let mut items_purchased = 0;
     let fetch = async |page| {
         let page = client.purchases(&page).await?;
@@ -126,22 +125,21 @@ pub(super) async fn list(client: &BuyerClient, paging: &Paging) -> Result<Shown,
         false => format!("{}\nTotal units bought: {items_purchased}", history(&purchases)),
     };
     let json = json!({ "purchases": purchases, "next_cursor": next, "items_purchased": items_purchased });
-    Shown::new(human + &more(next.as_deref()), &json)
+    Output::new(human + &more(next.as_deref()), &json)
 }
 
-pub(super) fn feedback(item_id: ItemId, feedback: Feedback) -> Result<Shown, CliError> {
+pub(super) fn feedback(item_id: ItemId, feedback: Feedback) -> Result<Output, CliError> {
     let human = format!("{item_id} has {} now.", thumbs(feedback.thumbs_up, feedback.thumbs_down));
-    Shown::new(human, &feedback)
+    Output::new(human, &feedback)
 }
 
-/// What was just bought.
 fn lines(purchase: &Purchase) -> String {
     use Column::{Left, Right};
     let columns = [Left("item"), Left("name"), Right("seller"), Right("price"), Right("quantity")];
     table(&columns, purchase.lines.iter().map(line))
 }
 
-/// What was bought over time; each purchase's id, time and total stand on its first line.
+/// A purchase's id, time and total appear on its first row only.
 fn history(purchases: &[Purchase]) -> String {
     use Column::{Left, Right};
     let columns = [

@@ -5,8 +5,8 @@ use clap::Args;
 
 use crate::cli::failure::CliError;
 use crate::cli::items::items;
+use crate::cli::output::Output;
 use crate::cli::paging::Paging;
-use crate::cli::shown::Shown;
 use crate::model::{Condition, Item, Search, TextSearch};
 use crate::{BuyerClient, Cents, Error};
 
@@ -37,7 +37,7 @@ pub(in crate::cli) struct SearchArguments {
     pub(super) is_exact: bool,
 }
 
-pub(super) async fn search(client: &BuyerClient, arguments: &SearchArguments) -> Result<Shown, CliError> {
+pub(super) async fn search(client: &BuyerClient, arguments: &SearchArguments) -> Result<Output, CliError> {
     let show = |(found, next): (Vec<Item>, Option<String>)| items(&found, next.as_deref());
     let (text, keywords) = (arguments.keywords.join(" "), typed::keywords(&arguments.keywords));
     if arguments.text {
@@ -61,9 +61,9 @@ pub(super) async fn search(client: &BuyerClient, arguments: &SearchArguments) ->
     }
     match arguments.fetch(client, &text, &[]).await {
         Ok(page) if page.0.is_empty() => show(page),
-        Ok(page) => show(page).map(|shown| Shown {
-            human: format!("No keyword matches. Text matches:\n{}", shown.human),
-            ..shown
+        Ok(page) => show(page).map(|output| Output {
+            human: format!("No keyword matches. Text matches:\n{}", output.human),
+            ..output
         }),
         // An older frontend has no text search.
         Err(error) if error.code() == Some("invalid_field") => show(by_keyword?),

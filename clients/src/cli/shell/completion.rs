@@ -1,5 +1,4 @@
-//! Completion: commands as the first word, and after it the options of the command and the values that can be foreseen: words
-//! of a choice, and the ids of items that were shown.
+//! Tab completion of commands, options, enumerated values and recently shown item ids.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,22 +7,21 @@ use rustyline::completion::{Completer, Pair};
 use rustyline::{Context, Helper, Highlighter, Hinter, Validator};
 use serde_json::Value;
 
-/// What helps an editor.
 #[derive(Helper, Highlighter, Hinter, Validator)]
-pub(super) struct Assistant {
+pub(super) struct ShellHelper {
     pub words: Arc<Words>,
     pub items: ItemIds,
 }
 
-/// The ids of the items that were listed last, and of those that were shown one by one since.
+/// The item ids of the last list, and of single items shown since.
 #[derive(Clone, Default)]
 pub(super) struct ItemIds(BTreeSet<String>);
 
 impl ItemIds {
-    /// Takes note of what a command has shown.
-    pub fn note(&mut self, shown: &Value) {
-        let ids = item_ids(shown);
-        let is_list = shown.get("item_id").is_none() && !ids.is_empty();
+    /// Records the ids in a command's JSON output.
+    pub fn note(&mut self, output: &Value) {
+        let ids = item_ids(output);
+        let is_list = output.get("item_id").is_none() && !ids.is_empty();
         if is_list {
             self.0.clear();
         }
@@ -31,8 +29,8 @@ impl ItemIds {
     }
 }
 
-fn item_ids(shown: &Value) -> Vec<String> {
-    match shown {
+fn item_ids(output: &Value) -> Vec<String> {
+    match output {
         Value::Array(entries) => entries.iter().flat_map(item_ids).collect(),
         Value::Object(fields) => {
             let own = fields.get("item_id").and_then(Value::as_str).map(str::to_owned);
@@ -42,32 +40,30 @@ fn item_ids(shown: &Value) -> Vec<String> {
     }
 }
 
-/// The words that may stand in a line.
+/// The shell's commands and their arguments.
 pub(super) struct Words {
     commands: Vec<Command>,
 }
 
 struct Command {
     name: String,
-    /// Those with a name: each takes the word after it, or none.
     options: Vec<Argument>,
-    /// Those without, in their order.
     positionals: Vec<Argument>,
 }
 
 #[derive(Clone)]
 struct Argument {
-    /// As it is typed: `--limit`. Empty without a name.
+    /// With dashes, as in `--limit`. Empty for a positional argument.
     long: String,
     short: Option<String>,
     takes_value: bool,
     values: Values,
 }
 
-/// What can be foreseen of an argument's value.
+/// Completions for an argument's value.
 #[derive(Clone)]
 enum Values {
-    /// One of these; nothing, if there is none.
+    /// Empty for free-form values.
     Words(Vec<String>),
     ItemId,
 }
@@ -99,7 +95,7 @@ impl Argument {
 }
 
 impl Command {
-    /// What may follow these words.
+    /// Returns the candidates for the word after `given`.
     fn next<'a>(&'a self, given: &[String], items: &'a ItemIds) -> Vec<&'a str> {
         let mut positionals = self.positionals.iter();
         let mut open = None;
@@ -122,10 +118,9 @@ impl Command {
 }
 
 impl Words {
-    /// Those of a command with subcommands.
     pub fn of(command: &clap::Command) -> Self {
         let mut command = command.clone();
-        // Options for all commands are passed on to each when it is built.
+        // Propagates global options to the subcommands.
         command.build();
         let names = |command: &clap::Command| {
             std::iter::once(command.get_name())
@@ -146,13 +141,13 @@ impl Words {
         Words { commands: commands.collect() }
     }
 
-    /// Where the word at the end of this text begins, and what it may become.
+    /// Returns the offset of the last word of `text`, and its completions.
     fn candidates<'a>(&'a self, text: &str, items: &'a ItemIds) -> (usize, Vec<&'a str>) {
         let start = text
             .rfind(char::is_whitespace)
             .map_or(0, |space| space + text[space..].chars().next().map_or(1, char::len_utf8));
         let (before, word) = text.split_at(start);
-        // Within quotation marks nothing can be foreseen.
+        // Nothing is completed inside an open quote.
         let before = before.replace(char::is_whitespace, " ");
         let Some(before) = shlex::split(&before) else { return (start, Vec::new()) };
         let candidates = match before.split_first() {
@@ -170,7 +165,7 @@ impl Words {
     }
 }
 
-impl Completer for Assistant {
+impl Completer for ShellHelper {
     type Candidate = Pair;
 
     fn complete(
@@ -221,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_word_is_a_command_and_later_ones_are_its_options() {
+    fn completes_commands_then_their_options() {
         completes("s", 0, &["search", "save"]);
         completes("sea", 0, &["search"]);
         completes("search --ca", 7, &["--category"]);
@@ -231,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_choice_is_completed_where_it_stands() {
+    fn completes_enumerated_values_by_position() {
         completes("feedback 3-1 u", 13, &["up"]);
         completes("feedback 3-1 ", 13, &["up", "down"]);
         completes("feedback u", 9, &[]);
@@ -242,17 +237,17 @@ mod tests {
     }
 
     #[test]
-    fn an_item_is_completed_from_those_that_were_shown() {
+    fn completes_recent_item_ids() {
         completes("feedback ", 9, &["3-1", "4-2"]);
         completes("feedback 4", 9, &["4-2"]);
         completes("search 4", 7, &[]);
     }
 
     #[test]
-    fn a_list_takes_the_place_of_what_was_shown_and_a_single_item_does_not() {
+    fn list_replaces_recent_ids_and_single_item_extends_them() {
         let mut items = ItemIds::default();
-        let mut noted = |shown: Value| {
-            items.note(&shown);
+        let mut noted = |output: Value| {
+            items.note(&output);
             items.0.iter().cloned().collect::<Vec<_>>().join(" ")
         };
         assert_eq!(noted(json!({"lines": [{"item_id": "3-1", "price": "1.00"}], "total": "1.00"})), "3-1");

@@ -1,4 +1,4 @@
-//! Asking for secrets without showing them.
+//! Terminal prompts, masked for secrets.
 
 use std::borrow::Cow;
 use std::io::{BufRead, IsTerminal};
@@ -10,32 +10,32 @@ use rustyline::history::DefaultHistory;
 use rustyline::{Completer, Editor, Helper, Hinter, Validator};
 
 use super::failure::CliError;
-use super::shown::note;
+use super::output::note;
 
-/// The secret as given, else asked for, else (without a terminal) the next line of standard input.
+/// Returns `given`, or prompts with masked input. Without a terminal, reads a line from standard input.
 pub(super) fn secret(given: Option<String>, prompt: &str) -> Result<String, CliError> {
     match given {
         Some(given) => Ok(given),
-        None if std::io::stdin().is_terminal() => ask(prompt),
+        None if std::io::stdin().is_terminal() => ask_masked(prompt),
         None => next_line(prompt),
     }
 }
 
-/// The same, asked for twice: what nobody sees is easily mistyped.
+/// Like [`secret`], but prompts twice to catch typos.
 pub(super) fn new_secret(given: Option<String>, prompt: &str) -> Result<String, CliError> {
     if given.is_some() || !std::io::stdin().is_terminal() {
         return secret(given, prompt);
     }
     loop {
-        let first = ask(prompt)?;
-        if ask(&format!("{prompt} again"))? == first {
+        let first = ask_masked(prompt)?;
+        if ask_masked(&format!("{prompt} again"))? == first {
             return Ok(first);
         }
         note("The two entries do not match.");
     }
 }
 
-/// Repeats a prompt until its answer passes. What was given or piped in is left to the server to judge.
+/// Prompts until the input passes `check`. Given or piped values are left to the server to validate.
 pub(super) fn until_valid(
     given: Option<String>,
     prompt: &str,
@@ -54,20 +54,20 @@ pub(super) fn until_valid(
     }
 }
 
-/// Something that may be seen: as given, else asked for.
+/// Like [`secret`], but unmasked.
 pub(super) fn ask_line(given: Option<String>, prompt: &str) -> Result<String, CliError> {
     match given {
         Some(given) => Ok(given),
         None if std::io::stdin().is_terminal() => {
-            let editor = rustyline::DefaultEditor::with_config(at_terminal().build());
-            answered(editor.and_then(|mut editor| editor.readline(&format!("{prompt}: "))))
+            let editor = rustyline::DefaultEditor::with_config(terminal_config().build());
+            into_input(editor.and_then(|mut editor| editor.readline(&format!("{prompt}: "))))
         }
         None => next_line(prompt),
     }
 }
 
-/// The settings of an editor that asks at the terminal, also when standard output goes into a file or to another program.
-pub(super) fn at_terminal() -> Builder {
+/// Editor settings that prompt on the terminal even when standard output is redirected.
+pub(super) fn terminal_config() -> Builder {
     match std::io::stdout().is_terminal() {
         true => Config::builder(),
         false => Config::builder().behavior(Behavior::PreferTerm),
@@ -85,24 +85,24 @@ fn next_line(prompt: &str) -> Result<String, CliError> {
     }
 }
 
-fn ask(prompt: &str) -> Result<String, CliError> {
-    // On these the editor can't hide what is typed.
+fn ask_masked(prompt: &str) -> Result<String, CliError> {
+    // rustyline can't mask input on these terminals.
     let term = std::env::var("TERM").unwrap_or_default();
     if matches!(term.as_str(), "" | "dumb" | "cons25" | "emacs") {
         return Err(CliError::Local(format!(
             "this terminal can't hide input. Give {prompt} as an option; see --help."
         )));
     }
-    let config = at_terminal().color_mode(ColorMode::Forced).build();
-    let editor = Editor::<Veil, DefaultHistory>::with_config(config);
-    answered(editor.and_then(|mut editor| {
-        editor.set_helper(Some(Veil));
+    let config = terminal_config().color_mode(ColorMode::Forced).build();
+    let editor = Editor::<Mask, DefaultHistory>::with_config(config);
+    into_input(editor.and_then(|mut editor| {
+        editor.set_helper(Some(Mask));
         editor.readline(&format!("{prompt}: "))
     }))
 }
 
-fn answered(line: rustyline::Result<String>) -> Result<String, CliError> {
-    // What is pasted often ends with a line break.
+fn into_input(line: rustyline::Result<String>) -> Result<String, CliError> {
+    // Pasted text often ends with a line break.
     let line = line.map(|line| line.trim_end_matches(['\r', '\n']).to_owned());
     line.map_err(|error| match error {
         ReadlineError::Interrupted | ReadlineError::Eof => CliError::Interrupted { key: None },
@@ -112,9 +112,9 @@ fn answered(line: rustyline::Result<String>) -> Result<String, CliError> {
 
 /// Shows a star for each character.
 #[derive(Completer, Helper, Hinter, Validator)]
-struct Veil;
+struct Mask;
 
-impl Highlighter for Veil {
+impl Highlighter for Mask {
     fn highlight<'l>(&self, line: &'l str, _cursor: usize) -> Cow<'l, str> {
         Cow::Owned("*".repeat(line.chars().count()))
     }

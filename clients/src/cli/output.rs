@@ -1,4 +1,4 @@
-//! What a command shows: the same thing for people and for machines.
+//! A command's output, as text and as JSON.
 
 use serde::Serialize;
 use serde_json::Value;
@@ -6,19 +6,19 @@ use serde_json::Value;
 use super::failure::CliError;
 
 #[derive(Debug)]
-pub(super) struct Shown {
+pub(super) struct Output {
     pub human: String,
     pub json: Value,
 }
 
-impl Shown {
+impl Output {
     pub fn new(human: impl Into<String>, json: &impl Serialize) -> Result<Self, CliError> {
         let json = serde_json::to_value(json);
         let json = json.map_err(|error| CliError::Local(format!("this can't be shown as JSON: {error}")))?;
-        Ok(Shown { human: human.into(), json })
+        Ok(Output { human: human.into(), json })
     }
 
-    /// Prints it on standard output. A reader that has gone away (`| head`) is no error.
+    /// Prints to standard output. A closed pipe (`| head`) is not an error.
     pub fn print(&self, json: bool) -> Result<(), CliError> {
         use std::io::{ErrorKind, Write};
         let text = if json { self.json.to_string() } else { self.human.clone() };
@@ -29,7 +29,7 @@ impl Shown {
     }
 }
 
-/// A line on standard error. That nobody reads it is no reason to fall over.
+/// Like `eprintln!`, but does not panic if standard error is closed.
 pub(super) fn note(text: &str) {
     use std::io::Write;
     drop(writeln!(std::io::stderr(), "{text}"));
