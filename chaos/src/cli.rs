@@ -16,7 +16,6 @@ use crate::report::{Ending, Program, Report, print, print_checks};
 use crate::say::say;
 use crate::workload::{Idlers, Size};
 
-/// It could not be run.
 const COULD_NOT_RUN: u8 = 2;
 const LENGTH_DEFAULT: Duration = Duration::from_secs(60);
 const READY_WITHIN_DEFAULT: u64 = 60;
@@ -25,8 +24,8 @@ const SHOPPERS_DEFAULT: u32 = 6;
 const SAVERS_DEFAULT: u32 = 3;
 const RIVALS_DEFAULT: u32 = 4;
 const PAUSE_MS_DEFAULT: u64 = 20;
-/// From this length on some sessions are left idle until they must have ended: that takes six minutes. The checks want to have seen that
-/// in whatever took eight minutes, with what comes before the faults and after them: on a slow machine more than a minute.
+/// Runs of this length test session expiry, which takes six minutes. The checker requires that of any
+/// eight-minute history, and on a slow machine a history is over a minute longer than its faults.
 const IDLERS_FROM: Duration = Duration::from_secs(6 * 60 + 30);
 
 /// Inject faults into a cluster and check its guarantees.
@@ -146,7 +145,7 @@ impl RunArguments {
         Duration::from_secs(self.ready_within)
     }
 
-    /// How long the clients may take to finish what they were doing when the faults are over.
+    /// Time limit for calls in flight when the faults end.
     pub fn finish_within(&self) -> Duration {
         self.ready_within().mul_f64(2.5)
     }
@@ -155,7 +154,7 @@ impl RunArguments {
         if self.cluster.is_some() { Reach::Processes } else { Reach::Everything }
     }
 
-    /// Whether everything is killed at the end. Somebody else's cluster is spared that.
+    /// Whether the run ends with a whole-cluster crash. Never done to an existing cluster.
     pub fn power_cut(&self) -> bool {
         self.cluster.is_none() && !self.no_power_cut
     }
@@ -182,16 +181,15 @@ impl RunArguments {
         }
     }
 
-    /// The command that carries out the plan of this seed again, with this program and on such a cluster.
-    pub fn again(&self, seed: u64) -> String {
+    /// The command that reproduces this run.
+    pub fn reproduction_command(&self, seed: u64) -> String {
         let kind = self.plan;
         let (command, seconds) = (Program::THIS.command(), self.length().as_secs());
-        format!("{command} run --plan {kind} --seed {seed} --seconds {seconds}{}", self.conditions())
+        format!("{command} run --plan {kind} --seed {seed} --seconds {seconds}{}", self.non_default_options())
     }
 
-    /// The arguments that, with the plan, its seed and its length, let the same happen again: those that are not as they are
-    /// anyway.
-    fn conditions(&self) -> String {
+    /// The non-default options that affect the run, other than plan, seed and length.
+    fn non_default_options(&self) -> String {
         let mut given = String::new();
         let mut add = |is_given: bool, argument: String| {
             if is_given {
@@ -218,13 +216,12 @@ impl RunArguments {
     }
 }
 
-/// A number of operations that fit into memory.
 fn operations(text: &str) -> Result<usize, String> {
     let number = text.parse().ok().filter(|number| (1..=EVENTS_MAX).contains(number));
     number.ok_or_else(|| format!("a number from 1 to {EVENTS_MAX}"))
 }
 
-/// The files that a run writes: opened before it, because what it finds must not be lost for want of them.
+/// Output files, created up front so that a bad path can't lose a run's results.
 struct Outputs {
     history: Option<File>,
     json: Vec<(PathBuf, File)>,
@@ -252,7 +249,7 @@ impl Outputs {
         })
     }
 
-    /// Writes all of them, whatever becomes of one.
+    /// Tries every file, then returns the first error.
     fn write(&self, report: &Report, schedule: &Schedule) -> anyhow::Result<()> {
         let json = self.json.iter().map(|(path, file)| (path, report.write_as(schedule, file)));
         let page = self.page.iter().map(|(path, file)| (path, report.write_page_as(schedule.name, file)));
@@ -267,7 +264,7 @@ fn create(path: &Path) -> anyhow::Result<File> {
     File::create(path).with_context(|| format!("can't create {}", path.display()))
 }
 
-/// Runs the command line of this program.
+/// Runs the CLI with this process's arguments.
 pub fn run() -> ExitCode {
     run_from(std::env::args_os())
 }
@@ -281,18 +278,18 @@ pub fn command() -> clap::Command {
 /// Runs a command line whose first word is the program's name.
 pub fn run_from(args: impl IntoIterator<Item = std::ffi::OsString>) -> ExitCode {
     let command = Arguments::parse_from(args).command;
-    // The timeline is what people look at; who wants the log as well asks for it.
+    // Logging is opt-in, because the timeline is the main output.
     if std::env::var_os("AGORA_LOG").is_some() {
         agora_process::init_logging();
     }
     let done = match &command {
         Command::Run(arguments) => execute(arguments),
-        Command::Check(arguments) => Ok(check_again(arguments)),
+        Command::Check(arguments) => Ok(check_files(arguments)),
     };
     match done {
         Ok(code) => code,
         Err(error) => {
-            tell(&error);
+            print_error(&error);
             ExitCode::from(COULD_NOT_RUN)
         }
     }
@@ -321,32 +318,32 @@ fn execute(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
     let report = report?;
     print(&report);
     match outputs.write(&report, &schedule) {
-        // That it can't be written does not mend a promise.
-        Err(error) if report.ending == Ending::Violation => tell(&error),
+        // A write error must not hide a violation's exit code.
+        Err(error) if report.ending == Ending::Violation => print_error(&error),
         written => written?,
     }
     Ok(ExitCode::from(report.ending.exit_code()))
 }
 
-/// Judges each history, whatever became of the others.
-fn check_again(arguments: &CheckArguments) -> ExitCode {
+/// Checks every history, continuing after failures.
+fn check_files(arguments: &CheckArguments) -> ExitCode {
     let mut endings = Vec::new();
     for path in &arguments.histories {
         match history::read(path) {
-            Ok(events) => endings.push(judged(path, &events)),
+            Ok(events) => endings.push(check_file(path, &events)),
             Err(error) => {
-                tell(&anyhow::Error::new(error).context(format!("can't read {}", path.display())));
+                print_error(&anyhow::Error::new(error).context(format!("can't read {}", path.display())));
                 endings.push(Ending::Failed);
             }
         }
     }
-    // A broken promise is told whatever else there is.
+    // A violation takes precedence over other exit codes.
     let codes = || endings.iter().map(|ending| ending.exit_code());
     let code = codes().find(|code| *code == Ending::Violation.exit_code()).or(codes().max());
     ExitCode::from(code.unwrap_or_default())
 }
 
-fn judged(path: &Path, history: &[Event]) -> Ending {
+fn check_file(path: &Path, history: &[Event]) -> Ending {
     let checks = check_history(history);
     let empty = checks.iter().all(|check| check.examined == 0);
     let doubts: Vec<String> = empty.then(|| "there is nothing to check".to_owned()).into_iter().collect();
@@ -357,7 +354,7 @@ fn judged(path: &Path, history: &[Event]) -> Ending {
     ending
 }
 
-fn tell(error: &anyhow::Error) {
+fn print_error(error: &anyhow::Error) {
     drop(writeln!(std::io::stderr(), "error: {error:#}"));
 }
 
@@ -380,26 +377,26 @@ mod tests {
     }
 
     #[test]
-    fn what_was_given_is_told_and_nothing_else() {
-        let conditions = |given: &str| {
+    fn lists_only_non_default_options() {
+        let non_default_options = |given: &str| {
             let line = ["chaos", "run", "--seed", "7"].into_iter().chain(given.split_whitespace());
-            run_arguments(line).conditions()
+            run_arguments(line).non_default_options()
         };
-        assert_eq!(conditions(""), "");
+        assert_eq!(non_default_options(""), "");
         for given in [
             " --customer-nodes --operations 900 --clients 50 --rivals 6 --pause-ms 0 --ready-within 15 --no-power-cut",
             " --tls --sellers 1 --shoppers 2 --savers 5 --rivals 0",
             " --cluster DIR",
         ] {
-            assert_eq!(conditions(given), given);
+            assert_eq!(non_default_options(given), given);
         }
-        assert_eq!(conditions("--sellers 1 --report out --minutes 3"), " --sellers 1");
+        assert_eq!(non_default_options("--sellers 1 --report out --minutes 3"), " --sellers 1");
     }
 
     #[test]
-    fn the_command_to_run_a_plan_again_is_whole() {
+    fn reproduction_command_is_complete() {
         let line = ["chaos", "run", "--plan", "replica-kill", "--minutes", "2", "--rivals", "0"];
-        let again = run_arguments(line).again(7);
+        let again = run_arguments(line).reproduction_command(7);
         assert!(again.starts_with(&format!("{} run ", Program::THIS.command())), "{again}");
         assert!(again.ends_with("--plan replica-kill --seed 7 --seconds 120 --rivals 0"), "{again}");
     }
@@ -411,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_shared_out_so_that_there_are_some_of_each() {
+    fn clients_include_every_kind() {
         for clients in [3, 4, 7, 100, 3000] {
             let line = ["chaos", "run", "--clients", &clients.to_string()];
             let size = run_arguments(line).size();

@@ -1,4 +1,4 @@
-//! Waits until the marketplace is quiet, and reads what there is: as any buyer and seller would, and the books besides.
+//! Waits for quiescence and reads the final state: accounts through the REST API, and totals directly.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,43 +26,38 @@ use crate::workload::{PASSWORD, client_options};
 
 /// A reservation may outlive its purchase by a minute; sweeps take a few seconds more.
 const RESERVATIONS_WITHIN: Duration = Duration::from_secs(90);
-/// So often all is read again because something changed meanwhile.
+/// Limit on attempts to read while the totals keep changing.
 const TRIES: u32 = 5;
 const TRY_AGAIN_AFTER: Duration = Duration::from_secs(3);
-const ASK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const CALL_WITHIN: Duration = Duration::from_secs(20);
 
-/// Reads a marketplace.
 pub struct Collector {
     cluster: Subject,
     customer: Database<Customer>,
     product: Database<Product>,
-    rest_within: Duration,
+    converge_within: Duration,
 }
 
 impl Collector {
-    /// One for this cluster, whose replicas may take so long to come to rest at one position.
-    pub fn new(cluster: Subject, rest_within: Duration) -> anyhow::Result<Self> {
+    /// `converge_within` limits the wait for replicas to reach one position.
+    pub fn new(cluster: Subject, converge_within: Duration) -> anyhow::Result<Self> {
         let (customer, product) = (connect(&cluster.file())?, connect(&cluster.file())?);
-        Ok(Collector { cluster, customer, product, rest_within })
+        Ok(Collector { cluster, customer, product, converge_within })
     }
 
-    /// Waits until no purchase holds stock any more, and none is unfinished: one that came to nothing may have a payment that is still
-    /// to be voided. Whether stock is held all the same shows in the totals.
-    ///
-    /// # Errors
-    /// The databases can't be asked.
+    /// Waits until no stock is reserved and no purchase is unfinished, since a failed one may still have a
+    /// payment to void. A timeout is not an error: leftover reservations show in the totals.
     pub async fn settle(&self) -> anyhow::Result<()> {
-        let give_up = Instant::now() + RESERVATIONS_WITHIN;
+        let deadline = Instant::now() + RESERVATIONS_WITHIN;
         while (self.totals().await?.reservations_held > 0 || self.unfinished().await? > 0)
-            && Instant::now() < give_up
+            && Instant::now() < deadline
         {
-            sleep(ASK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    /// How many purchases are unfinished.
     async fn unfinished(&self) -> anyhow::Result<u64> {
         let query = customer::Query { body: Some(customer::query::Body::GetUnfinished(GetUnfinished {})) };
         let deadline = std::time::Instant::now() + CALL_WITHIN;
@@ -73,18 +68,14 @@ impl Collector {
         }
     }
 
-    /// The books as they are now.
-    ///
-    /// # Errors
-    /// They can't be read.
     pub async fn books(&self) -> anyhow::Result<Books> {
         Ok(Books { totals: self.totals().await?, ledger: self.ledger().await? })
     }
 
-    /// Reads what can be read, once no purchase holds stock any more.
+    /// Waits for purchases to settle, then reads as much as possible.
     pub async fn read(&self, people: &People) -> Readings {
         let mut readings = match self.settle().await {
-            Ok(()) => self.read_at_rest(people).await,
+            Ok(()) => self.read_stable(people).await,
             Err(error) => {
                 let mut readings = Readings::default();
                 readings.miss(Part::Books, format!("{error:#}"));
@@ -96,8 +87,8 @@ impl Collector {
         readings
     }
 
-    /// Books and accounts of one moment: what clients gave up waiting for may come about while they are read.
-    async fn read_at_rest(&self, people: &People) -> Readings {
+    /// Rereads until the totals are stable, because abandoned calls may still take effect.
+    async fn read_stable(&self, people: &People) -> Readings {
         let mut tries = 0;
         loop {
             tries += 1;
@@ -154,7 +145,7 @@ impl Collector {
     async fn replicas(&self, role: Role) -> ReplicaReading {
         let file = self.cluster.file();
         let nodes = if role == Role::Customer { file.customer.len() } else { file.product.len() };
-        let give_up = Instant::now() + self.rest_within;
+        let deadline = Instant::now() + self.converge_within;
         let state = loop {
             let status = self.cluster.status(Checksums::Compute).await.ok();
             let detail =
@@ -164,34 +155,34 @@ impl Collector {
                     break ReplicaState::Equal { told, applied };
                 }
                 Verdict::Differ { .. } => break ReplicaState::Differ { detail: detail() },
-                Verdict::Agree { nodes: told, applied, .. } if Instant::now() >= give_up => {
+                Verdict::Agree { nodes: told, applied, .. } if Instant::now() >= deadline => {
                     break ReplicaState::Equal { told, applied };
                 }
-                _ if Instant::now() >= give_up => break ReplicaState::Restless { detail: detail() },
-                _ => sleep(ASK_EVERY).await,
+                _ if Instant::now() >= deadline => break ReplicaState::Restless { detail: detail() },
+                _ => sleep(POLL_INTERVAL).await,
             }
         };
         ReplicaReading { database: role.to_string(), nodes, state }
     }
 }
 
-/// Which nodes of a group hold the same, and at which positions.
+/// Describes a group's nodes by position and checksum.
 fn positions(status: &ClusterStatus, role: Role) -> String {
     let mut groups: BTreeMap<(Option<u64>, Option<&str>), Vec<&str>> = BTreeMap::new();
     for node in status.processes.iter().filter(|node| node.role == role) {
         groups.entry((node.applied, node.checksum.as_deref())).or_default().push(&node.name);
     }
-    let tell = |((applied, checksum), names): ((Option<u64>, Option<&str>), Vec<&str>)| {
+    let describe = |((applied, checksum), names): ((Option<u64>, Option<&str>), Vec<&str>)| {
         let names = names.join(", ");
         match (applied, checksum) {
             (Some(applied), Some(checksum)) => format!("{names}: {checksum} at {applied}"),
             _ => format!("{names}: no answer"),
         }
     };
-    groups.into_iter().map(tell).collect::<Vec<_>>().join("; ")
+    groups.into_iter().map(describe).collect::<Vec<_>>().join("; ")
 }
 
-/// All accounts, or those before the first that can't be read.
+/// Stops at the first account that can't be read.
 async fn accounts(cluster: &Subject, people: &People, readings: &mut Readings) -> anyhow::Result<()> {
     for seller in &people.sellers {
         let reading = seller_reading(cluster, &seller.username).await;
@@ -250,7 +241,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_holds_what_is_told_of_all_nodes() {
+    fn positions_cover_every_node() {
         let node = |(name, told): (&str, Option<(u64, &str)>)| {
             let mut node = ProcessStatus::new(name, Role::Product, ([127, 0, 0, 1], 1).into());
             (node.applied, node.checksum) = told.map(|(at, sum)| (at, sum.to_owned())).unzip();

@@ -1,12 +1,12 @@
-//! Breaks a cluster on purpose and checks what it promised.
+//! Injects faults into a real cluster and checks its guarantees.
 //!
-//! A run: start a cluster; let real buyers and sellers work on it through the client library; kill and restart its processes by
-//! a plan drawn from a seed; stop that, wait until all is well; read what there is; check it against the history.
+//! A run starts a cluster, drives it through the client library while injecting a seeded plan of faults,
+//! waits for recovery, and checks the history and the final state.
 //!
 //! Invariants:
-//! - Checkers ([`agora_checker`]) read the history and the final readings, and nothing else. They know no cluster and no clock.
-//! - The workload does not know of the faults, nor the faults of the workload.
-//! - At no time is more taken down than the marketplace promises to survive.
+//! - The checkers ([`agora_checker`]) read only the history and the final state.
+//! - The workload and the faults know nothing of each other.
+//! - Faults never exceed what the cluster guarantees to survive.
 
 mod cli;
 mod collect;

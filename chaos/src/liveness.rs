@@ -64,8 +64,8 @@ pub(crate) fn check(file: &ClusterFile, writes: &[Writes], bars: &[Bar], run: Ra
         }
     }
     let note = Some(format!("the longest stall of a connected majority took {:.1} s", seconds(longest)));
-    let promise = "a connected majority acknowledges a write at least every 10 s";
-    Check { note, ..Check::told("progress", promise, examined, &wrong) }
+    let guarantee = "a connected majority acknowledges a write at least every 10 s";
+    Check { note, ..Check::told("progress", guarantee, examined, &wrong) }
 }
 
 fn hit_until(bar: &Bar) -> u64 {
@@ -110,7 +110,7 @@ mod tests {
 
     const SECOND: u64 = 1_000_000_000;
 
-    /// Hits so many processes from 5 s on. They are ready at 25 s.
+    /// Hits `count` processes at 5 s. They are ready at 25 s.
     fn hit(fault: Fault, role: &str, count: usize, undone_s: u64) -> Vec<Bar> {
         let bar = |number| Bar {
             fault,

@@ -1,4 +1,4 @@
-//! The program `chaos`. Started under another name, it is the process of a cluster that goes by that name.
+//! The `chaos` binary. Invoked under a server's name, it runs that server instead.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! One run, phase by phase.
+//! The phases of a run: setup, faults under load, recovery, final reads and checks.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -27,20 +27,20 @@ use crate::workload::{Place, Workload};
 use backups::Backups;
 use canaries::Canaries;
 use progress::Progress;
-use stage::{Data, Stage};
+use testbed::{Data, Testbed};
 
 mod backups;
 mod canaries;
 mod progress;
-mod stage;
+mod testbed;
 
-/// How long the clients may take to finish what they were doing if a process did not come back.
+/// Time limit for calls in flight if a process did not recover.
 const FINISH_BROKEN_WITHIN: Duration = Duration::from_secs(5);
-/// How long replicas may take to come to rest at one position; and if a process did not come back.
-const REST_WITHIN: Duration = Duration::from_secs(60);
-const REST_BROKEN_WITHIN: Duration = Duration::from_secs(15);
+/// Time limits for replicas to converge: normally, and if a process did not recover.
+const CONVERGE_WITHIN: Duration = Duration::from_secs(60);
+const CONVERGE_BROKEN_WITHIN: Duration = Duration::from_secs(15);
 
-/// Runs chaos. A cluster that it started is stopped at the end, whatever the end is.
+/// Performs a run. A cluster that it started is always stopped.
 pub(crate) async fn run(
     arguments: &RunArguments,
     schedule: &Schedule,
@@ -61,18 +61,18 @@ pub(crate) async fn run(
     }
     match &arguments.cluster {
         Some(data) => {
-            let ready = shutdown.stop.run_until_cancelled(Stage::running(data)).await;
-            let stage = ready.context("interrupted before any fault")??;
-            let mut played = play(arguments, schedule, &stage, history, &shutdown).await?;
-            let wrong = stage.cluster.leave().await;
-            played.note_ends(&stage.cluster, &wrong);
-            judge(played, arguments, schedule.plan.clone(), &shutdown).await
+            let ready = shutdown.stop.run_until_cancelled(Testbed::attach(data)).await;
+            let testbed = ready.context("interrupted before any fault")??;
+            let mut recording = record(arguments, schedule, &testbed, history, &shutdown).await?;
+            let violations = testbed.cluster.leave().await;
+            recording.record_bad_exits(&testbed.cluster, &violations);
+            evaluate(recording, arguments, schedule.plan.clone(), &shutdown).await
         }
-        None => on_own(arguments, schedule, history, &shutdown).await,
+        None => run_on_new_cluster(arguments, schedule, history, &shutdown).await,
     }
 }
 
-async fn on_own(
+async fn run_on_new_cluster(
     arguments: &RunArguments,
     schedule: &Schedule,
     history: Option<File>,
@@ -80,8 +80,8 @@ async fn on_own(
 ) -> anyhow::Result<Report> {
     let data = Data::new(arguments.data.as_deref())?;
     let mut is_broken = false;
-    let outcome = on_own_in(data.path(), arguments, schedule, history, shutdown, &mut is_broken).await;
-    // Who interrupts a run does not ask for what it left; but evidence is never thrown away.
+    let outcome = run_in_directory(data.path(), arguments, schedule, history, shutdown, &mut is_broken).await;
+    // An interrupted run keeps its data only as evidence of a violation.
     let keeps = match &outcome {
         Ok(Report { ending: Ending::Held, .. }) => false,
         Ok(Report { ending: Ending::Violation, .. }) => true,
@@ -93,8 +93,8 @@ async fn on_own(
     outcome
 }
 
-/// Notes whether a promise was found broken before all was judged, which may be given up.
-async fn on_own_in(
+/// Sets `is_broken` if a violation is known before the final checks, which can be interrupted.
+async fn run_in_directory(
     data: PathBuf,
     arguments: &RunArguments,
     schedule: &Schedule,
@@ -102,68 +102,68 @@ async fn on_own_in(
     shutdown: &Shutdown,
     is_broken: &mut bool,
 ) -> anyhow::Result<Report> {
-    let stage = Stage::own(data, &schedule.plan, arguments, shutdown).await?;
-    let played = play(arguments, schedule, &stage, history, shutdown).await;
-    // Nothing needs it any more: to judge takes its time.
-    let wrong = stage.cluster.leave().await;
-    let mut played = played?;
-    // In a hurry all are killed.
+    let testbed = Testbed::start(data, &schedule.plan, arguments, shutdown).await?;
+    let recording = record(arguments, schedule, &testbed, history, shutdown).await;
+    // Stop the cluster before the slow checks, which do not need it.
+    let violations = testbed.cluster.leave().await;
+    let mut recording = recording?;
+    // A second signal kills every process, so their exits mean nothing.
     if !shutdown.hurry.is_cancelled() {
-        played.note_ends(&stage.cluster, &wrong);
+        recording.record_bad_exits(&testbed.cluster, &violations);
     }
-    *is_broken = played.checks.iter().any(Check::broken);
-    judge(played, arguments, schedule.plan.clone(), shutdown).await
+    *is_broken = recording.checks.iter().any(Check::broken);
+    evaluate(recording, arguments, schedule.plan.clone(), shutdown).await
 }
 
-/// Checks what was played. It takes a while, and whoever is in a hurry does not wait for it.
-async fn judge(
-    mut played: Played,
+/// Runs the checks, which are slow. A second signal abandons them.
+async fn evaluate(
+    mut recording: Recording,
     arguments: &RunArguments,
     plan: Plan,
     shutdown: &Shutdown,
 ) -> anyhow::Result<Report> {
-    if let Some(backups) = &mut played.backups {
+    if let Some(backups) = &mut recording.backups {
         backups.verify(arguments, shutdown).await;
     }
     let arguments = arguments.clone();
-    let judging = tokio::task::spawn_blocking(move || played.judge(&arguments, plan));
-    let judged = shutdown.hurry.run_until_cancelled(judging).await;
-    Ok(judged.context("interrupted before the run was checked")??)
+    let evaluating = tokio::task::spawn_blocking(move || recording.evaluate(&arguments, plan));
+    let report = shutdown.hurry.run_until_cancelled(evaluating).await;
+    Ok(report.context("interrupted before the run was checked")??)
 }
 
-/// Lets clients work while the plan is carried out, and reads what there is then. Gives up when it has to hurry.
-async fn play(
+/// Runs the workload and the faults, and reads the final state. A second signal abandons it.
+async fn record(
     arguments: &RunArguments,
     schedule: &Schedule,
-    stage: &Stage,
+    testbed: &Testbed,
     history: Option<File>,
     shutdown: &Shutdown,
-) -> anyhow::Result<Played> {
-    let played = play_to_the_end(arguments, schedule, stage, history, &shutdown.stop);
+) -> anyhow::Result<Recording> {
+    let recording = record_phases(arguments, schedule, testbed, history, &shutdown.stop);
     let gave_up = match arguments.reach() {
         Reach::Everything => "interrupted",
         Reach::Processes => "interrupted: some faults may still be active",
     };
-    shutdown.hurry.run_until_cancelled(played).await.context(gave_up)?
+    shutdown.hurry.run_until_cancelled(recording).await.context(gave_up)?
 }
 
-async fn play_to_the_end(
+async fn record_phases(
     arguments: &RunArguments,
     schedule: &Schedule,
-    stage: &Stage,
+    testbed: &Testbed,
     history: Option<File>,
     interrupt: &CancellationToken,
-) -> anyhow::Result<Played> {
-    let (cluster, plan) = (&stage.cluster, &schedule.plan);
+) -> anyhow::Result<Recording> {
+    let (cluster, plan) = (&testbed.cluster, &schedule.plan);
     say!("{} processes are ready; logs in {}", cluster.names().len(), cluster.logs().display());
     let origin = Instant::now();
     let recorder = Arc::new(Recorder::new(origin, arguments.operations, history));
-    let endpoints = stage.endpoints.clone();
+    let endpoints = testbed.endpoints.clone();
     let place = Place {
         buyer_servers: endpoints.buyer,
         seller_servers: endpoints.seller,
         seed: plan.seed,
-        run: stage.run.clone(),
+        run: testbed.run.clone(),
     };
     let size = arguments.size();
     let set_up = Workload::set_up_with_ca(&place, &size, &recorder, cluster.ca_cert());
@@ -171,22 +171,22 @@ async fn play_to_the_end(
         interrupt.run_until_cancelled(set_up).await.context("interrupted before the faults began")?;
     let workload = match set_up {
         Ok(workload) => workload.with_operator(&connect(&cluster.file())?),
-        Err(error) => return Ok(Played::without_faults(cluster.file(), origin, recorder, &error)),
+        Err(error) => return Ok(Recording::without_faults(cluster.file(), origin, recorder, &error)),
     };
     let people = workload.people();
     let mut backups = (plan.kind == Kind::Backup).then(Backups::new).transpose()?;
 
     let canaries = Canaries::start(&cluster.file(), &recorder)?;
     let progress = Progress::start(arguments.length(), Arc::clone(&recorder));
-    let timeline = Arc::new(Timeline::new(origin, progress.teller()));
+    let timeline = Arc::new(Timeline::new(origin, progress.listener()));
     let from_ns = recorder.now_ns();
     let injector = Injector::new(
         cluster.clone(),
-        stage.network.clone(),
+        testbed.network.clone(),
         Arc::clone(&timeline),
         arguments.ready_within(),
     )
-    .with_disks(stage.mounted.0.clone());
+    .with_disks(testbed.mounted.0.clone());
     if let Some(ails) = plan.background() {
         timeline.add(Happening::Background { ails });
     }
@@ -196,15 +196,15 @@ async fn play_to_the_end(
         let (backups, file) = (backups.as_mut()?, cluster.file());
         interrupt.run_until_cancelled(backups.take(&file, arguments.length(), &recorder)).await
     };
-    let breaking = break_it(cluster, &injector, schedule, workload, arguments, interrupt, &recorder);
-    let (broken, _) = tokio::join!(breaking, backing_up);
+    let injecting = run_fault_phase(cluster, &injector, schedule, workload, arguments, interrupt, &recorder);
+    let (phase, _) = tokio::join!(injecting, backing_up);
     watching.cancel();
-    // It only looks; if it failed, there is less to look at.
+    // A failed observer only leaves the timeline incomplete.
     observing.await.ok();
     progress.finish();
 
-    let Broken { workload, processes, failure, until_ns } = broken;
-    let mut played = Played {
+    let FaultPhase { workload, processes, failure, until_ns } = phase;
+    let mut recording = Recording {
         recorder,
         timeline,
         people,
@@ -219,34 +219,34 @@ async fn play_to_the_end(
     };
     if interrupt.is_cancelled() {
         say!("Interrupted: stopping the cluster");
-    } else if played.failure.is_none() {
+    } else if recording.failure.is_none() {
         say!("Waiting for recovery, then checking");
-        interrupt.run_until_cancelled(played.look(stage, workload, arguments)).await;
+        interrupt.run_until_cancelled(recording.read_final_state(testbed, workload, arguments)).await;
     }
-    Ok(played)
+    Ok(recording)
 }
 
-/// What happened, and what there was in the end.
-struct Played {
+/// The input to the final checks.
+struct Recording {
     recorder: Arc<Recorder>,
     timeline: Arc<Timeline>,
     people: People,
     file: Arc<ClusterFile>,
-    /// What the canaries saw.
+    /// The canaries' acknowledged writes.
     writes: Vec<Writes>,
-    /// What was checked meanwhile.
+    /// Checks made during the run.
     checks: Vec<Check>,
     backups: Option<Backups>,
     readings: Option<Readings>,
-    /// What chaos itself could not do.
+    /// The chaos tool's own failure.
     failure: Option<String>,
-    /// The faults were between these moments.
+    /// The interval of the fault phase.
     from_ns: u64,
     until_ns: u64,
 }
 
-impl Played {
-    /// Nothing but what clients saw who could not even begin: maybe because a promise is broken already.
+impl Recording {
+    /// For a failed workload setup. Its history is still checked, since a violation may be the cause.
     fn without_faults(
         file: Arc<ClusterFile>,
         origin: Instant,
@@ -254,7 +254,7 @@ impl Played {
         why: &anyhow::Error,
     ) -> Self {
         let now_ns = recorder.now_ns();
-        Played {
+        Recording {
             recorder,
             timeline: Arc::new(Timeline::new(origin, |_| {})),
             people: People::default(),
@@ -269,12 +269,11 @@ impl Played {
         }
     }
 
-    /// Waits until all is well, lets the clients look back, and reads the final state. If something does not get well, what can be read
-    /// tells what it has cost.
-    async fn look(&mut self, stage: &Stage, workload: AfterFaults, arguments: &RunArguments) {
+    /// Waits for recovery, then reads the final state. Reads it even without recovery, to show what was lost.
+    async fn read_final_state(&mut self, testbed: &Testbed, workload: AfterFaults, arguments: &RunArguments) {
         let is_broken = self.checks.iter().any(Check::broken);
         let within = if is_broken { FINISH_BROKEN_WITHIN } else { arguments.finish_within() };
-        let unwell = match stage.cluster.wait_ready(within).await {
+        let unhealthy = match testbed.cluster.wait_ready(within).await {
             Ok(()) => None,
             Err(error) if error.is_of_process() => Some(error.to_string()),
             Err(error) => {
@@ -282,11 +281,12 @@ impl Played {
                 return;
             }
         };
-        if let (AfterFaults::AtRest(mut workload), None) = (workload, &unwell) {
+        if let (AfterFaults::Drained(mut workload), None) = (workload, &unhealthy) {
             workload.look_back().await;
         }
-        let rest_within = if is_broken || unwell.is_some() { REST_BROKEN_WITHIN } else { REST_WITHIN };
-        let readings = match Collector::new(stage.cluster.clone(), rest_within) {
+        let converge_within =
+            if is_broken || unhealthy.is_some() { CONVERGE_BROKEN_WITHIN } else { CONVERGE_WITHIN };
+        let readings = match Collector::new(testbed.cluster.clone(), converge_within) {
             Ok(collector) => collector.read(&self.people).await,
             Err(error) => {
                 self.failure = Some(format!("{error:#}"));
@@ -295,30 +295,28 @@ impl Played {
         };
         let unread =
             readings.unread.iter().map(|unread| format!("{} can't be read: {}", unread.part, unread.why));
-        let wrong: Vec<String> = unwell.into_iter().chain(unread).collect();
-        if !wrong.is_empty() {
-            // The faults are over, and yet the marketplace does not serve.
-            let promise = "the marketplace is available again after the faults";
-            self.checks.push(Check::told("recovery", promise, 1, &wrong));
+        let violations: Vec<String> = unhealthy.into_iter().chain(unread).collect();
+        if !violations.is_empty() {
+            let guarantee = "the marketplace is available again after the faults";
+            self.checks.push(Check::told("recovery", guarantee, 1, &violations));
         }
-        let readings = readings.since(&stage.before);
-        if wrong.is_empty() {
+        let readings = readings.since(&testbed.before);
+        if violations.is_empty() {
             self.failure = readings.unread.first().map(|unread| unread.why.clone());
         }
         self.readings = Some(readings);
     }
 
-    /// Takes note of processes that ended as they should not have when the faults were over.
-    fn note_ends(&mut self, cluster: &Subject, wrong: &[String]) {
-        if !wrong.is_empty() {
-            let promise = "no process exits unexpectedly up to the end, and shutdown is graceful";
-            self.checks.push(Check::told("stop", promise, cluster.names().len() as u64, wrong));
+    /// Records bad exits after the fault phase.
+    fn record_bad_exits(&mut self, cluster: &Subject, violations: &[String]) {
+        if !violations.is_empty() {
+            let guarantee = "no process exits unexpectedly up to the end, and shutdown is graceful";
+            self.checks.push(Check::told("stop", guarantee, cluster.names().len() as u64, violations));
         }
     }
 
-    /// Checks it against what was promised.
-    fn judge(self, arguments: &RunArguments, plan: Plan) -> Report {
-        let Played {
+    fn evaluate(self, arguments: &RunArguments, plan: Plan) -> Report {
+        let Recording {
             recorder,
             timeline,
             people,
@@ -336,7 +334,7 @@ impl Played {
         if let Err(error) = written {
             failure.get_or_insert(format!("the history could not be written: {error}"));
         }
-        // When somebody else's cluster is stopped meanwhile, calls have no answer for that reason.
+        // If an existing cluster's owner stopped it, unanswered calls are no violation.
         let kept_running = arguments.cluster.is_none() || failure.is_none();
         if plan.kind == Kind::Frontends && kept_running {
             checks.push(answers(history.len(), &call_errors));
@@ -355,7 +353,7 @@ impl Played {
         }
         checks.extend(kept_running.then(|| liveness::check(&file, &writes, &bars, from_ns..until_ns)));
         let availability = Availability::of(&history, &bars, from_ns, until_ns);
-        // The power cut at the end hits nobody at work.
+        // The final power cut does not count: the workload has stopped by then.
         let is_fault = |bar: &&Bar| bar.from_ns < until_ns;
         let doubts = doubts(&checks, bars.iter().filter(is_fault).count(), availability.ok);
         let seconds = until_ns.saturating_sub(from_ns) as f64 / 1e9;
@@ -371,7 +369,7 @@ impl Played {
             failure,
             doubts,
             program: Program::THIS,
-            again: arguments.again(plan.seed),
+            again: arguments.reproduction_command(plan.seed),
             limits: plan.limits(),
             cut_short,
             customer_nodes: plan.customer_nodes(),
@@ -389,33 +387,33 @@ impl Played {
     }
 }
 
-/// Whether clients saw nothing of it but delay. The client library has other frontends to go to, so that it can hide the death
-/// of one altogether; a database that elects a leader may take longer than a call is willing to wait.
+/// Checks that clients saw only latency. Failover can hide a frontend's failure completely, whereas a
+/// database election may outlast a call's deadline.
 fn answers(operations: usize, call_errors: &BTreeMap<String, u64>) -> Check {
-    let wrong: Vec<String> = call_errors.iter().map(|(error, count)| format!("{count} × {error}")).collect();
-    let promise = "every call is answered despite frontend failures";
-    Check::told("answers", promise, operations as u64, &wrong)
+    let violations: Vec<String> =
+        call_errors.iter().map(|(error, count)| format!("{count} × {error}")).collect();
+    let guarantee = "every call is answered despite frontend failures";
+    Check::told("answers", guarantee, operations as u64, &violations)
 }
 
-/// What is left when the faults are over.
-struct Broken {
+struct FaultPhase {
     workload: AfterFaults,
     processes: Check,
-    /// What chaos itself could not do.
+    /// The chaos tool's own failure.
     failure: Option<String>,
     until_ns: u64,
 }
 
-/// The clients when the faults are over.
+/// The workload's state after the faults.
 enum AfterFaults {
-    /// They have all their answers.
-    AtRest(Workload),
-    /// They were told to wait no longer: what was under way then may have happened, or may yet.
-    GivenUp,
+    /// No call is in flight.
+    Drained(Workload),
+    /// Calls in flight were abandoned, and have unknown outcomes.
+    Abandoned,
 }
 
-/// Lets the clients work while the plan is carried out, until the time is over, there are operations enough, or somebody interrupts.
-async fn break_it(
+/// Runs the workload and the faults until the time limit, the operation limit or an interrupt.
+async fn run_fault_phase(
     cluster: &Subject,
     injector: &Injector,
     schedule: &Schedule,
@@ -423,7 +421,7 @@ async fn break_it(
     arguments: &RunArguments,
     interrupt: &CancellationToken,
     recorder: &Recorder,
-) -> Broken {
+) -> FaultPhase {
     let (stop_work, stop_watch) = (CancellationToken::new(), CancellationToken::new());
     let (stop, give_up) = (stop_work.clone(), workload.give_up());
     let work = tokio::spawn(async move { workload.run(&stop).await });
@@ -431,47 +429,47 @@ async fn break_it(
     let watched = stop_watch.clone();
     let watch = tokio::spawn(async move { watcher.inspect(&watched).await });
 
-    let end_of_time = tokio::time::sleep(arguments.length());
+    let time_limit = tokio::time::sleep(arguments.length());
     let faults = injector.carry_out_refined(&schedule.plan, &schedule.gray, recorder.full(), interrupt);
     let (faults, full_ns) = tokio::join!(faults, async {
         tokio::select! {
-            () = end_of_time => None,
-            // Clients stop then, while the last faults are still being mended.
+            () = time_limit => None,
+            // Clients stop here, while the last faults are still being reverted.
             () = recorder.full().cancelled() => Some(recorder.now_ns()),
             () = interrupt.cancelled() => None,
         }
     });
     let until_ns = full_ns.unwrap_or_else(|| recorder.now_ns());
     stop_work.cancel();
-    // If a process did not come back, the verdict is clear, and clients may wait for it in vain.
+    // If a process did not recover, the verdict is settled and clients may never finish.
     let within = if faults.is_ok() { arguments.finish_within() } else { FINISH_BROKEN_WITHIN };
     let workload = finish(work, within, &give_up, interrupt).await;
-    let is_at_rest = matches!(workload, AfterFaults::AtRest(_));
-    // Nothing is under way any more, so whatever the final readings miss was acknowledged and not durable.
+    let is_drained = matches!(workload, AfterFaults::Drained(_));
+    // No call is in flight, so anything missing afterwards was acknowledged but not durable.
     let faults = match faults {
-        Ok(()) if arguments.power_cut() && is_at_rest => injector.cut_power(interrupt).await,
+        Ok(()) if arguments.power_cut() && is_drained => injector.cut_power(interrupt).await,
         faults => faults,
     };
     stop_watch.cancel();
     let inspection = watch.await.unwrap_or_default();
-    let (mut wrong, mut failure) = (inspection.died, inspection.failure);
-    wrong.extend(injector.unruly());
-    if !is_at_rest && faults.is_ok() && !interrupt.is_cancelled() {
+    let (mut violations, mut failure) = (inspection.died, inspection.failure);
+    violations.extend(injector.unruly());
+    if !is_drained && faults.is_ok() && !interrupt.is_cancelled() {
         let waited = humantime::format_duration(arguments.finish_within());
-        wrong.push(format!("clients still had no answer {waited} after the faults"));
+        violations.push(format!("clients still had no answer {waited} after the faults"));
     }
     match faults {
-        Err(error) if error.is_of_process() => wrong.push(format!("a process did not recover: {error}")),
+        Err(error) if error.is_of_process() => violations.push(format!("a process did not recover: {error}")),
         Err(error) => failure = Some(format!("a fault could not be injected or reverted: {error}")),
         Ok(()) => {}
     }
-    let promise = "no process exits unexpectedly; shutdown is graceful; killed processes recover; clients get responses";
-    let processes = Check::told("processes", promise, cluster.names().len() as u64, &wrong);
-    Broken { workload, processes, failure, until_ns }
+    let guarantee = "no process exits unexpectedly; shutdown is graceful; killed processes recover; clients get responses";
+    let processes = Check::told("processes", guarantee, cluster.names().len() as u64, &violations);
+    FaultPhase { workload, processes, failure, until_ns }
 }
 
-/// Waits until the clients have their answers, for so long, or until interrupted. Then they are told to wait no longer, so that the history
-/// has all that is under way.
+/// Waits for calls in flight. On a timeout or interrupt, abandons them so that the history still records
+/// them.
 async fn finish(
     mut work: JoinHandle<Workload>,
     within: Duration,
@@ -480,12 +478,12 @@ async fn finish(
 ) -> AfterFaults {
     let finishing = tokio::time::timeout(within, &mut work);
     match interrupt.run_until_cancelled(finishing).await {
-        Some(Ok(finished)) => finished.map_or(AfterFaults::GivenUp, AfterFaults::AtRest),
+        Some(Ok(finished)) => finished.map_or(AfterFaults::Abandoned, AfterFaults::Drained),
         Some(Err(_)) | None => {
             give_up.cancel();
-            // A task of ours neither panics nor is it aborted.
+            // The task neither panics nor is aborted.
             work.await.ok();
-            AfterFaults::GivenUp
+            AfterFaults::Abandoned
         }
     }
 }

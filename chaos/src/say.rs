@@ -1,10 +1,9 @@
-//! Lines on standard output. That nobody reads them any more, because a terminal or a pipe is gone, is no reason to fall over: there
-//! is a cluster to be stopped.
+//! Output that survives a closed pipe or terminal, because the cluster must still be stopped.
 
 use std::fmt::Arguments;
 use std::io::Write;
 
-/// As `println!`, but for that.
+/// Like `println!`, but ignores write errors.
 macro_rules! say {
     ($($what:tt)*) => { $crate::say::line(format_args!($($what)*)) };
 }

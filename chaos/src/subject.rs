@@ -1,4 +1,4 @@
-//! The cluster that is broken: one that chaos started, or one that runs already and goes on afterwards.
+//! One interface to the cluster under test, whether the run started it or attached to it.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,26 +13,25 @@ use agora_process::{ClusterFile, Tls};
 /// A cluster under test.
 #[derive(Clone, Debug)]
 pub enum Subject {
-    /// Chaos started it, and stops it.
+    /// Started and stopped by the run.
     Own(Cluster),
-    /// Somebody else's launcher runs it.
+    /// An existing cluster, controlled through its launcher.
     Running(RunningCluster),
 }
 
-/// Why a cluster can't be asked or steered.
+/// A failure to query or control the cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum SubjectError {
-    /// Our own.
+    /// From a cluster that the run started.
     #[error(transparent)]
     Own(#[from] ClusterError),
-    /// Somebody else's.
+    /// From an existing cluster's launcher.
     #[error(transparent)]
     Running(#[from] ControlError),
 }
 
 impl SubjectError {
-    /// Whether a process did not do what it should. Otherwise chaos itself could not do what it wanted, which says nothing of
-    /// the marketplace.
+    /// Whether a process under test failed. Other errors are the chaos tool's, and are not violations.
     #[must_use]
     pub fn is_of_process(&self) -> bool {
         use ClusterError::{DiedAtStart, NotReady, NotRunning};
@@ -46,7 +45,7 @@ impl SubjectError {
 }
 
 impl Subject {
-    /// The cluster file, as all processes read it.
+    /// The cluster file.
     #[must_use]
     pub fn file(&self) -> Arc<ClusterFile> {
         match self {
@@ -55,7 +54,7 @@ impl Subject {
         }
     }
 
-    /// Where clients find it.
+    /// The URLs for clients.
     #[must_use]
     pub fn endpoints(&self) -> Endpoints {
         Endpoints::of(&self.file())
@@ -66,7 +65,7 @@ impl Subject {
         self.file().tls.as_ref().map(|tls| tls.files(Tls::ADMIN).ca)
     }
 
-    /// Where its processes' logs are.
+    /// The log directory.
     #[must_use]
     pub fn logs(&self) -> PathBuf {
         self.file().data.join("logs")
@@ -78,10 +77,10 @@ impl Subject {
         self.file().processes().map(|(_, name, _)| name.to_owned()).collect()
     }
 
-    /// What is known of each process now.
+    /// Returns the status of every process.
     ///
     /// # Errors
-    /// The launcher does not answer.
+    /// The launcher does not respond.
     pub async fn status(&self, checksums: Checksums) -> Result<ClusterStatus, SubjectError> {
         match self {
             Subject::Own(cluster) => Ok(cluster.status(checksums).await),
@@ -89,19 +88,19 @@ impl Subject {
         }
     }
 
-    /// Ends a process at once (SIGKILL). One that has ended by itself at this very moment is as dead as it should be.
+    /// Sends SIGKILL. Succeeds if the process has already exited.
     ///
     /// # Errors
-    /// There is no such process, or the launcher does not answer.
+    /// There is no such process, or the launcher does not respond.
     pub async fn kill(&self, name: &str) -> Result<(), SubjectError> {
         let done = match self {
             Subject::Own(cluster) => cluster.kill(name).await.map(drop).map_err(SubjectError::from),
             Subject::Running(cluster) => cluster.kill(name).await.map_err(SubjectError::from),
         };
-        self.unless_ended(name, done).await
+        self.ok_if_exited(name, done).await
     }
 
-    /// Tells a process to stop (SIGTERM) and waits until it has.
+    /// Sends SIGTERM and waits for the exit.
     ///
     /// # Errors
     /// As [`Subject::kill`].
@@ -110,10 +109,10 @@ impl Subject {
             Subject::Own(cluster) => cluster.terminate(name).await.map(drop).map_err(SubjectError::from),
             Subject::Running(cluster) => cluster.terminate(name).await.map_err(SubjectError::from),
         };
-        self.unless_ended(name, done).await
+        self.ok_if_exited(name, done).await
     }
 
-    /// Makes a process stand still (SIGSTOP).
+    /// Sends SIGSTOP.
     ///
     /// # Errors
     /// As [`Subject::kill`].
@@ -122,10 +121,10 @@ impl Subject {
             Subject::Own(cluster) => cluster.pause(name).await.map(drop).map_err(SubjectError::from),
             Subject::Running(cluster) => cluster.pause(name).await.map_err(SubjectError::from),
         };
-        self.unless_ended(name, done).await
+        self.ok_if_exited(name, done).await
     }
 
-    /// Lets a process that stands still go on (SIGCONT).
+    /// Sends SIGCONT.
     ///
     /// # Errors
     /// As [`Subject::kill`].
@@ -134,8 +133,8 @@ impl Subject {
             Subject::Own(cluster) => cluster.resume(name).await.map(drop).map_err(SubjectError::from),
             Subject::Running(cluster) => cluster.resume(name).await.map_err(SubjectError::from),
         };
-        match self.unless_ended(name, done).await {
-            // It ended while it stood still, and somebody has started it again.
+        match self.ok_if_exited(name, done).await {
+            // It died while paused, and has been restarted.
             Err(SubjectError::Own(ClusterError::NotPaused { .. })) => Ok(()),
             Err(SubjectError::Running(ControlError::Refused(_))) if self.is(name, Condition::Up).await => {
                 Ok(())
@@ -144,10 +143,10 @@ impl Subject {
         }
     }
 
-    /// Starts a process again, after telling it to stop if it runs. Does not wait until it is ready.
+    /// Restarts a process, stopping it first if needed. Does not wait for readiness.
     ///
     /// # Errors
-    /// There is no such process, it can't be started, or the launcher does not answer.
+    /// There is no such process, it can't be started, or the launcher does not respond.
     pub async fn restart(&self, name: &str) -> Result<(), SubjectError> {
         match self {
             Subject::Own(cluster) => cluster.restart(name).await.map(drop).map_err(SubjectError::from),
@@ -158,7 +157,7 @@ impl Subject {
     /// Waits until these processes are ready.
     ///
     /// # Errors
-    /// One of them ends, the time runs out, or the launcher does not answer.
+    /// One of them exits, the wait times out, or the launcher does not respond.
     pub async fn wait_ready_of(&self, names: &[&str], within: Duration) -> Result<(), SubjectError> {
         match self {
             Subject::Own(cluster) => Ok(cluster.wait_ready_of(names, within).await?),
@@ -175,10 +174,10 @@ impl Subject {
         self.wait_ready_of(&names.iter().map(String::as_str).collect::<Vec<_>>(), within).await
     }
 
-    /// Who has ended although nobody had told them to, and how.
+    /// Returns the name and exit status of each process that exited unexpectedly.
     ///
     /// # Errors
-    /// The launcher does not answer.
+    /// The launcher does not respond.
     pub async fn died(&self) -> Result<Vec<(String, String)>, SubjectError> {
         match self {
             Subject::Own(cluster) => Ok(died_of_own(cluster)),
@@ -189,7 +188,8 @@ impl Subject {
         }
     }
 
-    /// How a process ended that was told to stop, if not in good order. Somebody else's launcher does not tell.
+    /// Returns a stopped process's exit status, unless it shut down gracefully. Always `None` for an existing
+    /// cluster, whose launcher does not report it.
     #[must_use]
     pub fn ended_badly(&self, name: &str) -> Option<Exit> {
         let Subject::Own(cluster) = self else { return None };
@@ -199,32 +199,31 @@ impl Subject {
         }
     }
 
-    /// That a process ended although nobody had told it to, if it did and has not run since. Somebody else's launcher does not
-    /// tell it of a single one.
+    /// Describes a process's unexpected exit, if it is still down. Always `None` for an existing cluster.
     #[must_use]
     pub fn ended_by_itself(&self, name: &str) -> Option<String> {
         let Subject::Own(cluster) = self else { return None };
         match *cluster.watch(name).ok()?.borrow() {
-            Life::Down { how, wanted: Wanted::No } => Some(by_itself(name, &how.to_string())),
+            Life::Down { how, wanted: Wanted::No } => Some(unexpected_exit(name, &how.to_string())),
             _ => None,
         }
     }
 
-    /// Ends the run for it: a cluster that chaos started is stopped for good, somebody else's runs on. Tells who has ended as
-    /// it should not, since nobody watches any more when the faults are over.
+    /// Stops the cluster if the run started it. Returns unexpected or ungraceful exits, which nothing else
+    /// watches for after the faults.
     pub async fn leave(&self) -> Vec<String> {
         let Subject::Own(cluster) = self else {
-            // Whose launcher does not answer was stopped by its owner.
+            // An unresponsive launcher was stopped by its owner.
             let died = self.died().await.unwrap_or_default();
-            return died.iter().map(|(name, how)| by_itself(name, how)).collect();
+            return died.iter().map(|(name, how)| unexpected_exit(name, how)).collect();
         };
         let before = lives(cluster);
         cluster.stop().await;
         let ends = before.iter().zip(lives(cluster));
-        ends.filter_map(|((name, before), (_, after))| wrong_end(name, before, &after)).collect()
+        ends.filter_map(|((name, before), (_, after))| bad_exit(name, before, &after)).collect()
     }
 
-    async fn unless_ended(&self, name: &str, done: Result<(), SubjectError>) -> Result<(), SubjectError> {
+    async fn ok_if_exited(&self, name: &str, done: Result<(), SubjectError>) -> Result<(), SubjectError> {
         match done {
             Err(SubjectError::Own(ClusterError::NotRunning { .. })) => Ok(()),
             Err(SubjectError::Running(ControlError::Refused(_))) if self.is(name, Condition::Dead).await => {
@@ -258,12 +257,12 @@ fn lives(cluster: &Cluster) -> Vec<(String, Life)> {
     cluster.names().into_iter().filter_map(life).collect()
 }
 
-/// What was wrong with the end of a process of a cluster that was stopped, by its life before and after that.
-fn wrong_end(name: &str, before: &Life, after: &Life) -> Option<String> {
+/// Describes a bad exit, given a process's state before and after the cluster was stopped.
+fn bad_exit(name: &str, before: &Life, after: &Life) -> Option<String> {
     match (before, after) {
-        // Chaos has ended it and could not bring it back, which is told with the faults.
+        // A fault stopped it and its restart failed, which the fault phase reports.
         (Life::Down { wanted: Wanted::Yes, .. }, _) => None,
-        (_, Life::Down { how, wanted: Wanted::No }) => Some(by_itself(name, &how.to_string())),
+        (_, Life::Down { how, wanted: Wanted::No }) => Some(unexpected_exit(name, &how.to_string())),
         (_, Life::Down { how, .. }) if !how.is_in_good_order() => {
             Some(format!("{name} did not shut down gracefully: {how}"))
         }
@@ -271,7 +270,7 @@ fn wrong_end(name: &str, before: &Life, after: &Life) -> Option<String> {
     }
 }
 
-fn by_itself(name: &str, how: &str) -> String {
+fn unexpected_exit(name: &str, how: &str) -> String {
     format!("{name} exited unexpectedly: {how}")
 }
 
@@ -280,21 +279,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_died_by_itself_or_did_not_stop_in_good_order_is_told_at_the_end() {
+    fn reports_unexpected_and_ungraceful_exits() {
         let up = Life::Up { pid: 1 };
         let down = |code, wanted| Life::Down { how: Exit::Code(code), wanted };
         let killed = Life::Down { how: Exit::Signal(9), wanted: Wanted::Yes };
-        let told = |before: &Life, after: &Life| wrong_end("buyer-1", before, after).unwrap_or_default();
-        assert_eq!(told(&up, &down(0, Wanted::Yes)), "");
-        assert_eq!(told(&killed, &killed), "", "chaos did that");
-        assert_eq!(told(&up, &down(101, Wanted::Yes)), "buyer-1 did not shut down gracefully: exit code 101");
-        assert_eq!(told(&up, &killed), "buyer-1 did not shut down gracefully: SIGKILL");
+        let message = |before: &Life, after: &Life| bad_exit("buyer-1", before, after).unwrap_or_default();
+        assert_eq!(message(&up, &down(0, Wanted::Yes)), "");
+        assert_eq!(message(&killed, &killed), "", "chaos did that");
+        assert_eq!(
+            message(&up, &down(101, Wanted::Yes)),
+            "buyer-1 did not shut down gracefully: exit code 101"
+        );
+        assert_eq!(message(&up, &killed), "buyer-1 did not shut down gracefully: SIGKILL");
         let died = down(0, Wanted::No);
-        assert_eq!([told(&died, &died), told(&up, &died)], ["buyer-1 exited unexpectedly: exit code 0"; 2]);
+        assert_eq!(
+            [message(&died, &died), message(&up, &died)],
+            ["buyer-1 exited unexpectedly: exit code 0"; 2]
+        );
     }
 
     #[test]
-    fn a_launcher_that_does_not_answer_is_no_process_that_does_not_come_back() {
+    fn launcher_errors_are_not_process_failures() {
         let no_launcher = [
             SubjectError::from(ControlError::NotRunning("data".into())),
             ControlError::Stopping.into(),

@@ -1,5 +1,5 @@
-//! Judges a run of chaos: its [`history`], and the [`readings`] that were taken at its end, are all that the checkers ([`check`]) look at.
-//! They know no cluster, no faults and no clock.
+//! Checks a chaos run. The checkers ([`check`]) see only its [`history`] and final [`readings`]: no cluster,
+//! faults or clock.
 
 pub mod check;
 pub mod history;

@@ -1,21 +1,21 @@
-//! Whose operations a history has.
+//! The user accounts of a run.
 
-/// Who took part: their ids and usernames.
+/// The accounts whose final state is checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct People {
     /// Sellers.
     pub sellers: Vec<Person>,
-    /// Buyers of both kinds.
+    /// Buyers.
     pub buyers: Vec<Person>,
 }
 
-/// One who took part.
+/// A user account.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Person {
-    /// Its number in the history.
+    /// The client's number in the history.
     pub client: u32,
-    /// Its id at the marketplace.
+    /// The buyer or seller id.
     pub user_id: u64,
-    /// Its name there.
+    /// The username.
     pub username: String,
 }

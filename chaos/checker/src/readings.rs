@@ -1,4 +1,4 @@
-//! What the marketplace says of itself when all is quiet again.
+//! The final state, read once the cluster is quiescent.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,22 +8,22 @@ use serde::Serialize;
 
 use crate::history::{ItemSeen, PurchaseSeen};
 
-/// The final state, as far as checkers look at it.
+/// The checked parts of the final state.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Readings {
-    /// The product database's books.
+    /// The product database's stock totals.
     pub totals: Totals,
-    /// The financial service's books.
+    /// The financial service's payment totals.
     pub ledger: Ledger,
-    /// By seller id. Reports leave it out: what everybody has grows with the run.
+    /// Items and ratings by seller id. Omitted from reports, because they grow with the run.
     #[serde(skip)]
     pub sellers: BTreeMap<u64, SellerReading>,
-    /// All purchases, by buyer id. Reports leave them out, too.
+    /// Purchases by buyer id. Also omitted from reports.
     #[serde(skip)]
     pub purchases: BTreeMap<u64, Vec<PurchaseSeen>>,
-    /// What the replicas say.
+    /// The replica comparison for each database.
     pub replicas: Vec<ReplicaReading>,
-    /// What could not be read.
+    /// The parts that could not be read.
     pub unread: Vec<Unread>,
 }
 
@@ -31,9 +31,9 @@ pub struct Readings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Part {
-    /// The books of the product database and of the financial service.
+    /// Stock and payment totals.
     Books,
-    /// What sellers have and what buyers bought.
+    /// Sellers' items and buyers' purchases.
     Accounts,
 }
 
@@ -41,17 +41,17 @@ impl fmt::Display for Part {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Part::Books => "the books",
-            Part::Accounts => "what sellers have and buyers bought",
+            Part::Accounts => "sellers' items and buyers' purchases",
         })
     }
 }
 
-/// Something that could not be read.
+/// A failure to read part of the final state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Unread {
-    /// What.
+    /// The part.
     pub part: Part,
-    /// Why not.
+    /// The error message.
     pub why: String,
 }
 
@@ -62,13 +62,13 @@ impl Readings {
         self.unread.iter().all(|unread| unread.part != part)
     }
 
-    /// Notes that a part could not be read, and why.
+    /// Records that a part could not be read.
     pub fn miss(&mut self, part: Part, why: String) {
         self.unread.push(Unread { part, why });
     }
 
-    /// With the books since they were read before. If something has gone that was there, then others were at work, and the books tell
-    /// nothing.
+    /// Subtracts the totals from before the run. If any has decreased, other clients were active, and
+    /// [`Part::Books`] is marked unread.
     #[must_use]
     pub fn since(mut self, before: &Books) -> Self {
         let now = Books { totals: self.totals, ledger: self.ledger };
@@ -87,7 +87,7 @@ impl Readings {
     }
 }
 
-/// Units, over all items that were ever registered.
+/// Stock totals over all items ever registered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[allow(missing_docs, reason = "as in the product database's protocol")]
 pub struct Totals {
@@ -100,7 +100,6 @@ pub struct Totals {
 }
 
 impl Totals {
-    /// What has come about since, if nothing has gone that was there.
     fn since(&self, before: &Totals) -> Option<Totals> {
         Some(Totals {
             items: self.items.checked_sub(before.items)?,
@@ -113,9 +112,9 @@ impl Totals {
     }
 }
 
-/// Payments, in number and cents.
+/// Payment totals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, serde::Deserialize)]
-#[allow(missing_docs, reason = "as the financial service tells them")]
+#[allow(missing_docs, reason = "as in the financial service's API")]
 pub struct Ledger {
     pub approved: Sum,
     pub voided: Sum,
@@ -134,33 +133,33 @@ impl Ledger {
     }
 }
 
-/// The books of a marketplace at a moment.
+/// Stock and payment totals at one time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Books {
-    /// The product database's.
+    /// From the product database.
     pub totals: Totals,
-    /// The financial service's.
+    /// From the financial service.
     pub ledger: Ledger,
 }
 
 impl Books {
-    /// What has come about since, if nothing has gone that was there: then others were at work.
+    /// Returns the increase since `before`, or `None` if any total has decreased.
     pub fn since(&self, before: &Books) -> Option<Books> {
         let totals = self.totals.since(&before.totals)?;
         Some(Books { totals, ledger: self.ledger.since(&before.ledger)? })
     }
 }
 
-/// So many payments of so much together.
+/// A total of payments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, serde::Deserialize)]
 pub struct Sum {
-    /// How many.
+    /// The number of payments.
     pub count: u64,
-    /// How much.
+    /// Their total amount.
     pub cents: u128,
 }
 
-/// A seller at the end.
+/// A seller's final state.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct SellerReading {
     /// All items.
@@ -169,36 +168,36 @@ pub struct SellerReading {
     pub rating: Rating,
 }
 
-/// A database's replicas at the end.
+/// The final comparison of a database's replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ReplicaReading {
-    /// Which database.
+    /// The database's name.
     pub database: String,
-    /// How many replicas it has.
+    /// The number of replicas.
     pub nodes: usize,
-    /// Whether they hold the same.
+    /// Whether they agree.
     pub state: ReplicaState,
 }
 
-/// What comparing replicas gave.
+/// The result of comparing replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
 pub enum ReplicaState {
-    /// All of them have the same checksum at the same position.
+    /// All responding replicas have the same checksum at the same position.
     Equal {
-        /// How many told theirs.
+        /// The number of replicas that responded.
         told: usize,
-        /// The position.
+        /// The applied log position.
         applied: u64,
     },
-    /// Two of them differ at the same position.
+    /// Two replicas differ at the same position.
     Differ {
-        /// Which and how.
+        /// Each replica's checksum and position.
         detail: String,
     },
-    /// They did not come to rest at one position in time.
+    /// The replicas did not converge on one position in time.
     Restless {
-        /// Where each of them was.
+        /// Each replica's checksum and position.
         detail: String,
     },
 }
@@ -208,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_come_about_is_the_difference_and_what_has_gone_is_noticed() {
+    fn since_subtracts_and_rejects_a_decrease() {
         let books = |units_listed, cents| {
             let totals = Totals { units_listed, units_on_sale: units_listed, ..Totals::default() };
             Books { totals, ledger: Ledger { approved: Sum { count: 1, cents }, voided: Sum::default() } }
@@ -220,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_books_are_spoiled_by_others() {
+    fn other_clients_invalidate_only_the_totals() {
         let before = Books { totals: Totals { items: 1, ..Totals::default() }, ..Books::default() };
         let readings = Readings::default().since(&before);
         assert!(!readings.has(Part::Books) && readings.has(Part::Accounts));

@@ -1,11 +1,11 @@
-//! What can be done to a cluster, and to whom.
+//! Faults and their targets.
 
 use std::fmt;
 
 use agora_process::Role;
 use serde::Serialize;
 
-/// What is done.
+/// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Fault {
@@ -13,21 +13,21 @@ pub enum Fault {
     Kill,
     /// SIGTERM, and a restart later.
     Terminate,
-    /// It stands still (SIGSTOP), and goes on later.
+    /// SIGSTOP, and SIGCONT later.
     Pause,
-    /// Nothing reaches it and nothing comes from it, though connections stay.
+    /// Traffic stalls in both directions, but connections stay open.
     Isolate,
-    /// All its connections break, and no new ones come about.
+    /// Connections break, and new ones fail.
     Disconnect,
-    /// Nothing reaches it.
+    /// Inbound traffic stalls.
     Deafen,
-    /// Nothing comes from it.
+    /// Outbound traffic stalls.
     Mute,
-    /// What reaches it, and comes from it, is late.
+    /// Traffic is delayed in both directions.
     Slow,
-    /// The link between two processes is cut, and all others are not.
+    /// A partial partition: only the link between two processes is cut.
     CutLink,
-    /// What one process sends to another does not arrive, and everything else does.
+    /// One direction of one link is cut.
     CutOneWay,
     /// kill -9, its data directory is deleted, and a restart later.
     Wipe,
@@ -39,27 +39,26 @@ pub enum Fault {
     ClockAhead,
     /// Its clock is an hour behind.
     ClockBehind,
-    /// Its disk takes its time.
+    /// Disk syncs are slow.
     SlowDisk,
-    /// Its disk takes longer than a node calls well.
+    /// Disk syncs take long enough to count as a stall.
     StuckDisk,
-    /// Its disk is full: it ends by itself, and is started again when there is room.
+    /// The disk is full. The process exits, and is restarted afterwards.
     FullDisk,
-    /// Of what customer nodes send each other, much is lost, doubled or late, and overtakes each other.
+    /// Messages between customer nodes are dropped, duplicated, delayed and reordered.
     BadLinks,
-    /// All processes of a kind are told to stop and started again, one after the other.
+    /// A rolling restart of one role's processes.
     Roll,
 }
 
 impl Fault {
-    /// Whether it is done to a process alone, and neither to its links nor to its machine.
+    /// Whether this is a process fault, rather than a network, disk or clock fault.
     pub(super) fn is_of_process(self) -> bool {
         use Fault::{Kill, KillAll, KillEverything, Pause, Roll, Terminate, Wipe};
         matches!(self, Kill | Terminate | Pause | Wipe | KillAll | KillEverything | Roll)
     }
 
-    /// What is to be wrong with the machine of the process, as sabotaged processes read it; `None` for faults that need no
-    /// sabotage.
+    /// The contents of the process's sabotage file, if the fault needs one.
     pub(super) fn sabotage(self) -> Option<&'static str> {
         match self {
             Fault::ClockAhead => Some("clock_ms=3600000"),
@@ -101,7 +100,7 @@ impl fmt::Display for Fault {
     }
 }
 
-/// To whom.
+/// The processes that a fault hits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Target {
@@ -111,11 +110,11 @@ pub enum Target {
     SellerFrontend,
     /// The leader of the product group.
     ProductLeader,
-    /// Some product node that does not lead.
+    /// A product follower.
     ProductFollower,
     /// Some customer node.
     CustomerNode,
-    /// The customer node whose turn it is.
+    /// The customer node that owns the next slot.
     CustomerSequencer,
     /// All product nodes.
     ProductGroup,
@@ -125,13 +124,13 @@ pub enum Target {
     BuyerFrontends,
     /// All seller frontends.
     SellerFrontends,
-    /// Some product node and another one: the link between them.
+    /// A link between two product nodes.
     ProductLink,
-    /// Some customer node and another one: the link between them.
+    /// A link between two customer nodes.
     CustomerLink,
-    /// As many product nodes as may be out at a time: two of five.
+    /// The largest minority of product nodes: two of five.
     ProductMinority,
-    /// As many customer nodes as may be out at a time.
+    /// The largest minority of customer nodes.
     CustomerMinority,
     /// The financial service.
     Financial,
@@ -139,13 +138,12 @@ pub enum Target {
     Everything,
 }
 
-/// How many of a target are hit.
+/// How many processes a target covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Count {
     One,
     /// The two ends of a link.
     Two,
-    /// As many as may be out.
     Minority,
     All,
 }
@@ -161,7 +159,7 @@ impl Target {
         }
     }
 
-    /// What it is; `None` for processes of all kinds.
+    /// The target's role, or `None` for all roles.
     #[must_use]
     pub fn role(self) -> Option<Role> {
         Some(match self {

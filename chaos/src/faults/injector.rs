@@ -1,5 +1,6 @@
-//! Carries out a plan on a cluster. Never takes more than a minority of a database's nodes out at a time, or the last frontend
-//! of a kind, unless the plan says so; and watches for processes that die by themselves.
+//! Injects a plan's faults, and watches for unexpected exits.
+//!
+//! Spares a majority of each database and one frontend of each role, unless a step targets the whole group.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,76 +21,76 @@ use super::plan::{Plan, Step};
 use super::timeline::{Happening, Timeline};
 use crate::subject::{Subject, SubjectError};
 
-/// How long the search for something to hit may take: a cluster without a leader has none to kill.
+/// Time limit for resolving a target. There may be no leader to kill.
 const SEARCH_WITHIN: Duration = Duration::from_secs(2);
 const SEARCH_PAUSE: Duration = Duration::from_millis(200);
 const INSPECT_EVERY: Duration = Duration::from_millis(250);
 /// A port may be in use for a moment after its process was killed.
 const RESTART_TRIES: u32 = 20;
 const RESTART_PAUSE: Duration = Duration::from_millis(100);
-/// How late a slow process hears and is heard.
-const SLOWNESS: Duration = Duration::from_millis(25);
+/// The one-way delay of [`Fault::Slow`].
+const LINK_DELAY: Duration = Duration::from_millis(25);
 
-/// Why chaos can't go on.
+/// A failure to inject or revert a fault.
 #[derive(Debug, thiserror::Error)]
 pub enum InjectError {
-    /// A process can't be steered, or does not get ready again.
+    /// A process can't be controlled, or does not recover.
     #[error(transparent)]
     Cluster(#[from] SubjectError),
-    /// Its machine can't be sabotaged.
+    /// A disk, clock or link fault can't be applied.
     #[error("can't inject a machine fault into {process}: {error}")]
     Sabotage {
-        /// Whose.
+        /// The process's name.
         process: String,
-        /// Why.
+        /// The cause.
         error: std::io::Error,
     },
-    /// Its data can't be deleted.
+    /// A data directory can't be deleted.
     #[error("can't delete the data of {process}: {error}")]
     Wipe {
-        /// Whose.
+        /// The process's name.
         process: String,
-        /// Why.
+        /// The cause.
         error: std::io::Error,
     },
 }
 
 impl InjectError {
-    /// Whether a process did not do what it should; otherwise chaos itself failed.
+    /// Whether a process under test failed, rather than the chaos tool.
     #[must_use]
     pub fn is_of_process(&self) -> bool {
         matches!(self, InjectError::Cluster(error) if error.is_of_process())
     }
 }
 
-/// Breaks a cluster.
+/// Injects faults into a cluster.
 #[derive(Clone, Debug)]
 pub struct Injector {
     cluster: Subject,
-    /// How long a process may take to be ready when what was done to it is undone.
+    /// Time limit for a process to become ready after a fault is reverted.
     ready_within: Duration,
     network: Option<Network>,
     disks: Disks,
     timeline: Arc<Timeline>,
-    /// Hit, and not ready again yet.
+    /// Victims that have not recovered yet.
     hit: Arc<Mutex<BTreeSet<String>>>,
-    /// Hit so that it may end by itself, as it should.
-    doomed: Arc<Mutex<BTreeSet<String>>>,
-    /// What did not end as it was told to.
+    /// Victims whose fault is expected to make them exit.
+    may_exit: Arc<Mutex<BTreeSet<String>>>,
+    /// See [`Injector::unruly`].
     unruly: Arc<Mutex<Vec<String>>>,
 }
 
-/// What came of watching the processes.
+/// The result of [`Injector::inspect`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Inspection {
-    /// Processes that ended although nobody had told them to, and how.
+    /// Unexpected exits.
     pub died: Vec<String>,
-    /// What chaos itself could not do about it.
+    /// A failure of the chaos tool while restarting a process.
     pub failure: Option<String>,
 }
 
 impl Injector {
-    /// One for this cluster, and for its links if they can be cut.
+    /// Creates an injector. Link faults need `network`.
     #[must_use]
     pub fn new(
         cluster: Subject,
@@ -97,8 +98,8 @@ impl Injector {
         timeline: Arc<Timeline>,
         ready_within: Duration,
     ) -> Self {
-        let (hit, doomed, unruly) = Default::default();
-        Injector { cluster, ready_within, network, disks: Disks::default(), timeline, hit, doomed, unruly }
+        let (hit, may_exit, unruly) = Default::default();
+        Injector { cluster, ready_within, network, disks: Disks::default(), timeline, hit, may_exit, unruly }
     }
 
     /// Makes every kill a power cut of these disks.
@@ -106,11 +107,12 @@ impl Injector {
         Injector { disks, ..self }
     }
 
-    /// Carries out the plan until its end, or until it is enough, and waits until all that it hit is ready again; or until told to stop,
-    /// and undoes what it did.
+    /// Runs the plan, and waits for its victims to recover.
+    ///
+    /// After `enough`, no new fault starts. `stop` also reverts active faults at once, and skips the wait.
     ///
     /// # Errors
-    /// A process can't be steered, or does not get ready.
+    /// A fault can't be injected or reverted, or a process does not recover.
     pub async fn carry_out(
         &self,
         plan: &Plan,
@@ -120,7 +122,7 @@ impl Injector {
         self.carry_out_refined(plan, &[], enough, stop).await
     }
 
-    /// The same, with a gray fault in place of each step's own, if any are given.
+    /// Like [`Self::carry_out`], but `gray[i]`, if present, replaces the fault of step `i`.
     pub(crate) async fn carry_out_refined(
         &self,
         plan: &Plan,
@@ -129,7 +131,7 @@ impl Injector {
         stop: &CancellationToken,
     ) -> Result<(), InjectError> {
         let begin = Instant::now();
-        let mut under_way = JoinSet::new();
+        let mut active = JoinSet::new();
         for (index, step) in plan.steps.iter().enumerate() {
             tokio::select! {
                 () = stop.cancelled() => break,
@@ -138,16 +140,16 @@ impl Injector {
             }
             let (fault, target) = (step.fault, step.target.to_string());
             if begin.elapsed() > plan.length {
-                // Those before had to wait for somebody to hit.
+                // Earlier steps used up the time waiting for targets.
                 let why = "the run is over".to_owned();
                 self.timeline.add(Happening::LeftOut { fault, target, why });
                 continue;
             }
-            // What must not be left out waits until those that were hit before are ready again: for as long as they may take.
-            let patience = Instant::now() + if step.patient { self.ready_within } else { Duration::ZERO };
+            // A patient step waits for earlier victims to recover.
+            let deadline = Instant::now() + if step.patient { self.ready_within } else { Duration::ZERO };
             let mut names = self.choose(step).await;
             let go_on = || !stop.is_cancelled() && !enough.is_cancelled();
-            while names.is_empty() && Instant::now() < patience && go_on() {
+            while names.is_empty() && Instant::now() < deadline && go_on() {
                 sleep(SEARCH_PAUSE).await;
                 names = self.choose(step).await;
             }
@@ -158,7 +160,7 @@ impl Injector {
             }
             let (injector, step, stop) = (self.clone(), *step, stop.clone());
             let gray = gray.get(index).copied();
-            under_way.spawn(async move {
+            active.spawn(async move {
                 match (gray, names.as_slice()) {
                     (Some(gray), [name]) => injector.degrade(&step, gray, name, &stop).await,
                     _ => injector.inflict(&step, &names, &stop).await,
@@ -166,19 +168,19 @@ impl Injector {
             });
         }
         let mut all = Ok(());
-        while let Some(done) = under_way.join_next().await {
-            // A task of ours neither panics nor is it aborted while we wait for it. If one fails, the others still undo what they did.
+        while let Some(done) = active.join_next().await {
+            // These tasks neither panic nor are aborted. Join all of them, so that each reverts its fault.
             all = all.and(done.unwrap_or(Ok(())));
         }
         all
     }
 
-    /// Whom the step hits. They count as hit from here on.
+    /// Picks the step's victims and marks them as hit.
     async fn choose(&self, step: &Step) -> Vec<String> {
         let mut candidates = timeout(SEARCH_WITHIN, self.candidates(step.target)).await.unwrap_or_default();
         let count = match (step.target.count(), step.target.role()) {
             (Count::All, _) | (_, None) => candidates.len(),
-            (Count::Minority, Some(role)) => most_out(role, candidates.len()),
+            (Count::Minority, Some(role)) => max_down(role, candidates.len()),
             (Count::Two, _) => 2,
             (Count::One, _) => 1,
         };
@@ -186,13 +188,13 @@ impl Injector {
         let first = pick.checked_rem(candidates.len()).unwrap_or(0);
         candidates.rotate_left(first);
         if let (Count::Two, [_, others @ ..]) = (step.target.count(), candidates.as_mut_slice()) {
-            // Who is at the other end must not depend on who is at this one.
+            // Pick the link's two ends independently.
             let second = (pick / 16).checked_rem(others.len()).unwrap_or(0);
             others.rotate_left(second);
         }
         let chosen: Vec<String> = candidates.into_iter().take(count).collect();
         let mut hit = self.hit.lock();
-        // In the meantime one that had died by itself may have been noticed.
+        // `inspect` may have claimed a crashed process meanwhile.
         if chosen.iter().any(|name| hit.contains(name)) {
             return Vec::new();
         }
@@ -211,8 +213,8 @@ impl Injector {
             .filter(|process| process.condition == Condition::Up && !hit.contains(&process.name))
             .collect();
         let names = up.iter().map(|process| process.name.clone());
-        // What is hit as a whole, and as much as may be, only with all of them: a node that was being brought up to date has no
-        // part in what the others promised. Both ends of a link count as out: either may be left behind by the others.
+        // Group and minority faults need every member up, because a node that is catching up may lack
+        // acknowledged writes. Both ends of a cut link count as down, since either may fall behind.
         let hits = match (target.count(), target.role()) {
             (Count::All | Count::Minority, _) | (_, None) => {
                 return if up.len() == members.len() { names.collect() } else { Vec::new() };
@@ -220,20 +222,20 @@ impl Injector {
             (Count::Two, Some(role)) => (2, role),
             (Count::One, Some(role)) => (1, role),
         };
-        if members.len() - up.len() + hits.0 > most_out(hits.1, members.len()) {
+        if members.len() - up.len() + hits.0 > max_down(hits.1, members.len()) {
             return Vec::new();
         }
         match (target, status.product_leader(), status.customer_sequencer()) {
             (Target::ProductLeader, Some(leader), _) => names.filter(|name| name == leader).collect(),
             (Target::ProductFollower, Some(leader), _) => names.filter(|name| name != leader).collect(),
             (Target::CustomerSequencer, _, Some(owner)) => names.filter(|name| name == owner).collect(),
-            // Nobody knows now.
+            // The leader or sequencer is unknown.
             (Target::ProductLeader | Target::ProductFollower | Target::CustomerSequencer, ..) => Vec::new(),
             _ => names.collect(),
         }
     }
 
-    /// Does it, waits, undoes it, and waits until all is ready, or until told to stop.
+    /// Injects a fault, holds it, reverts it and waits for recovery. `stop` cuts the waits short.
     async fn inflict(
         &self,
         step: &Step,
@@ -243,8 +245,8 @@ impl Injector {
         if step.fault == Fault::Roll {
             for name in names {
                 if !stop.is_cancelled() {
-                    let calm = Step { lasts: Duration::ZERO, ..*step };
-                    self.inflict_on(&calm, std::slice::from_ref(name), stop).await?;
+                    let immediate = Step { lasts: Duration::ZERO, ..*step };
+                    self.inflict_on(&immediate, std::slice::from_ref(name), stop).await?;
                 }
                 self.hit.lock().remove(name);
             }
@@ -279,7 +281,7 @@ impl Injector {
                 () = sleep(step.lasts) => {}
             }
         }
-        // Whatever failed: the cluster may be somebody else's, who is left with what is not undone.
+        // Revert even after an error, because an existing cluster outlives the run.
         if let Some(network) = &self.network {
             cuts.iter().for_each(|cut| network.heal(cut));
         }
@@ -322,7 +324,7 @@ impl Injector {
         self.recover(fault, name, stop).await
     }
 
-    /// Waits until a victim is ready again, or until told to stop.
+    /// Waits until a victim is ready again, or until `stop`.
     async fn recover(&self, fault: Fault, name: &str, stop: &CancellationToken) -> Result<(), InjectError> {
         let ready = async { self.cluster.wait_ready_of(&[name], self.ready_within).await };
         let Some(ready) = stop.run_until_cancelled(ready).await else { return Ok(()) };
@@ -353,7 +355,7 @@ impl Injector {
                 let deleted = tokio::fs::remove_dir_all(data).await;
                 deleted.map_err(|error| InjectError::Wipe { process: name.to_owned(), error })?;
             }
-            // Done to their links.
+            // Applied through `cuts`.
             Fault::Isolate
             | Fault::Disconnect
             | Fault::Deafen
@@ -368,7 +370,7 @@ impl Injector {
             | Fault::FullDisk
             | Fault::BadLinks => {
                 if fault == Fault::FullDisk {
-                    self.doomed.lock().insert(name.to_owned());
+                    self.may_exit.lock().insert(name.to_owned());
                 }
                 let written = self.sabotage(name, fault.sabotage()).await;
                 written.map_err(|error| InjectError::Sabotage { process: name.to_owned(), error })?;
@@ -379,8 +381,8 @@ impl Injector {
 
     async fn kill(&self, name: &str) -> Result<(), SubjectError> {
         self.cluster.kill(name).await?;
-        if !self.doomed.lock().contains(name) {
-            // It may be started again before the inspection comes by.
+        if !self.may_exit.lock().contains(name) {
+            // Record a preceding crash now: the process may be restarted before `inspect` sees it.
             self.unruly.lock().extend(self.cluster.ended_by_itself(name));
         }
         Ok(())
@@ -415,20 +417,20 @@ impl Injector {
                 let written = self.sabotage(name, None).await;
                 written.map_err(|error| InjectError::Sabotage { process: name.to_owned(), error })?;
                 if fault == Fault::FullDisk {
-                    // Whether it ended or had nothing to write meanwhile: it begins anew.
+                    // Restart it whether or not it wrote anything and exited.
                     self.restart(name).await?;
-                    self.doomed.lock().remove(name);
+                    self.may_exit.lock().remove(name);
                 }
             }
         }
         Ok(())
     }
 
-    /// Lets something be wrong with the machine of a process, or nothing.
-    async fn sabotage(&self, name: &str, wrong: Option<&str>) -> std::io::Result<()> {
+    /// Writes or clears a process's sabotage file.
+    async fn sabotage(&self, name: &str, settings: Option<&str>) -> std::io::Result<()> {
         let directory = self.cluster.file().data.join("sabotage");
         tokio::fs::create_dir_all(&directory).await?;
-        tokio::fs::write(directory.join(name), wrong.unwrap_or_default()).await
+        tokio::fs::write(directory.join(name), settings.unwrap_or_default()).await
     }
 
     async fn restart(&self, name: &str) -> Result<(), SubjectError> {
@@ -443,8 +445,7 @@ impl Injector {
         Ok(())
     }
 
-    /// Kills all processes at once, as when the power fails, and starts them again: what was acknowledged before must be there
-    /// after it.
+    /// Kills all processes at once and restarts them, to test durability.
     ///
     /// # Errors
     /// As [`Injector::carry_out`].
@@ -462,29 +463,29 @@ impl Injector {
         self.inflict_on(&step, &names, stop).await
     }
 
-    /// Which processes were told to stop, and did not do so in good order, or had died by themselves when they were to be killed.
+    /// Lists victims that did not shut down gracefully, or had already crashed when they were to be killed.
     #[must_use]
     pub fn unruly(&self) -> Vec<String> {
         self.unruly.lock().clone()
     }
 
-    /// Watches for processes that end although nobody had told them to, and starts them again; until told to stop.
+    /// Records and restarts processes that exit unexpectedly, until `stop`.
     pub async fn inspect(&self, stop: &CancellationToken) -> Inspection {
         let mut inspection = Inspection::default();
         while stop.run_until_cancelled(sleep(INSPECT_EVERY)).await.is_some() {
-            // A launcher that does not answer is noticed by those who want something of it.
+            // An unresponsive launcher is reported by the calls that control processes.
             for (name, how) in self.cluster.died().await.unwrap_or_default() {
-                if self.doomed.lock().contains(&name) {
+                if self.may_exit.lock().contains(&name) {
                     continue;
                 }
                 self.timeline.add(Happening::Died { process: name.clone(), how: how.clone() });
                 inspection.died.push(format!("{name}: {how}"));
                 self.hit.lock().insert(name.clone());
-                if let Err(error) = self.bring_back(&name).await {
-                    let told = format!("{name} can't be restored: {error}");
+                if let Err(error) = self.restart_and_wait(&name).await {
+                    let message = format!("{name} can't be restored: {error}");
                     match error.is_of_process() {
-                        true => inspection.died.push(told),
-                        false => inspection.failure = Some(told),
+                        true => inspection.died.push(message),
+                        false => inspection.failure = Some(message),
                     }
                     return inspection;
                 }
@@ -493,7 +494,7 @@ impl Injector {
         inspection
     }
 
-    async fn bring_back(&self, name: &str) -> Result<(), SubjectError> {
+    async fn restart_and_wait(&self, name: &str) -> Result<(), SubjectError> {
         self.restart(name).await?;
         self.cluster.wait_ready_of(&[name], self.ready_within).await?;
         self.hit.lock().remove(name);
@@ -501,14 +502,14 @@ impl Injector {
     }
 }
 
-/// What a fault does to the links of those that it hits.
+/// The link cuts that implement a fault.
 fn cuts(fault: Fault, names: &[String]) -> Vec<Cut> {
     let (direction, flow) = match fault {
         Fault::Isolate | Fault::CutLink => (Direction::Both, Flow::Stalled),
         Fault::Disconnect => (Direction::Both, Flow::Broken),
         Fault::Deafen => (Direction::Deaf, Flow::Stalled),
         Fault::Mute | Fault::CutOneWay => (Direction::Mute, Flow::Stalled),
-        Fault::Slow => (Direction::Both, Flow::Delayed(SLOWNESS)),
+        Fault::Slow => (Direction::Both, Flow::Delayed(LINK_DELAY)),
         _ => return Vec::new(),
     };
     match (fault, names) {
@@ -519,9 +520,9 @@ fn cuts(fault: Fault, names: &[String]) -> Vec<Cut> {
     }
 }
 
-/// How many of so many processes may be out at a time, by what the marketplace promises. Without the financial service
-/// purchases wait; only plans that say so stop it.
-fn most_out(role: Role, all: usize) -> usize {
+/// How many of a role's `all` processes may be down within the availability guarantee. Purchases need the
+/// financial service, so only some plans target it.
+fn max_down(role: Role, all: usize) -> usize {
     match role {
         Role::Customer | Role::Product => all.saturating_sub(1) / 2,
         Role::Buyer | Role::Seller => all.saturating_sub(1),
@@ -535,8 +536,8 @@ mod tests {
 
     #[test]
     fn a_majority_and_one_frontend_of_each_kind_always_stay() {
-        assert_eq!([1, 2, 3, 4, 5].map(|all| most_out(Role::Product, all)), [0, 0, 1, 1, 2]);
-        assert_eq!([1, 4].map(|all| most_out(Role::Buyer, all)), [0, 3]);
+        assert_eq!([1, 2, 3, 4, 5].map(|all| max_down(Role::Product, all)), [0, 0, 1, 1, 2]);
+        assert_eq!([1, 4].map(|all| max_down(Role::Buyer, all)), [0, 3]);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! What is broken when: a plan drawn from a seed, the hand that carries it out, and the links that it can cut.
+//! Seeded fault plans, their injection, and the timeline of a run.
 
 pub(crate) mod disks;
 mod fault;

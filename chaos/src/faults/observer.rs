@@ -1,4 +1,4 @@
-//! Who leads: asked again and again while the faults go on, and put on the timeline when it changes.
+//! Polls for leader and epoch changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,12 +9,12 @@ use tokio_util::sync::CancellationToken;
 use super::timeline::{Happening, Timeline};
 use crate::subject::Subject;
 
-const ASK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Watches until told to stop.
+/// Adds leader and epoch changes to the timeline, until `stop`.
 pub async fn observe(cluster: Subject, timeline: Arc<Timeline>, stop: CancellationToken) {
     let (mut term, mut epoch) = (None, None);
-    while stop.run_until_cancelled(tokio::time::sleep(ASK_EVERY)).await.is_some() {
+    while stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
         let Some(status) = stop.run_until_cancelled(cluster.status(Checksums::Skip)).await else { return };
         let Ok(status) = status else { continue };
         let leads = status.processes.iter().filter_map(|p| Some((p.term?, p.leader.clone()?))).max();

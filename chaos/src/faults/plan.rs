@@ -1,5 +1,5 @@
-//! A plan of faults: what is done when, to whom, and for how long. Drawn from a seed alone, so the same seed gives the same
-//! plan. Which process it hits is decided when it happens, because leaders change.
+//! Fault plans, generated deterministically from a seed. Targets are resolved to processes only at injection,
+//! because leaders change.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -49,50 +49,50 @@ pub enum CustomerNodes {
     Killed,
 }
 
-/// What of a cluster chaos can get at.
+/// Which faults can be injected into a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Reach {
-    /// It starts the cluster: processes, links, and in builds for tests their machines.
+    /// A cluster started by the run: processes, links, and in test builds disks and clocks.
     Everything,
-    /// The cluster runs already, on links that go past it: processes and their data.
+    /// An existing cluster, which has no link proxies: processes and their data only.
     Processes,
 }
 
 /// One fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Step {
-    /// When, from the beginning of the faults.
+    /// The offset from the start of the plan.
     #[serde(serialize_with = "milliseconds", rename = "at_ms")]
     pub at: Duration,
-    /// What is done.
+    /// The fault.
     pub fault: Fault,
-    /// To whom.
+    /// Its target.
     pub target: Target,
-    /// Decides among several that could be hit.
+    /// A random number that selects among candidate processes.
     pub pick: u32,
-    /// Whether it waits until there is somebody to hit, rather than be left out.
+    /// Whether to wait for an available target instead of skipping the step.
     pub patient: bool,
-    /// For how long.
+    /// The fault's duration.
     #[serde(serialize_with = "milliseconds", rename = "lasts_ms")]
     pub lasts: Duration,
 }
 
-/// All faults of a run, in the order of their times.
+/// A run's faults, in time order.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Plan {
-    /// What it is about.
+    /// The kind of plan.
     pub kind: Kind,
-    /// What it was drawn from.
+    /// The random seed.
     pub seed: u64,
-    /// How long it is.
+    /// The plan's duration.
     #[serde(serialize_with = "milliseconds", rename = "length_ms")]
     pub length: Duration,
-    /// What of the cluster it reaches.
+    /// Which faults the cluster supports.
     pub reach: Reach,
-    /// What the links between customer nodes do to messages all the time.
+    /// Loss, duplication and delay between customer nodes during the whole run.
     pub links: Links,
-    /// What belongs to the plan, and can't be done by this build or to this cluster.
+    /// Faults of this kind of plan that the build or the cluster does not support.
     pub impossible: BTreeSet<Fault>,
     /// The faults.
     pub steps: Vec<Step>,
@@ -100,18 +100,18 @@ pub struct Plan {
 
 const PAUSE_MS: std::ops::Range<u64> = 400..2_500;
 const LASTS_MS: std::ops::Range<u64> = 300..6_000;
-/// Whole groups are brought back at once: for as long as all are down, nobody is served.
-const ALL_LAST_MS: std::ops::Range<u64> = 0..1_000;
-/// A plan begins with one of each of its faults, which take at most this share of it, and last at most so long.
+/// Whole groups restart quickly, because nothing is served while they are down.
+const GROUP_OUTAGE_MS: std::ops::Range<u64> = 0..1_000;
+/// The maximum share of a plan taken by its [`opening`].
 const OPENING_SHARE: f64 = 0.6;
 const OPENING_LASTS_MS: std::ops::Range<u64> = 300..1_500;
-/// So much time there must be for each of them; in shorter plans there is no opening.
+/// A plan with less time than this per opening fault has no opening.
 const OPENING_STEP_MIN: Duration = Duration::from_millis(400);
-/// The last fault comes this long before the end, so that its consequences are seen.
+/// No fault starts this close to the end, so that the last one's effects are observed.
 const QUIET_END: Duration = Duration::from_secs(2);
 
 impl Plan {
-    /// Draws a plan of this length. It has no steps if none of its faults is in reach.
+    /// Generates a plan. It has no steps if none of its faults is supported.
     #[must_use]
     pub fn draw(kind: Kind, seed: u64, length: Duration, customer: CustomerNodes, reach: Reach) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
@@ -119,7 +119,7 @@ impl Plan {
             choices(kind, customer).into_iter().partition(|(fault, _)| is_possible(*fault, reach));
         let impossible = impossible.into_iter().map(|(fault, _)| fault).collect();
         let mut steps = Vec::new();
-        // However short it is, something happens.
+        // Even the shortest plan gets a fault.
         let mut at = Duration::from_millis(rng.random_range(PAUSE_MS)).min(length / 3);
         for (step, next) in opening(&choices, at, length, &mut rng) {
             steps.push(step);
@@ -135,7 +135,7 @@ impl Plan {
         Plan { kind, seed, length, reach, links, impossible, steps }
     }
 
-    /// What the links between customer nodes do to messages all the time, in words; `None`: nothing.
+    /// Describes the background link faults, if any.
     #[must_use]
     pub fn background(&self) -> Option<String> {
         let Links { loss, duplication, delay_ms_max, .. } = self.links;
@@ -149,7 +149,7 @@ impl Plan {
         })
     }
 
-    /// What belongs to the plan and is not done, and why, in words; `None`: nothing.
+    /// Describes the unsupported faults and the reason, if any.
     #[must_use]
     pub fn limits(&self) -> Option<String> {
         let faults: Vec<String> = self.impossible.iter().map(Fault::to_string).collect();
@@ -169,14 +169,15 @@ impl Plan {
         if self.steps.iter().any(takes_down) { CustomerNodes::Killed } else { CustomerNodes::Spared }
     }
 
-    /// Whether it needs links that can be cut.
+    /// Whether the plan needs link proxies.
     #[must_use]
     pub fn cuts_links(&self) -> bool {
         self.reach == Reach::Everything && matches!(self.kind, Kind::Partitions | Kind::Everything)
     }
 }
 
-/// One of each fault, in any order, each with when the next one may come: so that a short run has seen them all, too.
+/// One step per fault in random order, so that short runs cover them all. Each comes with the next step's
+/// start time.
 fn opening(
     choices: &[(Fault, Target)],
     from: Duration,
@@ -207,7 +208,8 @@ fn opening(
 }
 
 fn lasts(fault: Fault, usually: std::ops::Range<u64>, rng: &mut StdRng) -> Duration {
-    let range = if matches!(fault, Fault::KillAll | Fault::KillEverything) { ALL_LAST_MS } else { usually };
+    let range =
+        if matches!(fault, Fault::KillAll | Fault::KillEverything) { GROUP_OUTAGE_MS } else { usually };
     Duration::from_millis(rng.random_range(range))
 }
 
@@ -218,7 +220,7 @@ fn links(kind: Kind, seed: u64) -> Links {
     }
 }
 
-/// What may be done to whom; what stands there twice is done twice as often.
+/// The plan's fault-target pairs. Duplicates add weight.
 fn choices(kind: Kind, customer: CustomerNodes) -> Vec<(Fault, Target)> {
     use Fault::{BadLinks, ClockAhead, ClockBehind, FullDisk, SlowDisk, StuckDisk};
     use Fault::{CutLink, CutOneWay, Deafen, Disconnect, Isolate, Mute, Slow};
@@ -283,7 +285,6 @@ fn choices(kind: Kind, customer: CustomerNodes) -> Vec<(Fault, Target)> {
     }
 }
 
-/// Whether this build can do it to a cluster of which so much can be reached.
 fn is_possible(fault: Fault, reach: Reach) -> bool {
     let by_this_build = agora_sabotage::ARMED || fault.sabotage().is_none();
     by_this_build && (reach == Reach::Everything || fault.is_of_process())
@@ -300,7 +301,7 @@ mod tests {
     const MINUTE: Duration = Duration::from_secs(60);
 
     #[test]
-    fn the_same_seed_draws_the_same_plan_and_another_one_another() {
+    fn seed_determines_the_plan() {
         let draw =
             |seed| Plan::draw(Kind::ReplicaKill, seed, MINUTE, CustomerNodes::Spared, Reach::Everything);
         assert_eq!(draw(7), draw(7));
@@ -308,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_come_in_order_within_the_time_and_of_the_kinds_that_the_plan_is_about() {
+    fn steps_are_ordered_in_time_and_on_target() {
         for (kind, allowed) in [
             (
                 Kind::Frontends,
@@ -332,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn something_happens_however_short_a_plan_is() {
+    fn shortest_plan_has_a_fault() {
         for (seed, seconds) in (0..200).zip((1..6).cycle()) {
             let length = Duration::from_secs(seconds);
             let plan = Plan::draw(Kind::ReplicaKill, seed, length, CustomerNodes::Spared, Reach::Processes);
@@ -352,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_tells_whether_it_takes_customer_nodes_down_whatever_was_asked_for() {
+    fn customer_nodes_reflects_the_steps() {
         for (kind, taken_down) in [
             (Kind::ReplicaKill, CustomerNodes::Spared),
             (Kind::Partitions, CustomerNodes::Spared),
@@ -366,15 +367,15 @@ mod tests {
     }
 
     #[test]
-    fn what_belongs_to_a_plan_is_done_or_told_to_be_impossible() {
+    fn every_fault_is_scheduled_or_reported_unsupported() {
         for kind in Kind::value_variants() {
             for reach in [Reach::Everything, Reach::Processes] {
                 let plan = Plan::draw(*kind, 1, 60 * MINUTE, CustomerNodes::Killed, reach);
-                let mut told = plan.impossible.clone();
-                told.extend(plan.steps.iter().map(|step| step.fault));
+                let mut covered = plan.impossible.clone();
+                covered.extend(plan.steps.iter().map(|step| step.fault));
                 let all: BTreeSet<Fault> =
                     choices(*kind, CustomerNodes::Killed).into_iter().map(|(fault, _)| fault).collect();
-                assert_eq!(told, all, "{kind:?} {reach:?}");
+                assert_eq!(covered, all, "{kind:?} {reach:?}");
                 let limits = plan.limits().unwrap_or_default();
                 assert!(plan.impossible.iter().all(|fault| limits.contains(&fault.to_string())), "{limits}");
                 assert_eq!(limits.is_empty(), plan.impossible.is_empty());
@@ -385,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_does_all_that_any_other_plan_does() {
+    fn everything_includes_every_other_plan() {
         let all = choices(Kind::Everything, CustomerNodes::Killed);
         for kind in Kind::value_variants() {
             for choice in choices(*kind, CustomerNodes::Killed) {
@@ -422,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn out_of_reach_is_what_is_done_to_links_and_machines() {
+    fn existing_cluster_gets_only_process_faults() {
         let draw = |kind| Plan::draw(kind, 1, MINUTE, CustomerNodes::Killed, Reach::Processes);
         assert!(draw(Kind::Partitions).steps.is_empty() && draw(Kind::Clocks).steps.is_empty());
         let plan = draw(Kind::Everything);

@@ -86,7 +86,7 @@ impl Schedule {
         Schedule { name, plan, gray }
     }
 
-    /// The plan as a report has it.
+    /// The plan's JSON for the report.
     pub fn to_json(&self) -> serde_json::Result<serde_json::Value> {
         let mut plan = serde_json::to_value(&self.plan)?;
         plan["kind"] = self.name.to_string().into();

@@ -1,4 +1,4 @@
-//! What was done to the cluster, and what happened to it, when.
+//! The timeline of faults and cluster events.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -8,62 +8,62 @@ use serde::Serialize;
 
 use super::fault::Fault;
 
-/// Most entries; what happens later is not told. Four times what the longest run, of a day, has with all kinds of faults.
+/// Further entries are dropped. This is four times what the longest run, a day with every fault, produces.
 const ENTRIES_MAX: usize = 1_000_000;
 
-/// Something that happened.
+/// A timeline event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "what", rename_all = "snake_case")]
 pub enum Happening {
     /// A fault began.
     Began {
-        /// Which.
+        /// The fault.
         fault: Fault,
-        /// Whom it hit.
+        /// The victim.
         process: String,
-        /// What that was at the moment.
+        /// The victim's role at the time, such as "the product leader".
         part: String,
     },
-    /// What the fault did was undone: the process was started again, goes on, is reached again.
+    /// A fault was reverted: the process was restarted, resumed or reconnected.
     Undone {
-        /// Which.
+        /// The fault.
         fault: Fault,
-        /// Whom it had hit.
+        /// The victim.
         process: String,
     },
     /// The process is ready again.
     Ready {
-        /// After which fault.
+        /// The fault that it recovered from.
         fault: Fault,
-        /// Which process.
+        /// The victim.
         process: String,
     },
-    /// Something is wrong all the time.
+    /// A fault lasts for the whole run.
     Background {
-        /// What.
+        /// Its description.
         ails: String,
     },
-    /// A fault of the plan was left out.
+    /// A planned fault was skipped.
     LeftOut {
-        /// Which.
+        /// The fault.
         fault: Fault,
-        /// What it would have hit.
+        /// Its intended target.
         target: String,
-        /// Why.
+        /// The reason.
         why: String,
     },
-    /// A process ended, and nobody had told it to.
+    /// A process exited unexpectedly.
     Died {
-        /// Which.
+        /// Its name.
         process: String,
-        /// How.
+        /// Its exit status.
         how: String,
     },
     /// A node leads the product group, or starts an epoch of the customer group.
     Leads {
-        /// Which group.
+        /// `product term` or `customer epoch`.
         group: &'static str,
-        /// Which node.
+        /// The leader or coordinator.
         process: String,
         /// The term or epoch.
         term: u64,
@@ -86,17 +86,17 @@ impl fmt::Display for Happening {
     }
 }
 
-/// Something that happened, and when.
+/// A timestamped event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Entry {
     /// Nanoseconds of the history's clock.
     pub at_ns: u64,
-    /// What.
+    /// The event.
     #[serde(flatten)]
     pub happening: Happening,
 }
 
-/// All that happened. Told to a listener as it happens.
+/// A run's events, each passed to a listener as it is added.
 pub struct Timeline {
     origin: Instant,
     entries: Mutex<Vec<Entry>>,
@@ -110,12 +110,12 @@ impl fmt::Debug for Timeline {
 }
 
 impl Timeline {
-    /// An empty one, on the clock that began at the origin.
+    /// Creates an empty timeline whose times count from `origin`.
     pub fn new(origin: Instant, listener: impl Fn(&Entry) + Send + Sync + 'static) -> Self {
         Timeline { origin, entries: Mutex::default(), listener: Box::new(listener) }
     }
 
-    /// Adds what happens now.
+    /// Adds an event at the current time.
     pub fn add(&self, happening: Happening) {
         let at_ns = u64::try_from(self.origin.elapsed().as_nanos()).unwrap_or(u64::MAX);
         let entry = Entry { at_ns, happening };
@@ -126,7 +126,7 @@ impl Timeline {
         }
     }
 
-    /// What happened so far.
+    /// The events so far.
     #[must_use]
     pub fn entries(&self) -> Vec<Entry> {
         self.entries.lock().clone()
@@ -134,27 +134,27 @@ impl Timeline {
 }
 
 impl Entry {
-    /// Since the beginning of the run.
+    /// The time since the start of the run.
     #[must_use]
     pub fn at(&self) -> Duration {
         Duration::from_nanos(self.at_ns)
     }
 }
 
-/// A fault from its beginning to when the process was ready again.
+/// The interval of one fault on one process, from injection to recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Bar {
-    /// Which fault.
+    /// The fault.
     pub fault: Fault,
-    /// Whom it hit.
+    /// The victim.
     pub process: String,
-    /// What that was at the moment.
+    /// The victim's role at the time.
     pub part: String,
     /// When it began.
     pub from_ns: u64,
-    /// When it was undone; the end of the run, if it was not.
+    /// When it was reverted, or else the end of the run.
     pub undone_ns: u64,
-    /// When the process was ready again; the end of the run, if it was not.
+    /// When the process was ready again, or else the end of the run.
     pub ready_ns: u64,
 }
 
@@ -167,7 +167,7 @@ impl fmt::Display for Bar {
     }
 }
 
-/// All faults of a timeline.
+/// Extracts the fault intervals from a timeline.
 #[must_use]
 pub fn bars(entries: &[Entry], end_ns: u64) -> Vec<Bar> {
     let mut bars: Vec<Bar> = Vec::new();
@@ -193,7 +193,7 @@ pub fn bars(entries: &[Entry], end_ns: u64) -> Vec<Bar> {
     bars
 }
 
-/// The fault that the process suffers: one at a time.
+/// A process's current fault. It has only one at a time.
 fn last<'a>(bars: &'a mut [Bar], process: &str) -> Option<&'a mut Bar> {
     bars.iter_mut().rev().find(|bar| bar.process == process)
 }

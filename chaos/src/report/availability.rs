@@ -1,5 +1,4 @@
-//! How the marketplace served its clients while it was being broken: how many calls were answered and how soon, and the longest
-//! time without a success.
+//! Availability during faults: success rates, latencies, and the longest gaps between successes.
 
 use std::collections::BTreeMap;
 
@@ -11,91 +10,89 @@ use crate::faults::{Bar, Fault};
 
 const MILLISECOND_NS: u64 = 1_000_000;
 
-/// Figures of a run.
+/// A run's availability statistics.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Availability {
     /// All operations.
     pub operations: u64,
-    /// Done.
+    /// Operations that succeeded.
     pub ok: u64,
-    /// Refused by a rule: an answer, too.
+    /// Operations refused by a business rule.
     pub refused: u64,
-    /// Without an answer, and certainly not done.
+    /// Operations without a response and without effect.
     pub failed: u64,
-    /// With an unknown outcome.
+    /// Operations with an unknown outcome.
     pub unknown: u64,
-    /// The share of operations that were done within 100 ms, 1 s, ever.
+    /// The fraction that succeeded within 100 ms.
     pub succeeded_within_100_ms: f64,
-    /// See above.
+    /// The fraction that succeeded within 1 s.
     pub succeeded_within_1_s: f64,
-    /// See above.
+    /// The fraction that succeeded.
     pub succeeded: f64,
-    /// The same of those that were answered: done, or refused by a rule of the marketplace.
+    /// The fraction that succeeded or was refused within 100 ms.
     pub answered_within_100_ms: f64,
-    /// See above.
+    /// The fraction that succeeded or was refused within 1 s.
     pub answered_within_1_s: f64,
-    /// See above.
+    /// The fraction that succeeded or was refused.
     pub answered: f64,
-    /// The longest times between one success and the next, by kind of operation.
+    /// The longest gap for each kind of operation.
     pub longest_gaps: Vec<Gap>,
-    /// The longest time without any success while each kind of fault went on or had just been undone.
+    /// The longest gaps during or just after each kind of fault.
     pub gaps_by_fault: Vec<FaultGap>,
-    /// How often each refusal and each failure came, by its code or text.
+    /// Counts of refusals by code, and of failures by message.
     pub errors: BTreeMap<String, u64>,
 }
 
-/// A time without a success.
+/// An interval without a success.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Gap {
-    /// Of which operations.
+    /// The kind of operation.
     pub of: &'static str,
-    /// How long.
+    /// The length in milliseconds.
     pub ms: f64,
-    /// When it began, in seconds from the beginning.
+    /// The start, in seconds into the run.
     pub at_s: f64,
 }
 
-/// The longest times without a success that a kind of fault came with. Faults that overlap share them: such a time counts for each.
+/// The longest gaps for one kind of fault. A gap counts for every fault that overlaps it.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct FaultGap {
-    /// Which fault.
+    /// The fault.
     pub fault: Fault,
-    /// Whom it hit: without the financial service purchases have to wait, so its faults are told for themselves.
+    /// The kind of victim. The financial service is reported separately, because purchases must wait for it.
     pub whom: &'static str,
-    /// How often it was inflicted.
+    /// The number of injections.
     pub times: usize,
-    /// When it was first and when it was last, in seconds from the beginning.
+    /// The first injection, in seconds into the run.
     pub first_s: f64,
-    /// See above.
+    /// The last injection, in seconds into the run.
     pub last_s: f64,
-    /// The longest time, in seconds, from when it was undone until the process was ready again.
+    /// The longest time from reverting the fault to readiness, in seconds.
     pub longest_recovery_s: f64,
-    /// How long, by kind of operation; only those kinds of which there were any.
+    /// The longest gap for each kind of operation that occurred.
     pub ms: BTreeMap<&'static str, f64>,
-    /// The longest that no other kind of fault had to do with; only where there was one.
+    /// Like `ms`, for gaps that overlap no other kind of fault.
     pub alone_ms: BTreeMap<&'static str, f64>,
 }
 
-/// What is to be known of these times before anything is made of them.
-pub(super) const SHARED: &str = "A gap between successes counts for every kind of fault that overlaps it, whichever caused it. In \
+pub(super) const OVERLAP_NOTE: &str = "A gap between successes counts for every kind of fault that overlaps it, whichever caused it. In \
     brackets: the longest gap that overlapped this kind alone.";
 
 impl FaultGap {
-    /// The longest time without a success of these operations, and the longest that only this kind of fault had to do with.
-    pub(super) fn tell(&self, operations: &str) -> String {
+    /// Formats a table cell as `ms (alone_ms)`.
+    pub(super) fn cell(&self, operations: &str) -> String {
         let alone = self.alone_ms.get(operations).map(|ms| format!(" ({ms:.0})")).unwrap_or_default();
         self.ms.get(operations).map(|ms| format!("{ms:.0}{alone}")).unwrap_or_default()
     }
 }
 
-/// A kind of operation.
 #[derive(Clone, Copy)]
 pub(super) struct OperationKind {
     pub name: &'static str,
     holds: fn(&Action) -> bool,
 }
 
-/// The kinds that are told apart. Reads go on when nothing can be written, so a time without any success hides much.
+/// Gaps are split by kind, because successful reads would hide stalled writes.
 pub(super) const KINDS: &[OperationKind] = &[
     OperationKind { name: "any operation", holds: |_| true },
     OperationKind { name: "reads", holds: |action| !action.is_change() },
@@ -106,18 +103,18 @@ pub(super) const KINDS: &[OperationKind] = &[
 
 /// The name of the financial service's process.
 const FINANCIAL: &str = "financial";
-/// How long after a fault was undone a gap still counts as its doing.
+/// A gap up to this long after recovery is still attributed to the fault.
 const AFTERMATH_NS: u64 = 2_000 * MILLISECOND_NS;
 
-/// How many operations came to something, and how soon.
+/// Cumulative counts by latency.
 #[derive(Default)]
-struct Soon {
+struct LatencyBuckets {
     in_100_ms: u64,
     in_1_s: u64,
     ever: u64,
 }
 
-impl Soon {
+impl LatencyBuckets {
     fn add(&mut self, took_ns: u64) {
         self.in_100_ms += u64::from(took_ns <= 100 * MILLISECOND_NS);
         self.in_1_s += u64::from(took_ns <= 1_000 * MILLISECOND_NS);
@@ -126,13 +123,13 @@ impl Soon {
 }
 
 impl Availability {
-    /// Figures of the operations that began in this span of the history's clock.
+    /// Computes statistics for the operations that began in `from_ns..to_ns`.
     #[must_use]
     pub fn of(history: &[Event], bars: &[Bar], from_ns: u64, to_ns: u64) -> Self {
         let within = |event: &&Event| (from_ns..to_ns).contains(&event.start_ns);
         let events: Vec<&Event> = history.iter().filter(within).collect();
         let mut figures = Availability { operations: events.len() as u64, ..Availability::default() };
-        let (mut answered, mut succeeded) = (Soon::default(), Soon::default());
+        let (mut answered, mut succeeded) = (LatencyBuckets::default(), LatencyBuckets::default());
         for event in &events {
             let took_ns = event.end_ns.map_or(u64::MAX, |end| end.saturating_sub(event.start_ns));
             if figures.count(event) {
@@ -155,11 +152,11 @@ impl Availability {
         figures
     }
 
-    /// Counts it; tells whether it was answered.
+    /// Counts an event, and returns whether it got a response.
     fn count(&mut self, event: &Event) -> bool {
         let text = match &event.answer {
             Answer::Refused { code } => Some(code.clone()),
-            // The numbers of tries and seconds differ each time.
+            // Strip the attempts and the duration, which vary.
             Answer::None { error } => Some(error.split(" (").next().unwrap_or_default().to_owned()),
             _ => None,
         };
@@ -198,21 +195,21 @@ pub(crate) fn is_customer_write(action: &Action) -> bool {
     )
 }
 
-/// When operations of a kind succeeded, from the beginning to the end, which count as such.
+/// The gaps between successes of one kind, including those at both ends of the interval.
 fn successes(events: &[&Event], kind: OperationKind, from_ns: u64, to_ns: u64) -> Gaps<u64> {
     let successes = events.iter().filter(|event| event.is_ok() && (kind.holds)(&event.action));
     Gaps::new(successes.filter_map(|event| event.end_ns), from_ns, to_ns)
 }
 
 fn gaps_by_fault(events: &[&Event], bars: &[Bar], from_ns: u64, to_ns: u64) -> Vec<FaultGap> {
-    let there_are = |kind: &&OperationKind| events.iter().any(|event| (kind.holds)(&event.action));
-    let mut ends: Vec<(&str, Ends)> = KINDS
+    let occurs = |kind: &&OperationKind| events.iter().any(|event| (kind.holds)(&event.action));
+    let mut ends: Vec<(&str, AttributedGaps)> = KINDS
         .iter()
-        .filter(there_are)
-        .map(|kind| (kind.name, Ends::new(successes(events, *kind, from_ns, to_ns))))
+        .filter(occurs)
+        .map(|kind| (kind.name, AttributedGaps::new(successes(events, *kind, from_ns, to_ns))))
         .collect();
     let mut gaps: BTreeMap<Kind, FaultGap> = BTreeMap::new();
-    // What is done when the clients have stopped keeps nobody waiting.
+    // Faults after the workload has stopped delay no client.
     for bar in bars.iter().filter(|bar| bar.from_ns < to_ns) {
         let whom = if bar.process == FINANCIAL { "the financial service" } else { "a process" };
         let from_s = bar.from_ns as f64 / 1e9;
@@ -248,11 +245,11 @@ fn gaps_by_fault(events: &[&Event], bars: &[Bar], from_ns: u64, to_ns: u64) -> V
     gaps.into_values().collect()
 }
 
-/// A kind of fault, and whom it hit.
+/// A fault and its kind of victim.
 type Kind = (Fault, &'static str);
 
-/// The times of successes, and what went on between each and the next.
-struct Ends {
+/// Gaps, each with the faults that overlap it.
+struct AttributedGaps {
     gaps: Gaps<u64>,
     touched: Vec<Touched>,
 }
@@ -264,13 +261,13 @@ enum Touched {
     BySeveral,
 }
 
-impl Ends {
+impl AttributedGaps {
     fn new(gaps: Gaps<u64>) -> Self {
         let touched = vec![Touched::ByNone; gaps.iter().len()];
-        Ends { gaps, touched }
+        AttributedGaps { gaps, touched }
     }
 
-    /// Notes a fault of this span. Gives the longest time without a success that has some of it.
+    /// Attributes overlapping gaps to a fault, and returns the longest.
     fn touch(&mut self, from_ns: u64, until_ns: u64, kind: Kind) -> u64 {
         let lengths = self.gaps.overlapping(from_ns, until_ns).map(|(index, gap)| {
             let touched = &mut self.touched[index];
@@ -284,7 +281,7 @@ impl Ends {
         lengths.max().unwrap_or_default()
     }
 
-    /// The longest time that only one kind of fault had to do with, for each kind.
+    /// For each kind of fault, the longest gap that no other kind overlaps.
     fn longest_alone(&self) -> BTreeMap<Kind, u64> {
         let mut longest = BTreeMap::new();
         for (gap, touched) in self.gaps.iter().zip(&self.touched) {
@@ -354,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_of_fault_has_the_longest_gap_that_it_came_with() {
+    fn each_fault_gets_its_longest_gap() {
         let ok = |start_ms| event(start_ms, Some(1), Outcome::Ok, Answer::Nothing);
         let history = [0, 100, 900, 1_000, 9_000, 9_100].map(ok);
         let bars = [
@@ -390,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_that_go_on_hide_no_write_that_waits_and_the_financial_service_is_told_for_itself() {
+    fn gaps_are_split_by_operation_and_victim() {
         let read = |start_ms| event(start_ms, Some(1), Outcome::Ok, Answer::Nothing);
         let write = |start_ms| Event { action: Action::AddUnits(1), ..read(start_ms) };
         let mut history: Vec<Event> = (0..30).map(|at| read(at * 100)).collect();

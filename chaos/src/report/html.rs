@@ -1,4 +1,4 @@
-//! The report as one page that needs nothing else.
+//! The report as a self-contained HTML page.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,11 @@ use agora_checker::check::Check;
 use agora_workload::report::{self as parts, Tone, Verdict, table};
 use maud::{Markup, html};
 
-use super::availability::{KINDS, SHARED};
+use super::availability::{KINDS, OVERLAP_NOTE};
 use super::picture::Picture;
 use super::{Availability, Ending, Report};
 use crate::faults::{Happening, PlanName};
 
-/// The whole page.
 pub(super) fn page(report: &Report, plan: PlanName) -> String {
     let end_ns = report.course.step_ns.saturating_mul(report.course.steps.len() as u64);
     let picture = Picture { bars: &report.bars, timeline: &report.timeline, course: &report.course, end_ns };
@@ -24,7 +23,7 @@ pub(super) fn page(report: &Report, plan: PlanName) -> String {
         (checks(&report.checks))
         @for check in &report.checks { (violations(check)) }
         (availability(&report.availability))
-        (happenings(report))
+        (events(report))
         h2 { "Reproduce" }
         pre { (report.again) }
         p.about { "Build: " (report.program) "." }
@@ -102,12 +101,11 @@ fn availability(figures: &Availability) -> Markup {
         (table(&["longest time without a success", "ms", "at"], gaps))
         h3 { "Longest gap by fault, in ms" }
         (gaps_by_fault(figures))
-        p.about { (SHARED) }
+        p.about { (OVERLAP_NOTE) }
         (table(&["error", "times"], errors))
     }
 }
 
-/// Each kind of fault, when there were such, and how long clients and processes had to wait.
 fn gaps_by_fault(figures: &Availability) -> Markup {
     let mut header = vec!["while", "times", "first", "last", "longest recovery"];
     header.extend(KINDS.iter().map(|kind| kind.name));
@@ -119,20 +117,20 @@ fn gaps_by_fault(figures: &Availability) -> Markup {
             format!("{:.0} s", gap.last_s),
             format!("{:.1} s", gap.longest_recovery_s),
         ];
-        fault.into_iter().chain(KINDS.iter().map(|kind| gap.tell(kind.name))).collect()
+        fault.into_iter().chain(KINDS.iter().map(|kind| gap.cell(kind.name))).collect()
     });
     table(&header, rows)
 }
 
-/// All that happened, folded by kind, so that an hour of it can be read.
-fn happenings(report: &Report) -> Markup {
+/// All events, in collapsible groups so that a long run stays readable.
+fn events(report: &Report) -> Markup {
     let mut folds: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for bar in &report.bars {
         folds.entry(format!("{}: faults", bar.fault)).or_default().push(bar.to_string());
     }
     for entry in &report.timeline {
         let fold = match &entry.happening {
-            // The bars are made of them.
+            // Already listed as bars.
             Happening::Began { .. } | Happening::Undone { .. } | Happening::Ready { .. } => continue,
             Happening::LeftOut { why, .. } => format!("skipped: {why}"),
             Happening::Leads { group, .. } => format!("leader: {group}"),
@@ -169,7 +167,7 @@ mod tests {
         html! { (text) }.into_string()
     }
 
-    /// What a kept history would have: a price is set, and a buyer sees the one before.
+    /// A price is set, and a buyer then reads the old one.
     fn stale_read() -> Vec<Event> {
         let lines = [
             r#"{"client":0,"op":"add_item","key":"seller:1","arg":{"name":"lamp <1>","category":1,"price":"1.00","quantity":5},"result":{"item_id":"1-1","quantity":5,"merged":false},"outcome":"ok","start_ns":1,"end_ns":2,"session":0}"#,
@@ -223,14 +221,14 @@ mod tests {
     }
 
     #[test]
-    fn what_made_the_report_and_what_it_does_not_show_are_on_the_page() {
+    fn page_shows_the_build_and_caveats() {
         let page = page(&report(&stale_read(), Vec::new()));
         assert!(page.contains(&Program::THIS.to_string()) && page.contains("cargo run -- run"));
         assert!(page.contains("not in this run: &lt;clocks&gt;"));
     }
 
     #[test]
-    fn all_that_happened_is_on_the_page_however_much_and_can_be_pointed_at() {
+    fn long_timeline_is_listed_in_full_with_tooltips() {
         let process = || "product-1".to_owned();
         let mut timeline = Vec::new();
         for n in 0..3_000 {

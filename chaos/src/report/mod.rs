@@ -1,11 +1,11 @@
-//! What is told of a run, for people and for machines.
+//! A run's report, as text, JSON and HTML.
 
 mod availability;
-mod course;
 mod html;
 mod picture;
 mod print;
 mod program;
+mod time_series;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -20,31 +20,31 @@ use crate::faults::{Bar, CustomerNodes, Entry, Happening, Plan, PlanName, Schedu
 
 pub use availability::{Availability, FaultGap, Gap};
 pub(crate) use availability::{is_customer_write, is_product_write};
-pub use course::{Counts, Course};
 pub use print::{print, print_checks};
 pub use program::Program;
+pub use time_series::{Counts, Course};
 
-/// How a run ended.
+/// A run's verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Ending {
-    /// Everything was checked, and every promise was kept.
+    /// Every guarantee was checked and held.
     Held,
-    /// A promise was broken.
+    /// A guarantee was violated.
     Violation,
-    /// Nothing was found to be wrong, but not everything could be decided.
+    /// No violation was found, but a check was undecided.
     Undecided,
-    /// It was interrupted before everything was checked; what was checked held.
+    /// The run was interrupted. The completed checks found no violation.
     Interrupted,
-    /// All checks held, but that says nothing: there was nothing that could have gone wrong, or nothing to look at.
+    /// All checks held, but the run had no fault, no success, or a check with nothing to examine.
     Vacuous,
-    /// Chaos itself failed: it could not do what its plan says, or not read or write all that it should. What was checked held.
+    /// The chaos tool failed. The completed checks found no violation.
     Failed,
 }
 
 impl Ending {
-    /// How a run ended with these checks, in which chaos itself failed or not, of which the final state was read or not, and for whose
-    /// holding there are these doubts that it says anything.
+    /// Derives the verdict. `was_read` says whether the final state was read; for the other arguments, see
+    /// [`Report`].
     #[must_use]
     pub fn of(checks: &[Check], failure: Option<&String>, was_read: bool, doubts: &[String]) -> Self {
         if checks.iter().any(Check::broken) {
@@ -62,7 +62,7 @@ impl Ending {
         }
     }
 
-    /// The same in a few words.
+    /// A one-line summary.
     #[must_use]
     pub fn tell(self) -> &'static str {
         match self {
@@ -75,7 +75,7 @@ impl Ending {
         }
     }
 
-    /// The exit status that says so.
+    /// The process exit code for this verdict.
     #[must_use]
     pub fn exit_code(self) -> u8 {
         match self {
@@ -86,42 +86,42 @@ impl Ending {
     }
 }
 
-/// A run, from its seed to what was found.
+/// The results of a run.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
-    /// How it ended.
+    /// The verdict.
     pub ending: Ending,
-    /// What chaos itself could not do, if it failed.
+    /// The chaos tool's own failure, if any.
     pub failure: Option<String>,
-    /// Why it says nothing that all checks held, if it does not.
+    /// Reasons why passing checks would be inconclusive.
     pub doubts: Vec<String>,
-    /// The program that ran.
+    /// The build that ran.
     pub program: Program,
-    /// The command that carries out the same plan again, as far as real processes do the same again.
+    /// The command that repeats the fault plan. Process timing is not reproducible.
     pub again: String,
-    /// The plan that was carried out, with its seed.
+    /// The fault plan and its seed.
     pub plan: Plan,
-    /// What belongs to the plan and was not done, and why.
+    /// Unsupported faults of the plan, and the reason.
     pub limits: Option<String>,
-    /// Why it ended before its time.
+    /// Why the run ended early, if it did.
     pub cut_short: Option<String>,
     /// Whether customer nodes were killed.
     pub customer_nodes: CustomerNodes,
     /// How long the workload ran, in seconds.
     pub seconds: f64,
-    /// How many clients there were.
+    /// The number of clients.
     pub clients: usize,
-    /// What happened to the cluster.
+    /// Faults and cluster events.
     pub timeline: Vec<Entry>,
-    /// The faults among it, from beginning to end.
+    /// The fault intervals.
     pub bars: Vec<Bar>,
-    /// How the workload went meanwhile.
+    /// Operation outcomes over time.
     pub course: Course,
-    /// How the marketplace served its clients.
+    /// Availability during the faults.
     pub availability: Availability,
-    /// How often a client's call ended without an answer, by kind, whether or not it was then made again.
+    /// Counts of calls without a response by error kind, including those that were then retried.
     pub call_errors: BTreeMap<String, u64>,
-    /// What was checked.
+    /// The results of the checks.
     pub checks: Vec<Check>,
     /// The final state, if it could be read.
     pub readings: Option<Readings>,
@@ -138,7 +138,7 @@ impl Report {
         file.flush()
     }
 
-    /// Writes it as a page that needs nothing else.
+    /// Writes it as a self-contained HTML page.
     ///
     /// # Errors
     /// The file can't be written.
@@ -157,7 +157,7 @@ impl Report {
         file.write_all(&serde_json::to_vec(&report)?)
     }
 
-    /// What else is to be known of the run before anything is made of it: what was not done, and what it does not show.
+    /// Notes on what the run skipped or could not establish.
     pub(crate) fn caveats(&self) -> impl Iterator<Item = String> {
         let doubts = (!self.doubts.is_empty()).then(|| format!("inconclusive: {}", self.doubts.join("; ")));
         let unread = self.readings.iter().flat_map(|readings| &readings.unread);
@@ -167,7 +167,7 @@ impl Report {
         others.into_iter().flatten().chain(unread).chain(failure)
     }
 
-    /// How often faults hit while clients were at work, and how many of the plan were left out.
+    /// Summarizes the faults injected during the workload, and those skipped.
     pub(crate) fn hits(&self) -> String {
         let left_out = |entry: &&Entry| matches!(entry.happening, Happening::LeftOut { .. });
         format!(
@@ -184,7 +184,7 @@ impl Report {
     }
 }
 
-/// Why it would say nothing that all of these checks held: nothing was broken, nothing was done, or one had nothing to look at.
+/// Reasons why a pass would be vacuous.
 pub(crate) fn doubts(checks: &[Check], faults: usize, successes: u64) -> Vec<String> {
     let nothing = checks.iter().filter(|check| check.examined == 0);
     let no_fault = (faults == 0).then(|| "no fault was injected while clients were running".to_owned());
@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_run_of_which_everything_was_decided_held() {
+    fn only_a_fully_decided_run_holds() {
         let held = || Check::told("a", "", 1, &[]);
         let broken = || Check::told("b", "", 1, &["wrong".into()]);
         let undecided = || Check { undecided: vec!["1-7".into()], ..held() };
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn that_nothing_was_broken_done_or_looked_at_shows_nothing() {
+    fn run_without_faults_successes_or_examined_data_is_vacuous() {
         let held = || Check::told("a", "", 1, &[]);
         assert_eq!(doubts(&[held()], 1, 1), [""; 0]);
         assert_eq!(doubts(&[held()], 0, 1).len(), 1);

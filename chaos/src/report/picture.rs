@@ -8,7 +8,7 @@ use maud::html;
 use plotters::prelude::*;
 use plotters::style::text_anchor::{HPos, Pos, VPos};
 
-use super::course::{Counts, Course};
+use super::time_series::{Counts, Course};
 use crate::faults::{Bar, Entry, Fault, Happening};
 
 const NAMES_WIDTH: u32 = 96;
@@ -25,7 +25,6 @@ const RATES: [Rate; 3] = [
     ("Calls that failed", 40, ALARM, |counts| counts.failed),
 ];
 
-/// What the picture shows.
 pub(super) struct Picture<'a> {
     pub bars: &'a [Bar],
     pub timeline: &'a [Entry],

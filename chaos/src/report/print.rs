@@ -5,10 +5,10 @@ use comfy_table::presets::UTF8_FULL_CONDENSED;
 use comfy_table::{ContentArrangement, Table};
 
 use super::Report;
-use super::availability::{FaultGap, KINDS, SHARED};
+use super::availability::{FaultGap, KINDS, OVERLAP_NOTE};
 use crate::say::say;
 
-/// Prints what people want to know of a run.
+/// Prints a run's summary.
 pub fn print(report: &Report) {
     let availability = &report.availability;
     say!("");
@@ -43,7 +43,7 @@ pub fn print(report: &Report) {
     }
     say!("  (a call refused by a business rule counts as answered, but not as succeeded)");
     say!("{}", gaps(&availability.gaps_by_fault));
-    say!("  ({SHARED})");
+    say!("  ({OVERLAP_NOTE})");
     for (error, count) in &availability.errors {
         say!("  {count} × {error}");
     }
@@ -59,7 +59,7 @@ pub fn print(report: &Report) {
     say!("({})", report.program);
 }
 
-/// Prints what was checked, and what was found with its evidence.
+/// Prints the checks' results, with evidence for violations.
 pub fn print_checks(checks: &[Check]) {
     say!("{}", table(checks));
     for check in checks {
@@ -70,7 +70,6 @@ pub fn print_checks(checks: &[Check]) {
     }
 }
 
-/// Faults, and the longest time without a success of each kind.
 fn gaps(gaps: &[FaultGap]) -> Table {
     let mut table = Table::new();
     table.load_preset(UTF8_FULL_CONDENSED).set_content_arrangement(ContentArrangement::Dynamic);
@@ -78,7 +77,7 @@ fn gaps(gaps: &[FaultGap]) -> Table {
     table.set_header(["while".to_owned(), "times".to_owned()].into_iter().chain(kinds));
     for gap in gaps {
         let row = [format!("{} was {}", gap.whom, gap.fault), gap.times.to_string()];
-        table.add_row(row.into_iter().chain(KINDS.iter().map(|kind| gap.tell(kind.name))));
+        table.add_row(row.into_iter().chain(KINDS.iter().map(|kind| gap.cell(kind.name))));
     }
     table
 }

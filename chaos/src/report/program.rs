@@ -1,15 +1,15 @@
-//! Which program a report is of: the same seed draws other faults in another build.
+//! Identifies the build in a report, because a seed gives different faults in different builds.
 
 use std::fmt;
 
 use serde::Serialize;
 
-/// A build of chaos, which is also that of all processes of a cluster of its own.
+/// A build of the chaos tool, and so of every server that it starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Program {
     /// The version of the crate.
     pub version: &'static str,
-    /// The commit that it was built from, with `-dirty` if something was changed since; `None` if that was not known.
+    /// The source commit if known, with `-dirty` for uncommitted changes.
     pub commit: Option<&'static str>,
     /// Whether it has the feature `sabotage`.
     pub armed: bool,
@@ -18,7 +18,7 @@ pub struct Program {
 }
 
 impl Program {
-    /// This one.
+    /// The running build.
     pub const THIS: Program = Program {
         version: env!("CARGO_PKG_VERSION"),
         commit: option_env!("AGORA_COMMIT"),
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_has_what_makes_the_build_what_it_is() {
+    fn command_reflects_profile_and_features() {
         let command = |armed, release| Program { armed, release, ..Program::THIS }.command();
         assert_eq!(command(false, true), "agora chaos");
         assert_eq!(command(true, false), "cargo run -p chaos --features sabotage --");

@@ -17,7 +17,7 @@ use tokio::time::sleep;
 use crate::cli::RunArguments;
 use crate::say::say;
 
-/// Backups in a run, at most.
+/// The maximum number of backups in a run.
 const BACKUPS: u32 = 12;
 /// Longer than any fault keeps a store down.
 const CUT_WITHIN: Duration = Duration::from_secs(90);
@@ -124,11 +124,11 @@ impl Backups {
         if !wrong.is_empty() {
             say!("The backups are kept in {}", self.directory.keep().display());
         }
-        let promise =
+        let guarantee =
             "a backup has every purchase acknowledged before it, and its books balance, also once restored";
         // Without the restore the check is incomplete, and must not count as passed.
         let examined = if self.note.is_some() { self.findings.len() as u64 } else { 0 };
-        Check { note: self.note, ..Check::told("backups", promise, examined, &wrong) }
+        Check { note: self.note, ..Check::told("backups", guarantee, examined, &wrong) }
     }
 }
 

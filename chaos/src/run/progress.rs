@@ -1,4 +1,4 @@
-//! The run on the terminal while it goes on: the timeline, and beneath it a bar with the number of operations.
+//! Live terminal output: timeline events above a progress bar.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,10 +18,10 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Shows how far the run is, until it is finished or dropped.
+    /// Shows the bar until it is finished or dropped.
     pub fn start(length: Duration, recorder: Arc<Recorder>) -> Self {
         let bar = ProgressBar::new(u64::try_from(length.as_millis()).unwrap_or(u64::MAX));
-        // The template is fixed; should it be wrong, the plain bar does, too.
+        // Falls back to the default style.
         if let Ok(style) = ProgressStyle::with_template("{wide_bar} {elapsed} {msg}") {
             bar.set_style(style);
         }
@@ -40,8 +40,8 @@ impl Progress {
         Progress { bar, _ticking: stop.drop_guard() }
     }
 
-    /// What tells of the timeline. Without a terminal the bar is not there, and the lines are all there is.
-    pub fn teller(&self) -> impl Fn(&Entry) + Send + Sync + 'static {
+    /// A timeline listener that prints events, even if the bar is hidden for lack of a terminal.
+    pub fn listener(&self) -> impl Fn(&Entry) + Send + Sync + 'static {
         let bar = self.bar.clone();
         move |entry| {
             let line = format!("{:8.3} s  {}", entry.at().as_secs_f64(), entry.happening);

@@ -1,4 +1,4 @@
-//! How sellers and buyers come to the marketplace.
+//! Client construction, registration and login.
 
 use agora_checker::history::{Action, Answer};
 use agora_clients::model::NewAccount;
@@ -12,12 +12,10 @@ fn options(driver: &Driver) -> ClientOptions {
     ClientOptions { start: Start::At(driver.client as usize), ..client_options() }
 }
 
-/// A buyer who knows the buyer frontends, and is not logged in.
 pub(super) fn buyer_client(driver: &Driver, place: &Place) -> anyhow::Result<BuyerClient> {
     Ok(BuyerClient::with_ca_cert(place.buyer_servers.clone(), options(driver), driver.ca_cert.as_deref())?)
 }
 
-/// A seller who knows the seller frontends, and is not logged in.
 pub(super) fn seller_client(driver: &Driver, place: &Place) -> anyhow::Result<SellerClient> {
     Ok(SellerClient::with_ca_cert(place.seller_servers.clone(), options(driver), driver.ca_cert.as_deref())?)
 }
@@ -49,28 +47,28 @@ async fn register<R: Role>(
     let account = &NewAccount::new(&username, PASSWORD, "Chaos Client");
     let call = |key| async move { client.with_key(key).create_account(account).await };
     let created =
-        driver.change(action, format!("{role}:{username}"), call, |id| Answer::User { user_id: *id }).await;
+        driver.write(action, format!("{role}:{username}"), call, |id| Answer::User { user_id: *id }).await;
     let user_id = created.ok().with_context(|| format!("{username} can't get an account"))?;
     Ok(Person { client: driver.client, user_id, username })
 }
 
-/// Has the next call go to the frontend after the one that the client stays with. Tells which that was.
-pub(super) fn turn_to_next<R: Role>(client: &Client<R>) -> String {
-    let here = client.server().to_owned();
-    let mut round = client.servers().chain(client.servers()).skip_while(|server| *server != here);
+/// Switches the client to the next frontend, and returns the previous one.
+pub(super) fn switch_frontend<R: Role>(client: &Client<R>) -> String {
+    let previous = client.server().to_owned();
+    let mut round = client.servers().chain(client.servers()).skip_while(|server| *server != previous);
     if let Some(next) = round.nth(1) {
         client.begin_at(next);
     }
-    here
+    previous
 }
 
-/// Opens a new session. False if that did not work: then the client has none, because what it did in the old one would be in the
-/// history without its session.
+/// Opens a new session. On failure, returns false and leaves the client logged out: further calls in the old
+/// session would be recorded without it.
 pub(super) async fn login_buyer(driver: &mut Driver, person: &Person, client: &BuyerClient) -> bool {
     login(driver, person, client, Action::LoginBuyer, format!("cart:{}", person.user_id)).await
 }
 
-/// The same for a seller.
+/// Like [`login_buyer`].
 pub(super) async fn login_seller(driver: &mut Driver, person: &Person, client: &SellerClient) -> bool {
     login(driver, person, client, Action::LoginSeller, format!("seller:{}", person.username)).await
 }

@@ -1,4 +1,4 @@
-//! Carries out the operations of one client, and takes each of them down.
+//! Executes and records one client's operations.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,13 +12,11 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio_util::sync::CancellationToken;
 
-/// How long a change whose outcome is unknown is repeated before its outcome stays unknown.
-const PATIENCE: Duration = Duration::from_secs(90);
+/// How long a write with an unknown outcome is retried.
+const RETRY_FOR: Duration = Duration::from_secs(90);
 
-/// Between two such repeats.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// One client's hand on the history.
 #[derive(Debug)]
 pub(super) struct Driver {
     pub client: u32,
@@ -30,34 +28,33 @@ pub(super) struct Driver {
     client_sessions: SessionPool,
     recorder: Arc<Recorder>,
     pause_max: Duration,
-    /// Nobody waits for answers any more.
+    /// Abandons calls in flight.
     give_up: CancellationToken,
 }
 
-/// What became of an operation.
+/// An operation's outcome.
 #[derive(Debug)]
 pub(super) enum Done<T> {
-    /// It was done.
     Ok(T),
-    /// It certainly was not.
-    Not,
-    /// It may have been, or may yet be.
+    /// It had no effect.
+    Failed,
+    /// It may have taken effect, or still may.
     Unknown,
 }
 
-/// What came of sending a change again and again.
-struct Repeated<T> {
+/// The result of a write after all retries.
+struct Retried<T> {
     result: Result<T, Error>,
-    /// It failed, and yet may have happened.
+    /// It failed, but may have taken effect.
     unknown: bool,
 }
 
-impl<T> From<Repeated<T>> for Done<T> {
-    fn from(repeated: Repeated<T>) -> Self {
-        match repeated.result {
+impl<T> From<Retried<T>> for Done<T> {
+    fn from(retried: Retried<T>) -> Self {
+        match retried.result {
             Ok(result) => Done::Ok(result),
-            Err(_) if repeated.unknown => Done::Unknown,
-            Err(_) => Done::Not,
+            Err(_) if retried.unknown => Done::Unknown,
+            Err(_) => Done::Failed,
         }
     }
 }
@@ -66,7 +63,7 @@ impl<T> Done<T> {
     pub fn ok(self) -> Option<T> {
         match self {
             Done::Ok(result) => Some(result),
-            Done::Not | Done::Unknown => None,
+            Done::Failed | Done::Unknown => None,
         }
     }
 }
@@ -80,7 +77,7 @@ impl Driver {
         give_up: CancellationToken,
         ca_cert: Option<PathBuf>,
     ) -> Self {
-        // Each client has a stream of its own, so that one more client changes nobody else's choices.
+        // One random stream per client, so that adding a client does not change the others' choices.
         let seed = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(u64::from(client));
         Driver {
             client,
@@ -94,13 +91,12 @@ impl Driver {
         }
     }
 
-    /// A number below this one.
     pub fn random(&mut self, below: u64) -> u64 {
         self.rng.random_range(0..below.max(1))
     }
 
-    /// A moment of rest. False when it is time to stop.
-    pub async fn rest(&mut self, stop: &CancellationToken) -> bool {
+    /// Sleeps for a random think time. Returns false if the client should stop.
+    pub async fn think(&mut self, stop: &CancellationToken) -> bool {
         let pause = self.pause_max.mul_f64(self.rng.random::<f64>());
         tokio::select! {
             () = stop.cancelled() => false,
@@ -108,7 +104,7 @@ impl Driver {
         }
     }
 
-    /// An operation that changes nothing.
+    /// Executes and records a read.
     pub async fn read<T>(
         &self,
         action: Action,
@@ -119,20 +115,21 @@ impl Driver {
         let start_ns = self.recorder.now_ns();
         let result = match self.give_up.run_until_cancelled(call).await {
             Some(result) => result,
-            None => Err(gave_up(1, None)),
+            None => Err(abandoned(1, None)),
         };
-        self.count(&result);
+        self.count_error(&result);
         let answer = match &result {
             Ok(result) => answer(result),
-            Err(error) => no(error),
+            Err(error) => error_answer(error),
         };
         let outcome = if result.is_ok() { Outcome::Ok } else { Outcome::Fail };
         self.record(action, key.into(), answer, outcome, start_ns);
         result.ok()
     }
 
-    /// An operation that changes something. The call gets the idempotency key; while its outcome is unknown it is repeated.
-    pub async fn change<T, F: Future<Output = Result<T, Error>>>(
+    /// Executes and records a write. `call` gets the idempotency key, and is retried while its outcome is
+    /// unknown.
+    pub async fn write<T, F: Future<Output = Result<T, Error>>>(
         &self,
         action: Action,
         key: impl Into<String>,
@@ -140,12 +137,12 @@ impl Driver {
         answer: impl FnOnce(&T) -> Answer,
     ) -> Done<T> {
         let start_ns = self.recorder.now_ns();
-        let done = self.repeat(&action, call).await;
-        self.note(&done, action, key.into(), answer, start_ns);
+        let done = self.retry(&action, call).await;
+        self.record_write(&done, action, key.into(), answer, start_ns);
         done.into()
     }
 
-    /// A login: what the client does from here on belongs to the session that it opened. False if that did not work.
+    /// Executes a login, and attributes later operations to its session. Returns whether it succeeded.
     pub async fn login<F: Future<Output = Result<Session, Error>>>(
         &mut self,
         action: Action,
@@ -153,19 +150,19 @@ impl Driver {
         call: impl Fn(String) -> F,
     ) -> bool {
         let start_ns = self.recorder.now_ns();
-        let done = self.repeat(&action, call).await;
+        let done = self.retry(&action, call).await;
         self.session = done.result.is_ok().then(|| self.recorder.new_session());
         let answer = |session: &Session| Answer::User { user_id: session.user_id };
-        self.note(&done, action, key.into(), answer, start_ns);
+        self.record_write(&done, action, key.into(), answer, start_ns);
         self.session.is_some()
     }
 
-    async fn repeat<T, F: Future<Output = Result<T, Error>>>(
+    async fn retry<T, F: Future<Output = Result<T, Error>>>(
         &self,
         action: &Action,
         call: impl Fn(String) -> F,
-    ) -> Repeated<T> {
-        let give_up = Instant::now() + PATIENCE;
+    ) -> Retried<T> {
+        let give_up = Instant::now() + RETRY_FOR;
         // Half of the calls run in client sessions, so that both kinds of deduplication meet the faults.
         let numbered = rand::random_bool(0.5).then(|| self.client_sessions.begin());
         let idempotency_key = fresh_key(action, numbered.as_ref());
@@ -174,11 +171,11 @@ impl Driver {
             attempts += 1;
             let called = self.give_up.run_until_cancelled(call(idempotency_key.clone())).await;
             let Some(result) = called else {
-                // It may be done by now, or yet.
+                // The abandoned attempt may still take effect.
                 unknown = true;
-                break Err(gave_up(attempts, Some(idempotency_key)));
+                break Err(abandoned(attempts, Some(idempotency_key)));
             };
-            self.count(&result);
+            self.count_error(&result);
             unknown = match &result {
                 Err(error) if error.is_the_one_answer() => false,
                 Err(error) => unknown || error.may_have_happened(),
@@ -189,15 +186,15 @@ impl Driver {
             if !open || Instant::now() >= give_up {
                 break result;
             }
-            self.give_up.run_until_cancelled(tokio::time::sleep(PAUSE)).await;
+            self.give_up.run_until_cancelled(tokio::time::sleep(RETRY_DELAY)).await;
         };
         numbered.into_iter().for_each(SessionCall::acknowledge);
-        Repeated { unknown: unknown && result.is_err(), result }
+        Retried { unknown: unknown && result.is_err(), result }
     }
 
-    fn note<T>(
+    fn record_write<T>(
         &self,
-        done: &Repeated<T>,
+        done: &Retried<T>,
         action: Action,
         key: String,
         answer: impl FnOnce(&T) -> Answer,
@@ -205,14 +202,15 @@ impl Driver {
     ) {
         let (outcome, answer) = match &done.result {
             Ok(result) => (Outcome::Ok, answer(result)),
-            Err(error) => (if done.unknown { Outcome::Info } else { Outcome::Fail }, no(error)),
+            Err(error) => (if done.unknown { Outcome::Info } else { Outcome::Fail }, error_answer(error)),
         };
         self.record(action, key, answer, outcome, start_ns);
     }
 
-    /// A refusal is an answer, unless nobody knows what became of the call, or it came to nothing though no rule is against it.
-    fn count<T>(&self, result: &Result<T, Error>) {
-        // That nobody waited for an answer does not say that there would have been none.
+    /// Counts unanswered calls, including refusals that leave the outcome unknown and `purchase_failed`,
+    /// which no business rule causes.
+    fn count_error<T>(&self, result: &Result<T, Error>) {
+        // An abandoned call might still have been answered.
         if let Err(error) = result
             && !self.give_up.is_cancelled()
             && (error.code().is_none_or(|code| code == "purchase_failed") || error.may_have_happened())
@@ -228,7 +226,7 @@ impl Driver {
     }
 }
 
-/// Where a key can say what it is for, half of them do: frontends go other ways with those.
+/// Half of the eligible keys get a purpose prefix, which takes another code path in the frontends.
 fn fresh_key(action: &Action, numbered: Option<&SessionCall>) -> String {
     let purpose = match action {
         Action::LoginSeller | Action::LoginBuyer => Some(Purpose::Login),
@@ -241,13 +239,13 @@ fn fresh_key(action: &Action, numbered: Option<&SessionCall>) -> String {
     format!("{prefix}{}", numbered.map_or(random.to_string(), |call| call.sequence().new_key()))
 }
 
-/// What a call comes to that is under way when nobody waits any more.
-fn gave_up(attempts: u32, key: Option<String>) -> Error {
+/// The error for an abandoned call.
+fn abandoned(attempts: u32, key: Option<String>) -> Error {
     let reason = "the run ended before the answer".to_owned();
     Error::OutcomeUnknown(Failure { reason, code: None, attempts, elapsed: Duration::ZERO, key })
 }
 
-fn no(error: &Error) -> Answer {
+fn error_answer(error: &Error) -> Answer {
     match error {
         Error::Refused { code, .. } => Answer::Refused { code: code.clone() },
         error => Answer::None { error: error.to_string() },

@@ -1,5 +1,5 @@
-//! Somebody who logs in and then does nothing for minutes. A session that is used again within five minutes must be served, one that
-//! is used after five and a half must not be. Only long runs have the time to see it.
+//! A client that tests session expiry in long runs. A session must be valid after under five idle minutes,
+//! and expired after five and a half.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::driver::Driver;
 use super::{Person, Place, account};
 
-/// Just soon enough, and just too late. Should the call arrive late while the marketplace is being broken, the checker knows.
+/// Just inside each bound. The checker allows for calls that faults delay.
 const IN_TIME: Duration = Duration::from_secs(295);
 const TOO_LATE: Duration = Duration::from_secs(331);
 
@@ -28,12 +28,12 @@ enum Client {
     Seller(SellerClient),
 }
 
-/// How long somebody does nothing.
+/// How long a session is left idle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Idles {
-    /// And comes back in time.
+    /// Until just before it may expire.
     Briefly,
-    /// Until the session must have ended.
+    /// Until it must have expired.
     Long,
 }
 
@@ -58,15 +58,15 @@ impl Idler {
             Idles::Long => TOO_LATE,
         };
         while stop.run_until_cancelled(tokio::time::sleep(idle)).await.is_some() {
-            let served = self.driver.session.is_some() && self.look().await;
+            let served = self.driver.session.is_some() && self.probe().await;
             if !served || self.idles == Idles::Long {
                 self.log_in().await;
             }
         }
     }
 
-    /// Uses the session. False if it does not serve.
-    async fn look(&self) -> bool {
+    /// Makes a call in the session, and returns whether it succeeded.
+    async fn probe(&self) -> bool {
         match &self.client {
             Client::Buyer(client) => {
                 let key = format!("cart:{}", self.person.user_id);

@@ -1,4 +1,4 @@
-//! What buyers know of what is on sale: the items that sellers have told them of.
+//! The registry through which sellers announce items to buyers.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,13 +11,13 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
-/// Most items that buyers know of. Later ones are still found by search.
+/// Bound on announced items. Later ones are still found by search.
 const KNOWN_MAX: usize = 10_000;
 
-/// Categories of items that buyers know of.
+/// The categories of announced items.
 pub(super) const CATEGORIES: std::ops::RangeInclusive<u32> = 1..=3;
-/// A category of items that are put on sale only to be removed again: no buyer looks there.
-pub(super) const ATTIC: u32 = 900;
+/// For items that are registered only to be removed. Buyers never search it.
+pub(super) const SCRATCH_CATEGORY: u32 = 900;
 pub(super) const KEYWORDS: [&str; 4] = ["lamp", "chair", "book", "cup"];
 
 #[derive(Debug, Default)]
@@ -34,29 +34,28 @@ pub(super) struct Known {
     pub supply: Supply,
 }
 
-/// How much there is of an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Supply {
-    /// More than all buyers together can buy.
+    /// Never sells out.
     Plenty,
-    /// So little that it runs out.
+    /// Sells out.
     Scarce,
 }
 
 impl Market {
-    pub fn tell(&self, item: Known) {
+    pub fn announce(&self, item: Known) {
         let mut items = self.items.write();
         if items.len() < KNOWN_MAX {
             items.push(item);
         }
     }
 
-    /// A seller takes part.
+    /// Registers a seller of this run.
     pub fn join(&self, seller_id: u64) {
         self.sellers.write().insert(seller_id);
     }
 
-    /// Whether this is a seller who takes part. Others may have left items on a marketplace that ran before.
+    /// Whether the seller belongs to this run. An existing cluster may have other sellers' items.
     pub fn knows(&self, seller_id: u64) -> bool {
         self.sellers.read().contains(&seller_id)
     }
@@ -65,14 +64,14 @@ impl Market {
         self.items.read().choose(rng).copied()
     }
 
-    /// One that does not run out.
+    /// A random item that never sells out.
     pub fn any_plenty(&self, rng: &mut impl Rng) -> Option<Known> {
         let items = self.items.read();
         let plenty: Vec<&Known> = items.iter().filter(|item| item.supply == Supply::Plenty).collect();
         plenty.choose(rng).map(|item| **item)
     }
 
-    /// A number that nobody else gets.
+    /// A number that is unique in the run.
     pub fn number(&self) -> u64 {
         self.next.fetch_add(1, Ordering::Relaxed)
     }

@@ -1,7 +1,7 @@
-//! Real buyers and sellers, through the client library, as fast as a pause between their calls lets them.
+//! A closed-loop workload of buyers and sellers, through the client library.
 //!
-//! Most things have one writer, as they mostly have: an item's price its seller, a cart its buyer. Rivals change the same things
-//! at the same time. Stock is what many change by buying.
+//! As in real use, most objects have one writer: a price its seller, a cart its buyer. Contention comes from
+//! purchases of the same stock, and from rivals, which share accounts.
 
 mod account;
 mod driver;
@@ -28,54 +28,54 @@ use driver::Driver;
 use idler::{Idler, Idles};
 use market::Market;
 
-/// Everybody's password: there is nothing to protect here.
+/// The password of all test accounts.
 pub const PASSWORD: &str = "chaos-password";
 
-/// How large the workload is.
+/// The workload's client mix and pace.
 #[derive(Clone, Debug)]
 pub struct Size {
     /// Sellers.
     pub sellers: u32,
-    /// Buyers who buy.
+    /// Buyers who make purchases.
     pub shoppers: u32,
     /// Buyers who fill and save their carts, and never buy.
     pub savers: u32,
-    /// Clients who share a seller's and a buyer's account and change the same things at the same time.
+    /// Clients that share accounts and make conflicting updates.
     pub rivals: u32,
-    /// Whether there is time for some who do nothing for minutes.
+    /// Whether to test session expiry.
     pub idlers: Idlers,
-    /// The longest pause between two calls of a client.
+    /// The maximum think time between a client's calls.
     pub pause_max: Duration,
 }
 
 /// Whether sessions are left idle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Idlers {
-    /// All are in use all the time.
+    /// No session is left idle.
     None,
-    /// A few are left for minutes.
+    /// A few sessions are left idle for minutes.
     Some,
 }
 
-/// Where the workload happens.
+/// The workload's endpoints and seed.
 #[derive(Clone, Debug)]
 pub struct Place {
     /// The buyer frontends.
     pub buyer_servers: Vec<String>,
     /// The seller frontends.
     pub seller_servers: Vec<String>,
-    /// What clients' choices are drawn from.
+    /// The seed for the clients' random choices.
     pub seed: u64,
-    /// Tells the names of this run from those of others on the same marketplace: a few letters.
+    /// A short tag that makes this run's usernames unique in the cluster.
     pub run: String,
 }
 
-/// How clients are set up: patient, because a call without an answer is an operation about which nothing can be said.
+/// A long deadline, because a call without a response gives the checkers nothing to check.
 pub(crate) fn client_options() -> ClientOptions {
     ClientOptions { deadline: Duration::from_secs(30), ..ClientOptions::default() }
 }
 
-/// A workload that was set up: accounts and first items are there.
+/// A workload whose accounts and initial items exist.
 #[derive(Debug)]
 pub struct Workload {
     sellers: Vec<seller::Seller>,
@@ -88,15 +88,15 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// Creates accounts and puts the first items on sale.
+    /// Creates the accounts and the initial items.
     ///
     /// # Errors
-    /// The marketplace refuses, or can't be reached, although nothing was broken yet.
+    /// A setup call fails.
     pub async fn set_up(place: &Place, size: &Size, recorder: &Arc<Recorder>) -> anyhow::Result<Self> {
         Self::set_up_with_ca(place, size, recorder, None).await
     }
 
-    /// The same with clients that trust this CA.
+    /// Like [`Self::set_up`], with clients that trust `ca_cert`.
     pub(crate) async fn set_up_with_ca(
         place: &Place,
         size: &Size,
@@ -153,13 +153,13 @@ impl Workload {
         self
     }
 
-    /// Cancelled, it lets nobody wait for an answer any more: what is under way then has an unknown outcome.
+    /// Returns a token that abandons calls in flight. Writes are then recorded with an unknown outcome.
     #[must_use]
     pub fn give_up(&self) -> CancellationToken {
         self.give_up.clone()
     }
 
-    /// Who takes part.
+    /// The accounts whose final state is checked.
     #[must_use]
     pub fn people(&self) -> People {
         let shared = self.rivals.people();
@@ -177,7 +177,7 @@ impl Workload {
         }
     }
 
-    /// Lets everybody do what they do until told to stop, each finishing the call that is under way.
+    /// Runs all clients until `stop`, and waits for their calls in flight.
     pub async fn run(self, stop: &CancellationToken) -> Self {
         let mut sellers = JoinSet::new();
         let mut shoppers = JoinSet::new();
@@ -232,7 +232,7 @@ impl Workload {
         }
     }
 
-    /// Looks once more at what only the clients themselves can see: the carts of their sessions, and their saved carts.
+    /// Makes final reads of the session carts and saved carts, which only the clients can see.
     pub async fn look_back(&mut self) {
         for saver in &mut self.savers {
             saver.look_back().await;

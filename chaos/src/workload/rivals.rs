@@ -1,5 +1,5 @@
-//! Clients who share a seller's and a buyer's account, and change the same things at the same time: prices and units of a few
-//! items that nobody buys, one cart, one saved cart. What they are told shows whether calls that overlap have one order.
+//! Clients that share a seller and a buyer account, to test linearizability under contention. They update one
+//! cart, one saved cart, and the prices and stock of a few items that are never bought.
 
 use std::sync::Arc;
 
@@ -13,18 +13,17 @@ use super::driver::{Done, Driver};
 use super::market::Market;
 use super::{Person, Place, account};
 
-/// Items that rivals fight for: few, so that their calls meet.
+/// Few items, so that calls conflict.
 const ITEMS: usize = 3;
-/// A category where no buyer looks.
-const SHELF: u32 = 901;
-/// So many rivals use the first one's session.
+/// Buyers never search it.
+const CATEGORY: u32 = 901;
+/// This many rivals share the first one's buyer session.
 const SHARING: usize = 2;
 
 #[derive(Debug)]
 pub(super) struct Rival {
     seller: Person,
     pub buyer: Person,
-    /// At the seller frontends, and at the buyer frontends: two sessions.
     selling: (Driver, SellerClient),
     buying: (Driver, BuyerClient),
     session: Session,
@@ -33,21 +32,20 @@ pub(super) struct Rival {
     cart: CartSeen,
 }
 
-/// Whose the buyer's session is.
+/// Whether the buyer session is shared with another rival.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Session {
     Own,
     Shared,
 }
 
-/// All of them.
 #[derive(Debug, Default)]
 pub(super) struct Rivals {
     pub all: Vec<Rival>,
 }
 
 impl Rivals {
-    /// So many rivals; each needs two drivers.
+    /// Each rival takes two drivers, one per role.
     pub async fn set_up(
         count: u32,
         mut driver: impl FnMut() -> Driver,
@@ -62,7 +60,7 @@ impl Rivals {
         let (seller, seller_client) = account::seller(&mut selling, place).await?;
         let (buyer, buyer_client) = account::buyer(&mut buying, place).await?;
         market.join(seller.user_id);
-        let items = put_on_shelf(&selling, &seller, &seller_client).await?;
+        let items = register_items(&selling, &seller, &seller_client).await?;
         let first_session = buying.session;
         rivals.all.push(Rival {
             seller: seller.clone(),
@@ -103,13 +101,13 @@ impl Rivals {
         Ok(rivals)
     }
 
-    /// The accounts that they share.
+    /// The shared seller and buyer accounts.
     pub fn people(&self) -> Option<(&Person, &Person)> {
         self.all.first().map(|rival| (&rival.seller, &rival.buyer))
     }
 }
 
-async fn put_on_shelf(
+async fn register_items(
     driver: &Driver,
     seller: &Person,
     client: &SellerClient,
@@ -118,7 +116,7 @@ async fn put_on_shelf(
     for n in 0..ITEMS {
         let item = &NewItem {
             name: format!("shelf {n}"),
-            category: SHELF,
+            category: CATEGORY,
             keywords: Vec::new(),
             condition: Condition::New,
             price: Cents(100),
@@ -128,7 +126,7 @@ async fn put_on_shelf(
         let NewItem { name, category, price, quantity, .. } = item.clone();
         let action = Action::AddItem(Offer { name, category, price, quantity });
         let key = format!("seller:{}", seller.user_id);
-        let done = driver.change(action, key, call, |item| Answer::Registered(item.clone())).await;
+        let done = driver.write(action, key, call, |item| Answer::Registered(item.clone())).await;
         items.extend(done.ok().map(|item| item.item_id));
     }
     anyhow::ensure!(items.len() == ITEMS, "{} can't put items on sale", seller.username);
@@ -137,7 +135,7 @@ async fn put_on_shelf(
 
 impl Rival {
     pub async fn run(&mut self, stop: &CancellationToken) {
-        while self.buying.0.rest(stop).await {
+        while self.buying.0.think(stop).await {
             if self.buying.0.session.is_none() {
                 account::login_buyer(&mut self.buying.0, &self.buyer, &self.buying.1).await;
                 continue;
@@ -145,20 +143,20 @@ impl Rival {
             match self.buying.0.random(100) {
                 0..12 => self.change_price().await,
                 12..28 => self.change_units().await,
-                28..45 => self.look().await,
+                28..45 => self.get_item().await,
                 45..50 => self.list().await,
                 50..66 => self.add().await,
                 66..76 => self.remove().await,
                 76..86 => self.display().await,
                 86..94 => self.save().await,
                 94..96 => self.clear().await,
-                _ if self.session == Session::Own => self.come_back().await,
+                _ if self.session == Session::Own => self.relogin().await,
                 _ => self.display().await,
             }
         }
     }
 
-    /// What all of it came to.
+    /// The final reads.
     pub async fn look_back(&mut self) {
         self.list().await;
         self.display().await;
@@ -177,7 +175,7 @@ impl Rival {
         let (driver, client) = &self.selling;
         let call = |key| async move { client.with_key(key).change_price(item, price).await };
         let answer = |item: &agora_clients::model::Item| Answer::Item(item.into());
-        driver.change(Action::SetPrice(price), item.to_string(), call, answer).await;
+        driver.write(Action::SetPrice(price), item.to_string(), call, answer).await;
     }
 
     async fn change_units(&mut self) {
@@ -186,11 +184,11 @@ impl Rival {
         let (driver, client) = &self.selling;
         let call = |key| async move { client.with_key(key).update_units(item, delta).await };
         driver
-            .change(Action::AddUnits(delta), item.to_string(), call, |units| Answer::Units(units.clone()))
+            .write(Action::AddUnits(delta), item.to_string(), call, |units| Answer::Units(units.clone()))
             .await;
     }
 
-    async fn look(&mut self) {
+    async fn get_item(&mut self) {
         let item = self.item();
         let (driver, client) = &self.buying;
         driver
@@ -214,7 +212,7 @@ impl Rival {
         let (driver, client) = &self.buying;
         let call = |key| async move { client.with_key(key).add_to_cart(units.item_id, units.quantity).await };
         let done = driver
-            .change(Action::AddToCart(units), self.cart_key(), call, |cart| Answer::Cart(cart.into()))
+            .write(Action::AddToCart(units), self.cart_key(), call, |cart| Answer::Cart(cart.into()))
             .await;
         self.seen(done);
     }
@@ -227,7 +225,7 @@ impl Rival {
             client.with_key(key).remove_from_cart(units.item_id, Some(units.quantity)).await
         };
         let done = driver
-            .change(Action::RemoveFromCart(units), self.cart_key(), call, |cart| Answer::Cart(cart.into()))
+            .write(Action::RemoveFromCart(units), self.cart_key(), call, |cart| Answer::Cart(cart.into()))
             .await;
         self.seen(done);
     }
@@ -253,7 +251,7 @@ impl Rival {
         let (driver, client) = &self.buying;
         let call = |key| async move { client.with_key(key).save_cart(expected).await };
         let done = driver
-            .change(Action::SaveCart(expected), self.cart_key(), call, |saved| Answer::Saved(*saved))
+            .write(Action::SaveCart(expected), self.cart_key(), call, |saved| Answer::Saved(*saved))
             .await;
         if let Done::Ok(saved) = done {
             self.cart.saved_version = saved.saved_version;
@@ -263,15 +261,15 @@ impl Rival {
     async fn clear(&mut self) {
         let (driver, client) = &self.buying;
         let call = |key| async move { client.with_key(key).clear_cart().await };
-        driver.change(Action::ClearCart, self.cart_key(), call, |()| Answer::Nothing).await;
+        driver.write(Action::ClearCart, self.cart_key(), call, |()| Answer::Nothing).await;
     }
 
     /// Logs out and in again: the new session's cart is a copy of the saved cart.
-    async fn come_back(&mut self) {
+    async fn relogin(&mut self) {
         let key = self.cart_key();
         let (driver, client) = (&mut self.buying.0, &self.buying.1);
         let call = |key| async move { client.with_key(key).logout().await };
-        driver.change(Action::LogoutBuyer, key, call, |()| Answer::Nothing).await;
+        driver.write(Action::LogoutBuyer, key, call, |()| Answer::Nothing).await;
         account::login_buyer(driver, &self.buyer, client).await;
         self.display().await;
     }

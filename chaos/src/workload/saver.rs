@@ -1,5 +1,5 @@
-//! A buyer who fills the cart, changes it, saves it, and comes back for it. It never buys, so each change of its carts is its
-//! own doing, and each answer can be told beforehand.
+//! A buyer that edits, saves and restores its cart. It never buys and is the only writer, so every response
+//! is predictable.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub(super) struct Saver {
     driver: Driver,
     client: BuyerClient,
     market: Arc<Market>,
-    /// As last seen, for choosing what to take out of it.
+    /// The cart as last seen, for choosing what to remove.
     cart: CartSeen,
 }
 
@@ -30,7 +30,7 @@ impl Saver {
     }
 
     pub async fn run(&mut self, stop: &CancellationToken) {
-        while self.driver.rest(stop).await {
+        while self.driver.think(stop).await {
             if self.driver.session.is_none() {
                 account::login_buyer(&mut self.driver, &self.person, &self.client).await;
                 continue;
@@ -41,15 +41,15 @@ impl Saver {
                 55..75 => self.display().await,
                 75..90 => self.save().await,
                 90..93 => self.clear().await,
-                _ => self.come_back().await,
+                _ => self.relogin().await,
             }
         }
     }
 
-    /// The cart of this session, then the saved cart, as a new session gets it.
+    /// Reads the session's cart, then the saved cart through a new session.
     pub async fn look_back(&mut self) {
         self.display().await;
-        self.come_back().await;
+        self.relogin().await;
         self.display().await;
     }
 
@@ -64,7 +64,7 @@ impl Saver {
         let call = |key| async move { client.with_key(key).add_to_cart(units.item_id, units.quantity).await };
         let done = self
             .driver
-            .change(Action::AddToCart(units), self.key(), call, |cart| Answer::Cart(cart.into()))
+            .write(Action::AddToCart(units), self.key(), call, |cart| Answer::Cart(cart.into()))
             .await;
         self.seen(done).await;
     }
@@ -78,7 +78,7 @@ impl Saver {
         };
         let done = self
             .driver
-            .change(Action::RemoveFromCart(units), self.key(), call, |cart| Answer::Cart(cart.into()))
+            .write(Action::RemoveFromCart(units), self.key(), call, |cart| Answer::Cart(cart.into()))
             .await;
         self.seen(done).await;
     }
@@ -86,9 +86,9 @@ impl Saver {
     async fn seen(&mut self, done: Done<agora_clients::model::Cart>) {
         match done {
             Done::Ok(cart) => self.cart = (&cart).into(),
-            Done::Not => {}
-            // A new session has a cart about which everything is known again.
-            Done::Unknown => self.come_back().await,
+            Done::Failed => {}
+            // A new session's cart has known contents.
+            Done::Unknown => self.relogin().await,
         }
     }
 
@@ -106,32 +106,32 @@ impl Saver {
         let client = &self.client;
         let call = |key| async move { client.with_key(key).save_cart(None).await };
         let done =
-            self.driver.change(Action::SaveCart(None), self.key(), call, |saved| Answer::Saved(*saved)).await;
+            self.driver.write(Action::SaveCart(None), self.key(), call, |saved| Answer::Saved(*saved)).await;
         if matches!(done, Done::Unknown) {
-            self.come_back().await;
+            self.relogin().await;
         }
     }
 
     async fn clear(&mut self) {
         let client = &self.client;
         let call = |key| async move { client.with_key(key).clear_cart().await };
-        match self.driver.change(Action::ClearCart, self.key(), call, |()| Answer::Nothing).await {
+        match self.driver.write(Action::ClearCart, self.key(), call, |()| Answer::Nothing).await {
             Done::Ok(()) => self.cart = CartSeen::default(),
-            Done::Not => {}
-            Done::Unknown => self.come_back().await,
+            Done::Failed => {}
+            Done::Unknown => self.relogin().await,
         }
     }
 
     /// Logs out and in again: the new session's cart is a copy of the saved cart.
-    async fn come_back(&mut self) {
+    async fn relogin(&mut self) {
         let client = &self.client;
-        // Whoever has seen the session a moment ago must not serve it either once another one has ended it.
-        let (token, here) = (client.token(), account::turn_to_next(client));
+        // Log out at another frontend, then test that the previous one rejects the token too.
+        let (token, previous) = (client.token(), account::switch_frontend(client));
         let call = |key| async move { client.with_key(key).logout().await };
-        let done = self.driver.change(Action::LogoutBuyer, self.key(), call, |()| Answer::Nothing).await;
+        let done = self.driver.write(Action::LogoutBuyer, self.key(), call, |()| Answer::Nothing).await;
         if matches!(done, Done::Ok(())) {
             self.client.set_token(token);
-            self.client.begin_at(&here);
+            self.client.begin_at(&previous);
             self.display().await;
         }
         if account::login_buyer(&mut self.driver, &self.person, &self.client).await {

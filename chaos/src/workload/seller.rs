@@ -1,4 +1,4 @@
-//! A seller: puts items on sale, changes prices and units, looks at its items and its rating.
+//! A seller that registers and updates items, and reads its list and rating.
 
 use std::sync::Arc;
 
@@ -10,12 +10,11 @@ use rand::seq::IndexedRandom;
 use tokio_util::sync::CancellationToken;
 
 use super::driver::{Done, Driver};
-use super::market::{ATTIC, CATEGORIES, KEYWORDS, Known, Market, Supply};
+use super::market::{CATEGORIES, KEYWORDS, Known, Market, SCRATCH_CATEGORY, Supply};
 use super::{Person, Place, account};
 
-/// Items that a seller begins with: one in two does not run out.
+/// Half of the initial items never sell out.
 const FIRST_ITEMS: usize = 6;
-/// Most items of a seller.
 const ITEMS_MAX: usize = 60;
 const PLENTY: u64 = 1_000_000;
 
@@ -25,12 +24,11 @@ pub(super) struct Seller {
     driver: Driver,
     client: SellerClient,
     market: Arc<Market>,
-    items: Vec<Own>,
+    items: Vec<Listing>,
 }
 
-/// An item of the seller's own.
 #[derive(Clone, Debug)]
-struct Own {
+struct Listing {
     id: ItemId,
     item: NewItem,
     supply: Supply,
@@ -54,7 +52,7 @@ impl Seller {
     }
 
     pub async fn run(&mut self, stop: &CancellationToken) {
-        while self.driver.rest(stop).await {
+        while self.driver.think(stop).await {
             if self.driver.session.is_none() {
                 account::login_seller(&mut self.driver, &self.person, &self.client).await;
                 continue;
@@ -70,7 +68,7 @@ impl Seller {
                 65..70 => self.offer_and_remove().await,
                 70..84 => self.list().await,
                 84..98 => self.rating().await,
-                _ => self.come_back().await,
+                _ => self.relogin().await,
             }
         }
     }
@@ -81,13 +79,13 @@ impl Seller {
         let client = &self.client;
         let call = |key| async move { client.with_key(key).register_item(item).await };
         self.driver
-            .change(action, format!("seller:{}", self.person.user_id), call, |item| {
+            .write(action, format!("seller:{}", self.person.user_id), call, |item| {
                 Answer::Registered(item.clone())
             })
             .await
     }
 
-    /// A new item.
+    /// Registers a new item.
     async fn offer(&mut self, supply: Supply) {
         let number = self.market.number();
         let rng = &mut self.driver.rng;
@@ -104,23 +102,23 @@ impl Seller {
             },
         };
         if let Done::Ok(registered) = self.register(&item).await {
-            self.market.tell(Known { id: registered.item_id, seller_id: self.person.user_id, supply });
-            self.items.push(Own { id: registered.item_id, item, supply });
+            self.market.announce(Known { id: registered.item_id, seller_id: self.person.user_id, supply });
+            self.items.push(Listing { id: registered.item_id, item, supply });
         }
     }
 
-    /// An item that is equal to one of the seller's: its units are added. (Or, if a price is not what we think, a new one.)
+    /// Registers an existing item again, which merges unless a price change in doubt took effect.
     async fn offer_again(&mut self) {
-        let Some(own) = self.items.choose(&mut self.driver.rng).cloned() else { return };
+        let Some(listing) = self.items.choose(&mut self.driver.rng).cloned() else { return };
         let quantity = self.driver.rng.random_range(1..10);
-        self.register(&NewItem { quantity, ..own.item }).await;
+        self.register(&NewItem { quantity, ..listing.item }).await;
     }
 
-    /// An item that no buyer hears of, and that is taken off sale at once.
+    /// Registers, edits and removes an item without announcing it to buyers.
     async fn offer_and_remove(&mut self) {
         let item = NewItem {
             name: format!("attic {}", self.market.number()),
-            category: ATTIC,
+            category: SCRATCH_CATEGORY,
             keywords: Vec::new(),
             condition: Condition::Used,
             price: Cents(100),
@@ -131,7 +129,7 @@ impl Seller {
             self.edit(id).await;
             let client = &self.client;
             let call = |key| async move { client.with_key(key).remove_item(id).await };
-            self.driver.change(Action::RemoveItem, id.to_string(), call, |()| Answer::Nothing).await;
+            self.driver.write(Action::RemoveItem, id.to_string(), call, |()| Answer::Nothing).await;
         }
     }
 
@@ -141,7 +139,7 @@ impl Seller {
         for keyword in ["dusty", "dusted"] {
             let edit = &ItemEdit { keywords: Some(vec![keyword.into()]), ..ItemEdit::default() };
             let call = |key| async move { client.with_key(key).edit_item(id, edit).await };
-            self.driver.change(Action::SetKeyword(keyword.into()), register, call, |_| Answer::Nothing).await;
+            self.driver.write(Action::SetKeyword(keyword.into()), register, call, |_| Answer::Nothing).await;
         }
         let answer = |page: &ItemPage| {
             let item = page.items.iter().find(|item| item.item_id == id);
@@ -154,31 +152,33 @@ impl Seller {
     async fn change_price(&mut self) {
         let price = Cents(self.driver.rng.random_range(1..10_000));
         let index = self.driver.rng.random_range(0..self.items.len().max(1));
-        let Some(own) = self.items.get(index) else { return };
-        let id = own.id;
+        let Some(listing) = self.items.get(index) else { return };
+        let id = listing.id;
         let client = &self.client;
         let call = |key| async move { client.with_key(key).change_price(id, price).await };
         let done = self
             .driver
-            .change(Action::SetPrice(price), id.to_string(), call, |item| Answer::Item(item.into()))
+            .write(Action::SetPrice(price), id.to_string(), call, |item| Answer::Item(item.into()))
             .await;
-        if let (Done::Ok(_), Some(own)) = (done, self.items.get_mut(index)) {
-            own.item.price = price;
+        if let (Done::Ok(_), Some(listing)) = (done, self.items.get_mut(index)) {
+            listing.item.price = price;
         }
     }
 
     async fn change_units(&mut self) {
-        let Some(own) = self.items.choose(&mut self.driver.rng).cloned() else { return };
-        // Scarce items are filled up more than they are emptied, so that there is always something to buy.
-        let most = if own.supply == Supply::Scarce { 15 } else { 5 };
+        let Some(listing) = self.items.choose(&mut self.driver.rng).cloned() else { return };
+        // Restock scarce items on average, so that there is always something to buy.
+        let most = if listing.supply == Supply::Scarce { 15 } else { 5 };
         let delta = self.driver.rng.random_range(-5..=most);
         if delta == 0 {
             return;
         }
         let client = &self.client;
-        let call = |key| async move { client.with_key(key).update_units(own.id, delta).await };
+        let call = |key| async move { client.with_key(key).update_units(listing.id, delta).await };
         self.driver
-            .change(Action::AddUnits(delta), own.id.to_string(), call, |units| Answer::Units(units.clone()))
+            .write(Action::AddUnits(delta), listing.id.to_string(), call, |units| {
+                Answer::Units(units.clone())
+            })
             .await;
     }
 
@@ -191,17 +191,16 @@ impl Seller {
         self.driver.read(Action::ListItems, key, self.client.items(&page), answer).await;
     }
 
-    /// Logs out and in again.
-    async fn come_back(&mut self) {
+    async fn relogin(&mut self) {
         let client = &self.client;
-        // Whoever has seen the session a moment ago must not serve it either once another one has ended it.
-        let (token, here) = (client.token(), account::turn_to_next(client));
+        // Log out at another frontend, then test that the previous one rejects the token too.
+        let (token, previous) = (client.token(), account::switch_frontend(client));
         let call = |key| async move { client.with_key(key).logout().await };
         let key = format!("seller:{}", self.person.username);
-        let done = self.driver.change(Action::LogoutSeller, key, call, |()| Answer::Nothing).await;
+        let done = self.driver.write(Action::LogoutSeller, key, call, |()| Answer::Nothing).await;
         if matches!(done, Done::Ok(())) {
             self.client.set_token(token);
-            self.client.begin_at(&here);
+            self.client.begin_at(&previous);
             self.rating().await;
         }
         account::login_seller(&mut self.driver, &self.person, &self.client).await;

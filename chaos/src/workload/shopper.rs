@@ -1,4 +1,4 @@
-//! A buyer who buys: searches, looks at items, fills the cart, pays, votes, and looks at what was bought.
+//! A buyer that searches, fills its cart, buys, votes and lists its purchases.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub(super) struct Shopper {
     driver: Driver,
     client: BuyerClient,
     market: Arc<Market>,
-    /// What is certainly in the cart; `None` when nobody can say.
+    /// The cart's contents, if known.
     cart: Option<CartSeen>,
 }
 
@@ -30,7 +30,7 @@ impl Shopper {
     }
 
     pub async fn run(&mut self, stop: &CancellationToken) {
-        while self.driver.rest(stop).await {
+        while self.driver.think(stop).await {
             if self.driver.session.is_none() {
                 self.log_in().await;
                 continue;
@@ -54,15 +54,15 @@ impl Shopper {
     /// Draws a call, makes it and records it.
     async fn call(&mut self, function: Function) -> Done<Reply> {
         let Some(call) = &BuyerCall::draw(function, &*self.market, &mut self.driver.rng) else {
-            return Done::Not;
+            return Done::Failed;
         };
         let ((action, key), client) = (self.describe(call), &self.client);
         let answer = |reply: &Reply| self.answer(reply);
         if action.is_change() {
             let send = |key| async move { call.send(&client.with_key(key)).await };
-            return self.driver.change(action, key, send, answer).await;
+            return self.driver.write(action, key, send, answer).await;
         }
-        self.driver.read(action, key, call.send(client), answer).await.map_or(Done::Not, Done::Ok)
+        self.driver.read(action, key, call.send(client), answer).await.map_or(Done::Failed, Done::Ok)
     }
 
     /// A call's action and key in the history.
@@ -107,7 +107,7 @@ impl Shopper {
     async fn add_to_cart(&mut self) {
         match self.call(Function::AddToCart).await {
             Done::Ok(Reply::Cart(cart)) => self.cart = self.cart.is_some().then(|| (&cart).into()),
-            Done::Not => {}
+            Done::Failed => {}
             Done::Ok(_) | Done::Unknown => self.cart = None,
         }
     }
@@ -118,27 +118,27 @@ impl Shopper {
         }
         match self.call(Function::MakePurchase).await {
             Done::Ok(_) if self.cart.is_some() => self.cart = Some(CartSeen::default()),
-            Done::Ok(_) => self.begin_anew().await,
-            // What could not be bought is in the cart still, and may never be bought: begin anew.
-            Done::Not => {
+            Done::Ok(_) => self.reset_cart().await,
+            // The cart may hold items that never come back in stock.
+            Done::Failed => {
                 self.call(Function::DisplayCart).await;
-                self.begin_anew().await;
+                self.reset_cart().await;
             }
-            // It may yet buy whatever is in this session's cart.
+            // The purchase may still buy this session's cart.
             Done::Unknown => {
                 self.cart = None;
-                self.begin_anew().await;
+                self.reset_cart().await;
             }
         }
     }
 
-    /// A new session, whose cart is certainly empty: a late effect of an earlier call can only reach the old session.
-    async fn begin_anew(&mut self) {
+    /// Empties the cart. If its contents are in doubt, opens a new session, which late effects of earlier
+    /// calls can't reach.
+    async fn reset_cart(&mut self) {
         let unknown = self.cart.is_none();
         let client = &self.client;
         let call = |key| async move { client.with_key(key).clear_cart().await };
-        let cleared =
-            self.driver.change(Action::ClearCart, self.cart_key(), call, |()| Answer::Nothing).await;
+        let cleared = self.driver.write(Action::ClearCart, self.cart_key(), call, |()| Answer::Nothing).await;
         match cleared {
             Done::Ok(()) if !unknown => self.cart = Some(CartSeen::default()),
             _ => self.log_in().await,

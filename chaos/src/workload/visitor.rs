@@ -43,7 +43,7 @@ impl Visitor {
     }
 
     pub async fn run(mut self, stop: CancellationToken) -> Self {
-        while self.driver.rest(&stop).await {
+        while self.driver.think(&stop).await {
             self.visits += 1;
             self.visit(&format!("visitor-{}-{}", self.run, self.visits), &stop).await;
             stop.run_until_cancelled(tokio::time::sleep(PAUSE)).await;
@@ -70,7 +70,7 @@ impl Visitor {
         let suspension = if self.operator.is_some() { &suspension[..] } else { &[] };
         let closing = [(CloseAccount, true), (TryPassword(new()), false)];
         for (action, succeeds) in &[&opening, suspension, &closing].concat() {
-            account::turn_to_next(&self.client);
+            account::switch_frontend(&self.client);
             let call = |key: String| async move {
                 if let (DisableAccount | EnableAccount(_), Some(database)) = (action, &self.operator) {
                     let disabled = *action == DisableAccount;
@@ -90,7 +90,7 @@ impl Visitor {
             };
             let done = self
                 .driver
-                .change(action.clone(), format!("account:{username}"), call, |()| Answer::Nothing)
+                .write(action.clone(), format!("account:{username}"), call, |()| Answer::Nothing)
                 .await;
             if done.ok().is_some() != *succeeds || stop.is_cancelled() {
                 return;

@@ -1,4 +1,4 @@
-//! The books balance: no unit and no cent comes from nowhere or goes nowhere.
+//! Checks that stock and money are conserved.
 
 use std::collections::{HashMap, HashSet};
 
@@ -19,7 +19,8 @@ pub(super) fn check(history: &[Event], readings: &Readings) -> Check {
 
 fn units(check: &mut Check, history: &[Event], readings: &Readings) {
     let totals = readings.totals;
-    let suspects = || out_of_place(history, readings).unwrap_or_else(|| without_success(history, readings));
+    let suspects =
+        || unbalanced_item(history, readings).unwrap_or_else(|| unrecorded_purchases(history, readings));
     let sum =
         i128::from(totals.units_on_sale) + i128::from(totals.units_reserved) + i128::from(totals.units_sold);
     let parts = || {
@@ -40,12 +41,12 @@ fn units(check: &mut Check, history: &[Event], readings: &Readings) {
 
     let listed = listed(history);
     let should = || format!("{} units are listed, but sellers have listed {listed}", totals.units_listed);
-    check.require(listed.holds(totals.units_listed), should, suspects());
+    check.require(listed.contains(totals.units_listed), should, suspects());
 }
 
-/// An item that the books show to be wrong: what its seller did to it, and the purchases that had to do with it. Of several the
-/// one with the fewest.
-fn out_of_place<'a>(history: &'a [Event], readings: &Readings) -> Option<Vec<&'a Event>> {
+/// Evidence for an imbalance: the stock changes and purchases of an item whose final stock is wrong. Picks
+/// the item with the fewest events.
+fn unbalanced_item<'a>(history: &'a [Event], readings: &Readings) -> Option<Vec<&'a Event>> {
     let mut accounts: HashMap<ItemId, (Range, Vec<&Event>)> = HashMap::new();
     for event in history {
         match (&event.action, &event.answer) {
@@ -60,7 +61,7 @@ fn out_of_place<'a>(history: &'a [Event], readings: &Readings) -> Option<Vec<&'a
                 if event.is_ok() {
                     units.add(*delta)
                 } else {
-                    units.perhaps(*delta)
+                    units.add_optional(*delta)
                 }
                 events.push(event);
             }
@@ -78,18 +79,18 @@ fn out_of_place<'a>(history: &'a [Event], readings: &Readings) -> Option<Vec<&'a
     let found = readings.sellers.values().flat_map(|seller| &seller.items);
     let wrong = found.filter_map(|item| {
         let (units, events) = accounts.get(&item.item_id)?;
-        (!units.holds(item.quantity)).then_some(events)
+        (!units.contains(item.quantity)).then_some(events)
     });
     wrong.min_by_key(|events| events.len()).cloned()
 }
 
-/// The calls for a purchase that is not there.
-fn without_success<'a>(history: &'a [Event], readings: &Readings) -> Vec<&'a Event> {
-    let there: HashSet<&str> =
+/// Purchase calls without a recorded purchase.
+fn unrecorded_purchases<'a>(history: &'a [Event], readings: &Readings) -> Vec<&'a Event> {
+    let present: HashSet<&str> =
         readings.purchases.values().flatten().map(|purchase| purchase.purchase_id.as_str()).collect();
     let is_missing = |event: &&Event| match (&event.action, &event.answer) {
         (Action::MakePurchase(_), Answer::Purchase(purchase)) => {
-            !there.contains(purchase.purchase_id.as_str())
+            !present.contains(purchase.purchase_id.as_str())
         }
         (Action::MakePurchase(_), _) => true,
         _ => false,
@@ -97,7 +98,7 @@ fn without_success<'a>(history: &'a [Event], readings: &Readings) -> Vec<&'a Eve
     history.iter().filter(is_missing).collect()
 }
 
-/// What sellers put on sale, less what they took away. Items are removed before anybody could buy of them.
+/// Net units listed by sellers. The workload removes only items that were never bought.
 fn listed(history: &[Event]) -> Range {
     let mut listed = Range::default();
     let mut registered = HashMap::new();
@@ -107,12 +108,12 @@ fn listed(history: &[Event]) -> Range {
                 listed.add(offer.quantity);
                 *registered.entry(item.item_id.to_string()).or_insert(0_u64) += offer.quantity;
             }
-            (Action::AddItem(offer), _) => listed.perhaps(offer.quantity),
+            (Action::AddItem(offer), _) => listed.add_optional(offer.quantity),
             (Action::AddUnits(delta), _) if event.is_ok() => listed.add(*delta),
-            (Action::AddUnits(delta), _) => listed.perhaps(*delta),
+            (Action::AddUnits(delta), _) => listed.add_optional(*delta),
             (Action::RemoveItem, _) => {
                 let units = -i128::from(registered.get(&event.key).copied().unwrap_or(0));
-                if event.is_ok() { listed.add(units) } else { listed.perhaps(units) }
+                if event.is_ok() { listed.add(units) } else { listed.add_optional(units) }
             }
             _ => {}
         }
@@ -131,8 +132,8 @@ fn money(check: &mut Check, history: &[Event], readings: &Readings) {
             ledger.approved.cents, ledger.voided.cents
         )
     };
-    check.require(charged == Some(bought), amounts, without_success(history, readings));
-    let standing = ledger.approved.count.checked_sub(ledger.voided.count);
+    check.require(charged == Some(bought), amounts, unrecorded_purchases(history, readings));
+    let net_count = ledger.approved.count.checked_sub(ledger.voided.count);
     let count = purchases().count() as u64;
     let charges = || {
         let (approved, voided) = (ledger.approved.count, ledger.voided.count);
@@ -140,7 +141,7 @@ fn money(check: &mut Check, history: &[Event], readings: &Readings) {
             "{approved} charges were approved and {voided} of them voided, but there are {count} purchases"
         )
     };
-    check.require(standing == Some(count), charges, without_success(history, readings));
+    check.require(net_count == Some(count), charges, unrecorded_purchases(history, readings));
 }
 
 #[cfg(test)]
@@ -150,7 +151,7 @@ mod tests {
     use crate::readings::{Ledger, Sum, Totals};
 
     /// One item with 10 units, of which 3 at 2.00 were bought, and 2 were taken away.
-    fn right() -> (Vec<Event>, Readings) {
+    fn valid_run() -> (Vec<Event>, Readings) {
         let mut history = History::default();
         history.add_item(0, item(1), "lamp", 200, 10).ok();
         history.add_units(0, item(1), -2).ok();
@@ -172,26 +173,26 @@ mod tests {
         (history.events(), readings)
     }
 
-    fn found(change: impl FnOnce(&mut Vec<Event>, &mut Readings)) -> Vec<String> {
-        let (mut history, mut readings) = right();
+    fn violations(change: impl FnOnce(&mut Vec<Event>, &mut Readings)) -> Vec<String> {
+        let (mut history, mut readings) = valid_run();
         change(&mut history, &mut readings);
         check(&history, &readings).violations.into_iter().map(|violation| violation.what).collect()
     }
 
     #[test]
-    fn books_that_balance_are_right() {
-        assert_eq!(found(|_, _| {}), [""; 0]);
+    fn accepts_balanced_books() {
+        assert_eq!(violations(|_, _| {}), [""; 0]);
     }
 
     #[test]
-    fn a_unit_from_nowhere_is_found() {
-        let wrong = found(|_, readings| readings.totals.units_on_sale += 1);
+    fn detects_an_extra_unit() {
+        let wrong = violations(|_, readings| readings.totals.units_on_sale += 1);
         assert!(wrong[0].contains("but 6 are on sale"), "{wrong:?}");
     }
 
     #[test]
-    fn a_unit_sold_that_nobody_bought_is_found() {
-        let wrong = found(|_, readings| {
+    fn detects_a_sale_without_a_purchase() {
+        let wrong = violations(|_, readings| {
             readings.totals.units_sold += 1;
             readings.totals.units_on_sale -= 1;
         });
@@ -199,8 +200,8 @@ mod tests {
     }
 
     #[test]
-    fn units_added_twice_are_found() {
-        let wrong = found(|_, readings| {
+    fn detects_units_added_twice() {
+        let wrong = violations(|_, readings| {
             readings.totals.units_listed -= 2;
             readings.totals.units_on_sale -= 2;
         });
@@ -208,9 +209,9 @@ mod tests {
     }
 
     #[test]
-    fn an_addition_in_doubt_may_be_there_or_not_but_nothing_else() {
+    fn addition_in_doubt_applies_at_most_once() {
         let with = |units: u64| {
-            found(|events, readings| {
+            violations(|events, readings| {
                 let mut history = History::default();
                 history.add_units(0, item(1), 5).info();
                 events.extend(history.events());
@@ -223,8 +224,8 @@ mod tests {
     }
 
     #[test]
-    fn a_reservation_left_is_found() {
-        let wrong = found(|_, readings| {
+    fn detects_a_leaked_reservation() {
+        let wrong = violations(|_, readings| {
             readings.totals.units_on_sale -= 1;
             readings.totals.units_reserved += 1;
             readings.totals.reservations_held += 1;
@@ -233,8 +234,8 @@ mod tests {
     }
 
     #[test]
-    fn books_that_do_not_balance_come_with_what_was_done_to_the_item_or_the_purchase() {
-        let (_, mut readings) = right();
+    fn evidence_is_the_unbalanced_item_or_the_unrecorded_purchases() {
+        let (_, mut readings) = valid_run();
         let mut history = History::default();
         history.add_item(0, item(1), "lamp", 200, 10).ok();
         history.add_units(0, item(1), -2).ok();
@@ -242,7 +243,7 @@ mod tests {
         history.buy(1, &[(item(1), 3)], &purchase("p1", &[(item(1), 200, 3)])).ok();
         history.buy(1, &[(item(1), 4)], &purchase("p2", &[(item(1), 200, 4)])).fail();
         let events = history.events();
-        // Four units of a purchase that was refused were not given back.
+        // A refused purchase did not release its four units.
         let items = vec![seen(item(1), "lamp", 200, 1), seen(item(2), "attic", 100, 7)];
         readings.sellers = [(100, seller(100, items))].into();
         readings.totals = Totals {
@@ -264,8 +265,8 @@ mod tests {
     }
 
     #[test]
-    fn a_charge_without_a_purchase_is_found() {
-        let wrong = found(|_, readings| {
+    fn detects_a_charge_without_a_purchase() {
+        let wrong = violations(|_, readings| {
             readings.ledger.approved.count += 1;
             readings.ledger.approved.cents += 600;
         });

@@ -1,8 +1,9 @@
-//! Carts are linearizable: the active carts of a buyer's sessions, the saved cart and its version, together one thing, because
-//! a login copies one into the other. A lost change, one that took effect twice, a stale read, and a save that overwrote
-//! another one unseen all contradict some answer.
+//! Checks that carts are linearizable. A buyer's session carts, saved cart and its version form one object,
+//! because a login copies the saved cart. Detects lost and duplicated updates, stale reads and missed save
+//! conflicts.
 //!
-//! A purchase of unknown outcome and unknown content ends what is looked at of that buyer; how much that leaves out is noted.
+//! After a purchase of unknown outcome and unknown content, that buyer's operations are skipped and counted
+//! in the check's note.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,23 +37,23 @@ struct Active {
 #[derive(Clone, Debug)]
 struct Op {
     session: u32,
-    what: What,
+    kind: OpKind,
 }
 
 #[derive(Clone, Debug)]
-enum What {
+enum OpKind {
     Opened,
     Closed,
-    /// Nobody will use the session any more.
+    /// Synthetic: the session has no further operations.
     Forgotten,
     Added(Units, Option<CartSeen>),
     Removed(Units, Option<CartSeen>),
     Shown(CartSeen),
-    /// If the saved cart has this version, or else the one that the session saw last; with the version that was told.
+    /// The expected version (by default the one the session last saw), and the returned version.
     Saved(Option<u64>, Option<u64>),
     Conflicted(Option<u64>),
-    NotThere(Units),
-    /// There was nothing to buy.
+    NotInCart(Units),
+    /// A purchase was refused with `cart_empty`.
     Empty,
     Cleared,
     Bought(Lines),
@@ -68,62 +69,65 @@ impl Model for Carts {
 
     fn step(&self, state: &Buyer, op: &Op) -> Option<Buyer> {
         let mut buyer = state.clone();
-        let so = match &op.what {
-            What::Opened => {
+        let valid = match &op.kind {
+            OpKind::Opened => {
                 let copy = Active { lines: buyer.saved.clone(), seen: buyer.version };
                 buyer.active.insert(op.session, copy);
                 true
             }
-            What::Closed | What::Forgotten => {
+            OpKind::Closed | OpKind::Forgotten => {
                 buyer.active.remove(&op.session);
                 true
             }
-            What::Added(units, told) => {
+            OpKind::Added(units, returned) => {
                 buyer.change(op.session, |lines| *lines.entry(units.item_id).or_default() += units.quantity);
-                buyer.shows(op.session, told.as_ref())
+                buyer.shows(op.session, returned.as_ref())
             }
-            What::Removed(units, told) => {
-                let there = state.quantity(op.session, units.item_id);
-                if there >= units.quantity {
-                    buyer.change(op.session, |lines| set(lines, units.item_id, there - units.quantity));
+            OpKind::Removed(units, returned) => {
+                let present = state.quantity(op.session, units.item_id);
+                if present >= units.quantity {
+                    buyer.change(op.session, |lines| set(lines, units.item_id, present - units.quantity));
                 }
-                (told.is_none() || there >= units.quantity) && buyer.shows(op.session, told.as_ref())
+                (returned.is_none() || present >= units.quantity)
+                    && buyer.shows(op.session, returned.as_ref())
             }
-            What::Saved(expected, told) => {
+            OpKind::Saved(expected, returned) => {
                 let saved = buyer.save(op.session, *expected);
-                told.is_none_or(|told| saved && told == buyer.version)
+                returned.is_none_or(|returned| saved && returned == buyer.version)
             }
-            What::Cleared => {
+            OpKind::Cleared => {
                 buyer.clear(op.session);
                 true
             }
-            What::Bought(lines) => {
+            OpKind::Bought(lines) => {
                 buyer.take_out(op.session, lines);
                 true
             }
-            What::Shown(_) | What::Conflicted(_) | What::NotThere(_) | What::Empty => self.reads(state, op),
+            OpKind::Shown(_) | OpKind::Conflicted(_) | OpKind::NotInCart(_) | OpKind::Empty => {
+                self.reads(state, op)
+            }
         };
-        so.then_some(buyer)
+        valid.then_some(buyer)
     }
 
     fn is_read(&self, op: &Op) -> bool {
-        matches!(op.what, What::Shown(_) | What::Conflicted(_) | What::NotThere(_) | What::Empty)
+        matches!(op.kind, OpKind::Shown(_) | OpKind::Conflicted(_) | OpKind::NotInCart(_) | OpKind::Empty)
     }
 
     fn reads(&self, state: &Buyer, op: &Op) -> bool {
         let active = state.active.get(&op.session);
-        match &op.what {
-            What::Shown(cart) => state.shows(op.session, Some(cart)),
-            What::Conflicted(expected) => {
+        match &op.kind {
+            OpKind::Shown(cart) => state.shows(op.session, Some(cart)),
+            OpKind::Conflicted(expected) => {
                 active.is_some_and(|active| expected.unwrap_or(active.seen) != state.version)
             }
-            What::NotThere(units) => state.quantity(op.session, units.item_id) < units.quantity,
-            What::Empty => active.is_some_and(|active| active.lines.is_empty()),
+            OpKind::NotInCart(units) => state.quantity(op.session, units.item_id) < units.quantity,
+            OpKind::Empty => active.is_some_and(|active| active.lines.is_empty()),
             _ => false,
         }
     }
 
-    fn tell(&self, state: &Buyer) -> String {
+    fn describe(&self, state: &Buyer) -> String {
         let active = state.active.iter().map(|(session, active)| {
             format!("session {session}: {}, saw version {}", text(&active.lines), active.seen)
         });
@@ -143,10 +147,11 @@ impl Buyer {
         self.active.get(&session).and_then(|active| active.lines.get(&item)).copied().unwrap_or(0)
     }
 
-    fn shows(&self, session: u32, told: Option<&CartSeen>) -> bool {
-        told.is_none_or(|told| {
+    fn shows(&self, session: u32, returned: Option<&CartSeen>) -> bool {
+        returned.is_none_or(|returned| {
             let active = self.active.get(&session);
-            active.is_some_and(|active| active.lines == told.lines) && self.version == told.saved_version
+            active.is_some_and(|active| active.lines == returned.lines)
+                && self.version == returned.saved_version
         })
     }
 
@@ -171,7 +176,7 @@ impl Buyer {
         }
     }
 
-    /// What was bought is taken out of the cart of the session that bought it, and out of the saved cart.
+    /// Removes purchased units from the session's cart and from the saved cart.
     fn take_out(&mut self, session: u32, bought: &Lines) {
         self.change(session, |lines| subtract(lines, bought));
         let before = (self.version, self.saved.clone());
@@ -194,8 +199,8 @@ fn set(lines: &mut Lines, item: ItemId, quantity: u32) {
 
 fn subtract(lines: &mut Lines, bought: &Lines) {
     for (item, quantity) in bought {
-        if let Some(there) = lines.get(item).copied() {
-            set(lines, *item, there.saturating_sub(*quantity));
+        if let Some(present) = lines.get(item).copied() {
+            set(lines, *item, present.saturating_sub(*quantity));
         }
     }
 }
@@ -214,9 +219,9 @@ pub(super) fn check(history: &[Event]) -> Check {
     );
     let mut parts: Parts<String, Op> = Parts::new();
     for (index, event) in history.iter().enumerate().filter(|(_, event)| event.key.starts_with("cart:")) {
-        if let (Some(session), Some((what, refused))) = (event.session, what(event)) {
+        if let (Some(session), Some((kind, refused))) = (event.session, kind(event)) {
             let make = if refused { refusal } else { operation };
-            parts.entry(event.key.clone()).or_default().push(make(index, event, Op { session, what }));
+            parts.entry(event.key.clone()).or_default().push(make(index, event, Op { session, kind }));
         }
     }
     let mut unclear_from: BTreeMap<&str, u64> = BTreeMap::new();
@@ -241,31 +246,33 @@ pub(super) fn check(history: &[Event]) -> Check {
     check
 }
 
-/// What an event is to the carts, and whether it is a refusal.
-fn what(event: &Event) -> Option<(What, bool)> {
+/// Maps an event to a cart operation, and whether it is a refusal.
+fn kind(event: &Event) -> Option<(OpKind, bool)> {
     let cart = || if let Answer::Cart(cart) = &event.answer { Some(cart.clone()) } else { None };
     if event.outcome == Outcome::Fail {
         let Answer::Refused { code } = &event.answer else { return None };
         return match (&event.action, code.as_str()) {
-            (Action::SaveCart(expected), "saved_cart_conflict") => Some((What::Conflicted(*expected), true)),
-            (Action::RemoveFromCart(units), "not_in_cart") => Some((What::NotThere(*units), true)),
-            (Action::MakePurchase(_), "cart_empty") => Some((What::Empty, true)),
+            (Action::SaveCart(expected), "saved_cart_conflict") => {
+                Some((OpKind::Conflicted(*expected), true))
+            }
+            (Action::RemoveFromCart(units), "not_in_cart") => Some((OpKind::NotInCart(*units), true)),
+            (Action::MakePurchase(_), "cart_empty") => Some((OpKind::Empty, true)),
             _ => None,
         };
     }
-    let what = match &event.action {
-        Action::LoginBuyer if event.is_ok() => What::Opened,
-        Action::LogoutBuyer => What::Closed,
-        Action::AddToCart(units) => What::Added(*units, cart()),
-        Action::RemoveFromCart(units) => What::Removed(*units, cart()),
-        Action::DisplayCart => What::Shown(cart()?),
+    let kind = match &event.action {
+        Action::LoginBuyer if event.is_ok() => OpKind::Opened,
+        Action::LogoutBuyer => OpKind::Closed,
+        Action::AddToCart(units) => OpKind::Added(*units, cart()),
+        Action::RemoveFromCart(units) => OpKind::Removed(*units, cart()),
+        Action::DisplayCart => OpKind::Shown(cart()?),
         Action::SaveCart(expected) => {
-            let told =
+            let returned =
                 if let Answer::Saved(saved) = &event.answer { Some(saved.saved_version) } else { None };
-            What::Saved(*expected, told)
+            OpKind::Saved(*expected, returned)
         }
-        Action::ClearCart => What::Cleared,
-        Action::MakePurchase(cart) => What::Bought(match &event.answer {
+        Action::ClearCart => OpKind::Cleared,
+        Action::MakePurchase(cart) => OpKind::Bought(match &event.answer {
             Answer::Purchase(purchase) => {
                 purchase.lines.iter().map(|line| (line.item_id, line.quantity)).collect()
             }
@@ -273,28 +280,28 @@ fn what(event: &Event) -> Option<(What, bool)> {
         }),
         _ => return None,
     };
-    Some((what, false))
+    Some((kind, false))
 }
 
-/// A purchase of which neither is known whether it happened nor what was bought.
+/// A purchase of unknown outcome and unknown content.
 fn is_unclear(event: &Event) -> bool {
     event.outcome == Outcome::Info && matches!(&event.action, Action::MakePurchase(cart) if cart.is_empty())
 }
 
-/// Says of each session when nobody uses it any more, so that states do not grow with all sessions that ever were. But a save
-/// of unknown outcome may still come, and needs its session's cart.
+/// Drops each session from the state after its last operation, to keep states small. A session with a save of
+/// unknown outcome stays, because the save may still need its cart.
 fn forget(operations: &mut Vec<Operation<Op>>) {
     let mut last: BTreeMap<u32, u64> = BTreeMap::new();
     let mut needed = BTreeSet::new();
     for operation in operations.iter() {
         let end = last.entry(operation.op.session).or_default();
         *end = (*end).max(operation.end_ns.unwrap_or(operation.start_ns));
-        if operation.end_ns.is_none() && matches!(operation.op.what, What::Saved(..)) {
+        if operation.end_ns.is_none() && matches!(operation.op.kind, OpKind::Saved(..)) {
             needed.insert(operation.op.session);
         }
     }
     for (session, end) in last.into_iter().filter(|(session, _)| !needed.contains(session)) {
-        let op = Op { session, what: What::Forgotten };
+        let op = Op { session, kind: OpKind::Forgotten };
         operations.push(Operation { op, index: usize::MAX, start_ns: end + 1, end_ns: Some(end + 1) });
     }
 }
@@ -304,7 +311,7 @@ mod tests {
     use super::*;
     use crate::check::testing::{History, item, purchase};
 
-    fn found(build: impl FnOnce(&mut History)) -> Vec<String> {
+    fn violations(build: impl FnOnce(&mut History)) -> Vec<String> {
         let mut history = History::default();
         history.login(1).ok();
         build(&mut history);
@@ -312,8 +319,8 @@ mod tests {
     }
 
     #[test]
-    fn carts_that_hold_what_was_put_into_them_are_right() {
-        let wrong = found(|h| {
+    fn accepts_a_valid_history() {
+        let wrong = violations(|h| {
             h.add_to_cart(1, item(1), 2, &[(1, 2)]).ok();
             h.add_to_cart(1, item(2), 9, &[]).fail();
             h.save_cart(1, 1).ok();
@@ -333,8 +340,8 @@ mod tests {
     }
 
     #[test]
-    fn units_that_went_into_the_cart_twice_are_found() {
-        let wrong = found(|h| h.add_to_cart(1, item(1), 2, &[(1, 4)]).ok());
+    fn detects_a_duplicated_add() {
+        let wrong = violations(|h| h.add_to_cart(1, item(1), 2, &[(1, 4)]).ok());
         assert_eq!(
             wrong,
             [
@@ -345,8 +352,8 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_change_is_found() {
-        let wrong = found(|h| {
+    fn detects_a_lost_change() {
+        let wrong = violations(|h| {
             h.add_to_cart(1, item(1), 2, &[(1, 2)]).ok();
             h.display_cart(1, &[]).ok();
         });
@@ -354,8 +361,8 @@ mod tests {
     }
 
     #[test]
-    fn a_saved_cart_that_is_lost_is_found() {
-        let wrong = found(|h| {
+    fn detects_a_saved_cart_that_is_lost() {
+        let wrong = violations(|h| {
             h.add_to_cart(1, item(1), 2, &[(1, 2)]).ok();
             h.save_cart(1, 1).ok();
             h.saved_version = 1;
@@ -366,9 +373,9 @@ mod tests {
     }
 
     #[test]
-    fn a_save_that_overwrote_another_one_unseen_is_found_and_a_conflict_is_right() {
+    fn concurrent_save_must_conflict() {
         let race = |second: fn(&mut History)| {
-            found(|h| {
+            violations(|h| {
                 h.add_to_cart(1, item(1), 2, &[(1, 2)]).ok();
                 h.login_as(2, 1).ok();
                 h.save_cart(1, 1).ok();
@@ -380,14 +387,14 @@ mod tests {
     }
 
     #[test]
-    fn a_conflict_without_another_save_is_found() {
-        assert_eq!(found(|h| h.save_cart(1, 0).fail_with("saved_cart_conflict")).len(), 1);
+    fn detects_a_conflict_without_another_save() {
+        assert_eq!(violations(|h| h.save_cart(1, 0).fail_with("saved_cart_conflict")).len(), 1);
     }
 
     #[test]
     fn a_change_in_doubt_takes_effect_once_or_never() {
         let history = |shown: &[(u64, u32)], then: &[(u64, u32)], after_login: &[(u64, u32)]| {
-            found(|h| {
+            violations(|h| {
                 h.add_to_cart(1, item(1), 2, &[]).info();
                 h.display_cart(1, shown).ok();
                 h.display_cart(1, then).ok();
@@ -405,7 +412,7 @@ mod tests {
     #[test]
     fn a_save_in_doubt_may_come_after_its_session() {
         let wrong = |version| {
-            found(|h| {
+            violations(|h| {
                 h.add_to_cart(1, item(1), 2, &[(1, 2)]).ok();
                 h.save_cart(1, 0).info();
                 h.login(1).ok();
@@ -419,9 +426,9 @@ mod tests {
     }
 
     #[test]
-    fn a_cart_that_was_bought_and_is_still_there_is_found() {
+    fn detects_a_cart_left_full_by_a_purchase() {
         let with = |lines: &[(u64, u32)]| {
-            found(|h| {
+            violations(|h| {
                 h.add_to_cart(1, item(1), 2, &[(1, 2)]).ok();
                 h.buy(1, &[(item(1), 2)], &purchase("p1", &[(item(1), 1, 2)])).ok();
                 h.display_cart(1, lines).ok();
@@ -431,9 +438,9 @@ mod tests {
     }
 
     #[test]
-    fn a_full_cart_that_is_said_to_be_empty_is_found() {
+    fn detects_a_false_cart_empty() {
         let buys = |fill: fn(&mut History)| {
-            found(|h| {
+            violations(|h| {
                 fill(h);
                 h.buy(1, &[(item(1), 2)], &purchase("p1", &[])).fail_with("cart_empty");
             })
@@ -445,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_looked_at_is_noted() {
+    fn skipped_operations_are_noted() {
         let note = |cart: &[(ItemId, u32)]| {
             let mut history = History::default();
             history.login(1).ok();

@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_change_is_found_unless_its_outcome_is_unknown() {
+    fn detects_a_lost_change_unless_its_outcome_is_unknown() {
         let login = |write, outcome| holds(write, outcome, Action::TryPassword("a".into()), Answer::Nothing);
         assert!(login(Action::ChangePassword("a".into()), Outcome::Ok));
         assert!(!login(Action::ChangePassword("b".into()), Outcome::Ok));

@@ -1,5 +1,5 @@
-//! Feedback: each buyer's last vote on each item counts once, for the item and for its seller; and sellers have sold what was
-//! bought of them.
+//! Checks the final counters: each buyer's last vote counts once for the item and its seller, and sellers'
+//! units sold match the purchases.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -11,9 +11,9 @@ use super::range::Range;
 use crate::history::{Action, Event};
 use crate::readings::{Readings, SellerReading};
 
-/// What may stand of one buyer's votes on one item.
+/// One buyer's possible final votes on one item.
 #[derive(Debug, Default)]
-struct Standing<'a> {
+struct FinalVote<'a> {
     last: Option<Vote>,
     in_doubt: Vec<Vote>,
     events: Vec<&'a Event>,
@@ -27,46 +27,50 @@ pub(super) fn check(history: &[Event], readings: &Readings) -> Check {
         for item in &reading.items {
             let (mut up, mut down) = (Range::default(), Range::default());
             let mut events: Vec<&Event> = Vec::new();
-            for standing in votes.get(&item.item_id).into_iter().flat_map(HashMap::values) {
-                count(&mut up, standing, Vote::Up);
-                count(&mut down, standing, Vote::Down);
-                events.extend(&standing.events);
+            for final_vote in votes.get(&item.item_id).into_iter().flat_map(HashMap::values) {
+                count(&mut up, final_vote, Vote::Up);
+                count(&mut down, final_vote, Vote::Down);
+                events.extend(&final_vote.events);
             }
-            let so = up.holds(item.thumbs_up) && down.holds(item.thumbs_down);
+            let valid = up.contains(item.thumbs_up) && down.contains(item.thumbs_down);
             let what = || {
                 format!(
                     "{} has +{} -{}, expected +{up} -{down}",
                     item.item_id, item.thumbs_up, item.thumbs_down
                 )
             };
-            check.require(so, what, events);
+            check.require(valid, what, events);
         }
         rating(&mut check, history, *seller, reading, readings);
     }
     check
 }
 
-fn votes(history: &[Event]) -> HashMap<ItemId, HashMap<u32, Standing<'_>>> {
-    let mut votes: HashMap<ItemId, HashMap<u32, Standing<'_>>> = HashMap::new();
+fn votes(history: &[Event]) -> HashMap<ItemId, HashMap<u32, FinalVote<'_>>> {
+    let mut votes: HashMap<ItemId, HashMap<u32, FinalVote<'_>>> = HashMap::new();
     for event in history.iter().filter(|event| event.is_possible()) {
         let (Action::GiveFeedback(vote), Ok(item)) = (&event.action, event.key.parse()) else { continue };
-        let standing = votes.entry(item).or_default().entry(event.client).or_default();
-        standing.events.push(event);
+        let final_vote = votes.entry(item).or_default().entry(event.client).or_default();
+        final_vote.events.push(event);
         if event.is_ok() {
-            standing.last = Some(*vote);
+            final_vote.last = Some(*vote);
         } else {
-            standing.in_doubt.push(*vote);
+            final_vote.in_doubt.push(*vote);
         }
     }
     votes
 }
 
-fn count(range: &mut Range, standing: &Standing<'_>, vote: Vote) {
-    let possible: BTreeSet<bool> =
-        standing.in_doubt.iter().map(|doubt| *doubt == vote).chain([standing.last == Some(vote)]).collect();
+fn count(range: &mut Range, final_vote: &FinalVote<'_>, vote: Vote) {
+    let possible: BTreeSet<bool> = final_vote
+        .in_doubt
+        .iter()
+        .map(|doubt| *doubt == vote)
+        .chain([final_vote.last == Some(vote)])
+        .collect();
     match (possible.contains(&true), possible.contains(&false)) {
         (true, false) => range.add(1),
-        (true, true) => range.perhaps(1),
+        (true, true) => range.add_optional(1),
         (false, _) => {}
     }
 }
@@ -109,8 +113,8 @@ mod tests {
     use super::*;
     use crate::check::testing::{History, item, purchase, seen, seller};
 
-    /// Two buyers: one likes the lamp, the other did, and now does not. One has bought two.
-    fn right() -> (History, Readings) {
+    /// One up vote, one vote changed from up to down, and a purchase of two units.
+    fn valid_run() -> (History, Readings) {
         let mut history = History::default();
         history.vote(1, item(1), Vote::Up).ok();
         history.vote(2, item(1), Vote::Up).ok();
@@ -128,21 +132,21 @@ mod tests {
         (history, readings)
     }
 
-    fn found(change: impl FnOnce(&mut History, &mut SellerReading)) -> usize {
-        let (mut history, mut readings) = right();
+    fn violations(change: impl FnOnce(&mut History, &mut SellerReading)) -> usize {
+        let (mut history, mut readings) = valid_run();
         change(&mut history, readings.sellers.get_mut(&100).unwrap());
         check(&history.events(), &readings).violations.len()
     }
 
     #[test]
-    fn last_votes_that_count_once_are_right() {
-        assert_eq!(found(|_, _| {}), 0);
+    fn accepts_matching_counters() {
+        assert_eq!(violations(|_, _| {}), 0);
     }
 
     #[test]
-    fn a_vote_that_counts_twice_or_not_at_all_is_found() {
+    fn detects_a_vote_that_counts_twice_or_not_at_all() {
         let with = |up: u64| {
-            found(|_, reading| {
+            violations(|_, reading| {
                 reading.items[0].thumbs_up = up;
                 reading.rating.thumbs_up = up;
             })
@@ -151,9 +155,9 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_in_doubt_may_stand_or_not() {
+    fn vote_in_doubt_may_count_or_not() {
         let with = |up: u64, down: u64| {
-            found(|history, reading| {
+            violations(|history, reading| {
                 history.vote(2, item(1), Vote::Up).info();
                 (reading.items[0].thumbs_up, reading.items[0].thumbs_down) = (up, down);
                 (reading.rating.thumbs_up, reading.rating.thumbs_down) = (up, down);
@@ -163,8 +167,8 @@ mod tests {
     }
 
     #[test]
-    fn wrong_counters_come_with_the_votes_or_purchases_of_the_sellers_items() {
-        let (mut history, mut readings) = right();
+    fn evidence_is_limited_to_the_sellers_items() {
+        let (mut history, mut readings) = valid_run();
         history.vote(1, item(2), Vote::Up).ok();
         history.buy(1, &[(item(1), 2)], &purchase("p1", &[(item(1), 200, 2)])).ok();
         history.buy(1, &[(item(2), 2)], &purchase("p2", &[(item(2), 200, 2)])).ok();
@@ -177,8 +181,8 @@ mod tests {
     }
 
     #[test]
-    fn a_seller_whose_counters_are_not_those_of_its_items_is_found() {
-        assert_eq!(found(|_, reading| reading.rating.thumbs_up += 1), 1);
-        assert_eq!(found(|_, reading| reading.rating.items_sold -= 1), 1);
+    fn detects_seller_counters_that_differ_from_the_items() {
+        assert_eq!(violations(|_, reading| reading.rating.thumbs_up += 1), 1);
+        assert_eq!(violations(|_, reading| reading.rating.items_sold -= 1), 1);
     }
 }

@@ -1,5 +1,5 @@
-//! No item, unit or price that was acknowledged is lost, and none takes effect twice: each item is there at the end, at a price
-//! that its seller set last, with the units that add up.
+//! Checks the final items against the history: every acknowledged item exists, with its last price and the
+//! expected stock.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -11,9 +11,9 @@ use crate::history::{Action, Answer, Event, ItemSeen};
 use crate::people::People;
 use crate::readings::Readings;
 
-/// An item as its seller knows it.
+/// An item's expected state.
 #[derive(Debug, Default)]
-struct Account<'a> {
+struct Expected<'a> {
     seller: u32,
     name: &'a str,
     units: Range,
@@ -31,18 +31,18 @@ enum Removed {
 }
 
 #[derive(Debug, Default)]
-struct Accounts<'a> {
-    items: BTreeMap<ItemId, Account<'a>>,
-    /// Registrations in doubt: by seller and name, the units and the price.
+struct Expectations<'a> {
+    items: BTreeMap<ItemId, Expected<'a>>,
+    /// Units and price of registrations with unknown outcome, by seller and name.
     in_doubt: HashMap<(u32, &'a str), Vec<(u64, Cents)>>,
-    /// All registrations that may have been made, by seller: what an item from nowhere is looked for among.
+    /// All possibly applied registrations by seller, as evidence for an unexpected item.
     registrations: HashMap<u32, Vec<&'a Event>>,
 }
 
 pub(super) fn check(history: &[Event], readings: &Readings, people: &People) -> Check {
     let mut check =
         Check::new("items", "no acknowledged item, unit or price is lost, and none takes effect twice");
-    let accounts = accounts(&mut check, history);
+    let expectations = expectations(&mut check, history);
     let bought = bought(readings);
     let sellers: HashMap<u64, u32> =
         people.sellers.iter().map(|seller| (seller.user_id, seller.client)).collect();
@@ -53,20 +53,20 @@ pub(super) fn check(history: &[Event], readings: &Readings, people: &People) -> 
             check.require(
                 found.insert(item.item_id, item).is_none(),
                 || format!("{} is listed twice", item.item_id),
-                accounts
+                expectations
                     .items
                     .get(&item.item_id)
                     .into_iter()
-                    .flat_map(|account| account.events.iter().copied()),
+                    .flat_map(|expected| expected.events.iter().copied()),
             );
-            if !accounts.items.contains_key(&item.item_id) {
-                unexpected(&mut check, &accounts, seller, item);
+            if !expectations.items.contains_key(&item.item_id) {
+                unexpected(&mut check, &expectations, seller, item);
             }
         }
     }
-    for (id, account) in &accounts.items {
+    for (id, expected) in &expectations.items {
         let sold = bought.get(id).copied().unwrap_or(0);
-        compare(&mut check, *id, account, found.get(id).copied(), sold, &accounts);
+        compare(&mut check, *id, expected, found.get(id).copied(), sold, &expectations);
     }
     check
 }
@@ -79,60 +79,60 @@ fn bought(readings: &Readings) -> HashMap<ItemId, u64> {
     bought
 }
 
-fn accounts<'a>(check: &mut Check, history: &'a [Event]) -> Accounts<'a> {
-    let mut accounts = Accounts::default();
+fn expectations<'a>(check: &mut Check, history: &'a [Event]) -> Expectations<'a> {
+    let mut expectations = Expectations::default();
     for event in history.iter().filter(|event| event.is_possible()) {
         if matches!(event.action, Action::AddItem(_)) {
-            accounts.registrations.entry(event.client).or_default().push(event);
+            expectations.registrations.entry(event.client).or_default().push(event);
         }
         match (&event.action, &event.answer) {
             (Action::AddItem(offer), Answer::Registered(registered)) if event.is_ok() => {
                 let id = registered.item_id;
-                let known = accounts.items.contains_key(&id);
-                let account = accounts.items.entry(id).or_insert_with(|| Account {
+                let known = expectations.items.contains_key(&id);
+                let expected = expectations.items.entry(id).or_insert_with(|| Expected {
                     seller: event.client,
                     name: &offer.name,
                     prices: vec![(event, offer.price)],
-                    ..Account::default()
+                    ..Expected::default()
                 });
-                account.units.add(offer.quantity);
-                account.events.push(event);
-                let same = account.name == offer.name && account.seller == event.client;
-                let new_for_old = known && !registered.merged;
+                expected.units.add(offer.quantity);
+                expected.events.push(event);
+                let same = expected.name == offer.name && expected.seller == event.client;
+                let id_reused = known && !registered.merged;
                 let what = || format!("the new item \"{}\" reused the id {id}", offer.name);
-                check.require(same && !new_for_old, what, account.events.iter().copied());
+                check.require(same && !id_reused, what, expected.events.iter().copied());
             }
             (Action::AddItem(offer), _) => {
-                let doubts = accounts.in_doubt.entry((event.client, &offer.name)).or_default();
+                let doubts = expectations.in_doubt.entry((event.client, &offer.name)).or_default();
                 doubts.push((offer.quantity, offer.price));
             }
             (Action::SetPrice(_) | Action::AddUnits(_) | Action::RemoveItem, _) => {
-                change(&mut accounts, event)
+                change(&mut expectations, event)
             }
             _ => {}
         }
     }
-    accounts
+    expectations
 }
 
-fn change<'a>(accounts: &mut Accounts<'a>, event: &'a Event) {
-    let account = event.key.parse().ok().and_then(|id: ItemId| accounts.items.get_mut(&id));
+fn change<'a>(expectations: &mut Expectations<'a>, event: &'a Event) {
+    let expected = event.key.parse().ok().and_then(|id: ItemId| expectations.items.get_mut(&id));
     // Sellers only change what they have registered.
-    let Some(account) = account else { return };
-    account.events.push(event);
+    let Some(expected) = expected else { return };
+    expected.events.push(event);
     match (&event.action, event.is_ok()) {
-        (Action::SetPrice(price), _) => account.prices.push((event, *price)),
-        (Action::AddUnits(delta), true) => account.units.add(*delta),
-        (Action::AddUnits(delta), false) => account.units.perhaps(*delta),
-        (Action::RemoveItem, true) => account.removed = Removed::Yes,
-        (Action::RemoveItem, false) => account.removed = Removed::Perhaps,
+        (Action::SetPrice(price), _) => expected.prices.push((event, *price)),
+        (Action::AddUnits(delta), true) => expected.units.add(*delta),
+        (Action::AddUnits(delta), false) => expected.units.add_optional(*delta),
+        (Action::RemoveItem, true) => expected.removed = Removed::Yes,
+        (Action::RemoveItem, false) => expected.removed = Removed::Perhaps,
         _ => {}
     }
 }
 
-/// An item that no acknowledged call has put there.
-fn unexpected(check: &mut Check, accounts: &Accounts<'_>, seller: u32, item: &ItemSeen) {
-    let doubts = accounts.in_doubt.get(&(seller, item.name.as_str()));
+/// An item without an acknowledged registration needs a matching one in doubt.
+fn unexpected(check: &mut Check, expectations: &Expectations<'_>, seller: u32, item: &ItemSeen) {
+    let doubts = expectations.in_doubt.get(&(seller, item.name.as_str()));
     let explained = doubts.is_some_and(|doubts| {
         let most: u64 = doubts.iter().map(|(quantity, _)| quantity).sum();
         item.quantity <= most && doubts.iter().any(|(_, price)| *price == item.price)
@@ -140,62 +140,62 @@ fn unexpected(check: &mut Check, accounts: &Accounts<'_>, seller: u32, item: &It
     check.require(
         explained,
         || format!("{} \"{}\" exists, but was never put on sale", item.item_id, item.name),
-        same_name_or_in_doubt(accounts, seller, &item.name),
+        same_name_or_in_doubt(expectations, seller, &item.name),
     );
 }
 
-/// The seller's registrations that come closest to an item that none explains.
-fn same_name_or_in_doubt<'a>(accounts: &Accounts<'a>, seller: u32, name: &str) -> Vec<&'a Event> {
+/// Evidence for an unexpected item.
+fn same_name_or_in_doubt<'a>(expectations: &Expectations<'a>, seller: u32, name: &str) -> Vec<&'a Event> {
     let is_close = |event: &&&Event| {
         let same = matches!(&event.action, Action::AddItem(offer) if offer.name == name);
         same || !event.is_ok()
     };
-    accounts.registrations.get(&seller).into_iter().flatten().filter(is_close).copied().collect()
+    expectations.registrations.get(&seller).into_iter().flatten().filter(is_close).copied().collect()
 }
 
 fn compare(
     check: &mut Check,
     id: ItemId,
-    account: &Account<'_>,
+    expected: &Expected<'_>,
     found: Option<&ItemSeen>,
     sold: u64,
-    accounts: &Accounts<'_>,
+    expectations: &Expectations<'_>,
 ) {
-    let evidence = || account.events.iter().copied();
+    let evidence = || expected.events.iter().copied();
     let Some(item) = found else {
-        let what = || format!("{id} \"{}\" was put on sale, and is gone", account.name);
-        return check.require(account.removed != Removed::No, what, evidence());
+        let what = || format!("{id} \"{}\" was put on sale, and is gone", expected.name);
+        return check.require(expected.removed != Removed::No, what, evidence());
     };
     check.require(
-        account.removed != Removed::Yes,
+        expected.removed != Removed::Yes,
         || format!("{id} was removed, but still exists"),
         evidence(),
     );
-    check.require(item.name == account.name, || format!("{id} is called \"{}\" now", item.name), evidence());
-    let last = last_prices(account);
+    check.require(item.name == expected.name, || format!("{id} is called \"{}\" now", item.name), evidence());
+    let last = last_prices(expected);
     let price = || {
         let last: Vec<String> = last.iter().map(Cents::to_string).collect();
         format!("{id} costs {}, but its seller last set {}", item.price, last.join(" or "))
     };
     check.require(last.contains(&item.price), price, evidence());
-    let mut units = account.units;
+    let mut units = expected.units;
     units.add(-i128::from(sold));
-    for (quantity, _) in accounts.in_doubt.get(&(account.seller, account.name)).into_iter().flatten() {
-        units.perhaps(*quantity);
+    for (quantity, _) in expectations.in_doubt.get(&(expected.seller, expected.name)).into_iter().flatten() {
+        units.add_optional(*quantity);
     }
     let quantity = || format!("{id} has {} units on sale, expected {units} ({sold} sold)", item.quantity);
-    check.require(units.holds(item.quantity), quantity, evidence());
+    check.require(units.contains(item.quantity), quantity, evidence());
 }
 
-/// The prices that no later one has certainly replaced.
-fn last_prices(account: &Account<'_>) -> BTreeSet<Cents> {
+/// The prices that may be final: no acknowledged change strictly follows them.
+fn last_prices(expected: &Expected<'_>) -> BTreeSet<Cents> {
     let last_begun =
-        account.prices.iter().filter(|(event, _)| event.is_ok()).map(|(event, _)| event.start_ns).max();
+        expected.prices.iter().filter(|(event, _)| event.is_ok()).map(|(event, _)| event.start_ns).max();
     let may_be_last = |event: &Event| match event.end_ns {
         Some(end) if event.is_ok() => Some(end) >= last_begun,
         _ => true,
     };
-    account.prices.iter().filter(|(event, _)| may_be_last(event)).map(|(_, price)| *price).collect()
+    expected.prices.iter().filter(|(event, _)| may_be_last(event)).map(|(_, price)| *price).collect()
 }
 
 #[cfg(test)]
@@ -204,7 +204,7 @@ mod tests {
     use crate::check::testing::{History, item, people, purchase, seen, seller};
 
     /// Two items: one with its price changed, units added and some bought, and one that was removed.
-    fn right() -> (History, Readings) {
+    fn valid_run() -> (History, Readings) {
         let mut history = History::default();
         history.add_item(0, item(1), "lamp", 200, 10).ok();
         history.set_price(0, item(1), 300).ok();
@@ -220,36 +220,40 @@ mod tests {
         (history, readings)
     }
 
-    fn found(change: impl FnOnce(&mut History, &mut Vec<ItemSeen>)) -> Vec<String> {
-        let (mut history, mut readings) = right();
+    fn violations(change: impl FnOnce(&mut History, &mut Vec<ItemSeen>)) -> Vec<String> {
+        let (mut history, mut readings) = valid_run();
         change(&mut history, &mut readings.sellers.get_mut(&100).unwrap().items);
         let check = check(&history.events(), &readings, &people());
         check.violations.into_iter().map(|violation| violation.what).collect()
     }
 
     #[test]
-    fn items_as_their_sellers_left_them_are_right() {
-        assert_eq!(found(|_, _| {}), [""; 0]);
+    fn accepts_matching_items() {
+        assert_eq!(violations(|_, _| {}), [""; 0]);
     }
 
     #[test]
-    fn an_acknowledged_item_that_is_gone_is_found() {
-        assert_eq!(found(|_, items| items.clear()), ["1-1 \"lamp\" was put on sale, and is gone"]);
+    fn detects_an_acknowledged_item_that_is_gone() {
+        assert_eq!(violations(|_, items| items.clear()), ["1-1 \"lamp\" was put on sale, and is gone"]);
     }
 
     #[test]
-    fn an_acknowledged_price_that_is_lost_is_found() {
+    fn detects_an_acknowledged_price_that_is_lost() {
         assert_eq!(
-            found(|_, items| items[0].price = Cents(200)),
+            violations(|_, items| items[0].price = Cents(200)),
             ["1-1 costs 2.00, but its seller last set 3.00"]
         );
-        assert_eq!(found(|_, items| items[0].price = Cents(999)).len(), 1, "a refused change took effect");
+        assert_eq!(
+            violations(|_, items| items[0].price = Cents(999)).len(),
+            1,
+            "a refused change took effect"
+        );
     }
 
     #[test]
     fn a_price_change_in_doubt_may_have_happened_or_not() {
         let with = |cents| {
-            found(|history, items| {
+            violations(|history, items| {
                 history.set_price(0, item(1), 400).info();
                 items[0].price = Cents(cents);
             })
@@ -259,24 +263,24 @@ mod tests {
     }
 
     #[test]
-    fn units_added_twice_or_lost_are_found() {
+    fn detects_units_added_twice_or_lost() {
         assert_eq!(
-            found(|_, items| items[0].quantity += 5),
+            violations(|_, items| items[0].quantity += 5),
             ["1-1 has 17 units on sale, expected 12 (3 sold)"]
         );
-        assert_eq!(found(|_, items| items[0].quantity -= 5).len(), 1);
+        assert_eq!(violations(|_, items| items[0].quantity -= 5).len(), 1);
     }
 
     #[test]
-    fn a_removed_item_that_came_back_is_found() {
-        assert_eq!(found(|_, items| items.push(seen(item(2), "attic", 100, 7))).len(), 1);
+    fn detects_a_removed_item_that_came_back() {
+        assert_eq!(violations(|_, items| items.push(seen(item(2), "attic", 100, 7))).len(), 1);
     }
 
     #[test]
-    fn an_item_from_nowhere_is_found_unless_its_registration_is_in_doubt() {
-        let wrong = found(|_, items| items.push(seen(item(3), "cup", 50, 4)));
+    fn detects_an_unregistered_item_unless_in_doubt() {
+        let wrong = violations(|_, items| items.push(seen(item(3), "cup", 50, 4)));
         assert_eq!(wrong, ["1-3 \"cup\" exists, but was never put on sale"]);
-        let explained = found(|history, items| {
+        let explained = violations(|history, items| {
             history.add_item(0, item(3), "cup", 50, 4).info();
             items.push(seen(item(3), "cup", 50, 4));
         });
@@ -284,8 +288,8 @@ mod tests {
     }
 
     #[test]
-    fn an_item_that_is_listed_twice_comes_with_what_was_done_to_it() {
-        let (history, mut readings) = right();
+    fn duplicate_item_has_its_operations_as_evidence() {
+        let (history, mut readings) = valid_run();
         let items = &mut readings.sellers.get_mut(&100).unwrap().items;
         items.push(items[0].clone());
         let check = check(&history.events(), &readings, &people());
@@ -294,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn one_id_for_two_items_is_found() {
-        assert!(!found(|history, _| history.add_item(0, item(1), "cup", 50, 0).ok()).is_empty());
+    fn detects_one_id_for_two_items() {
+        assert!(!violations(|history, _| history.add_item(0, item(1), "cup", 50, 0).ok()).is_empty());
     }
 }

@@ -1,8 +1,7 @@
-//! Whether the marketplace kept its promises: pure functions of a history and of the final readings. Each file checks one
-//! promise, and knows nothing of how the run was made.
+//! The checkers: pure functions of a history and the final readings, one per guarantee.
 //!
-//! An operation whose outcome is unknown may have taken effect or not, now or later: every checker allows for both. None of
-//! them ever calls a correct run wrong; what they can't see is said in each file.
+//! Every checker allows an operation of unknown outcome to take effect at any later time, or never. None
+//! reports false positives, and each module documents what it can miss.
 
 mod books;
 mod carts;
@@ -33,43 +32,43 @@ use crate::history::Event;
 use crate::people::People;
 use crate::readings::{Part, Readings};
 
-/// Most violations that one check tells of. The first ones say it all.
+/// Further violations of a check are only counted.
 const VIOLATIONS_MAX: usize = 20;
-/// Most operations that are shown with a violation.
+/// The maximum number of operations shown with a violation.
 pub const EVIDENCE_MAX: usize = 40;
 
-/// What a check found.
+/// The result of a check.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Check {
-    /// Its name.
+    /// The check's name.
     pub name: &'static str,
-    /// The promise that it checks.
+    /// The guarantee checked.
     pub promise: &'static str,
-    /// How many things it looked at.
+    /// The number of operations or conditions examined.
     pub examined: u64,
-    /// What it found to be wrong.
+    /// The first violations found.
     pub violations: Vec<Violation>,
-    /// How many more it found than it tells of.
+    /// The number of further violations.
     pub more: u64,
-    /// What it could not decide, because there were too many possibilities.
+    /// What could not be decided, usually because the search reached its limit.
     pub undecided: Vec<String>,
-    /// What else is worth knowing of what it looked at.
+    /// A remark for the report, such as on coverage.
     pub note: Option<String>,
 }
 
-/// A broken promise, and the operations that show it.
+/// A violated guarantee, with evidence.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Violation {
-    /// What is wrong.
+    /// A description of the violation.
     pub what: String,
-    /// The operations on the thing that it is about, as few as show it.
+    /// A small set of operations that demonstrates it.
     pub evidence: Vec<Event>,
-    /// How many more there are, of those in the middle.
+    /// The number of operations cut from the middle of the evidence.
     pub omitted: usize,
 }
 
 impl Check {
-    /// One that found nothing yet.
+    /// Creates an empty result.
     #[must_use]
     pub fn new(name: &'static str, promise: &'static str) -> Self {
         Check {
@@ -83,19 +82,19 @@ impl Check {
         }
     }
 
-    /// Whether the promise was certainly kept: nothing is wrong, and nothing was left undecided.
+    /// Whether there are no violations and nothing is undecided.
     #[must_use]
     pub fn held(&self) -> bool {
         !self.broken() && self.undecided.is_empty()
     }
 
-    /// Whether the promise was certainly broken.
+    /// Whether a violation was found.
     #[must_use]
     pub fn broken(&self) -> bool {
         !self.violations.is_empty()
     }
 
-    /// What came of it, in a few words.
+    /// A short verdict for reports.
     #[must_use]
     pub fn result(&self) -> String {
         let found = self.violations.len() as u64 + self.more;
@@ -107,20 +106,19 @@ impl Check {
         }
     }
 
-    /// Looks at one more thing.
     fn examine(&mut self) {
         self.examined += 1;
     }
 
-    /// Looks at one more thing, which must be so.
+    /// Counts one examined condition, and records a violation if it is false.
     fn require<'a>(
         &mut self,
-        so: bool,
+        valid: bool,
         what: impl FnOnce() -> String,
         evidence: impl IntoIterator<Item = &'a Event>,
     ) {
         self.examine();
-        if !so {
+        if !valid {
             self.violate(what(), evidence);
         }
     }
@@ -129,22 +127,22 @@ impl Check {
         self.violate_at(what, evidence, None);
     }
 
-    /// The same of something that shows at one of the operations.
+    /// Records a violation whose evidence keeps the `failing` operation even when truncated.
     fn violate_at<'a>(
         &mut self,
         what: String,
         evidence: impl IntoIterator<Item = &'a Event>,
-        shows: Option<&'a Event>,
+        failing: Option<&'a Event>,
     ) {
         if self.violations.len() == VIOLATIONS_MAX {
             self.more += 1;
             return;
         }
-        let (evidence, omitted) = shortened(evidence.into_iter().collect(), shows);
+        let (evidence, omitted) = shortened(evidence.into_iter().collect(), failing);
         self.violations.push(Violation { what, evidence: evidence.into_iter().cloned().collect(), omitted });
     }
 
-    /// A check of something that is not in the history, told by whoever saw it.
+    /// Builds a result from violations observed outside the history.
     #[must_use]
     pub fn told(name: &'static str, promise: &'static str, examined: u64, wrong: &[String]) -> Self {
         let mut check = Check::new(name, promise);
@@ -156,29 +154,29 @@ impl Check {
     }
 }
 
-/// In the order of time, and not more than people read: how it began and how it ended, and what shows that something is wrong.
-/// Gives how many are left out, besides.
-fn shortened<'a>(mut evidence: Vec<&'a Event>, shows: Option<&Event>) -> (Vec<&'a Event>, usize) {
+/// Sorts evidence by time and cuts its middle to fit [`EVIDENCE_MAX`], keeping `failing`. Also returns the
+/// number cut.
+fn shortened<'a>(mut evidence: Vec<&'a Event>, failing: Option<&Event>) -> (Vec<&'a Event>, usize) {
     evidence.sort_by_key(|event| event.start_ns);
     let omitted = evidence.len().saturating_sub(EVIDENCE_MAX);
     if omitted > 0 {
         let kept = EVIDENCE_MAX / 2..EVIDENCE_MAX / 2 + omitted;
-        let mut place = 0;
+        let mut position = 0;
         let pinned =
-            evidence.get(kept.clone()).unwrap_or_default().iter().copied().find(|it| shows == Some(*it));
+            evidence.get(kept.clone()).unwrap_or_default().iter().copied().find(|it| failing == Some(*it));
         evidence.retain(|_| {
-            place += 1;
-            !kept.contains(&(place - 1))
+            position += 1;
+            !kept.contains(&(position - 1))
         });
-        if let (Some(pinned), Some(last_early)) = (pinned, evidence.get_mut(kept.start)) {
-            // Instead of the earliest of the late ones.
-            *last_early = pinned;
+        if let (Some(pinned), Some(first_after_cut)) = (pinned, evidence.get_mut(kept.start)) {
+            // Replace the first event after the cut.
+            *first_after_cut = pinned;
         }
     }
     (evidence, omitted)
 }
 
-/// The checks of the final state, as far as it could be read.
+/// Runs the checks of the final state, skipping those whose readings are missing.
 #[must_use]
 pub fn check_readings(history: &[Event], readings: &Readings, people: &People) -> Vec<Check> {
     let mut checks = Vec::new();
@@ -194,7 +192,7 @@ pub fn check_readings(history: &[Event], readings: &Readings, people: &People) -
     checks
 }
 
-/// The checks that need no final readings.
+/// Runs the checks that need only the history.
 #[must_use]
 pub fn check_history(history: &[Event]) -> Vec<Check> {
     vec![
@@ -214,18 +212,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn too_much_evidence_loses_its_middle_but_not_what_shows_the_violation() {
+    fn truncated_evidence_keeps_the_failing_operation() {
         let mut history = History::default();
         (0..100).for_each(|cents| history.set_price(0, item(1), cents).ok());
         let events = history.events();
-        for shows in [None, Some(&events[3]), Some(&events[50]), Some(&events[99])] {
+        for failing in [None, Some(&events[3]), Some(&events[50]), Some(&events[99])] {
             let mut check = Check::new("a", "");
-            check.violate_at("wrong".into(), events.iter().rev(), shows);
+            check.violate_at("wrong".into(), events.iter().rev(), failing);
             let violation = &check.violations[0];
             assert_eq!((violation.evidence.len(), violation.omitted), (EVIDENCE_MAX, 100 - EVIDENCE_MAX));
             assert!(violation.evidence.is_sorted_by_key(|event| event.start_ns));
             assert_eq!((&violation.evidence[0], violation.evidence.last()), (&events[0], events.last()));
-            assert!(shows.is_none_or(|shows| violation.evidence.contains(shows)));
+            assert!(failing.is_none_or(|failing| violation.evidence.contains(failing)));
         }
         let mut check = Check::new("a", "");
         check.violate("wrong".into(), &events[..EVIDENCE_MAX]);

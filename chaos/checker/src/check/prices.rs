@@ -1,9 +1,8 @@
-//! Prices are linearizable registers: whoever reads one sees the last that was set, and no two readers disagree on the order.
-//! Whoever is told that there is no such item has read it, too.
+//! Checks that each price is a linearizable register. `item_not_found` counts as a read.
 //!
-//! An item's first price comes with its registration. Units that are added to an equal item leave the price, but show it: they
-//! are only added while the price is the same. What a purchase has paid is the price at its reservation, which is made during the
-//! call. Items whose registration is in doubt have ids that nobody was told, and are left out.
+//! A registration writes the first price. A merged registration is a read, since it merges only at an equal
+//! price. A purchase reads the price at its reservation, which lies within the call. Items whose registration
+//! is in doubt have unknown ids and are skipped.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -19,7 +18,7 @@ struct Price;
 #[derive(Clone, Copy, Debug)]
 enum Op {
     Listed(Cents),
-    /// With the price that was told.
+    /// The new price, and the one returned.
     Set(Cents, Option<Cents>),
     Seen(Cents),
     NotFound,
@@ -36,13 +35,13 @@ impl Model for Price {
     }
 
     fn step(&self, state: &Option<Cents>, op: &Op) -> Option<Option<Cents>> {
-        let so = match op {
+        let valid = match op {
             Op::Listed(_) | Op::NotFound => state.is_none(),
-            Op::Set(price, told) => state.is_some() && told.is_none_or(|told| told == *price),
+            Op::Set(price, returned) => state.is_some() && returned.is_none_or(|returned| returned == *price),
             Op::Seen(price) => *state == Some(*price),
             Op::Removed => state.is_some(),
         };
-        so.then_some(match op {
+        valid.then_some(match op {
             Op::Listed(price) | Op::Set(price, _) => Some(*price),
             Op::Seen(_) | Op::NotFound => *state,
             Op::Removed => None,
@@ -53,7 +52,7 @@ impl Model for Price {
         matches!(op, Op::Seen(_) | Op::NotFound)
     }
 
-    fn tell(&self, state: &Option<Cents>) -> String {
+    fn describe(&self, state: &Option<Cents>) -> String {
         state.map_or_else(|| "not on sale".into(), |price| price.to_string())
     }
 }
@@ -74,7 +73,7 @@ pub(super) fn check(history: &[Event]) -> Check {
     check
 }
 
-/// What an event is to the prices of items.
+/// Maps an event to operations on prices.
 fn operations(event: &Event) -> Vec<(ItemId, Op)> {
     let of_item = |op: Op| event.item().map(|item| (item, op)).into_iter().collect();
     match (&event.action, &event.answer, event.outcome) {
@@ -85,15 +84,15 @@ fn operations(event: &Event) -> Vec<(ItemId, Op)> {
             vec![(item.item_id, op)]
         }
         (Action::SetPrice(price), answer, _) => {
-            let told = if let Answer::Item(item) = answer { Some(item.price) } else { None };
-            of_item(Op::Set(*price, told))
+            let returned = if let Answer::Item(item) = answer { Some(item.price) } else { None };
+            of_item(Op::Set(*price, returned))
         }
         (Action::RemoveItem, ..) => of_item(Op::Removed),
         (Action::MakePurchase(_), Answer::Purchase(purchase), Outcome::Ok) => {
             purchase.lines.iter().map(|line| (line.item_id, Op::Seen(line.price))).collect()
         }
         (_, _, Outcome::Ok) => {
-            // An item that changes its place may stand on two pages, but not twice on one.
+            // An item that moves may appear on two pages, but counts only once per page.
             let mut seen = HashSet::new();
             let once = event.items_seen().iter().filter(|item| seen.insert(item.item_id));
             once.map(|item| (item.item_id, Op::Seen(item.price))).collect()
@@ -116,7 +115,7 @@ mod tests {
     use super::*;
     use crate::check::testing::{End, History, Open, item, purchase};
 
-    fn found(build: impl FnOnce(&mut History)) -> Vec<String> {
+    fn violations(build: impl FnOnce(&mut History)) -> Vec<String> {
         let mut history = History::default();
         history.add_item(0, item(1), "lamp", 100, 10).ok();
         build(&mut history);
@@ -124,8 +123,8 @@ mod tests {
     }
 
     #[test]
-    fn the_last_acknowledged_price_is_right() {
-        let wrong = found(|h| {
+    fn accepts_the_last_acknowledged_price() {
+        let wrong = violations(|h| {
             h.get_item(1, item(1), 100).ok();
             h.set_price(0, item(1), 200).ok();
             h.set_price(0, item(1), 300).fail();
@@ -135,8 +134,8 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_read_is_found() {
-        let wrong = found(|h| {
+    fn detects_a_stale_read() {
+        let wrong = violations(|h| {
             h.set_price(0, item(1), 200).ok();
             h.get_item(1, item(1), 100).ok();
         });
@@ -144,8 +143,8 @@ mod tests {
     }
 
     #[test]
-    fn a_price_from_the_future_is_found() {
-        let wrong = found(|h| {
+    fn detects_a_price_from_the_future() {
+        let wrong = violations(|h| {
             h.get_item(1, item(1), 200).ok();
             h.set_price(0, item(1), 200).ok();
         });
@@ -153,9 +152,9 @@ mod tests {
     }
 
     #[test]
-    fn while_a_change_is_under_way_both_prices_are_right_but_nobody_sees_the_old_one_after_the_new_one() {
+    fn reads_concurrent_with_a_write_are_monotonic() {
         for (first, second, expected) in [(100, 100, 0), (100, 200, 0), (200, 200, 0), (200, 100, 1)] {
-            let wrong = found(|h| {
+            let wrong = violations(|h| {
                 h.set_price(0, item(1), 200).during(100, 200).ok();
                 h.get_item(1, item(1), first).during(120, 130).ok();
                 h.get_item(2, item(1), second).during(150, 160).ok();
@@ -165,9 +164,9 @@ mod tests {
     }
 
     #[test]
-    fn a_change_in_doubt_may_be_seen_at_any_later_time_but_not_before_and_not_twice() {
+    fn change_in_doubt_applies_at_most_once_after_its_call() {
         let wrong = |last| {
-            found(|h| {
+            violations(|h| {
                 h.set_price(0, item(1), 200).info();
                 h.set_price(0, item(1), 300).ok();
                 h.get_item(1, item(1), 300).ok();
@@ -176,7 +175,7 @@ mod tests {
             })
         };
         assert_eq!((wrong(200).len(), wrong(300).len()), (0, 1));
-        let before = found(|h| {
+        let before = violations(|h| {
             h.get_item(1, item(1), 200).ok();
             h.set_price(0, item(1), 200).info();
         });
@@ -184,9 +183,9 @@ mod tests {
     }
 
     #[test]
-    fn units_that_were_added_to_an_item_of_another_price_are_found() {
+    fn detects_a_merge_at_another_price() {
         let wrong = |cents| {
-            found(|h| {
+            violations(|h| {
                 h.set_price(0, item(1), 200).ok();
                 h.add_equal_item(0, item(1), "lamp", cents, 1).ok();
             })
@@ -195,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn an_item_that_is_said_to_be_missing_and_was_never_removed_is_found() {
+    fn detects_a_false_item_not_found() {
         type Call = fn(&mut History) -> Open<'_>;
         let calls: [Call; 5] = [
             |h| h.get_item(1, item(1), 100),
@@ -206,19 +205,19 @@ mod tests {
         ];
         for call in calls {
             let missing = |h: &mut History| call(h).fail_with("item_not_found");
-            assert_eq!(found(missing).len(), 1);
+            assert_eq!(violations(missing).len(), 1);
             let after_removal = |h: &mut History| {
                 h.remove_item(0, item(1)).info();
                 missing(h);
             };
-            assert_eq!(found(after_removal), [""; 0]);
+            assert_eq!(violations(after_removal), [""; 0]);
         }
     }
 
     #[test]
-    fn a_price_that_is_set_after_the_removal_is_found() {
+    fn detects_a_price_that_is_set_after_the_removal() {
         let set = |end: End| {
-            found(|h| {
+            violations(|h| {
                 h.remove_item(0, item(1)).ok();
                 h.set_price(0, item(1), 200).end(end);
             })
@@ -228,15 +227,15 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_is_answered_with_another_price_is_found() {
-        let told = |cents| found(|h| h.set_price(0, item(1), 200).showing(cents, 10).ok()).len();
-        assert_eq!((told(200), told(100)), (0, 1));
+    fn detects_a_change_that_is_answered_with_another_price() {
+        let returned = |cents| violations(|h| h.set_price(0, item(1), 200).showing(cents, 10).ok()).len();
+        assert_eq!((returned(200), returned(100)), (0, 1));
     }
 
     #[test]
     fn a_purchase_pays_a_price_of_the_time_of_its_call() {
         let paid = |cents| {
-            found(|h| {
+            violations(|h| {
                 h.set_price(0, item(1), 200).ok();
                 let bought = purchase("p", &[(item(1), cents, 1)]);
                 h.buy(1, &[(item(1), 1)], &bought).during(100, 200).ok();

@@ -1,5 +1,5 @@
-//! Purchases: what was acknowledged is there, unchanged, once; it is what was in the cart, at prices that the items had; and
-//! nothing was bought that nobody asked for.
+//! Checks that each acknowledged purchase is recorded once and unchanged, with the cart's contents at valid
+//! prices, and that no unrequested purchase exists.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -26,8 +26,8 @@ pub(super) fn check(history: &[Event], readings: &Readings, people: &People) -> 
             let twice = || format!("purchase {} is recorded twice", purchase.purchase_id);
             let id = purchase.purchase_id.as_str();
             let calls = of_purchase.get(id).map(Vec::as_slice).unwrap_or_default();
-            check.require(ids.insert(id), twice, of_purchase_or_doubts(calls, events));
-            consistent(&mut check, purchase, &prices, &priced, &of_purchase_or_doubts(calls, events));
+            check.require(ids.insert(id), twice, purchase_evidence(calls, events));
+            consistent(&mut check, purchase, &prices, &priced, &purchase_evidence(calls, events));
         }
         acknowledged(&mut check, &buyer.username, events, recorded);
         newest_is_listed(&mut check, events);
@@ -44,7 +44,7 @@ fn of_client(history: &[Event]) -> HashMap<u32, Vec<&Event>> {
     of_client
 }
 
-/// The calls that were answered with each purchase, or listed it.
+/// The calls that returned or listed each purchase.
 fn of_purchase(history: &[Event]) -> HashMap<&str, Vec<&Event>> {
     let mut of_purchase: HashMap<&str, Vec<&Event>> = HashMap::new();
     for event in history {
@@ -53,7 +53,7 @@ fn of_purchase(history: &[Event]) -> HashMap<&str, Vec<&Event>> {
             Answer::Purchases(listed) => {
                 for id in listed {
                     let calls = of_purchase.entry(id).or_default();
-                    // Who lists it again and again says nothing new.
+                    // One listing per client is enough evidence.
                     if !calls.iter().any(|call| call.client == event.client && call.action == event.action) {
                         calls.push(event);
                     }
@@ -65,8 +65,8 @@ fn of_purchase(history: &[Event]) -> HashMap<&str, Vec<&Event>> {
     of_purchase
 }
 
-/// The calls about a purchase; if none was answered with it, those of its buyer that may have made it.
-fn of_purchase_or_doubts<'a>(calls: &[&'a Event], of_buyer: &[&'a Event]) -> Vec<&'a Event> {
+/// A purchase's calls. If none acknowledged it, adds the buyer's purchases in doubt.
+fn purchase_evidence<'a>(calls: &[&'a Event], of_buyer: &[&'a Event]) -> Vec<&'a Event> {
     let bought = |event: &&&Event| matches!(event.action, Action::MakePurchase(_));
     let doubts = of_buyer.iter().filter(bought).filter(|event| event.is_possible() && !event.is_ok());
     match calls.iter().any(|call| matches!(call.answer, Answer::Purchase(_))) {
@@ -75,7 +75,7 @@ fn of_purchase_or_doubts<'a>(calls: &[&'a Event], of_buyer: &[&'a Event]) -> Vec
     }
 }
 
-/// The calls that gave each item its prices.
+/// The calls that set each item's price.
 fn priced(history: &[Event]) -> HashMap<ItemId, Vec<&Event>> {
     let mut priced: HashMap<ItemId, Vec<&Event>> = HashMap::new();
     for event in history.iter().filter(|event| event.is_possible()) {
@@ -122,7 +122,7 @@ fn consistent(
         calls.iter().copied(),
     );
     for line in &purchase.lines {
-        // An item whose registration was in doubt has prices that nobody knows of.
+        // The prices of an item whose registration is in doubt are unknown.
         let known = prices.get(&line.item_id).is_none_or(|prices| prices.contains(&line.price));
         check.require(
             known,
@@ -142,9 +142,9 @@ fn acknowledged(check: &mut Check, buyer: &str, events: &[&Event], recorded: &[P
             Answer::Purchase(purchase) if event.is_ok() => {
                 let id = purchase.purchase_id.as_str();
                 match unexplained.remove(id) {
-                    Some(there) => {
+                    Some(present) => {
                         check.require(
-                            same(there, purchase),
+                            same(present, purchase),
                             || format!("purchase {id} of {buyer} has changed"),
                             [*event],
                         );
@@ -166,7 +166,7 @@ fn acknowledged(check: &mut Check, buyer: &str, events: &[&Event], recorded: &[P
             _ => {}
         }
     }
-    // This counts as nothing examined: a buyer who bought nothing says nothing.
+    // Not counted as examined, or a run without purchases would not be reported as vacuous.
     if unexplained.len() > in_doubt {
         let ids: Vec<&str> = unexplained.keys().copied().collect();
         let extra = format!(
@@ -178,7 +178,7 @@ fn acknowledged(check: &mut Check, buyer: &str, events: &[&Event], recorded: &[P
     }
 }
 
-/// The order of lines says nothing.
+/// Ignores the order of lines.
 fn same(a: &PurchaseSeen, b: &PurchaseSeen) -> bool {
     let lines = |purchase: &PurchaseSeen| -> BTreeSet<(ItemId, Cents, u32)> {
         purchase.lines.iter().map(|line| (line.item_id, line.price, line.quantity)).collect()
@@ -186,14 +186,14 @@ fn same(a: &PurchaseSeen, b: &PurchaseSeen) -> bool {
     a.total == b.total && lines(a) == lines(b)
 }
 
-/// An empty cart stands for one about which the buyer was not sure.
+/// An empty `cart` means that its contents were unknown.
 fn bought_the_cart(cart: &[Units], purchase: &PurchaseSeen) -> bool {
     let bought: BTreeMap<ItemId, u32> =
         purchase.lines.iter().map(|line| (line.item_id, line.quantity)).collect();
     cart.is_empty() || bought == cart.iter().map(|units| (units.item_id, units.quantity)).collect()
 }
 
-/// Whoever looks sees the purchase that was acknowledged before.
+/// A listing must include the last purchase acknowledged before it.
 fn newest_is_listed(check: &mut Check, events: &[&Event]) {
     let mut newest: Option<(&Event, &str)> = None;
     for event in events.iter().filter(|event| event.is_ok()) {
@@ -214,7 +214,7 @@ mod tests {
     use crate::check::testing::{History, item, people, purchase};
 
     /// One purchase of two lamps, acknowledged and then listed.
-    fn right() -> (History, Readings) {
+    fn valid_run() -> (History, Readings) {
         let mut history = History::default();
         history.add_item(0, item(1), "lamp", 200, 10).ok();
         let bought = purchase("p1", &[(item(1), 200, 2)]);
@@ -223,20 +223,20 @@ mod tests {
         (history, Readings { purchases: [(200, vec![bought])].into(), ..Readings::default() })
     }
 
-    fn found(change: impl FnOnce(&mut History, &mut Vec<PurchaseSeen>)) -> Vec<String> {
-        let (mut history, mut readings) = right();
+    fn violations(change: impl FnOnce(&mut History, &mut Vec<PurchaseSeen>)) -> Vec<String> {
+        let (mut history, mut readings) = valid_run();
         change(&mut history, readings.purchases.get_mut(&200).unwrap());
         let check = check(&history.events(), &readings, &people());
         check.violations.into_iter().map(|violation| violation.what).collect()
     }
 
     #[test]
-    fn purchases_that_were_acknowledged_and_are_there_are_right() {
-        assert_eq!(found(|_, _| {}), [""; 0]);
+    fn accepts_recorded_purchases() {
+        assert_eq!(violations(|_, _| {}), [""; 0]);
     }
 
     #[test]
-    fn where_nobody_bought_anything_there_was_nothing_to_check() {
+    fn no_purchases_means_nothing_examined() {
         let mut history = History::default();
         history.add_item(0, item(1), "lamp", 200, 10).ok();
         history.list_purchases(1, &[]).ok();
@@ -245,17 +245,17 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_purchase_is_found() {
-        let wrong = found(|_, purchases| purchases.clear());
+    fn detects_a_lost_purchase() {
+        let wrong = violations(|_, purchases| purchases.clear());
         assert!(wrong[0].contains("was acknowledged and is lost"), "{wrong:?}");
     }
 
     #[test]
-    fn a_purchase_that_was_made_twice_is_found_unless_a_call_is_in_doubt() {
+    fn detects_a_purchase_that_was_made_twice_unless_a_call_is_in_doubt() {
         let second = purchase("p2", &[(item(1), 200, 2)]);
-        let wrong = found(|_, purchases| purchases.push(second.clone()));
+        let wrong = violations(|_, purchases| purchases.push(second.clone()));
         assert!(wrong[0].contains("no call explains"), "{wrong:?}");
-        let explained = found(|history, purchases| {
+        let explained = violations(|history, purchases| {
             history.buy(1, &[(item(1), 2)], &second).info();
             purchases.push(second.clone());
         });
@@ -263,8 +263,8 @@ mod tests {
     }
 
     #[test]
-    fn one_purchase_for_two_calls_is_found() {
-        let wrong = found(|history, _| {
+    fn detects_one_purchase_for_two_calls() {
+        let wrong = violations(|history, _| {
             let bought = purchase("p1", &[(item(1), 200, 2)]);
             history.buy(1, &[(item(1), 2)], &bought).ok();
         });
@@ -272,21 +272,21 @@ mod tests {
     }
 
     #[test]
-    fn a_purchase_that_changed_later_is_found() {
-        let wrong = found(|_, purchases| purchases[0] = purchase("p1", &[(item(1), 200, 1)]));
+    fn detects_a_purchase_that_changed_later() {
+        let wrong = violations(|_, purchases| purchases[0] = purchase("p1", &[(item(1), 200, 1)]));
         assert_eq!(wrong, ["purchase p1 of buyer has changed"]);
     }
 
     #[test]
-    fn a_price_that_the_item_never_had_is_found() {
-        let wrong = found(|_, purchases| purchases[0] = purchase("p1", &[(item(1), 100, 4)]));
+    fn detects_a_price_that_the_item_never_had() {
+        let wrong = violations(|_, purchases| purchases[0] = purchase("p1", &[(item(1), 100, 4)]));
         assert!(wrong.iter().any(|what| what.contains("which it never cost")), "{wrong:?}");
     }
 
     #[test]
-    fn what_is_wrong_with_a_purchase_comes_with_the_calls_about_it() {
+    fn evidence_is_limited_to_the_purchase() {
         let evidence = |change: &dyn Fn(&mut Vec<PurchaseSeen>)| -> Vec<Vec<Event>> {
-            let (mut history, mut readings) = right();
+            let (mut history, mut readings) = valid_run();
             let other = purchase("p9", &[(item(2), 200, 2)]);
             history.buy(1, &[(item(2), 2)], &other).ok();
             let purchases = readings.purchases.get_mut(&200).unwrap();
@@ -314,8 +314,8 @@ mod tests {
     }
 
     #[test]
-    fn a_purchase_of_something_else_than_the_cart_is_found() {
-        let wrong = found(|history, purchases| {
+    fn detects_a_purchase_that_differs_from_the_cart() {
+        let wrong = violations(|history, purchases| {
             let bought = purchase("p2", &[(item(1), 200, 5)]);
             history.buy(1, &[(item(1), 4)], &bought).ok();
             purchases.push(bought);
@@ -324,8 +324,8 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_listing_is_found() {
-        let wrong = found(|history, _| history.list_purchases(1, &["p0"]).ok());
+    fn detects_a_stale_listing() {
+        let wrong = violations(|history, _| history.list_purchases(1, &["p0"]).ok());
         assert_eq!(wrong, ["purchase p1 was acknowledged, and then not listed"]);
     }
 }

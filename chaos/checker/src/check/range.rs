@@ -1,4 +1,4 @@
-//! A sum of which some parts are in doubt: at least so much, at most so much.
+//! Bounds on a sum in which some terms are in doubt.
 
 use std::fmt;
 
@@ -9,21 +9,20 @@ pub(super) struct Range {
 }
 
 impl Range {
-    /// A part that is certain.
     pub fn add(&mut self, amount: impl Into<i128>) {
         let amount = amount.into();
         self.min += amount;
         self.max += amount;
     }
 
-    /// A part that may be missing.
-    pub fn perhaps(&mut self, amount: impl Into<i128>) {
+    /// Adds a term that may or may not apply.
+    pub fn add_optional(&mut self, amount: impl Into<i128>) {
         let amount = amount.into();
         self.min += amount.min(0);
         self.max += amount.max(0);
     }
 
-    pub fn holds(&self, value: impl Into<i128>) -> bool {
+    pub fn contains(&self, value: impl Into<i128>) -> bool {
         (self.min..=self.max).contains(&value.into())
     }
 }
@@ -43,12 +42,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_in_doubt_widens_it_and_what_is_certain_moves_it() {
+    fn optional_terms_widen_the_range() {
         let mut range = Range::default();
         range.add(10);
-        range.perhaps(3);
-        range.perhaps(-2);
+        range.add_optional(3);
+        range.add_optional(-2);
         assert_eq!((range.min, range.max), (8, 13));
-        assert!(range.holds(8) && range.holds(13) && !range.holds(14));
+        assert!(range.contains(8) && range.contains(13) && !range.contains(14));
     }
 }

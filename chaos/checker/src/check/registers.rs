@@ -1,4 +1,4 @@
-//! Searches the parts of a history, each about one thing, and tells what it found.
+//! Runs the linearizability checker on each object's subhistory.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -7,21 +7,20 @@ use super::Check;
 use super::linear::{Model, Operation, Verdict, explain};
 use crate::history::Event;
 
-/// The operations on each thing.
+/// Operations by object.
 pub(super) type Parts<K, O> = BTreeMap<K, Vec<Operation<O>>>;
 
-/// An operation that the event at this place of the history stands for.
+/// The operation for `history[index]`. It has no end time unless it succeeded.
 pub(super) fn operation<O>(index: usize, event: &Event, op: O) -> Operation<O> {
     let end_ns = if event.is_ok() { event.end_ns } else { None };
     Operation { op, index, start_ns: event.start_ns, end_ns }
 }
 
-/// The same of an operation that was refused: the refusal says something of the state, too.
+/// The operation for a refused call, which also observes the state.
 pub(super) fn refusal<O>(index: usize, event: &Event, op: O) -> Operation<O> {
     Operation { op, index, start_ns: event.start_ns, end_ns: event.end_ns }
 }
 
-/// Searches all parts.
 pub(super) fn check_parts<K: Ord + Display, M: Model>(
     check: &mut Check,
     model: &M,
@@ -33,7 +32,7 @@ pub(super) fn check_parts<K: Ord + Display, M: Model>(
     check_parts_with(check, model, history, parts, |_, _| Default::default());
 }
 
-/// The same, if there is more to tell of an answer that nothing explains: in words, and with other operations.
+/// Like [`check_parts`], with `more` adding text and evidence to a violation.
 pub(super) fn check_parts_with<'a, K: Ord + Display, M: Model>(
     check: &mut Check,
     model: &M,

@@ -1,4 +1,4 @@
-//! Replicas hold the same: their checksums are equal at the same position.
+//! Checks that all replicas have equal checksums at the same log position.
 
 use super::Check;
 use crate::readings::{Readings, ReplicaState};
@@ -36,7 +36,7 @@ mod tests {
     }
 
     #[test]
-    fn only_all_of_them_being_equal_is_right() {
+    fn holds_only_if_every_replica_agrees() {
         assert!(held(ReplicaState::Equal { told: 5, applied: 7 }));
         assert!(!held(ReplicaState::Equal { told: 4, applied: 7 }));
         assert!(!held(ReplicaState::Differ { detail: "at 7".into() }));

@@ -1,4 +1,4 @@
-//! Long histories of one thing, with the models of the real checkers: that the time they take grows with their length alone.
+//! Tests that the real checkers take linear time on long histories of one object.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,32 +13,31 @@ use super::testing::{item, purchase, seen};
 use super::{Check, carts, units};
 use crate::history::{Action, Answer, CartSeen, Event, Offer, Outcome, Units};
 
-/// Of so many changes one is never answered.
+/// One in this many writes gets no response.
 const LOST_ONE_IN: u32 = 50_000;
-/// A machine that does other work besides may be slow for a while: one good round shows what can be done.
+/// The best round counts, because a shared machine may be slow for a while.
 const ROUNDS: usize = 5;
-/// What twice as long a history may cost: twice as much, and something for chance.
+/// The allowed cost of doubling a history: 2, plus noise.
 const FACTOR_MAX: f64 = 3.0;
 const MILLION_WITHIN: Duration = Duration::from_secs(60);
 
-/// Something that clients change at the same time: each call takes effect at one moment.
-trait Thing {
-    /// Does something to it: what, and the answer. It can't be told whether it was done if there is no answer.
+/// A simulated linearizable object.
+trait Object {
+    /// Applies a random operation.
     fn call(&mut self, rng: &mut StdRng, client: u32) -> (Action, Answer, Outcome);
-    /// Before anything else.
+    /// The setup events.
     fn begin(&self) -> Vec<Event>;
     fn key(&self) -> String;
-    /// How many are at work.
     fn clients(&self) -> u32;
 }
 
-/// A history of so many calls by clients at work at the same time.
-fn history_of(thing: &mut impl Thing, length: usize, seed: u64) -> Vec<Event> {
+/// Generates a history of `length` calls by concurrent clients.
+fn history_of(object: &mut impl Object, length: usize, seed: u64) -> Vec<Event> {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut calls = Vec::new();
-    for client in 0..thing.clients() {
+    for client in 0..object.clients() {
         let mut now = 100;
-        for _ in 0..length / thing.clients() as usize {
+        for _ in 0..length / object.clients() as usize {
             let start = now + rng.random_range(1..20);
             let end = start + rng.random_range(1..40);
             calls.push((rng.random_range(start..=end), start, end, client));
@@ -46,16 +45,16 @@ fn history_of(thing: &mut impl Thing, length: usize, seed: u64) -> Vec<Event> {
         }
     }
     calls.sort_unstable();
-    let mut history = thing.begin();
+    let mut history = object.begin();
     for (_, start_ns, end_ns, client) in calls {
-        let (action, answer, outcome) = thing.call(&mut rng, client);
+        let (action, answer, outcome) = object.call(&mut rng, client);
         let lost = outcome == Outcome::Ok && action.is_change() && rng.random_ratio(1, LOST_ONE_IN);
         let (answer, outcome, end_ns) = if lost {
             (Answer::None { error: "lost".into() }, Outcome::Info, None)
         } else {
             (answer, outcome, Some(end_ns))
         };
-        let (session, key) = (Some(client), thing.key());
+        let (session, key) = (Some(client), object.key());
         history.push(Event { client, session, action, key, answer, outcome, start_ns, end_ns });
     }
     history
@@ -66,10 +65,10 @@ fn event(client: u32, action: Action, key: String, answer: Answer) -> Event {
     Event { client, session, action, key, answer, outcome, start_ns: 0, end_ns: Some(1) }
 }
 
-/// An item that its seller fills up and buyers buy.
-struct Shelf(u64);
+/// An item's stock.
+struct Stock(u64);
 
-impl Thing for Shelf {
+impl Object for Stock {
     fn call(&mut self, rng: &mut StdRng, _: u32) -> (Action, Answer, Outcome) {
         let delta = rng.random_range(-7..=9);
         let quantity = rng.random_range(1..=2);
@@ -91,8 +90,8 @@ impl Thing for Shelf {
             }
             Some(quantity) => {
                 self.0 = quantity;
-                let told = UnitsOnSale { item_id: item(1), quantity };
-                (Action::AddUnits(delta), Answer::Units(told), Outcome::Ok)
+                let returned = UnitsOnSale { item_id: item(1), quantity };
+                (Action::AddUnits(delta), Answer::Units(returned), Outcome::Ok)
             }
             None => (Action::AddUnits(delta), refused, Outcome::Fail),
         }
@@ -100,8 +99,8 @@ impl Thing for Shelf {
 
     fn begin(&self) -> Vec<Event> {
         let offer = Offer { name: "lamp".into(), category: 1, price: Cents(100), quantity: self.0 };
-        let told = RegisteredItem { item_id: item(1), quantity: self.0, merged: false };
-        vec![event(0, Action::AddItem(offer), "seller:1".into(), Answer::Registered(told))]
+        let returned = RegisteredItem { item_id: item(1), quantity: self.0, merged: false };
+        vec![event(0, Action::AddItem(offer), "seller:1".into(), Answer::Registered(returned))]
     }
 
     fn key(&self) -> String {
@@ -113,23 +112,23 @@ impl Thing for Shelf {
     }
 }
 
-/// A buyer whose every client has a session.
+/// A buyer with one session per client.
 #[derive(Default)]
 struct Buyer {
     carts: BTreeMap<u32, BTreeMap<ItemId, u32>>,
     saved_version: u64,
 }
 
-impl Thing for Buyer {
+impl Object for Buyer {
     fn call(&mut self, rng: &mut StdRng, client: u32) -> (Action, Answer, Outcome) {
         let saved_version = self.saved_version;
         let cart = self.carts.entry(client).or_default();
         let item_id = item(rng.random_range(1..=3));
-        let there = cart.get(&item_id).copied().unwrap_or(0);
+        let present = cart.get(&item_id).copied().unwrap_or(0);
         let units = Units { item_id, quantity: 1 };
         let action = match rng.random_range(0..10) {
             0..4 => Action::DisplayCart,
-            4..9 if there < 5 => Action::AddToCart(units),
+            4..9 if present < 5 => Action::AddToCart(units),
             4..9 => Action::RemoveFromCart(units),
             _ => {
                 self.saved_version += 1;
@@ -154,34 +153,33 @@ impl Thing for Buyer {
         "cart:1".into()
     }
 
-    /// As many as share an account in a run: what each of them may have changed by then doubles the possibilities.
+    /// As many as share an account in a real run. Each one doubles the configurations.
     fn clients(&self) -> u32 {
         4
     }
 }
 
-/// How long this thread has had a processor. When it has to wait for one, that does not count.
-fn processor_time() -> Duration {
+/// This thread's CPU time, which excludes scheduling delays.
+fn cpu_time() -> Duration {
     ClockId::CLOCK_THREAD_CPUTIME_ID.now().unwrap().into()
 }
 
-/// How long it takes to find that a history of this length is right.
-fn time_of<T: Thing>(thing: impl Fn() -> T, check: fn(&[Event]) -> Check, length: usize) -> Duration {
-    let history = history_of(&mut thing(), length, 7);
-    let begun = processor_time();
+/// The CPU time to check a valid history.
+fn time_of<T: Object>(object: impl Fn() -> T, check: fn(&[Event]) -> Check, length: usize) -> Duration {
+    let history = history_of(&mut object(), length, 7);
+    let begun = cpu_time();
     let found = check(&history);
-    let took = processor_time().saturating_sub(begun);
+    let took = cpu_time().saturating_sub(begun);
     assert!(found.held() && found.examined as usize > length / 2, "{found:#?}");
     println!("{}: {length} operations in {took:?}", found.name);
     took
 }
 
-/// Twice as long takes about twice as long.
-fn grows_with_the_length_alone<T: Thing>(thing: impl Fn() -> T, check: fn(&[Event]) -> Check) {
+fn assert_linear_time<T: Object>(object: impl Fn() -> T, check: fn(&[Event]) -> Check) {
     let (mut short, mut long) = (Duration::MAX, Duration::MAX);
     for _ in 0..ROUNDS {
-        short = short.min(time_of(&thing, check, 50_000));
-        long = long.min(time_of(&thing, check, 100_000));
+        short = short.min(time_of(&object, check, 50_000));
+        long = long.min(time_of(&object, check, 100_000));
         if long <= short.mul_f64(FACTOR_MAX) {
             return;
         }
@@ -190,18 +188,18 @@ fn grows_with_the_length_alone<T: Thing>(thing: impl Fn() -> T, check: fn(&[Even
 }
 
 #[test]
-fn a_long_history_of_an_item_takes_time_that_grows_with_its_length_alone() {
-    grows_with_the_length_alone(|| Shelf(1_000), units::check);
+fn stock_check_takes_linear_time() {
+    assert_linear_time(|| Stock(1_000), units::check);
 }
 
 #[test]
-fn a_long_history_of_a_buyer_s_carts_takes_time_that_grows_with_its_length_alone() {
-    grows_with_the_length_alone(Buyer::default, carts::check);
+fn cart_check_takes_linear_time() {
+    assert_linear_time(Buyer::default, carts::check);
 }
 
 #[test]
-fn a_million_operations_on_one_item_and_on_the_carts_of_one_buyer_take_less_than_a_minute_each() {
+fn a_million_operations_take_under_a_minute() {
     let took =
-        [time_of(|| Shelf(1_000), units::check, 1_000_000), time_of(Buyer::default, carts::check, 1_000_000)];
+        [time_of(|| Stock(1_000), units::check, 1_000_000), time_of(Buyer::default, carts::check, 1_000_000)];
     assert!(took.iter().all(|took| *took < MILLION_WITHIN), "{took:?}");
 }

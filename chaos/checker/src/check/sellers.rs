@@ -1,5 +1,5 @@
-//! What sellers are shown of their own: a list has every item that was acknowledged before and not removed, those without units
-//! too; and the number of units that a seller has sold never falls.
+//! Checks that a seller's list has every acknowledged item not yet removed, including sold-out ones, and that
+//! units sold never decrease.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -18,10 +18,9 @@ pub(super) fn check(history: &[Event]) -> Check {
     check
 }
 
-/// What one seller did.
 #[derive(Default)]
 struct Seller<'a> {
-    /// Items that were put on sale, and the answers that say so.
+    /// Registered items, with their registration events.
     items: Vec<(ItemId, &'a Event)>,
     lists: Vec<&'a Event>,
 }
@@ -49,14 +48,14 @@ fn lists(check: &mut Check, history: &[Event]) {
         items.sort_by_key(|(_, event)| event.end_ns);
         lists.sort_by_key(|event| event.start_ns);
         let mut items = items.into_iter().peekable();
-        let mut there: BTreeMap<ItemId, &Event> = BTreeMap::new();
+        let mut present: BTreeMap<ItemId, &Event> = BTreeMap::new();
         for list in lists {
-            there.extend(std::iter::from_fn(|| {
+            present.extend(std::iter::from_fn(|| {
                 items.next_if(|(_, event)| event.end_ns < Some(list.start_ns))
             }));
-            there.retain(|item, _| removed_at(item) > list.start_ns);
+            present.retain(|item, _| removed_at(item) > list.start_ns);
             let missing =
-                there.iter().filter(|(item, _)| list.end_ns.is_some_and(|end| removed_at(item) > end));
+                present.iter().filter(|(item, _)| list.end_ns.is_some_and(|end| removed_at(item) > end));
             let missing = first_missing(list, missing.map(|(item, event)| (*item, *event)));
             let what = || {
                 let item = missing.map(|(item, _)| item.to_string()).unwrap_or_default();
@@ -67,13 +66,13 @@ fn lists(check: &mut Check, history: &[Event]) {
     }
 }
 
-/// The first of these items that should be on the list, and is not. They are in the order of their ids, as the list is.
+/// The first item of `due` that the list lacks. Both are ordered by id.
 fn first_missing<'a>(
     list: &Event,
     mut due: impl Iterator<Item = (ItemId, &'a Event)>,
 ) -> Option<(ItemId, &'a Event)> {
     let shown: BTreeSet<ItemId> = list.items_seen().iter().map(|item| item.item_id).collect();
-    // What comes after the end of a full page may be on the next one.
+    // Items beyond a full page may be on the next one.
     let is_full = shown.len() >= LISTED_MAX as usize;
     let last = shown.last().filter(|_| is_full);
     due.find(|(item, _)| !shown.contains(item) && last.is_none_or(|last| item < last))
@@ -91,7 +90,7 @@ fn ratings(check: &mut Check, history: &[Event]) {
         ended.sort_by_key(|(_, event)| event.end_ns);
         reads.sort_by_key(|(_, event)| event.start_ns);
         let mut ended = ended.into_iter().peekable();
-        // The most that anybody was told before.
+        // The highest count returned before the current read began.
         let mut most: Option<(u64, &Event)> = None;
         for (sold, event) in reads {
             while let Some(before) = ended.next_if(|(_, before)| before.end_ns < Some(event.start_ns)) {
@@ -111,15 +110,15 @@ mod tests {
     use super::*;
     use crate::check::testing::{History, item};
 
-    fn found(build: impl FnOnce(&mut History)) -> Vec<String> {
+    fn violations(build: impl FnOnce(&mut History)) -> Vec<String> {
         let mut history = History::default();
         build(&mut history);
         check(&history.events()).violations.into_iter().map(|violation| violation.what).collect()
     }
 
     #[test]
-    fn a_list_without_an_acknowledged_item_is_found() {
-        let wrong = found(|h| {
+    fn detects_a_list_without_an_acknowledged_item() {
+        let wrong = violations(|h| {
             h.add_item(0, item(1), "lamp", 100, 0).ok();
             h.add_item(0, item(2), "cup", 100, 5).ok();
             h.list_items(0, &[item(2)]).ok();
@@ -128,8 +127,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_on_sale_yet_or_may_have_been_removed_or_is_another_s_need_not_be_listed() {
-        let wrong = found(|h| {
+    fn pending_removed_and_foreign_items_may_be_missing() {
+        let wrong = violations(|h| {
             h.add_item(0, item(1), "lamp", 100, 5).ok();
             h.remove_item(0, item(1)).info();
             h.add_item(0, item(2), "cup", 100, 5).ok();
@@ -145,7 +144,7 @@ mod tests {
     #[test]
     fn a_full_page_has_all_items_up_to_its_last() {
         let listed = |skipped: u64| {
-            found(|h| {
+            violations(|h| {
                 (1..=150).for_each(|n| h.add_item(0, item(n), "lamp", 100, 5).ok());
                 let page: Vec<ItemId> = (1..=150).filter(|n| *n != skipped).map(item).take(100).collect();
                 h.list_items(0, &page).ok();
@@ -155,9 +154,9 @@ mod tests {
     }
 
     #[test]
-    fn units_sold_that_become_fewer_are_found_unless_the_answers_overlap() {
+    fn detects_decreasing_sales_unless_reads_overlap() {
         let then = |start, end| {
-            found(|h| {
+            violations(|h| {
                 h.see_sold(1, 100, 9).during(100, 200).ok();
                 h.see_sold(2, 100, 3).during(start, end).ok();
                 h.see_sold(2, 101, 0).ok();

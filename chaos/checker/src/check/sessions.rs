@@ -1,5 +1,5 @@
-//! Sessions: whoever has an account can open one, and it serves until it is ended, whatever frontend is asked. It is never
-//! refused within five minutes after its last use, and never served long after that, nor after a logout.
+//! Checks that every account can log in, and that a session is valid on every frontend for five minutes after
+//! its last use, but not much longer and never after a logout.
 
 use std::collections::BTreeMap;
 
@@ -11,15 +11,15 @@ use crate::history::{Action, Answer, Event, Outcome};
 /// A session lives at least this long after its last use.
 const IDLE_NS: u64 = 300_000_000_000;
 /// And at most this much longer.
-const LATE_NS: u64 = 30_000_000_000;
-/// Sessions that are served after so long are worth counting.
-const LONG_NS: u64 = 285_000_000_000;
-/// In a run of this length some sessions are left idle, to see what becomes of them.
+const GRACE_NS: u64 = 30_000_000_000;
+/// A session accepted after this much idle time counts as a test of the lower bound.
+const NEAR_EXPIRY_NS: u64 = 285_000_000_000;
+/// A run of this length must have tested both bounds.
 const LONG_RUN_NS: u64 = 480_000_000_000;
 
-/// Refusals that come only when the session was found. Others, `rate_limited` and `unavailable` among them, may come before anybody
-/// has looked for it.
-const RULES: [&str; 12] = [
+/// Refusals that prove the session valid. Others, such as `rate_limited` and `unavailable`, may precede
+/// authentication.
+const AUTHENTICATED_REFUSALS: [&str; 12] = [
     "not_owner",
     "item_not_found",
     "seller_not_found",
@@ -36,7 +36,7 @@ const RULES: [&str; 12] = [
 
 struct Session;
 
-/// How often a session was used after a long time.
+/// How often a long-idle session was accepted or had expired.
 #[derive(Clone, Copy, Debug, Default)]
 struct Idle {
     served: u64,
@@ -45,7 +45,7 @@ struct Idle {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum State {
-    Unborn,
+    Unopened,
     Open,
     Ended,
 }
@@ -63,7 +63,7 @@ impl Model for Session {
     type Op = Op;
 
     fn initial(&self) -> State {
-        State::Unborn
+        State::Unopened
     }
 
     fn step(&self, state: &State, op: &Op) -> Option<State> {
@@ -78,9 +78,9 @@ impl Model for Session {
         matches!(op, Op::Served | Op::Refused)
     }
 
-    fn tell(&self, state: &State) -> String {
+    fn describe(&self, state: &State) -> String {
         match state {
-            State::Unborn => "not opened yet",
+            State::Unopened => "not opened yet",
             State::Open => "open",
             State::Ended => "ended",
         }
@@ -93,7 +93,7 @@ pub(super) fn check(history: &[Event]) -> Check {
         "sessions",
         "every account can log in; a session is valid only until logout or five idle minutes",
     );
-    // Clients log in with the right password, and only after they were told that they have the account.
+    // Clients log in with the right password, and only after their account was acknowledged.
     for event in history.iter().filter(|event| is_unknown_at_login(event)) {
         check.violate(format!("client {} has an account, and can't log in", event.client), [event]);
     }
@@ -115,7 +115,7 @@ pub(super) fn check(history: &[Event]) -> Check {
         "idle sessions were accepted {served} times after more than 4:45, and had expired {ended} times \
          after more than 5:30"
     ));
-    // What is there from the beginning may take long to set up, and no session is idle meanwhile.
+    // Exclude setup, which may be slow and leaves no session idle.
     let begun =
         history.iter().filter(|event| !is_set_up(event)).map(|event| event.start_ns).min().unwrap_or(0);
     let ended_at = history.iter().filter_map(|event| event.end_ns).max().unwrap_or(0);
@@ -134,12 +134,10 @@ fn is_set_up(event: &Event) -> bool {
     matches!(event.action, CreateSeller | CreateBuyer | LoginSeller | LoginBuyer | AddItem(_))
 }
 
-/// What is known of the last use of a session.
+/// Bounds on the time of a session's last use.
 #[derive(Clone, Copy, Debug, Default)]
 struct LastUse<'a> {
-    /// It was used at this time, or later.
     at_least_ns: u64,
-    /// It may have been used until then.
     at_most_ns: u64,
     /// The use that ended last.
     event: Option<&'a Event>,
@@ -153,7 +151,7 @@ impl<'a> LastUse<'a> {
         }
     }
 
-    /// A call may have been a use, whatever came of it. One that was not answered may still be under way.
+    /// Any call may have refreshed the session. One without a response may still do so.
     fn add_possible(&mut self, event: &Event) {
         let until = match event.answer {
             Answer::None { .. } => None,
@@ -176,18 +174,20 @@ fn operations(
         let idle_at_least = event.start_ns.saturating_sub(last.at_most_ns);
         let op = op(event);
         match op {
-            // It may have expired: nothing more can be said of it.
+            // The session may have expired, so stop checking it.
             Some(Op::Refused) if idle_at_most >= IDLE_NS => {
-                idle.ended += u64::from(idle_at_least > IDLE_NS + LATE_NS);
+                idle.ended += u64::from(idle_at_least > IDLE_NS + GRACE_NS);
                 break;
             }
-            Some(Op::Served) if last.event.is_some() && idle_at_least > IDLE_NS + LATE_NS => {
+            Some(Op::Served) if last.event.is_some() && idle_at_least > IDLE_NS + GRACE_NS => {
                 let seconds = idle_at_least / 1_000_000_000;
                 let what = format!("session {session} was accepted after being idle for {seconds} s");
                 check.violate(what, last.event.into_iter().chain([*event]));
                 break;
             }
-            Some(Op::Served) => idle.served += u64::from(last.event.is_some() && idle_at_least > LONG_NS),
+            Some(Op::Served) => {
+                idle.served += u64::from(last.event.is_some() && idle_at_least > NEAR_EXPIRY_NS)
+            }
             _ => {}
         }
         if matches!(op, Some(Op::Opened | Op::Served)) {
@@ -205,15 +205,16 @@ fn is_unknown_at_login(event: &Event) -> bool {
         && matches!(&event.answer, Answer::Refused { code } if code == "bad_credentials")
 }
 
-/// What an event says of its session.
+/// Maps an event to an operation on its session.
 fn op(event: &Event) -> Option<Op> {
     match (&event.action, &event.answer, event.outcome) {
         (Action::LoginBuyer | Action::LoginSeller, _, Outcome::Ok) => Some(Op::Opened),
         (Action::LoginBuyer | Action::LoginSeller, ..) => None,
         (Action::LogoutBuyer | Action::LogoutSeller, _, Outcome::Ok | Outcome::Info) => Some(Op::Ended),
         (_, Answer::Refused { code }, Outcome::Fail) if code == "invalid_session" => Some(Op::Refused),
-        // Whoever is refused by a rule was let in.
-        (_, Answer::Refused { code }, Outcome::Fail) if RULES.contains(&code.as_str()) => Some(Op::Served),
+        (_, Answer::Refused { code }, Outcome::Fail) if AUTHENTICATED_REFUSALS.contains(&code.as_str()) => {
+            Some(Op::Served)
+        }
         (_, _, Outcome::Ok) => Some(Op::Served),
         _ => None,
     }
@@ -226,7 +227,7 @@ mod tests {
 
     const SECOND: u64 = 1_000_000_000;
 
-    fn found(build: impl FnOnce(&mut History)) -> Vec<String> {
+    fn violations(build: impl FnOnce(&mut History)) -> Vec<String> {
         let mut history = History::default();
         history.login(1).ok();
         build(&mut history);
@@ -234,8 +235,8 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_serves_until_its_logout_is_right() {
-        let wrong = found(|h| {
+    fn accepts_a_session_valid_until_logout() {
+        let wrong = violations(|h| {
             h.get_item(1, item(1), 100).ok();
             h.get_item(1, item(1), 100).fail();
             h.logout(1).ok();
@@ -245,11 +246,11 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_is_refused_early_is_found() {
-        let wrong = found(|h| h.get_item(1, item(1), 100).fail_with("invalid_session"));
+    fn detects_a_session_that_is_refused_early() {
+        let wrong = violations(|h| h.get_item(1, item(1), 100).fail_with("invalid_session"));
         assert_eq!(wrong, ["session 1: these calls are not linearizable; the previous state was open"]);
         let early = |after: u64| {
-            found(|h| {
+            violations(|h| {
                 h.get_item(1, item(1), 100).during(0, 1).ok();
                 h.get_item(1, item(1), 100).during(after, after + 1).fail_with("invalid_session");
             })
@@ -258,15 +259,15 @@ mod tests {
     }
 
     #[test]
-    fn an_account_into_which_nobody_can_log_in_is_found() {
-        let wrong = |code| found(|h| h.login(2).fail_with(code));
+    fn detects_an_account_that_cannot_log_in() {
+        let wrong = |code| violations(|h| h.login(2).fail_with(code));
         assert_eq!(wrong("bad_credentials"), ["client 2 has an account, and can't log in"]);
         assert_eq!(wrong("rate_limited"), [""; 0]);
     }
 
     #[test]
-    fn a_session_that_serves_after_its_end_is_found() {
-        let wrong = found(|h| {
+    fn detects_a_session_accepted_after_logout() {
+        let wrong = violations(|h| {
             h.logout(1).ok();
             h.get_item(1, item(1), 100).ok();
         });
@@ -274,9 +275,9 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_serves_long_after_its_last_use_is_found() {
+    fn detects_a_session_accepted_after_expiry() {
         let late = |after: u64| {
-            found(|h| {
+            violations(|h| {
                 h.get_item(1, item(1), 100).during(0, 1).ok();
                 h.get_item(1, item(1), 100).during(after, after + 1).ok();
             })
@@ -285,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn the_use_before_shows_that_a_session_was_served_late() {
+    fn evidence_of_late_expiry_includes_the_previous_use() {
         let mut h = History::default();
         h.login(1).ok();
         h.get_item(1, item(1), 100).during(0, 1).ok();
@@ -298,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn long_times_without_use_are_counted() {
+    fn long_idle_periods_are_counted() {
         let mut h = History::default();
         h.login(1).ok();
         h.get_item(1, item(1), 100).during(0, 1).ok();
@@ -324,7 +325,7 @@ mod tests {
 
     #[test]
     fn a_seller_s_session_ends_with_the_logout_too() {
-        let wrong = found(|h| {
+        let wrong = violations(|h| {
             h.logout_seller(1).ok();
             h.get_item(1, item(1), 100).ok();
         });
@@ -332,9 +333,9 @@ mod tests {
     }
 
     #[test]
-    fn after_a_logout_in_doubt_both_are_right_but_only_in_one_order() {
+    fn logout_in_doubt_cannot_be_undone() {
         let with = |first_served: bool| {
-            found(|h| {
+            violations(|h| {
                 h.logout(1).info();
                 let first = h.get_item(1, item(1), 100);
                 if first_served {
@@ -352,7 +353,7 @@ mod tests {
     #[test]
     fn a_use_without_an_answer_may_have_prolonged_the_session_but_need_not() {
         let then = |end: End, then: End| {
-            found(|h| {
+            violations(|h| {
                 h.get_item(1, item(1), 100).during(0, 1).ok();
                 h.get_item(1, item(1), 100).during(200 * SECOND, 230 * SECOND).end(end);
                 h.get_item(1, item(1), 100).during(400 * SECOND, 401 * SECOND).end(then);
@@ -367,14 +368,14 @@ mod tests {
     }
 
     #[test]
-    fn only_who_is_refused_by_a_rule_was_let_in() {
-        let told = |code: &str| {
-            found(|h| {
+    fn only_business_refusals_prove_a_valid_session() {
+        let returned = |code: &str| {
+            violations(|h| {
                 h.logout(1).ok();
                 h.display_cart(1, &[]).fail_with(code);
             })
             .len()
         };
-        assert_eq!(["rate_limited", "unavailable", "item_not_found"].map(told), [0, 0, 1]);
+        assert_eq!(["rate_limited", "unavailable", "item_not_found"].map(returned), [0, 0, 1]);
     }
 }

@@ -1,6 +1,7 @@
-//! Nobody is told that there is too little of what there is plenty of. What is certainly on sale is what its sellers have listed for
-//! sure, less all that may have been taken away or bought by then; a refusal is wrong if that was enough of every item that it may
-//! be about.
+//! Detects false `insufficient_stock` refusals.
+//!
+//! A lower bound on stock is the units certainly listed, less all that may have been withdrawn or bought. A
+//! refusal is false if that bound suffices for every item involved.
 
 use std::collections::HashMap;
 
@@ -11,13 +12,13 @@ use super::taken::{Added, Taken};
 use super::tally::{Sums, Tally};
 use crate::history::{Action, Answer, Event, Units};
 
-/// What sellers have done to the stock of an item.
+/// A seller's changes to an item's stock.
 #[derive(Debug, Default)]
 struct Stock {
-    /// Units that were certainly listed, when that was answered.
+    /// Units certainly listed, by response time.
     listed: Sums,
-    /// Units that may have been taken away, when that began.
-    taken_away: Sums,
+    /// Units possibly withdrawn, by call time.
+    withdrawn: Sums,
 }
 
 pub(super) fn check(check: &mut Check, history: &[Event], taken: &Taken, added: &Added<'_>) {
@@ -26,22 +27,22 @@ pub(super) fn check(check: &mut Check, history: &[Event], taken: &Taken, added: 
         |event: &&Event| matches!(&event.answer, Answer::Refused { code } if code == "insufficient_stock");
     for event in history.iter().filter(is_refused) {
         let end_ns = event.end_ns.unwrap_or(u64::MAX);
-        // Whether so many units were certainly left for it.
-        let is_plenty = |item: ItemId, units: u64| {
+        // Whether `units` were certainly available throughout the call.
+        let is_available = |item: ItemId, units: u64| {
             let gone = taken.during(event, item);
             let on_sale = stocks.get(&item).map_or(0, |stock| {
-                stock.listed.before(event.start_ns).saturating_sub(stock.taken_away.until(end_ns))
+                stock.listed.before(event.start_ns).saturating_sub(stock.withdrawn.until(end_ns))
             });
             on_sale >= units.saturating_add(gone.certainly).saturating_add(gone.perhaps)
         };
         let is_wrong = match &event.action {
             Action::AddToCart(Units { item_id, quantity }) => {
-                let there = added.units_until(&event.key, *item_id, end_ns);
-                is_plenty(*item_id, there.saturating_add((*quantity).into()))
+                let present = added.units_until(&event.key, *item_id, end_ns);
+                is_available(*item_id, present.saturating_add((*quantity).into()))
             }
-            // Its own units are among those that may be taken.
+            // The purchase's own units are already counted as possibly taken.
             Action::MakePurchase(cart) if !cart.is_empty() => {
-                cart.iter().all(|line| is_plenty(line.item_id, 0))
+                cart.iter().all(|line| is_available(line.item_id, 0))
             }
             _ => continue,
         };
@@ -62,9 +63,9 @@ fn stocks(history: &[Event]) -> HashMap<ItemId, Stock> {
             }
             (Action::AddUnits(delta), _, end_ns) => {
                 let Some(item) = event.item() else { continue };
-                let [listed, taken_away] = tallies.entry(item).or_default();
+                let [listed, withdrawn] = tallies.entry(item).or_default();
                 match end_ns {
-                    _ if *delta < 0 => taken_away.add(event.start_ns, delta.unsigned_abs()),
+                    _ if *delta < 0 => withdrawn.add(event.start_ns, delta.unsigned_abs()),
                     Some(end_ns) => listed.add(end_ns, delta.unsigned_abs()),
                     None => {}
                 }
@@ -77,7 +78,7 @@ fn stocks(history: &[Event]) -> HashMap<ItemId, Stock> {
         }
     }
     let stock =
-        |[listed, taken_away]: [Tally; 2]| Stock { listed: listed.sums(), taken_away: taken_away.sums() };
+        |[listed, withdrawn]: [Tally; 2]| Stock { listed: listed.sums(), withdrawn: withdrawn.sums() };
     tallies.into_iter().map(|(item, tallies)| (item, stock(tallies))).collect()
 }
 
@@ -85,7 +86,7 @@ fn stocks(history: &[Event]) -> HashMap<ItemId, Stock> {
 mod tests {
     use crate::check::testing::{History, item, purchase};
 
-    /// Whether a refusal is found to be wrong after ten cups and ten lamps were put on sale.
+    /// Whether a violation is found, starting from ten cups and ten lamps.
     fn is_found(build: impl FnOnce(&mut History)) -> bool {
         let mut history = History::default();
         history.add_item(0, item(1), "lamp", 100, 10).ok();
@@ -95,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn too_few_for_a_cart_are_fewer_than_would_be_in_it() {
+    fn refused_add_counts_units_already_in_the_cart() {
         let refused = |units| {
             is_found(|h| {
                 h.add_to_cart(1, item(1), 4, &[(1, 4)]).ok();
@@ -107,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_purchase_fails_of_one_item_that_there_may_be_too_few_of() {
+    fn one_short_item_justifies_refusing_a_purchase() {
         let refused = |cart: &[(u64, u32)]| {
             let cart: Vec<_> = cart.iter().map(|(number, units)| (item(*number), *units)).collect();
             is_found(|h| h.buy(1, &cart, &purchase("p", &[])).fail_with("insufficient_stock"))
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_hold_or_the_seller_may_have_taken_is_not_there_for_sure() {
+    fn operations_in_doubt_justify_a_refusal() {
         let refused = |before: fn(&mut History)| {
             is_found(|h| {
                 before(h);

@@ -1,11 +1,11 @@
-//! Units that purchases take off the shelf, as far as clients can tell.
+//! Bounds on the units that purchases have reserved or bought.
 //!
-//! A purchase reserves its units at a moment of its call; it may give them back and try again before it is answered. After a
-//! success they are gone, and after a refusal by the rules they are back. After anything else nobody knows: whoever finishes the
-//! purchase gives them back, or finds them sold, at any later time.
+//! A purchase reserves its units during its call, and may release and reserve them again. After a success
+//! they are sold, and after a business-rule refusal they are released. After any other outcome, recovery may
+//! sell or release them at any later time.
 //!
-//! So at each moment the units of a purchase that is under way are on the shelf or not, whatever was seen a moment before. This
-//! is all that has to be known of it to judge what somebody else sees, and no order of purchases has to be searched for.
+//! So each read may or may not count the units of a purchase in flight, whatever earlier reads saw. Bounds
+//! are enough to check it, and purchases stay out of the linearizability search.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -14,7 +14,7 @@ use agora_clients::ItemId;
 use super::tally::{Sums, Tally};
 use crate::history::{Action, Answer, Event, Outcome};
 
-/// Refusals that come only when nothing is reserved any more.
+/// Refusals that imply that no reservation remains.
 const SETTLED: [&str; 5] =
     ["insufficient_stock", "payment_declined", "cart_empty", "purchase_conflict", "purchase_failed"];
 
@@ -24,20 +24,20 @@ pub(super) struct Taken(HashMap<ItemId, Item>);
 
 #[derive(Debug, Default)]
 struct Item {
-    /// What purchases may have reserved, when they began.
+    /// Units possibly reserved, by call time.
     begun: Sums,
-    /// The same, when it was decided what became of it.
+    /// Those units, by the time when their outcome was known.
     decided: Sums,
-    /// What they bought, when they were answered.
+    /// Units bought, by response time.
     bought: Sums,
 }
 
-/// How many units of an item are gone at any moment of a span.
+/// Bounds on an item's units taken during an interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Gone {
-    /// Bought before.
+    /// Units bought before the interval.
     pub certainly: u64,
-    /// Besides, at most: purchases that are under way, or in doubt, may have taken them.
+    /// Further units that purchases in flight or in doubt may hold.
     pub perhaps: u64,
 }
 
@@ -49,7 +49,7 @@ impl Taken {
             let bought = bought(event);
             let mut units = bought.clone();
             if cart.is_empty() {
-                // What is in the cart was not known: at most all that was ever put into it.
+                // The cart's contents are unknown, so assume everything ever added to it.
                 for (item, most) in added.until(&event.key, decided_ns(event).unwrap_or(u64::MAX)) {
                     let units = units.entry(item).or_default();
                     *units = most.max(*units);
@@ -73,7 +73,6 @@ impl Taken {
         Taken(tallies.into_iter().map(|(id, tallies)| (id, item(tallies))).collect())
     }
 
-    /// While this was under way.
     pub fn during(&self, event: &Event, item: ItemId) -> Gone {
         let Some(item) = self.0.get(&item) else { return Gone::default() };
         let begun = item.begun.until(event.end_ns.unwrap_or(u64::MAX));
@@ -84,7 +83,7 @@ impl Taken {
     }
 }
 
-/// When it was known what became of what a purchase has reserved.
+/// When the outcome of a purchase's reservation became known.
 fn decided_ns(event: &Event) -> Option<u64> {
     let is_settled = match (&event.answer, event.outcome) {
         (_, Outcome::Ok) => true,
@@ -103,8 +102,8 @@ fn bought(event: &Event) -> BTreeMap<ItemId, u64> {
     }
 }
 
-/// What buyers put into their carts. A cart has at most all that its buyer ever put into one: a saved cart is a copy of one, and
-/// a new session's cart is a copy of the saved one.
+/// The units that each buyer ever added to a cart. This bounds any of the buyer's carts, because saving and
+/// logging in only copy carts.
 #[derive(Debug, Default)]
 pub(super) struct Added<'a>(HashMap<&'a str, BTreeMap<ItemId, Sums>>);
 
@@ -123,13 +122,11 @@ impl<'a> Added<'a> {
         Added(tallies.into_iter().map(|(cart, items)| (cart, sums(items))).collect())
     }
 
-    /// Everything, until this time.
     fn until(&self, cart: &str, at_ns: u64) -> impl Iterator<Item = (ItemId, u64)> {
         let items = self.0.get(cart).into_iter().flatten();
         items.map(move |(item, sums)| (*item, sums.until(at_ns)))
     }
 
-    /// Units of this item, until this time.
     pub fn units_until(&self, cart: &str, item: ItemId, at_ns: u64) -> u64 {
         self.0.get(cart).and_then(|items| items.get(&item)).map_or(0, |sums| sums.until(at_ns))
     }
@@ -140,7 +137,7 @@ mod tests {
     use super::*;
     use crate::check::testing::{End, History, item, purchase};
 
-    /// What is gone after a purchase of two units, and while it is under way.
+    /// The bounds during and after a purchase of two units.
     fn gone(end: impl FnOnce(&mut History)) -> (Gone, Gone) {
         let mut history = History::default();
         history.add_to_cart(1, item(1), 2, &[(1, 2)]).ok();
@@ -153,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn units_are_perhaps_gone_while_they_are_bought_and_then_it_depends_on_the_answer() {
+    fn units_are_in_doubt_until_the_purchase_settles() {
         let bought = purchase("p", &[(item(1), 100, 2)]);
         let doubt = Gone { certainly: 0, perhaps: 2 };
         let buy = |end: End| gone(|h| h.buy(1, &[(item(1), 2)], &bought).during(100, 200).end(end));

@@ -1,15 +1,14 @@
-//! How much had come together by when.
+//! Prefix sums over timestamped amounts.
 
-/// Amounts with their times.
+/// Collects `(time, amount)` pairs in any order.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     amounts: Vec<(u64, u64)>,
 }
 
-/// The same, ready to be asked.
 #[derive(Debug, Default)]
 pub(super) struct Sums {
-    /// In the order of time, with the sum up to each.
+    /// `(time, running total)`, sorted by time.
     sums: Vec<(u64, u64)>,
 }
 
@@ -30,12 +29,12 @@ impl Tally {
 }
 
 impl Sums {
-    /// What came before this time.
+    /// The total strictly before `at_ns`.
     pub fn before(&self, at_ns: u64) -> u64 {
         self.first(self.sums.partition_point(|(at, _)| *at < at_ns))
     }
 
-    /// What came before this time or at it.
+    /// The total up to and including `at_ns`.
     pub fn until(&self, at_ns: u64) -> u64 {
         self.first(self.sums.partition_point(|(at, _)| *at <= at_ns))
     }

@@ -1,4 +1,4 @@
-//! Histories by hand, for the tests of the checkers. Operations follow each other, unless a test says when they happened.
+//! A history builder for tests. Operations are sequential unless given explicit times.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::history::{Action, Answer, CartSeen, Event, ItemSeen, Offer, Outcome, 
 use crate::people::{People, Person};
 use crate::readings::SellerReading;
 
-/// Each operation lasts from one of these to the next.
+/// The default duration of an operation.
 const STEP_NS: u64 = 1_000;
 
 #[derive(Default)]
@@ -18,11 +18,11 @@ pub(super) struct History {
     /// The session of each client.
     sessions: BTreeMap<u32, u32>,
     sessions_opened: u32,
-    /// As the answers from here on tell it.
+    /// The saved-cart version in subsequent responses.
     pub saved_version: u64,
 }
 
-/// An operation that waits to be told how it ended.
+/// An operation that still needs its outcome.
 pub(super) struct Open<'a> {
     history: &'a mut History,
     event: Event,
@@ -33,9 +33,9 @@ pub(super) struct Open<'a> {
 pub(super) enum End {
     Ok,
     Refused(&'static str),
-    /// One that changes nothing has no answer.
+    /// A read without a response.
     Unanswered,
-    /// Nobody knows whether it was done, or will be.
+    /// Unknown outcome.
     Info,
 }
 
@@ -50,27 +50,27 @@ impl Open<'_> {
     }
 
     pub fn during(mut self, start_ns: u64, end_ns: u64) -> Self {
-        // After everything that has no time of its own.
+        // After all operations with default times.
         let base = 1_000_000_000;
         (self.event.start_ns, self.event.end_ns) = (base + start_ns, Some(base + end_ns));
         self
     }
 
-    pub fn telling(mut self, units: u64) -> Self {
+    pub fn returning(mut self, units: u64) -> Self {
         if let Answer::Registered(item) = &mut self.event.answer {
             item.quantity = units;
         }
         self
     }
 
-    /// Of an item that is told: with this price and so many units.
+    /// Sets the response to an item with this price and stock.
     pub fn showing(mut self, cents: u64, quantity: u64) -> Self {
         let item_id = self.event.item().unwrap_or_default();
         self.event.answer = Answer::Item(seen(item_id, "lamp", cents, quantity));
         self
     }
 
-    pub fn told_thumbs(mut self, thumbs_up: u64, thumbs_down: u64) -> Self {
+    pub fn returning_thumbs(mut self, thumbs_up: u64, thumbs_down: u64) -> Self {
         self.event.answer = Answer::Feedback(Feedback { thumbs_up, thumbs_down });
         self
     }
@@ -137,7 +137,7 @@ impl History {
         open
     }
 
-    pub fn add_units_telling(&mut self, client: u32, id: ItemId, delta: i64, quantity: u64) -> Open<'_> {
+    pub fn add_units_returning(&mut self, client: u32, id: ItemId, delta: i64, quantity: u64) -> Open<'_> {
         let mut open = self.add_units(client, id, delta);
         open.event.answer = Answer::Units(UnitsOnSale { item_id: id, quantity });
         open
@@ -169,7 +169,7 @@ impl History {
         self.open(client, Action::ListItems, format!("seller:{client}"), Answer::Items(items))
     }
 
-    /// How many units this seller has sold.
+    /// Reads a seller's units sold.
     pub fn see_sold(&mut self, client: u32, seller_id: u64, items_sold: u64) -> Open<'_> {
         let rating =
             Rating { seller_id, display_name: String::new(), thumbs_up: 0, thumbs_down: 0, items_sold };
@@ -199,7 +199,7 @@ impl History {
         self.login_as(client, client)
     }
 
-    /// Into the account of another client.
+    /// Logs in to another client's account.
     pub fn login_as(&mut self, client: u32, account: u32) -> Open<'_> {
         self.sessions_opened += 1;
         self.sessions.insert(client, self.sessions_opened);
@@ -236,12 +236,12 @@ impl History {
         self.cart(client, Action::DisplayCart, answer)
     }
 
-    pub fn save_cart(&mut self, client: u32, told: u64) -> Open<'_> {
-        self.save_cart_of(client, client, told)
+    pub fn save_cart(&mut self, client: u32, returned: u64) -> Open<'_> {
+        self.save_cart_of(client, client, returned)
     }
 
-    pub fn save_cart_of(&mut self, client: u32, account: u32, told: u64) -> Open<'_> {
-        let answer = Answer::Saved(SavedCart { saved_version: told });
+    pub fn save_cart_of(&mut self, client: u32, account: u32, returned: u64) -> Open<'_> {
+        let answer = Answer::Saved(SavedCart { saved_version: returned });
         self.open(client, Action::SaveCart(None), format!("cart:{account}"), answer)
     }
 

@@ -1,6 +1,7 @@
-//! Units are linearizable counters. What is searched for is an order of what sellers do: of the units that they have listed. Each
-//! answer tells how many are on sale then, so a change that is lost, or that took effect twice, contradicts the next. What buyers took
-//! by then is known, but for purchases that were under way or are in doubt (`taken`): an answer may count their units or not.
+//! Checks that each item's stock is a linearizable counter.
+//!
+//! Only sellers' changes are linearized. Every response reports the stock, so a lost or duplicated change
+//! contradicts the next one. Purchases enter as bounds, from `taken`.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -18,15 +19,15 @@ struct Units;
 #[derive(Clone, Copy, Debug)]
 enum Op {
     Listed(u64),
-    /// With what was told.
+    /// The delta, and the returned stock.
     Added(i64, Option<OnSale>),
     Seen(OnSale),
-    /// There were fewer on sale than this.
+    /// A refusal: the stock was below this.
     Fewer(OnSale),
     Removed,
 }
 
-/// Units on sale, and those that were not any more.
+/// An observed stock, with bounds on the units that purchases had taken.
 #[derive(Clone, Copy, Debug)]
 struct OnSale {
     units: u64,
@@ -34,7 +35,7 @@ struct OnSale {
 }
 
 impl OnSale {
-    /// The fewest that sellers must have listed for this.
+    /// The lowest number of listed units consistent with this observation.
     fn fewest(self) -> u64 {
         self.units.saturating_add(self.gone.certainly)
     }
@@ -49,7 +50,7 @@ impl OnSale {
 }
 
 impl Model for Units {
-    /// Units that were listed, also those that are sold; `None` while the item is not on sale.
+    /// Units listed, including sold ones; `None` while the item is not on sale.
     type State = Option<u64>;
     type Op = Op;
 
@@ -60,9 +61,9 @@ impl Model for Units {
     fn step(&self, state: &Option<u64>, op: &Op) -> Option<Option<u64>> {
         match *op {
             Op::Listed(units) => state.is_none().then_some(Some(units)),
-            Op::Added(delta, told) => {
+            Op::Added(delta, returned) => {
                 let sum = (*state)?.checked_add_signed(delta)?;
-                told.is_none_or(|told| told.fits(sum)).then_some(Some(sum))
+                returned.is_none_or(|returned| returned.fits(sum)).then_some(Some(sum))
             }
             Op::Seen(seen) => seen.fits((*state)?).then_some(*state),
             Op::Fewer(than) => ((*state)? < than.most()).then_some(*state),
@@ -74,7 +75,7 @@ impl Model for Units {
         matches!(op, Op::Seen(_) | Op::Fewer(_))
     }
 
-    fn tell(&self, state: &Option<u64>) -> String {
+    fn describe(&self, state: &Option<u64>) -> String {
         state.map_or_else(|| "not on sale".into(), |units| format!("{units} units listed"))
     }
 }
@@ -95,31 +96,33 @@ pub(super) fn check(history: &[Event]) -> Check {
             }
         }
     }
-    check_parts_with(&mut check, &Units, history, &parts, |item, last| buyers(history, &taken, *item, last));
+    check_parts_with(&mut check, &Units, history, &parts, |item, last| {
+        purchase_context(history, &taken, *item, last)
+    });
     shortage::check(&mut check, history, &taken, &added);
     check
 }
 
-/// What an event is to the units of items.
+/// Maps an event to operations on stock.
 fn operations(event: &Event, taken: &Taken, by_name: &ByName<'_>) -> Vec<(ItemId, Op)> {
     let on_sale = |item: ItemId, units: u64| OnSale { units, gone: taken.during(event, item) };
     let of_item = |op: &dyn Fn(ItemId) -> Op| event.item().map(|item| (item, op(item))).into_iter().collect();
     match (&event.action, &event.answer, event.outcome) {
-        (Action::AddItem(offer), Answer::Registered(told), Outcome::Ok) if told.merged => {
-            let op = Op::Added(signed(offer.quantity), Some(on_sale(told.item_id, told.quantity)));
-            vec![(told.item_id, op)]
+        (Action::AddItem(offer), Answer::Registered(returned), Outcome::Ok) if returned.merged => {
+            let op = Op::Added(signed(offer.quantity), Some(on_sale(returned.item_id, returned.quantity)));
+            vec![(returned.item_id, op)]
         }
-        (Action::AddItem(offer), Answer::Registered(told), Outcome::Ok) => {
-            vec![(told.item_id, Op::Listed(offer.quantity))]
+        (Action::AddItem(offer), Answer::Registered(returned), Outcome::Ok) => {
+            vec![(returned.item_id, Op::Listed(offer.quantity))]
         }
         (Action::AddItem(offer), _, Outcome::Info) => {
-            // It may have been added to an item of that name; which one, the price decides.
+            // It may have merged into any item of that name, depending on the price.
             let same = by_name.get(offer.name.as_str()).into_iter().flatten();
             same.map(|item| (*item, Op::Added(signed(offer.quantity), None))).collect()
         }
         (Action::AddUnits(delta), answer, Outcome::Ok | Outcome::Info) => {
-            let told = if let Answer::Units(units) = answer { Some(units.quantity) } else { None };
-            of_item(&|item| Op::Added(*delta, told.map(|units| on_sale(item, units))))
+            let returned = if let Answer::Units(units) = answer { Some(units.quantity) } else { None };
+            of_item(&|item| Op::Added(*delta, returned.map(|units| on_sale(item, units))))
         }
         (Action::AddUnits(delta), Answer::Refused { code }, Outcome::Fail)
             if code == "insufficient_stock" =>
@@ -136,8 +139,13 @@ fn operations(event: &Event, taken: &Taken, by_name: &ByName<'_>) -> Vec<(ItemId
     }
 }
 
-/// What buyers have to do with an answer about an item, and the purchases of it that were under way then.
-fn buyers<'a>(history: &'a [Event], taken: &Taken, item: ItemId, last: &Event) -> (String, Vec<&'a Event>) {
+/// Context for a violation: the units bought, and the purchases concurrent with `last`.
+fn purchase_context<'a>(
+    history: &'a [Event],
+    taken: &Taken,
+    item: ItemId,
+    last: &Event,
+) -> (String, Vec<&'a Event>) {
     let gone = taken.during(last, item);
     if gone == Gone::default() {
         return Default::default();
@@ -159,7 +167,6 @@ fn signed(quantity: u64) -> i64 {
     i64::try_from(quantity).unwrap_or(i64::MAX)
 }
 
-/// Items that were registered by a name.
 type ByName<'a> = BTreeMap<&'a str, BTreeSet<ItemId>>;
 
 fn by_name(history: &[Event]) -> ByName<'_> {
@@ -177,7 +184,7 @@ mod tests {
     use super::*;
     use crate::check::testing::{End, History, item, purchase};
 
-    fn found(build: impl FnOnce(&mut History)) -> Vec<String> {
+    fn violations(build: impl FnOnce(&mut History)) -> Vec<String> {
         let mut history = History::default();
         history.add_item(0, item(1), "lamp", 100, 10).ok();
         build(&mut history);
@@ -185,22 +192,22 @@ mod tests {
     }
 
     #[test]
-    fn changes_that_add_up_are_right() {
-        let wrong = found(|h| {
-            h.add_units_telling(0, item(1), 5, 15).ok();
-            h.add_units_telling(0, item(1), -20, 0).fail_with("insufficient_stock");
-            h.add_equal_item(0, item(1), "lamp", 100, 3).telling(18).ok();
+    fn accepts_consistent_changes() {
+        let wrong = violations(|h| {
+            h.add_units_returning(0, item(1), 5, 15).ok();
+            h.add_units_returning(0, item(1), -20, 0).fail_with("insufficient_stock");
+            h.add_equal_item(0, item(1), "lamp", 100, 3).returning(18).ok();
             h.see_units(1, item(1), 18).ok();
         });
         assert_eq!(wrong, [""; 0]);
     }
 
     #[test]
-    fn a_change_that_took_effect_twice_or_not_at_all_is_found_when_the_next_is_told() {
-        for told in [11, 21] {
-            let wrong = found(|h| {
-                h.add_units_telling(0, item(1), 5, 15).ok();
-                h.add_units_telling(0, item(1), 1, told).ok();
+    fn detects_a_lost_or_duplicated_change() {
+        for returned in [11, 21] {
+            let wrong = violations(|h| {
+                h.add_units_returning(0, item(1), 5, 15).ok();
+                h.add_units_returning(0, item(1), 1, returned).ok();
             });
             assert_eq!(
                 wrong,
@@ -210,17 +217,17 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_that_was_not_due_is_found() {
-        let wrong = found(|h| h.add_units_telling(0, item(1), -10, 0).fail_with("insufficient_stock"));
+    fn detects_a_false_refusal() {
+        let wrong = violations(|h| h.add_units_returning(0, item(1), -10, 0).fail_with("insufficient_stock"));
         assert_eq!(wrong.len(), 1);
     }
 
     #[test]
     fn a_change_in_doubt_may_take_effect_once() {
-        let with = |told| {
-            found(|h| {
-                h.add_units_telling(0, item(1), 5, 0).info();
-                h.add_units_telling(0, item(1), 1, told).ok();
+        let with = |returned| {
+            violations(|h| {
+                h.add_units_returning(0, item(1), 5, 0).info();
+                h.add_units_returning(0, item(1), 1, returned).ok();
             })
         };
         assert!(with(11).is_empty() && with(16).is_empty());
@@ -229,13 +236,13 @@ mod tests {
 
     #[test]
     fn a_new_price_shows_the_units_too() {
-        let shown = |units| found(|h| h.set_price(0, item(1), 200).showing(200, units).ok()).len();
+        let shown = |units| violations(|h| h.set_price(0, item(1), 200).showing(200, units).ok()).len();
         assert_eq!((shown(10), shown(9)), (0, 1));
     }
 
-    /// What is seen after somebody has tried to buy two of ten units, and the seller has added five.
+    /// Checks a read of `units` after an attempt to buy two of ten units and an addition of five.
     fn seen_after(end: End, units: u64) -> Vec<String> {
-        found(|h| {
+        violations(|h| {
             h.buy(1, &[(item(1), 2)], &purchase("p", &[(item(1), 100, 2)])).end(end);
             h.add_units(0, item(1), 5).ok();
             h.see_units(2, item(1), units).ok();
@@ -243,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_bought_is_gone_and_what_was_refused_is_back() {
+    fn purchase_takes_units_and_refusal_releases_them() {
         assert_eq!([15, 13, 8].map(|units| seen_after(End::Ok, units).len()), [1, 0, 1]);
         let declined = End::Refused("payment_declined");
         assert_eq!([15, 13].map(|units| seen_after(declined, units).len()), [0, 1]);
@@ -257,11 +264,11 @@ mod tests {
     }
 
     #[test]
-    fn units_of_a_purchase_in_doubt_are_gone_or_there_and_may_come_and_go() {
+    fn reads_may_or_may_not_count_a_purchase_in_doubt() {
         for end in [End::Info, End::Refused("unavailable")] {
             assert_eq!([15, 13, 10, 8].map(|units| seen_after(end, units).len()), [0, 0, 1, 1]);
         }
-        let wrong = found(|h| {
+        let wrong = violations(|h| {
             h.buy(1, &[(item(1), 2)], &purchase("p", &[(item(1), 100, 2)])).during(0, 90).ok();
             for (at, units) in [(10, 10), (20, 8), (30, 10), (40, 8), (100, 8)] {
                 h.see_units(2, item(1), units).during(at, at + 1).ok();
@@ -271,9 +278,9 @@ mod tests {
     }
 
     #[test]
-    fn a_seller_may_not_take_away_what_is_being_bought() {
+    fn sold_units_cannot_be_withdrawn() {
         let refused = |units: i64| {
-            found(|h| {
+            violations(|h| {
                 h.buy(1, &[(item(1), 2)], &purchase("p", &[(item(1), 100, 2)])).ok();
                 h.add_units(0, item(1), -units).fail_with("insufficient_stock");
             })

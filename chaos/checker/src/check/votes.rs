@@ -1,4 +1,4 @@
-//! Votes on an item are linearizable: whoever sees its thumbs sees the last vote of each buyer, counted once.
+//! Checks that votes are linearizable: a read counts each buyer's last vote once.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -14,12 +14,11 @@ struct Votes;
 
 #[derive(Clone, Copy, Debug)]
 enum Op {
-    /// By a client, with the thumbs that it was told.
+    /// The client, its vote, and the returned counts.
     Given(u32, Up, Option<(u64, u64)>),
     Seen(u64, u64),
 }
 
-/// Which of the two votes it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Up {
     Yes,
@@ -32,7 +31,7 @@ fn count(votes: &BTreeMap<u32, Up>) -> (u64, u64) {
 }
 
 impl Model for Votes {
-    /// The standing vote of each client.
+    /// Each client's current vote.
     type State = BTreeMap<u32, Up>;
     type Op = Op;
 
@@ -42,10 +41,10 @@ impl Model for Votes {
 
     fn step(&self, state: &Self::State, op: &Op) -> Option<Self::State> {
         match *op {
-            Op::Given(client, vote, told) => {
+            Op::Given(client, vote, returned) => {
                 let mut votes = state.clone();
                 votes.insert(client, vote);
-                told.is_none_or(|told| told == count(&votes)).then_some(votes)
+                returned.is_none_or(|returned| returned == count(&votes)).then_some(votes)
             }
             Op::Seen(..) => self.reads(state, op).then(|| state.clone()),
         }
@@ -59,7 +58,7 @@ impl Model for Votes {
         matches!(*op, Op::Seen(up, down) if count(state) == (up, down))
     }
 
-    fn tell(&self, state: &Self::State) -> String {
+    fn describe(&self, state: &Self::State) -> String {
         let (up, down) = count(state);
         format!("+{up} -{down}")
     }
@@ -72,12 +71,16 @@ pub(super) fn check(history: &[Event]) -> Check {
     for (index, event) in history.iter().enumerate().filter(|(_, event)| event.is_possible()) {
         if let Action::GiveFeedback(vote) = event.action {
             let Ok(item) = event.key.parse() else { continue };
-            let told = match event.answer {
+            let returned = match event.answer {
                 Answer::Feedback(Feedback { thumbs_up, thumbs_down }) => Some((thumbs_up, thumbs_down)),
                 _ => None,
             };
             let vote = if vote == Vote::Up { Up::Yes } else { Up::No };
-            parts.entry(item).or_default().push(operation(index, event, Op::Given(event.client, vote, told)));
+            parts.entry(item).or_default().push(operation(
+                index,
+                event,
+                Op::Given(event.client, vote, returned),
+            ));
             continue;
         }
         let mut seen = HashSet::new();
@@ -95,28 +98,28 @@ mod tests {
     use super::*;
     use crate::check::testing::{History, item};
 
-    fn found(build: impl FnOnce(&mut History)) -> usize {
+    fn violations(build: impl FnOnce(&mut History)) -> usize {
         let mut history = History::default();
         build(&mut history);
         check(&history.events()).violations.len()
     }
 
     #[test]
-    fn thumbs_that_count_each_last_vote_once_are_right() {
-        let wrong = found(|h| {
-            h.vote(1, item(1), Vote::Up).told_thumbs(1, 0).ok();
-            h.vote(2, item(1), Vote::Down).told_thumbs(1, 1).ok();
-            h.vote(1, item(1), Vote::Down).told_thumbs(0, 2).ok();
+    fn accepts_counts_of_last_votes() {
+        let wrong = violations(|h| {
+            h.vote(1, item(1), Vote::Up).returning_thumbs(1, 0).ok();
+            h.vote(2, item(1), Vote::Down).returning_thumbs(1, 1).ok();
+            h.vote(1, item(1), Vote::Down).returning_thumbs(0, 2).ok();
             h.see_thumbs(3, item(1), 0, 2).ok();
         });
         assert_eq!(wrong, 0);
     }
 
     #[test]
-    fn a_vote_that_counts_twice_is_lost_or_is_seen_late_is_found() {
+    fn detects_a_duplicated_lost_or_stale_vote() {
         for (up, down) in [(2, 0), (0, 0), (0, 1)] {
-            let wrong = found(|h| {
-                h.vote(1, item(1), Vote::Up).told_thumbs(1, 0).ok();
+            let wrong = violations(|h| {
+                h.vote(1, item(1), Vote::Up).returning_thumbs(1, 0).ok();
                 h.see_thumbs(2, item(1), up, down).ok();
             });
             assert_eq!(wrong, 1);
@@ -124,9 +127,9 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_in_doubt_may_count_from_then_on_but_does_not_come_and_go() {
+    fn vote_in_doubt_cannot_be_undone() {
         let with = |first: u64, then: u64| {
-            found(|h| {
+            violations(|h| {
                 h.vote(1, item(1), Vote::Up).info();
                 h.see_thumbs(2, item(1), first, 0).ok();
                 h.see_thumbs(2, item(1), then, 0).ok();

@@ -1,4 +1,4 @@
-//! What a client asked for.
+//! Requests in a history.
 
 use agora_clients::model::Vote;
 use agora_clients::{Cents, ItemId};
@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use super::text;
 
-/// How many items a seller asks for who lists them.
+/// The page size of [`Action::ListItems`].
 pub const LISTED_MAX: u32 = 100;
 
-/// An operation and its argument. What it is about (an item, a cart) is the event's key.
+/// An operation and its argument. Its object, such as an item or a cart, is the event's key.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "op", content = "arg", rename_all = "snake_case")]
 #[allow(missing_docs, reason = "each is the call of that name")]
@@ -25,7 +25,7 @@ pub enum Action {
     SetPrice(Cents),
     AddUnits(i64),
     RemoveItem,
-    /// The first [`LISTED_MAX`] of the seller's own, in the order of their ids.
+    /// Lists the seller's first [`LISTED_MAX`] items, by id.
     ListItems,
     GetSellerRating,
     SearchItems {
@@ -36,10 +36,10 @@ pub enum Action {
     AddToCart(Units),
     RemoveFromCart(Units),
     DisplayCart,
-    /// Only if the saved cart has this version, if one is given.
+    /// Carries the expected version of the saved cart, if any.
     SaveCart(Option<u64>),
     ClearCart,
-    /// With what the buyer knew to be in the cart.
+    /// Carries the cart's contents, or nothing if they are unknown.
     MakePurchase(Vec<Units>),
     GiveFeedback(Vote),
     ListPurchases,
@@ -49,18 +49,18 @@ pub enum Action {
     /// Creates a short-lived account with this password.
     OpenAccount(String),
     ChangePassword(String),
-    /// A login that may well have the wrong password.
+    /// A login whose password may be wrong on purpose.
     TryPassword(String),
     CloseAccount,
     DisableAccount,
-    /// With the password that then works again.
+    /// Carries the password that becomes valid again.
     EnableAccount(String),
 }
 
-/// An item as it was put on sale.
+/// An item registration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Offer {
-    /// Unique in the run, but for units added to an equal item.
+    /// The name. Unique in the run, except in registrations meant to merge.
     pub name: String,
     /// The category.
     pub category: u32,
@@ -71,18 +71,18 @@ pub struct Offer {
     pub quantity: u64,
 }
 
-/// So many units of an item.
+/// A quantity of an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Units {
     /// The item.
     #[serde(with = "text")]
     pub item_id: ItemId,
-    /// How many.
+    /// The number of units.
     pub quantity: u32,
 }
 
 impl Action {
-    /// Whether it can change anything.
+    /// Whether this is a write.
     #[must_use]
     pub fn is_change(&self) -> bool {
         use Action::{DisplayCart, GetItem, GetSellerRating, ListItems, ListPurchases, SearchItems};

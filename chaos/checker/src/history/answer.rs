@@ -1,4 +1,4 @@
-//! What a client was told.
+//! Responses in a history.
 
 use std::collections::BTreeMap;
 
@@ -12,20 +12,20 @@ use serde_json::Value;
 
 use super::{Action, text};
 
-/// The answer to an operation.
+/// The response to an operation.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(untagged)]
 pub enum Answer {
-    /// Done; there is nothing more to say.
+    /// Success without a body.
     Nothing,
-    /// The id of a new user.
+    /// An account was created or logged in to.
     User {
         /// The id.
         user_id: u64,
     },
     /// An item was put on sale.
     Registered(RegisteredItem),
-    /// How many units there are now.
+    /// An item's new stock.
     Units(UnitsOnSale),
     /// An item.
     Item(ItemSeen),
@@ -37,7 +37,7 @@ pub enum Answer {
     Cart(CartSeen),
     /// A cart was saved.
     Saved(SavedCart),
-    /// Something was bought.
+    /// A completed purchase.
     Purchase(PurchaseSeen),
     /// The ids of the newest purchases.
     Purchases(Vec<String>),
@@ -45,22 +45,22 @@ pub enum Answer {
     Feedback(Feedback),
     /// The keywords of an item.
     Keywords(Vec<String>),
-    /// The marketplace said no.
+    /// The server refused the call.
     Refused {
-        /// Its code.
+        /// The error code.
         code: String,
     },
-    /// There was no answer.
+    /// No response arrived.
     None {
-        /// Why not.
+        /// The client's error message.
         error: String,
     },
 }
 
-/// What matters of an item.
+/// The checked fields of an item.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ItemSeen {
-    /// Which one.
+    /// Its id.
     #[serde(with = "text")]
     pub item_id: ItemId,
     /// Its name.
@@ -70,13 +70,13 @@ pub struct ItemSeen {
     pub price: Cents,
     /// Its units on sale.
     pub quantity: u64,
-    /// Standing votes up.
+    /// Its up votes.
     pub thumbs_up: u64,
-    /// Standing votes down.
+    /// Its down votes.
     pub thumbs_down: u64,
 }
 
-/// What matters of a cart.
+/// The checked fields of a cart.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CartSeen {
     /// Units by item.
@@ -86,52 +86,52 @@ pub struct CartSeen {
     pub saved_version: u64,
 }
 
-/// A purchase as a buyer sees it.
+/// The checked fields of a purchase.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PurchaseSeen {
     /// Its id.
     pub purchase_id: String,
-    /// What was paid.
+    /// The amount paid.
     #[serde(with = "text")]
     pub total: Cents,
-    /// What was bought.
+    /// The items bought.
     pub lines: Vec<PurchaseLine>,
 }
 
 impl Answer {
-    /// Reads the answer to this operation: several kinds of answers look alike, and the operation tells which one it is.
-    pub(super) fn read(action: &Action, told: Value) -> Result<Self, serde_json::Error> {
+    /// Parses a response. The JSON is untagged and ambiguous, so `action` selects the variant.
+    pub(super) fn read(action: &Action, json: Value) -> Result<Self, serde_json::Error> {
         use Action::{
             AddItem, AddToCart, AddUnits, ClearCart, CreateBuyer, CreateSeller, DisplayCart, GetItem,
             GetSellerRating, GiveFeedback, ListItems, ListPurchases, LoginBuyer, LoginSeller, LogoutBuyer,
             LogoutSeller, MakePurchase, RemoveFromCart, RemoveItem, SaveCart, SearchItems, SetPrice,
         };
-        let text = |field: &str| told.get(field).and_then(Value::as_str).map(str::to_owned);
+        let text = |field: &str| json.get(field).and_then(Value::as_str).map(str::to_owned);
         if let Some(code) = text("code") {
             return Ok(Answer::Refused { code });
         }
         if let Some(error) = text("error") {
             return Ok(Answer::None { error });
         }
-        if told.is_null() {
+        if json.is_null() {
             return Ok(Answer::Nothing);
         }
         match action {
             CreateSeller | CreateBuyer | LoginSeller | LoginBuyer => {
-                let User { user_id } = serde_json::from_value(told)?;
+                let User { user_id } = serde_json::from_value(json)?;
                 Ok(Answer::User { user_id })
             }
-            AddItem(_) => read(told, Answer::Registered),
-            AddUnits(_) => read(told, Answer::Units),
-            SetPrice(_) | GetItem => read(told, Answer::Item),
-            ListItems | SearchItems { .. } => read(told, Answer::Items),
-            GetSellerRating => read(told, Answer::Rating),
-            AddToCart(_) | RemoveFromCart(_) | DisplayCart => read(told, Answer::Cart),
-            SaveCart(_) => read(told, Answer::Saved),
-            MakePurchase(_) => read(told, Answer::Purchase),
-            ListPurchases => read(told, Answer::Purchases),
-            GiveFeedback(_) => read(told, Answer::Feedback),
-            Action::GetKeyword => read(told, Answer::Keywords),
+            AddItem(_) => read(json, Answer::Registered),
+            AddUnits(_) => read(json, Answer::Units),
+            SetPrice(_) | GetItem => read(json, Answer::Item),
+            ListItems | SearchItems { .. } => read(json, Answer::Items),
+            GetSellerRating => read(json, Answer::Rating),
+            AddToCart(_) | RemoveFromCart(_) | DisplayCart => read(json, Answer::Cart),
+            SaveCart(_) => read(json, Answer::Saved),
+            MakePurchase(_) => read(json, Answer::Purchase),
+            ListPurchases => read(json, Answer::Purchases),
+            GiveFeedback(_) => read(json, Answer::Feedback),
+            Action::GetKeyword => read(json, Answer::Keywords),
             LogoutSeller
             | LogoutBuyer
             | RemoveItem
@@ -142,7 +142,7 @@ impl Answer {
             | Action::TryPassword(_)
             | Action::DisableAccount
             | Action::EnableAccount(_)
-            | Action::CloseAccount => read(told, |()| Answer::Nothing),
+            | Action::CloseAccount => read(json, |()| Answer::Nothing),
         }
     }
 }
@@ -153,10 +153,10 @@ struct User {
 }
 
 fn read<T: DeserializeOwned>(
-    told: Value,
+    json: Value,
     answer: impl FnOnce(T) -> Answer,
 ) -> Result<Answer, serde_json::Error> {
-    serde_json::from_value(told).map(answer)
+    serde_json::from_value(json).map(answer)
 }
 
 fn from_items<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<ItemId, u32>, D::Error> {

@@ -1,4 +1,4 @@
-//! One operation of one client, from its beginning to its end.
+//! One operation in a history, and its JSON form.
 
 use agora_clients::ItemId;
 use serde::de::Error as _;
@@ -8,53 +8,53 @@ use serde_json::{Value, json};
 
 use super::{Action, Answer, ItemSeen};
 
-/// How an operation ended.
+/// An operation's outcome, in Jepsen's terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
-    /// It was done.
+    /// It took effect.
     Ok,
-    /// It certainly was not done, and never will be.
+    /// It did not take effect, and never will.
     Fail,
-    /// It may have been done, or may yet be.
+    /// Unknown: it may have taken effect, or still may.
     Info,
 }
 
-/// An operation. Times are nanoseconds of one monotonic clock, from the beginning of the run.
+/// An operation. Times are nanoseconds since the start of the run, on one monotonic clock.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Event {
-    /// Who did it. A client does one thing after the other.
+    /// The client. Each client's operations are sequential.
     pub client: u32,
-    /// In which session, by a number of this run; `None` without one.
+    /// The login session's number within the run, if any.
     pub session: Option<u32>,
-    /// What.
+    /// The request.
     pub action: Action,
-    /// What it is about: an item id, `cart:…`, `seller:…`.
+    /// The object: an item id, `cart:…` or `seller:…`.
     pub key: String,
-    /// What the client was told.
+    /// The response.
     pub answer: Answer,
-    /// How it ended.
+    /// The outcome.
     pub outcome: Outcome,
-    /// When it began.
+    /// The call time.
     pub start_ns: u64,
-    /// When it ended; `None` if it may take effect at any later time.
+    /// The response time; `None` if the operation may take effect at any later time.
     pub end_ns: Option<u64>,
 }
 
 impl Event {
-    /// Whether it was done.
+    /// Whether the operation succeeded.
     #[must_use]
     pub fn is_ok(&self) -> bool {
         self.outcome == Outcome::Ok
     }
 
-    /// Whether it may have been done: it was, or nobody knows.
+    /// Whether the operation succeeded or has an unknown outcome.
     #[must_use]
     pub fn is_possible(&self) -> bool {
         self.outcome != Outcome::Fail
     }
 
-    /// The item that it is about, if it is about one.
+    /// The item that the operation targets, if any.
     #[must_use]
     pub fn item(&self) -> Option<ItemId> {
         match &self.action {
@@ -63,7 +63,7 @@ impl Event {
         }
     }
 
-    /// The items that it was shown, as they were at one moment.
+    /// The items in the response.
     #[must_use]
     pub fn items_seen(&self) -> &[ItemSeen] {
         match (&self.action, &self.answer) {
@@ -73,10 +73,10 @@ impl Event {
         }
     }
 
-    /// The name of the operation, and its argument.
+    /// Returns the operation's name and argument.
     ///
     /// # Errors
-    /// It can't be written as JSON.
+    /// The action can't be serialized.
     pub fn operation(&self) -> Result<(String, Value), serde_json::Error> {
         let mut action = serde_json::to_value(&self.action)?;
         let argument = action.get_mut("arg").map(Value::take).unwrap_or_default();
@@ -102,7 +102,7 @@ impl Serialize for Event {
     }
 }
 
-/// An event as its line has it.
+/// An event's JSON form.
 #[derive(Deserialize)]
 struct Line {
     client: u32,
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_reads_back() {
+    fn events_round_trip_through_json() {
         for (action, answer) in each_action_with_an_answer() {
             let refused = Answer::Refused { code: "invalid_session".into() };
             let none = Answer::None { error: "no one there".into() };

@@ -1,4 +1,4 @@
-//! Takes down what clients do: into memory, for the checkers, and into a file, for everybody else.
+//! Records operations in memory for the checkers, and optionally in a file.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -12,13 +12,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Event, Outcome};
 
-/// Most operations of a run. A run ends early when it gets there, because checkers need them all in memory.
+/// The maximum number of operations in a run. The checkers need all of them in memory, so a run ends early at
+/// this limit.
 pub const EVENTS_MAX: usize = 5_000_000;
 
-/// Kinds of errors that are told apart; there are far fewer.
+/// Bound on distinct error kinds. Real runs have far fewer.
 const ERRORS_MAX: usize = 100;
 
-/// A history in the making.
+/// Records a history from concurrent clients.
 #[derive(Debug)]
 pub struct Recorder {
     origin: Instant,
@@ -37,19 +38,20 @@ struct State {
     error: Option<io::Error>,
 }
 
-/// How many operations ended how.
+/// Operation counts by [`Outcome`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counts {
-    /// Those that were done.
+    /// Succeeded.
     pub ok: u64,
-    /// Those that were not.
+    /// Failed without effect.
     pub fail: u64,
-    /// Those of which that is not known.
+    /// Unknown outcome.
     pub info: u64,
 }
 
 impl Recorder {
-    /// Takes down so many operations before no more should begin, and writes them to this file, if there is one.
+    /// Creates a recorder that is [`full`](Self::full) after `most` operations, and also writes them to
+    /// `file`.
     #[must_use]
     pub fn new(origin: Instant, most: usize, file: Option<File>) -> Self {
         Recorder {
@@ -66,7 +68,7 @@ impl Recorder {
         u64::try_from(self.origin.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// Takes down an operation that has ended.
+    /// Records a finished operation.
     pub fn add(&self, event: Event) {
         let mut state = self.state.lock();
         match event.outcome {
@@ -86,14 +88,14 @@ impl Recorder {
         }
     }
 
-    /// A number for a session that was opened.
+    /// Allocates a number for a new login session.
     pub fn new_session(&self) -> u32 {
         self.sessions.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Notes that a client's call ended without an answer, whether or not it is made again.
+    /// Counts a call that got no response, even if it is then retried.
     pub fn add_error(&self, error: &Error) {
-        // The numbers of tries and seconds differ each time, and so does the frontend.
+        // Strip what varies: the frontend, the attempts and the duration.
         let text = error.to_string();
         let kind = text.split([':', '(']).next().unwrap_or_default().trim().to_owned();
         let mut state = self.state.lock();
@@ -102,7 +104,7 @@ impl Recorder {
         }
     }
 
-    /// The calls that ended without an answer, by kind.
+    /// Counts of calls without a response, by error kind.
     pub fn errors(&self) -> BTreeMap<String, u64> {
         self.state.lock().errors.clone()
     }
@@ -112,12 +114,12 @@ impl Recorder {
         &self.full
     }
 
-    /// Of the operations so far.
+    /// The counts so far.
     pub fn counts(&self) -> Counts {
         self.state.lock().counts
     }
 
-    /// All operations in the order of their ends, and whether the file has them, too. The recorder is empty afterwards.
+    /// Takes all operations, in completion order, and the result of writing the file.
     pub fn finish(&self) -> (Vec<Event>, io::Result<()>) {
         let mut state = self.state.lock();
         let flushed = state.file.take().map_or(Ok(()), |mut file| file.flush());

@@ -1,4 +1,4 @@
-//! Prices and item ids are texts in a history, as they are on the wire.
+//! Serde adapter for prices and item ids, which are strings in a history as in the API.
 
 use std::fmt::Display;
 use std::str::FromStr;

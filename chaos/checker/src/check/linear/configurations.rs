@@ -1,4 +1,4 @@
-//! Sets of configurations, from which those are left out that can't explain anything that another one can't explain.
+//! Sets of search configurations, with dominated ones pruned.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -7,13 +7,13 @@ use foldhash::fast::FixedState;
 
 use super::shared::Shared;
 
-/// One possibility of what has happened so far. Operations are told by their numbers, in order.
+/// One possible linearization so far. Operation sets are sorted vectors of operation numbers.
 #[derive(Clone, Debug)]
 pub(super) struct Configuration<S> {
     pub state: Shared<S>,
-    /// Took effect, but were not answered yet.
+    /// Operations that are linearized but have not returned yet.
     pub done: Vec<u32>,
-    /// Of those with unknown outcome, the ones that took effect.
+    /// Operations of unknown outcome that are linearized.
     pub used: Vec<u32>,
     /// The last operation that changed the state.
     pub by: Option<u32>,
@@ -39,8 +39,8 @@ pub(super) fn contains(set: &[u32], number: u32) -> bool {
     set.binary_search(&number).is_ok()
 }
 
-/// A set of configurations. Of two that differ only in that one used more operations of unknown outcome, only the other is
-/// kept: it can still use them, and need not.
+/// A configuration dominates an otherwise equal one whose `used` is a superset of its own: it can still apply
+/// those operations, but need not.
 #[derive(Clone, Debug)]
 pub(super) struct Configurations<S> {
     by_state: HashMap<(Shared<S>, Vec<u32>), Vec<Used>, FixedState>,
@@ -58,7 +58,7 @@ impl<S: Eq> Configurations<S> {
         Configurations { by_state: HashMap::default(), len: 0 }
     }
 
-    /// True if it is worth keeping.
+    /// Returns false if an existing configuration dominates this one.
     pub fn insert(&mut self, configuration: Configuration<S>) -> bool {
         let Configuration { state, done, used, by } = configuration;
         let kept = self.by_state.entry((state, done)).or_default();

@@ -1,14 +1,14 @@
-//! Linearizability: each operation took effect at one moment between its call and its answer, and every answer is the one that
-//! follows from what took effect before. An operation of unknown outcome may have taken effect at any moment after its call, or
-//! never.
+//! A linearizability checker. Each operation must appear to take effect at one instant between its call and
+//! its response. One of unknown outcome may take effect at any time after its call, or never.
 //!
-//! A history of many things is linearizable exactly if the part about each thing is (Herlihy and Wing's locality), so each is
-//! searched for itself. The search (`search`) is the one of Wing and Gong, just in time and with Lowe's pruning of equal
-//! configurations: it goes through calls and answers in the order of time, and keeps the set of all configurations (state, and
-//! operations that took effect but were not answered yet) that explain the answers so far. It needs memory for operations that
-//! overlap and not for the whole history, so histories of a million operations are no matter.
+//! Objects are checked separately, by Herlihy and Wing's locality theorem. The search is Wing and Gong's,
+//! with Lowe's just-in-time linearization and pruning of equal configurations. It scans calls and responses
+//! in time order and keeps every configuration (a state, plus the pending operations already linearized)
+//! consistent with the responses so far. That set grows with concurrency, not with history length, so a
+//! million operations are practical.
 //!
-//! - G. Lowe, *Testing for linearizability*, 2017. J. Wing, C. Gong, *Testing and verifying concurrent objects*, 1993.
+//! - G. Lowe, *Testing for linearizability*, 2017.
+//! - J. Wing, C. Gong, *Testing and verifying concurrent objects*, 1993.
 //! - A. Horn, D. Kroening, *Faster linearizability checking via P-compositionality*, 2015.
 
 mod configurations;
@@ -23,63 +23,59 @@ use std::hash::Hash;
 
 pub(super) use explain::explain;
 
-/// What a thing of one kind does: its states, and what an operation makes of a state.
+/// The sequential specification of an object.
 pub(super) trait Model {
-    /// A state; equal states behave equally.
+    /// Equal states must behave identically.
     type State: Clone + Eq + Hash + Debug;
-    /// An operation together with its answer, as far as that is known.
+    /// An operation with its response, if known.
     type Op;
 
-    /// The state before anything happened.
     fn initial(&self) -> Self::State;
 
-    /// The state after the operation; `None` if its answer is not the one that it gets in this state. The search asks
-    /// [`reads`](Model::reads) instead if the operation is a read.
+    /// Returns the next state, or `None` if the response is impossible in `state`. For reads, the search
+    /// calls [`reads`](Model::reads) instead.
     fn step(&self, state: &Self::State, op: &Self::Op) -> Option<Self::State>;
 
-    /// Whether the operation leaves every state as it is.
+    /// Whether the operation never changes the state.
     fn is_read(&self, op: &Self::Op) -> bool;
 
-    /// Whether an operation that is a read gets its answer in this state.
+    /// Whether a read's response is possible in `state`.
     fn reads(&self, state: &Self::State, op: &Self::Op) -> bool {
         self.step(state, op).is_some()
     }
 
-    /// A state as people read it.
-    fn tell(&self, state: &Self::State) -> String {
+    /// Formats a state for a report.
+    fn describe(&self, state: &Self::State) -> String {
         format!("{state:?}")
     }
 }
 
-/// An operation on one thing, and when it was called and answered.
+/// An operation on one object, with its call and response times.
 #[derive(Clone, Debug)]
 pub(super) struct Operation<O> {
     pub op: O,
-    /// Where it is in the history.
+    /// Its index in the history.
     pub index: usize,
     pub start_ns: u64,
     /// `None`: it may take effect at any later moment, or never.
     pub end_ns: Option<u64>,
 }
 
-/// What a search has found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// There is an order that explains all answers.
     Linearizable,
-    /// There is none.
     Violation(Evidence),
-    /// There were more possibilities than could be looked at.
+    /// The search exceeded its configuration limit.
     Undecided,
 }
 
-/// The shortest part of a history that was found to have no explanation.
+/// The smallest counterexample found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Evidence {
-    /// The states that were possible when the part began.
+    /// The possible states at its start.
     pub before: Vec<String>,
-    /// The operations that made these states, and then those of the part: places in the history.
+    /// History indices of its operations, and of those that produced the starting states.
     pub operations: Vec<usize>,
-    /// The operation at whose answer nothing was left that explains it.
+    /// The operation whose response no configuration allows.
     pub last: usize,
 }

@@ -1,38 +1,37 @@
-//! The search for an order of operations that explains all answers.
+//! The search for a linearization.
 
 use super::configurations::{Configuration, Configurations, contains, insert, remove};
 use super::shared::Shared;
 use super::{Model, Operation};
 
-/// Most configurations that are looked at for one answer. Overlapping operations whose order matters double them.
+/// Configuration limit per response. Each concurrent operation that does not commute doubles the count.
 pub(super) const CONFIGURATIONS_MAX: usize = 200_000;
 
-/// How a search ended.
 #[derive(Clone, Debug)]
 pub(super) enum Outcome<S> {
     Linearizable,
     Undecided,
-    /// Nothing explains the answer of the operation with this number. Those that were under way when it was called are told, too.
+    /// No configuration allows the response of operation `at`. `overlapping` were in flight at its call.
     Stuck {
         at: u32,
         overlapping: Vec<u32>,
     },
-    /// It came to the call at which it was to stop.
+    /// The search stopped at the `until` call.
     Reached(Moment<S>),
 }
 
-/// What is possible at a moment.
+/// The search state at one point in time.
 #[derive(Clone, Debug)]
 pub(super) struct Moment<S> {
     pub configurations: Vec<Configuration<S>>,
-    /// Called and not answered yet, or never: by their numbers.
+    /// Operations that are pending or have an unknown outcome.
     pub open: Vec<u32>,
     pub at_ns: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum What {
-    // Of a call and an answer at the same time, the call is taken to be first: so they overlap, which allows for more.
+enum EventKind {
+    // Calls sort first at equal times, so that the operations count as concurrent: the permissive choice.
     Call,
     Answer,
 }
@@ -41,16 +40,15 @@ pub(super) struct Search<'a, M: Model> {
     model: &'a M,
     operations: &'a [Operation<M::Op>],
     configurations: Vec<Configuration<M::State>>,
-    /// Most that are looked at for one answer.
     configurations_max: usize,
-    /// Called and not answered yet.
+    /// Operations in flight that will return.
     pending: Vec<u32>,
-    /// Called, and never to be answered.
+    /// Called operations of unknown outcome.
     unknown: Vec<u32>,
 }
 
-/// Goes through the operations, beginning with what was possible before them, to the end or to this one's call. If one answer takes more
-/// configurations than this, it is left undecided.
+/// Searches from the configurations `begin` to the end, or to the call of `until`. Undecided if one response
+/// needs more than `configurations_max`.
 pub(super) fn search<M: Model>(
     model: &M,
     operations: &[Operation<M::Op>],
@@ -66,14 +64,14 @@ pub(super) fn search<M: Model>(
         pending: Vec::new(),
         unknown: Vec::new(),
     };
-    for (at_ns, what, number) in events(operations) {
-        match what {
-            What::Call if until == Some(number) => {
+    for (at_ns, kind, number) in events(operations) {
+        match kind {
+            EventKind::Call if until == Some(number) => {
                 let open = [search.pending, search.unknown].concat();
                 return Outcome::Reached(Moment { configurations: search.configurations, open, at_ns });
             }
-            What::Call => search.call(number),
-            What::Answer => match search.answer(number) {
+            EventKind::Call => search.call(number),
+            EventKind::Answer => match search.answer(number) {
                 Some(0) => return Outcome::Stuck { at: number, overlapping: search.overlapping(number) },
                 Some(_) => {}
                 None => return Outcome::Undecided,
@@ -83,12 +81,12 @@ pub(super) fn search<M: Model>(
     Outcome::Linearizable
 }
 
-fn events<O>(operations: &[Operation<O>]) -> Vec<(u64, What, u32)> {
+fn events<O>(operations: &[Operation<O>]) -> Vec<(u64, EventKind, u32)> {
     let mut events = Vec::with_capacity(operations.len() * 2);
     for (operation, number) in operations.iter().zip(0_u32..) {
-        events.push((operation.start_ns, What::Call, number));
+        events.push((operation.start_ns, EventKind::Call, number));
         if let Some(end_ns) = operation.end_ns {
-            events.push((end_ns.max(operation.start_ns), What::Answer, number));
+            events.push((end_ns.max(operation.start_ns), EventKind::Answer, number));
         }
     }
     events.sort_unstable();
@@ -101,7 +99,7 @@ impl<M: Model> Search<'_, M> {
         insert(if known { &mut self.pending } else { &mut self.unknown }, number);
     }
 
-    /// The operations of known outcome that were under way when this one was called.
+    /// The operations of known outcome that were in flight when this one was called.
     fn overlapping(&self, number: u32) -> Vec<u32> {
         let Some(called) = self.operation(number).map(|operation| operation.start_ns) else {
             return Vec::new();
@@ -124,7 +122,8 @@ impl<M: Model> Search<'_, M> {
         }
     }
 
-    /// Keeps the configurations in which the operation has taken effect by now, and tells how many those are; `None`: too many.
+    /// Advances to the configurations in which the operation is linearized. Returns their count, or `None`
+    /// over the limit.
     fn answer(&mut self, number: u32) -> Option<usize> {
         let mut next = Configurations::new();
         let mut seen = Configurations::new();
@@ -137,7 +136,7 @@ impl<M: Model> Search<'_, M> {
             }
         }
         while let Some(mut configuration) = open.pop() {
-            self.take_reads(&mut configuration);
+            self.linearize_reads(&mut configuration);
             if remove(&mut configuration.done, number) {
                 next.insert(configuration);
                 continue;
@@ -146,7 +145,7 @@ impl<M: Model> Search<'_, M> {
                 let by = if state == configuration.state { configuration.by } else { Some(number) };
                 next.insert(Configuration { state, by, ..configuration.clone() });
             }
-            for then in self.after(&configuration, number) {
+            for then in self.successors(&configuration, number) {
                 if seen.insert(then.clone()) {
                     open.push(then);
                 }
@@ -160,8 +159,8 @@ impl<M: Model> Search<'_, M> {
         Some(self.configurations.len())
     }
 
-    /// Reads that fit take effect at once: they are in nobody's way, and later they might not fit any more.
-    fn take_reads(&self, configuration: &mut Configuration<M::State>) {
+    /// Linearizes matching reads eagerly: they constrain nothing, and might not match later.
+    fn linearize_reads(&self, configuration: &mut Configuration<M::State>) {
         for number in &self.pending {
             let Some(operation) = self.operation(*number) else { continue };
             if self.model.is_read(&operation.op)
@@ -173,8 +172,12 @@ impl<M: Model> Search<'_, M> {
         }
     }
 
-    /// What is possible if another operation takes effect before this one.
-    fn after(&self, configuration: &Configuration<M::State>, before: u32) -> Vec<Configuration<M::State>> {
+    /// The configurations reached by linearizing one operation other than `before`.
+    fn successors(
+        &self,
+        configuration: &Configuration<M::State>,
+        before: u32,
+    ) -> Vec<Configuration<M::State>> {
         let mut possible = Vec::new();
         for number in self.pending.iter().filter(|number| **number != before) {
             if !contains(&configuration.done, *number)
@@ -188,7 +191,7 @@ impl<M: Model> Search<'_, M> {
         for number in &self.unknown {
             if !contains(&configuration.used, *number)
                 && let Some(state) = self.step(&configuration.state, *number)
-                // One that changes nothing explains nothing.
+                // A no-op can't make another response possible.
                 && state != configuration.state
             {
                 let mut then = Configuration { state, by: Some(*number), ..configuration.clone() };

@@ -1,4 +1,4 @@
-//! States that many configurations share: hashed when they come about, and copied never. To look them up is most of a search.
+//! Reference-counted states with a cached hash, because lookups dominate the search.
 
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::ops::Deref;
@@ -6,7 +6,6 @@ use std::rc::Rc;
 
 use foldhash::fast::FixedState;
 
-/// A state, with its hash.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Shared<S>(Rc<(u64, S)>);
 

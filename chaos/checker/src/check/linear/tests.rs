@@ -1,5 +1,4 @@
-//! The search against a search through all orders, and at its own on long histories: what is right passes, what was spoiled
-//! does not.
+//! Tests the search against brute force, and on long valid and corrupted histories.
 
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -7,7 +6,7 @@ use rand::{Rng, SeedableRng};
 
 use super::{Evidence, Model, Operation, Verdict, explain};
 
-/// A number that can be written, read, and added to.
+/// A register with write, read and add.
 #[derive(Clone, Copy, Debug)]
 struct Number;
 
@@ -15,7 +14,7 @@ struct Number;
 enum Op {
     Write(u32),
     Read(u32),
-    /// With the number that it told, if it told one.
+    /// The amount, and the returned sum if known.
     Add(u32, Option<u32>),
 }
 
@@ -31,9 +30,9 @@ impl Model for Number {
         match *op {
             Op::Write(value) => Some(value),
             Op::Read(seen) => (*state == seen).then_some(*state),
-            Op::Add(units, told) => {
+            Op::Add(units, returned) => {
                 let sum = state.wrapping_add(units);
-                (told.is_none_or(|told| told == sum)).then_some(sum)
+                (returned.is_none_or(|returned| returned == sum)).then_some(sum)
             }
         }
     }
@@ -69,7 +68,7 @@ fn evidence(operations: Vec<Operation<Op>>) -> Evidence {
 }
 
 #[test]
-fn a_read_sees_the_last_write_or_one_under_way() {
+fn read_sees_the_last_or_a_concurrent_write() {
     let history = |seen| vec![op(Op::Write(1), 0, 1), op(Op::Write(2), 2, 6), op(Op::Read(seen), 3, 4)];
     assert_eq!(verdict(history(1)), Verdict::Linearizable);
     assert_eq!(verdict(history(2)), Verdict::Linearizable);
@@ -85,7 +84,7 @@ fn two_reads_do_not_go_back_in_time() {
 }
 
 #[test]
-fn a_write_of_unknown_outcome_takes_effect_late_or_never_but_not_twice_and_not_before() {
+fn unknown_write_applies_at_most_once_after_its_call() {
     let late = |seen: &[u32]| {
         let reads = seen.iter().zip(1..).map(|(seen, n)| op(Op::Read(*seen), 10 * n, 10 * n + 1));
         let add = op(Op::Add(5, None), 5, None);
@@ -100,7 +99,7 @@ fn a_write_of_unknown_outcome_takes_effect_late_or_never_but_not_twice_and_not_b
 }
 
 #[test]
-fn the_evidence_is_what_made_the_state_and_what_contradicts_it() {
+fn evidence_is_the_last_write_and_the_stale_read() {
     let mut history: Vec<Operation<Op>> = Vec::new();
     for n in 0..100 {
         history.push(op(Op::Write(n), u64::from(n) * 10, u64::from(n) * 10 + 2));
@@ -115,7 +114,7 @@ fn the_evidence_is_what_made_the_state_and_what_contradicts_it() {
 }
 
 #[test]
-fn a_write_that_explains_nothing_is_no_evidence_and_one_that_explains_another_answer_is() {
+fn shrinking_keeps_only_relevant_writes() {
     let needless = vec![op(Op::Write(1), 0, 9), op(Op::Add(3, Some(3)), 1, 9), op(Op::Read(7), 2, 3)];
     assert_eq!(evidence(needless).operations, [2]);
     let explains = vec![op(Op::Write(1), 0, 9), op(Op::Read(1), 2, 3), op(Op::Read(0), 4, 5)];
@@ -123,18 +122,18 @@ fn a_write_that_explains_nothing_is_no_evidence_and_one_that_explains_another_an
 }
 
 #[test]
-fn a_write_is_left_out_only_if_it_would_explain_nothing_whenever_it_took_effect() {
+fn shrinking_keeps_a_write_whose_timing_matters() {
     let history = vec![
         op(Op::Add(10, None), 0, 9),
         op(Op::Write(5), 1, 2),
         op(Op::Write(7), 3, 4),
         op(Op::Read(5), 5, 6),
     ];
-    // What is read was overwritten; had it been written later, it could be read.
+    // The read value was overwritten, but would be valid had it been written later.
     assert_eq!(evidence(history).operations, [1, 2, 3]);
 }
 
-/// Tries all orders of all subsets that hold what was answered.
+/// Brute force: tries every order of every subset that includes all completed operations.
 fn any_order_explains(operations: &[Operation<Op>]) -> bool {
     fn go(operations: &[Operation<Op>], done: &mut Vec<bool>, state: u32) -> bool {
         let open = |n: usize, done: &[bool]| !done[n] && operations[n].end_ns.is_some();
@@ -159,7 +158,7 @@ fn any_order_explains(operations: &[Operation<Op>]) -> bool {
 }
 
 #[test]
-fn on_small_histories_it_agrees_with_trying_all_orders() {
+fn agrees_with_brute_force_on_small_histories() {
     let mut rng = StdRng::seed_from_u64(seed());
     let (mut right, mut wrong) = (0, 0);
     for _ in 0..20_000 {
@@ -186,7 +185,7 @@ fn on_small_histories_it_agrees_with_trying_all_orders() {
     assert!(right > 1_000 && wrong > 1_000, "{right} right, {wrong} wrong");
 }
 
-/// A history as it comes about: clients that work at the same time on one number, each call taking effect at one moment.
+/// Generates a linearizable history of concurrent clients.
 fn random_history(rng: &mut StdRng, clients: u64, count: usize, unknown: f64) -> Vec<Operation<Op>> {
     struct Call {
         start: u64,
@@ -222,12 +221,12 @@ fn random_history(rng: &mut StdRng, clients: u64, count: usize, unknown: f64) ->
             if happens {
                 state = Number.step(&state, &what).unwrap();
             }
-            let told = match what {
+            let returned = match what {
                 Op::Add(units, _) if !lost => Op::Add(units, Some(state)),
                 what => what,
             };
             let _ = effect;
-            op(told, start, (!lost).then_some(end))
+            op(returned, start, (!lost).then_some(end))
         })
         .collect();
     history.sort_by_key(|operation| operation.start_ns);
@@ -235,7 +234,7 @@ fn random_history(rng: &mut StdRng, clients: u64, count: usize, unknown: f64) ->
 }
 
 #[test]
-fn random_histories_that_came_about_rightly_pass() {
+fn accepts_random_linearizable_histories() {
     let mut rng = StdRng::seed_from_u64(seed());
     for round in 0..200 {
         let unknown = if round % 2 == 0 { 0.0 } else { 0.03 };
@@ -249,40 +248,40 @@ fn random_histories_with_one_wrong_answer_are_caught_and_the_evidence_is_short()
     let mut rng = StdRng::seed_from_u64(seed());
     for round in 0..200 {
         let mut history = random_history(&mut rng, 2 + round % 5, 400, 0.0);
-        let (spoiled, kind) = spoil(&mut rng, &mut history);
+        let (corrupted, kind) = corrupt(&mut rng, &mut history);
         let evidence = evidence(history.clone());
         assert!(evidence.operations.contains(&evidence.last), "round {round}: {kind}");
         assert!(evidence.operations.len() <= 40, "round {round}: {} operations", evidence.operations.len());
-        let _ = spoiled;
+        let _ = corrupted;
     }
 }
 
-/// Makes one answer impossible; says where and how.
-fn spoil(rng: &mut StdRng, history: &mut [Operation<Op>]) -> (usize, &'static str) {
-    let mut places: Vec<usize> = (0..history.len()).collect();
-    places.shuffle(rng);
+/// Makes one response impossible. Returns its index and the kind of corruption.
+fn corrupt(rng: &mut StdRng, history: &mut [Operation<Op>]) -> (usize, &'static str) {
+    let mut indices: Vec<usize> = (0..history.len()).collect();
+    indices.shuffle(rng);
     let kind = *["a value that nobody wrote", "a stale value", "an addition that counted twice"]
         .choose(rng)
         .unwrap();
-    for at in places {
-        let spoiled = match (kind, history[at].op) {
+    for at in indices {
+        let corrupted = match (kind, history[at].op) {
             ("a value that nobody wrote", Op::Read(_)) => Some(Op::Read(u32::MAX)),
             ("a stale value", Op::Read(_)) => overwritten_before(history, at).map(Op::Read),
-            ("an addition that counted twice", Op::Add(units, Some(told))) => {
-                // Odd thousands are nowhere near any sum that can be.
-                Some(Op::Add(units, Some(told + 500)))
+            ("an addition that counted twice", Op::Add(units, Some(returned))) => {
+                // Reachable values are just above a multiple of 1,000, so this one is impossible.
+                Some(Op::Add(units, Some(returned + 500)))
             }
             _ => None,
         };
-        if let Some(spoiled) = spoiled {
-            history[at].op = spoiled;
+        if let Some(corrupted) = corrupted {
+            history[at].op = corrupted;
             return (at, kind);
         }
     }
-    panic!("nothing to spoil");
+    panic!("nothing to corrupt");
 }
 
-/// A value whose successor was written, and answered, before this operation began.
+/// A value that was certainly overwritten before operation `at` began.
 fn overwritten_before(history: &[Operation<Op>], at: usize) -> Option<u32> {
     let start = history[at].start_ns;
     let written: Vec<&Operation<Op>> = history

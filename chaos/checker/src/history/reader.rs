@@ -1,4 +1,4 @@
-//! Reads a history that was kept, to judge it again.
+//! Reads a saved history.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
@@ -6,34 +6,33 @@ use std::path::Path;
 
 use super::{EVENTS_MAX, Event};
 
-/// More than this is not read. A run that has made its most operations still takes down those that are under way, and what clients see
-/// when they look back.
+/// A history can exceed `EVENTS_MAX` by the operations in flight at the limit and by the final reads.
 const READ_MAX: usize = 2 * EVENTS_MAX;
 
-/// Why a history can't be read. One of which a part is missing can't be judged: what nobody is known to have done looks like a broken
-/// promise to whoever sees its effect.
+/// Why a history can't be read. A partial history is rejected, because the effect of a missing operation
+/// would look like a violation.
 #[derive(Debug, thiserror::Error)]
 pub enum KeptError {
     /// The file can't be read.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// A line is no operation, or only a part of one.
+    /// A line is malformed or truncated.
     #[error("line {line}: {error}")]
     Line {
-        /// Its number, from 1.
+        /// The line number, from 1.
         line: usize,
-        /// What is wrong with it.
+        /// The parse error.
         error: serde_json::Error,
     },
-    /// There are more than fit into memory.
+    /// The history exceeds the limit on operations in memory.
     #[error("it has more than {READ_MAX} operations")]
     TooLong,
 }
 
-/// All operations of a kept history.
+/// Reads a history from a JSON Lines file.
 ///
 /// # Errors
-/// The file can't be read to its end.
+/// The file is unreadable, malformed or too long.
 pub fn read(path: &Path) -> Result<Vec<Event>, KeptError> {
     let mut events = Vec::new();
     for (line, number) in BufReader::new(File::open(path)?).lines().zip(1..) {
@@ -59,11 +58,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_whole_is_not_read() {
+    fn rejects_malformed_and_truncated_lines() {
         let line = r#"{"client":7,"op":"clear_cart","key":"cart:1","arg":null,"result":null,"outcome":"ok","start_ns":5,"end_ns":9,"session":3}"#;
         assert_eq!(read_back(&format!("{line}\n{line}\n")).unwrap().len(), 2);
-        for spoiled in [&line[..40], "{}", &line.replace("clear_cart", "clear_card"), ""] {
-            let error = read_back(&format!("{line}\n{spoiled}\n")).unwrap_err();
+        for malformed in [&line[..40], "{}", &line.replace("clear_cart", "clear_card"), ""] {
+            let error = read_back(&format!("{line}\n{malformed}\n")).unwrap_err();
             assert!(error.to_string().starts_with("line 2: "), "{error}");
         }
         assert!(read_back("").unwrap().is_empty());

@@ -1,34 +1,34 @@
-//! How a run went, in equal steps of time: successes and errors in each.
+//! A time series of operation outcomes.
 
 use agora_checker::history::{Answer, Event, Outcome};
 use serde::Serialize;
 
-/// Steps of a run, however long it is.
+/// The target number of buckets, whatever the run's length.
 const STEPS: u64 = 1_200;
 const STEP_NS_MIN: u64 = 100_000_000;
 
-/// A run in equal steps.
+/// Operation counts in equal time buckets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Course {
-    /// How long a step is.
+    /// The width of a bucket.
     pub step_ns: u64,
-    /// The steps.
+    /// The buckets.
     pub steps: Vec<Counts>,
 }
 
-/// What ended in a step.
+/// The counts of one bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Counts {
-    /// Operations that were done.
+    /// Successes, by response time.
     pub ok: u64,
-    /// Those that were refused by a rule.
+    /// Business-rule refusals, by call time.
     pub refused: u64,
-    /// Those that failed, or whose outcome is unknown: by their beginnings.
+    /// Failures and unknown outcomes, by call time.
     pub failed: u64,
 }
 
 impl Course {
-    /// The course of a history until this time.
+    /// Buckets a history up to `end_ns`.
     #[must_use]
     pub fn of(history: &[Event], end_ns: u64) -> Self {
         let step_ns = (end_ns / STEPS).max(STEP_NS_MIN);

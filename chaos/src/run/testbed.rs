@@ -1,4 +1,4 @@
-//! Where a run takes place: a cluster of its own in a directory of its own, or one that runs already.
+//! Sets up the cluster under test: starts a new one, or attaches to an existing one.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -14,17 +14,17 @@ use crate::faults::disks::Mounted;
 use crate::faults::{Network, Plan, PlanName};
 use crate::subject::Subject;
 
-/// How long a running cluster may take to be well before it is broken.
+/// Time limit for an existing cluster to be ready before the run.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 
-/// Where the data of an own cluster is, and what becomes of it.
+/// A new cluster's data directory.
 pub(super) enum Data {
     Given(PathBuf),
     Temporary(tempfile::TempDir),
 }
 
 impl Data {
-    /// A new directory: data of an earlier run would be taken for the state of this one.
+    /// The directory must be empty, or an earlier run's data would be checked as this run's.
     pub fn new(given: Option<&Path>) -> anyhow::Result<Data> {
         let Some(path) = given else {
             let temporary = tempfile::Builder::new().prefix("agora-chaos-").tempdir();
@@ -48,7 +48,7 @@ impl Data {
         }
     }
 
-    /// Keeps it, for whoever wants to find out what went wrong.
+    /// Keeps the directory for debugging.
     pub fn keep(self) -> PathBuf {
         match self {
             Data::Given(path) => path,
@@ -57,28 +57,28 @@ impl Data {
     }
 }
 
-/// A cluster, ready to be broken.
-pub(super) struct Stage {
+/// A cluster that is ready for faults.
+pub(super) struct Testbed {
     pub cluster: Subject,
     /// The proxies between its processes, if the plan needs them.
     pub network: Option<Network>,
-    /// Where the workload finds it: at proxies, if the plan needs them.
+    /// The workload's endpoints, which are proxies if the plan needs them.
     pub endpoints: Endpoints,
     pub mounted: Mounted,
-    /// Tells the names of this run from those of earlier ones.
+    /// Makes this run's usernames unique.
     pub run: String,
-    /// The books before the run.
+    /// The totals before the run.
     pub before: Books,
 }
 
-impl Stage {
-    /// Starts a cluster, and waits at least so long for it. Whoever calls has to [leave](Subject::leave) it.
-    pub async fn own(
+impl Testbed {
+    /// Starts a cluster. The caller must stop it with [`Subject::leave`].
+    pub async fn start(
         data: PathBuf,
         plan: &Plan,
         arguments: &RunArguments,
         shutdown: &Shutdown,
-    ) -> anyhow::Result<Stage> {
+    ) -> anyhow::Result<Testbed> {
         let mut options = StartOptions::standard(&data, Ports::Free)?;
         options.ready_within = options.ready_within.max(arguments.ready_within());
         options.shutdown = shutdown.clone();
@@ -104,20 +104,20 @@ impl Stage {
         }
         let cluster = Cluster::start(options).await.context("can't start the cluster")?;
         let (cluster, run) = (Subject::Own(cluster), plan.seed.to_string());
-        Ok(Stage { cluster, network, endpoints, mounted, run, before: Books::default() })
+        Ok(Testbed { cluster, network, endpoints, mounted, run, before: Books::default() })
     }
 
-    /// Takes the cluster whose launcher runs on this data directory, if all of it is well.
-    pub async fn running(data: &Path) -> anyhow::Result<Stage> {
+    /// Attaches to the cluster running on this data directory, which must be healthy.
+    pub async fn attach(data: &Path) -> anyhow::Result<Testbed> {
         let cluster = Subject::Running(RunningCluster::find(data).await?);
         cluster.wait_ready(READY_WITHIN).await.context("the cluster is unhealthy")?;
         let collector = Collector::new(cluster.clone(), READY_WITHIN)?;
         collector.settle().await?;
         let before = collector.books().await?;
-        // Names must not have been taken by an earlier run, with whatever seed.
+        // An earlier run may have had the same seed, so usernames use the time.
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let (endpoints, mounted) = (cluster.endpoints(), Mounted::default());
-        Ok(Stage {
+        Ok(Testbed {
             cluster,
             network: None,
             endpoints,
