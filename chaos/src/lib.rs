@@ -8,6 +8,7 @@
 //! - The workload and the faults know nothing of each other.
 //! - Faults never exceed what the cluster guarantees to survive.
 
+mod arguments;
 mod cli;
 mod collect;
 pub mod faults;

@@ -16,7 +16,7 @@ use anyhow::Context;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::cli::RunArguments;
+use crate::arguments::RunArguments;
 use crate::collect::Collector;
 use crate::faults::{Bar, Happening, Injector, Kind, Plan, Reach, Schedule, Timeline, bars, observe};
 use crate::liveness::{self, Writes};

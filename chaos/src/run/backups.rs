@@ -14,7 +14,7 @@ use anyhow::Context;
 use tempfile::TempDir;
 use tokio::time::sleep;
 
-use crate::cli::RunArguments;
+use crate::arguments::RunArguments;
 use crate::say::say;
 
 /// The maximum number of backups in a run.

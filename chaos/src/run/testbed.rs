@@ -8,7 +8,7 @@ use agora_cluster::{Cluster, Endpoints, Ports, RunningCluster, StartOptions};
 use agora_process::Shutdown;
 use anyhow::Context;
 
-use crate::cli::RunArguments;
+use crate::arguments::RunArguments;
 use crate::collect::Collector;
 use crate::faults::disks::Mounted;
 use crate::faults::{Network, Plan, PlanName};

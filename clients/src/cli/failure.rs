@@ -1,13 +1,8 @@
 //! CLI errors, their exit codes and their JSON form.
 
-use std::process::ExitCode;
-
 use agora_catalog::Problem;
 use serde_json::json;
 
-use super::hints::hint;
-use super::output::note;
-use super::program::Metadata;
 use crate::Error;
 
 pub(super) const DONE: u8 = 0;
@@ -59,24 +54,6 @@ impl CliError {
         }
     }
 
-    /// Tells of it on standard error, and gives the exit code.
-    pub fn report(&self, metadata: &Metadata, json: bool) -> ExitCode {
-        self.tell(metadata, json);
-        ExitCode::from(self.exit_code())
-    }
-
-    /// Tells of it on standard error.
-    pub fn tell(&self, metadata: &Metadata, json: bool) {
-        if json {
-            note(&self.json().to_string());
-        } else {
-            note(&format!("error: {}", super::table::printable(&self.to_string())));
-            if let Some(hint) = hint(self, metadata) {
-                note(&format!("  {hint}"));
-            }
-        }
-    }
-
     /// The idempotency key to retry with, if the outcome is unknown.
     pub fn key(&self) -> Option<&str> {
         match self {
@@ -89,7 +66,7 @@ impl CliError {
         }
     }
 
-    fn json(&self) -> serde_json::Value {
+    pub fn json(&self) -> serde_json::Value {
         let mut error = json!({ "detail": self.to_string(), "exit_code": self.exit_code() });
         error["code"] = match self {
             CliError::Call(Error::Refused { code, .. }) => code.as_str().into(),

@@ -3,6 +3,7 @@
 mod account;
 mod arguments;
 mod buyer;
+mod executor;
 mod failure;
 mod hints;
 mod import;
@@ -14,13 +15,13 @@ mod output;
 mod paging;
 mod program;
 mod prompt;
+mod report;
 mod run;
 mod seller;
 mod servers;
 mod session_file;
 mod shell;
 mod table;
-mod usage;
 
 use std::ffi::OsString;
 use std::process::ExitCode;

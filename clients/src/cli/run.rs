@@ -1,33 +1,15 @@
 //! The entry point: parses the arguments, then runs one command or the shell.
 
-use std::convert::Infallible;
 use std::ffi::OsString;
-use std::io::IsTerminal;
 use std::process::ExitCode;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use clap::{CommandFactory, FromArgMatches};
-use serde_json::Value;
-use tokio::runtime::Runtime;
-use tokio::signal::unix::{SignalKind, signal};
 
-use super::account;
-use super::arguments::{Account, Arguments, Common, PerCall, Top, with_negative_numbers};
-use super::failure::{CliError, DONE, INTERRUPTED};
-use super::last_call::LastCall;
-use super::last_frontend::LastFrontend;
-use super::output::note;
+use super::arguments::{Arguments, Top, with_negative_numbers};
+use super::executor::{Executor, Invocation};
+use super::failure::{CliError, DONE};
 use super::program::Program;
-use super::servers;
-use super::session_file::{SessionFile, StoredSession};
-use super::shell;
-use super::usage;
-use crate::client::KeyWatch;
-use crate::{Client, Error};
-
-const SLOW_NOTICE_AFTER: Duration = Duration::from_secs(2);
+use super::{report, shell};
 
 pub(super) fn command<P: Program>() -> clap::Command {
     let metadata = P::METADATA;
@@ -41,12 +23,12 @@ pub(super) fn main<P: Program>(args: impl IntoIterator<Item = OsString>) -> Exit
     let matches = command::<P>().try_get_matches_from(&args);
     let arguments = match matches.and_then(|matches| Arguments::<P::Command>::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,
-        Err(error) => return ExitCode::from(usage::tell(&error, &metadata, usage::wants_json(&args))),
+        Err(error) => return ExitCode::from(report::usage(&error, &metadata, report::wants_json(&args))),
     };
     let json = arguments.common.per_call.json;
     match start::<P>(arguments) {
         Ok(code) => ExitCode::from(code),
-        Err(error) => error.report(&metadata, json),
+        Err(error) => ExitCode::from(report::error(&error, &metadata, json)),
     }
 }
 
@@ -62,212 +44,6 @@ fn start<P: Program>(arguments: Arguments<P::Command>) -> Result<u8, CliError> {
         Top::Call(command) => executor.execute(Invocation::Call(command), &common.per_call).map(|_| DONE),
         Top::Shell => shell::run(&executor, &common.per_call),
     }
-}
-
-/// A command from the arguments or the shell.
-pub(super) enum Invocation<C> {
-    Account(Account),
-    Call(C),
-}
-
-/// Where a call's idempotency key comes from.
-enum Key<'a> {
-    Given(&'a str),
-    New {
-        suffix: String,
-    },
-    /// The command makes many calls, under keys of its own.
-    Bulk,
-}
-
-impl Key<'_> {
-    const NEW: Self = Key::New { suffix: String::new() };
-}
-
-pub(super) struct Executor<P: Program> {
-    client: Client<P>,
-    pub file: SessionFile,
-    last_frontend: LastFrontend,
-    runtime: Runtime,
-    /// Set while a call is responsible for handling Ctrl-C.
-    in_call: Arc<AtomicBool>,
-}
-
-impl<P: Program> Executor<P> {
-    fn open(common: &Common) -> Result<Self, CliError> {
-        let servers = common.servers(&P::METADATA);
-        let client = Client::with_ca_cert(servers.clone(), common.options(), common.ca_cert.as_deref())?;
-        servers::look_up(&servers)?;
-        let file = SessionFile::open(common.session_file.clone(), &P::METADATA)?;
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        let runtime =
-            runtime.map_err(|error| CliError::Local(format!("can't start the async runtime: {error}")))?;
-        let last_frontend = LastFrontend::beside(&file, &P::METADATA);
-        if let Some(url) = last_frontend.url() {
-            client.begin_at(&url);
-        }
-        Ok(Executor { client, file, last_frontend, runtime, in_call: Arc::default() })
-    }
-
-    /// Makes Ctrl-C exit the process between calls. A call in flight reports the interrupt itself.
-    pub fn exit_on_interrupt(&self) -> Result<(), CliError> {
-        let (in_call, _entered) = (Arc::clone(&self.in_call), self.runtime.enter());
-        let interrupts = signal(SignalKind::interrupt());
-        let mut interrupts =
-            interrupts.map_err(|error| CliError::Local(format!("can't listen for Ctrl-C: {error}")))?;
-        self.runtime.spawn(async move {
-            while interrupts.recv().await.is_some() {
-                if !in_call.load(Ordering::SeqCst) {
-                    std::process::exit(INTERRUPTED.into());
-                }
-            }
-        });
-        Ok(())
-    }
-
-    /// Runs a command, prints its output, and returns the output as JSON.
-    pub fn execute(&self, invocation: Invocation<P::Command>, per_call: &PerCall) -> Result<Value, CliError> {
-        let given = per_call.idempotency_key.as_deref();
-        // Login needs no session, and a logout without one has reached its goal.
-        let needs_session = matches!(invocation, Invocation::Call(_));
-        let (output, is_write) = match invocation {
-            Invocation::Account(account) => {
-                let prompts = account.prompts_for_new_password();
-                let mut call = account.prompt()?;
-                let is_write = call.is_write();
-                loop {
-                    let run = async |client| account::run(&client, call.clone(), &self.file).await;
-                    match self.call(run, given.map_or(Key::NEW, Key::Given), is_write) {
-                        Err(error) if prompts && call.prompt_again(&error)? => {}
-                        output => break (output, is_write),
-                    }
-                }
-            }
-            Invocation::Call(mut command) => {
-                let key = match given {
-                    // No preview: a retry refers to the cart of the original call.
-                    Some(key) => {
-                        P::restore_from_key(&mut command, key);
-                        Key::Given(key)
-                    }
-                    None => {
-                        self.show_preview(&mut command)?;
-                        Key::New { suffix: P::key_suffix(&command) }
-                    }
-                };
-                if per_call.json {
-                    P::for_json(&mut command);
-                }
-                let key = if P::is_bulk(&command) { Key::Bulk } else { key };
-                let command = P::prepare(command)?;
-                let is_write = P::is_write(&command);
-                (self.call(async |client| P::run(&client, command).await, key, is_write), is_write)
-            }
-        };
-        if matches!(output, Ok(_) | Err(CliError::Call(Error::Refused { .. }))) {
-            self.last_frontend.save(self.client.server());
-        }
-        // A retry that had no effect leaves the original call's outcome unknown.
-        let output = output.map_err(|error| match error {
-            CliError::Call(Error::Unavailable(failure)) if given.is_some() && failure.key.is_some() => {
-                CliError::Call(Error::OutcomeUnknown(failure))
-            }
-            CliError::Call(Error::Refused { status, code, detail, field, repeated: None })
-                if is_write && code == "invalid_session" =>
-            {
-                let repeated = given.map(str::to_owned);
-                CliError::Call(Error::Refused { status, code, detail, field, repeated })
-            }
-            // So does a retry after the session is gone.
-            CliError::NotLoggedIn if is_write && needs_session && given.is_some() => {
-                CliError::Call(Error::Refused {
-                    status: 401,
-                    code: "missing_token".into(),
-                    detail: error.to_string(),
-                    field: None,
-                    repeated: given.map(str::to_owned),
-                })
-            }
-            error => error,
-        })?;
-        output.print(per_call.json)?;
-        Ok(output.json)
-    }
-
-    fn show_preview(&self, command: &mut P::Command) -> Result<(), CliError> {
-        if std::io::stdin().is_terminal() {
-            let first = async |client| P::preview(&client, command).await;
-            if let Some(output) = self.call(first, Key::NEW, false)? {
-                note(&output.human);
-            }
-        }
-        Ok(())
-    }
-
-    fn call<T>(
-        &self,
-        call: impl AsyncFnOnce(Client<P>) -> Result<T, CliError>,
-        key: Key<'_>,
-        is_write: bool,
-    ) -> Result<T, CliError> {
-        self.client.set_token(self.file.current().map(|session| session.token));
-        let last_call = LastCall::beside(&self.file, &P::METADATA);
-        let sessions = is_write.then(|| last_call.take()).flatten().unwrap_or_default();
-        let is_bulk = matches!(key, Key::Bulk);
-        let (client, watch) = match key {
-            Key::Bulk => (self.client.clone(), KeyWatch::default()),
-            Key::Given(key) => (
-                self.client.with_key(key),
-                KeyWatch { current: Some(key.to_owned()).into(), ..KeyWatch::default() },
-            ),
-            Key::New { suffix } => (self.client.clone(), KeyWatch { suffix, ..KeyWatch::default() }),
-        };
-        let watch = Arc::new(watch);
-        let client = client.with_sessions(sessions.clone(), Arc::clone(&watch));
-        self.in_call.store(true, Ordering::SeqCst);
-        let outcome = self.runtime.block_on(async {
-            tokio::select! {
-                // Install the Ctrl-C handler before sending, or the process could die without printing the
-                // key.
-                biased;
-                _ = tokio::signal::ctrl_c() => Err(CliError::Interrupted { key: watch.current.lock().take().filter(|_| is_write) }),
-                outcome = call(client) => outcome,
-                never = notify_if_slow(), if !is_bulk => match never {},
-            }
-        });
-        last_call.save(&sessions);
-        // Stays set after an interrupt: the `exit_on_interrupt` task may see the signal late, and must not
-        // exit before the error is printed.
-        self.in_call.store(matches!(outcome, Err(CliError::Interrupted { .. })), Ordering::SeqCst);
-        let is_same_cluster = |session: StoredSession| session.belongs_to(self.client.server());
-        if outcome.as_ref().is_err_and(is_invalid_session) && self.file.current().is_some_and(is_same_cluster)
-        {
-            // Do not mask the call's error. If the file stays, the next call tries again.
-            drop(self.file.forget());
-        }
-        outcome.map_err(map_missing_token)
-    }
-}
-
-/// Tells an interactive user that the call is still being retried.
-async fn notify_if_slow() -> Infallible {
-    tokio::time::sleep(SLOW_NOTICE_AFTER).await;
-    if std::io::stderr().is_terminal() {
-        note("no answer yet: retrying until --timeout (--verbose shows each attempt)");
-    }
-    std::future::pending().await
-}
-
-/// The server's message is about HTTP headers, which mean nothing to a CLI user.
-fn map_missing_token(error: CliError) -> CliError {
-    match error {
-        CliError::Call(error) if error.code() == Some("missing_token") => CliError::NotLoggedIn,
-        error => error,
-    }
-}
-
-fn is_invalid_session(error: &CliError) -> bool {
-    matches!(error, CliError::Call(error) if error.code() == Some("invalid_session"))
 }
 
 fn init_logging(verbose: bool) {

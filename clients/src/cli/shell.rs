@@ -14,12 +14,12 @@ use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
 
 use super::arguments::{InShell, Line, PerCall, with_negative_numbers};
+use super::executor::{Executor, Invocation};
 use super::failure::{CliError, DONE};
 use super::output::note;
 use super::program::Program;
 use super::prompt::terminal_config;
-use super::run::{Executor, Invocation};
-use super::usage;
+use super::report;
 use completion::{ItemIds, ShellHelper, Words};
 
 const HISTORY_LINES: usize = 1_000;
@@ -86,15 +86,15 @@ fn run_lines<P: Program>(
                 match executor.execute(invocation, &per_call) {
                     Ok(output) => lines.items.note(&output),
                     Err(error) => {
-                        error.tell(&P::METADATA, per_call.json);
+                        let code = report::error(&error, &P::METADATA, per_call.json);
                         if matches!(error, CliError::Interrupted { .. }) {
                             // Later lines may depend on the interrupted one.
                             if !interactive {
-                                return Ok(Some(error.exit_code()));
+                                return Ok(Some(code));
                             }
                             lines.pasted.clear();
                         }
-                        first_failure.get_or_insert(error.exit_code());
+                        first_failure.get_or_insert(code);
                     }
                 }
             }
@@ -165,8 +165,7 @@ fn prompt<P: Program>(executor: &Executor<P>) -> String {
 fn parse<P: Program>(line: &str, command: &clap::Command, json: bool) -> Result<Line<P::Command>, u8> {
     let Some(mut words) = shlex::split(line) else {
         let error = CliError::Local("a quotation mark is missing".into());
-        error.tell(&P::METADATA, json);
-        return Err(error.exit_code());
+        return Err(report::error(&error, &P::METADATA, json));
     };
     // Accept the `agora buyer` prefix that help and hints show.
     let role_at = usize::from(words.first().is_some_and(|word| word == "agora"));
@@ -175,5 +174,5 @@ fn parse<P: Program>(line: &str, command: &clap::Command, json: bool) -> Result<
     }
     let matches = command.clone().try_get_matches_from(&words);
     let parsed = matches.and_then(|matches| Line::from_arg_matches(&matches));
-    parsed.map_err(|error| usage::tell(&error, &P::METADATA, json || usage::wants_json(&words)))
+    parsed.map_err(|error| report::usage(&error, &P::METADATA, json || report::wants_json(&words)))
 }
