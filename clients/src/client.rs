@@ -105,6 +105,7 @@ impl<R: Role> Client<R> {
     }
 
     /// Returns a clone that generates its keys from `sessions`.
+    #[cfg(feature = "cli")]
     pub(crate) fn with_sessions(&self, sessions: SessionPool, watch: Arc<KeyWatch>) -> Self {
         Client { sessions, watch: Some(watch), ..self.clone() }
     }

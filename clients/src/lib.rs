@@ -25,8 +25,14 @@
 //! All attempts of a write carry the same idempotency key, so the write takes effect at most once. If it
 //! fails, [`Error::may_have_happened`] says whether its outcome is unknown. Retry such a write through
 //! [`Client::with_key`]: calling the method again would use a new key, and could apply the write twice.
+//!
+//! # Features
+//!
+//! `cli` (default) adds the `cli` module, the `buyer` and `seller` binaries, and `clap::ValueEnum` for the
+//! model's enums. With `default-features = false` the library depends on no terminal crate.
 
 mod buyer;
+#[cfg(feature = "cli")]
 pub mod cli;
 mod client;
 mod error;

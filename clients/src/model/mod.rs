@@ -10,7 +10,6 @@ mod purchase;
 mod rating;
 mod sale;
 mod text;
-mod words;
 
 pub(crate) use account::{AccountCreated, Credentials, OpenedSession};
 pub use account::{NewAccount, Session};

@@ -12,6 +12,21 @@ pub enum Vote {
     Down,
 }
 
+// Not derived, which would add the variants' doc comments to the help.
+#[cfg(feature = "cli")]
+impl clap::ValueEnum for Vote {
+    fn value_variants<'a>() -> &'a [Self] {
+        &[Vote::Up, Vote::Down]
+    }
+
+    fn to_possible_value(&self) -> Option<clap::builder::PossibleValue> {
+        Some(match self {
+            Vote::Up => "up".into(),
+            Vote::Down => "down".into(),
+        })
+    }
+}
+
 #[derive(Serialize)]
 pub(crate) struct GiveFeedback {
     pub vote: Vote,

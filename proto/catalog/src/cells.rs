@@ -4,7 +4,6 @@ use agora_proto::Cents;
 use agora_proto::limits::{ITEM_NAME_CHARS, KEYWORD_CHARS, KEYWORDS, PRICE_MAX_CENTS};
 use agora_proto::spreadsheet::unescape;
 use agora_proto::text::is_blank;
-use clap::ValueEnum;
 use unicode_segmentation::UnicodeSegmentation;
 
 use crate::item::Condition;
@@ -46,7 +45,10 @@ pub fn keywords(cell: &str) -> Result<Vec<String>, String> {
 }
 
 pub fn condition(cell: &str) -> Result<Condition, String> {
-    Condition::from_str(cell, true).map_err(|_| "must be new or used".into())
+    [Condition::New, Condition::Used]
+        .into_iter()
+        .find(|condition| cell.eq_ignore_ascii_case(condition.as_str()))
+        .ok_or_else(|| "must be new or used".into())
 }
 
 pub fn price(cell: &str) -> Result<Cents, String> {

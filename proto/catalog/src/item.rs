@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 
 use agora_proto::{Cents, key_hash, keyword};
-use clap::ValueEnum;
-use clap::builder::PossibleValue;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::json;
 
@@ -28,13 +26,14 @@ impl Condition {
     }
 }
 
-impl ValueEnum for Condition {
+#[cfg(feature = "clap")]
+impl clap::ValueEnum for Condition {
     fn value_variants<'a>() -> &'a [Self] {
         &[Condition::New, Condition::Used]
     }
 
-    fn to_possible_value(&self) -> Option<PossibleValue> {
-        Some(PossibleValue::new(self.as_str()))
+    fn to_possible_value(&self) -> Option<clap::builder::PossibleValue> {
+        Some(clap::builder::PossibleValue::new(self.as_str()))
     }
 }
 
