@@ -16,6 +16,8 @@
 //! # Ok(()) }
 //! ```
 //!
+//! `examples/shop.rs` is a complete program, from listing an item to buying it.
+//!
 //! # Failover and retries
 //!
 //! A client uses one frontend while it is healthy, and fails over to another when it is not. The login
