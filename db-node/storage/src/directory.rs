@@ -77,9 +77,9 @@ impl Directory {
         if !path.join(LOG).is_dir() {
             return Err(StorageError::damaged(&path, "its log is missing"));
         }
-        let (disk, tells_margin) = (found.disk, found.format >= identity::FORMAT_WITH_MARGINS);
+        let disk = found.disk;
         let state = StateStore::open(Arc::clone(&held), found)?;
-        let log = Log::open(path.join(LOG), held, medium, tells_margin)?;
+        let log = Log::open(path.join(LOG), held, medium)?;
         Ok(Directory { disk, log, state, path })
     }
 

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::identity::Identity;
+use crate::identity::{Identity, OLDEST_FORMAT};
 
 /// What can be done about a data directory that can't be used as it is: the end of an error's text. With an older copy a node would
 /// break its promises, and what was acknowledged could get lost.
@@ -57,9 +57,10 @@ pub enum StorageError {
         /// Who asked.
         wanted: Box<Identity>,
     },
-    /// A later version of this program wrote it.
+    /// Its format is too new or too old for this build.
     #[error(
-        "data directory {} has format {found}, but this program reads format {known}: start it with the version that wrote it",
+        "data directory {} has format {found}, but this program reads formats {OLDEST_FORMAT} to {known}: \
+         start it with the version that wrote it",
         directory.display()
     )]
     UnknownFormat {

@@ -74,10 +74,8 @@ const NAME: &str = "identity";
 const NEW_NAME: &str = "identity.new";
 /// The one that is written. It adds the system tables to 10, which builds of that format take for corruption.
 pub(crate) const FORMAT: u32 = 11;
-/// The first one in which the segments of a log tell of their margins.
-pub(crate) const FORMAT_WITH_MARGINS: u32 = 8;
-/// The first one that can be read. This file did not name a generation then, because there was one only.
-const FORMAT_WITHOUT_GENERATIONS: u32 = 3;
+/// The oldest readable format. Earlier ones were never released.
+pub(crate) const OLDEST_FORMAT: u32 = 10;
 
 /// Names that may lie in a directory that is not yet a data directory: what a start leaves that died at once, and what a new file
 /// system has.
@@ -149,17 +147,14 @@ fn parse(directory: &Path, body: &str) -> Result<Found, StorageError> {
         line.ok_or_else(|| StorageError::damaged(directory, format!("its identity file has no {name}")))
     };
     let format = field("format")?.parse().unwrap_or(u32::MAX);
-    if !(FORMAT_WITHOUT_GENERATIONS..=FORMAT).contains(&format) {
+    if !(OLDEST_FORMAT..=FORMAT).contains(&format) {
         let directory = directory.to_owned();
         return Err(StorageError::UnknownFormat { directory, found: format, known: FORMAT });
     }
     let name = |name: &str| field(name).map(unquoted);
     let identity = Identity { cluster: name("cluster")?, node: name("node")?, database: name("database")? };
     let phase = if field("phase")? == "complete" { Phase::Complete } else { Phase::Creating };
-    let state = match format {
-        FORMAT_WITHOUT_GENERATIONS => Ok(0),
-        _ => field("state")?.parse(),
-    };
+    let state = field("state")?.parse();
     let state = state.map_err(|_| StorageError::damaged(directory, "its identity file names no state"))?;
     let disk = field("disk")?.parse().map(DiskId);
     let disk = disk.map_err(|_| StorageError::damaged(directory, "its identity file names no disk"))?;

@@ -140,15 +140,41 @@ fn a_lost_identity_or_database_is_damage_and_never_a_fresh_start() {
     }
 }
 
+fn edit_identity(directory: &Path, old: &str, new: &str) {
+    let path = directory.join("identity");
+    let body = fs::read_to_string(&path).unwrap().split_once("checksum").unwrap().0.replace(old, new);
+    fs::write(path, format!("{body}checksum = {:08x}\n", crc32fast::hash(body.as_bytes()))).unwrap();
+}
+
+#[test]
+fn an_unsupported_format_is_refused_and_left_untouched() {
+    for format in (3..10).chain([12]) {
+        let root = tempfile::tempdir().unwrap();
+        // Opening would delete the scratch file, recreate the lock file and write to sled's file.
+        fs::write(open(root.path()).unwrap().scratch().unwrap().join("spool"), "data").unwrap();
+        fs::remove_file(root.path().join("lock")).unwrap();
+        let database = root.path().join("state-1/db");
+        fs::remove_file(&database).unwrap();
+        fs::write(&database, "another format").unwrap();
+        edit_identity(root.path(), "format = 11", &format!("format = {format}"));
+        let before = files(root.path());
+
+        let refused = open(root.path()).unwrap_err();
+        assert!(matches!(refused, StorageError::UnknownFormat { .. }), "{refused}");
+        let expected =
+            format!("{} has format {format}, but this program reads formats 10 to 11", root.path().display());
+        assert!(refused.to_string().contains(&expected), "{refused}");
+        assert!(files(root.path()) == before, "format {format}");
+        assert_eq!(fs::read(database).unwrap(), b"another format");
+    }
+}
+
 #[test]
 fn a_creation_that_was_cut_off_is_begun_again() {
     let root = tempfile::tempdir().unwrap();
     drop(open(root.path()).unwrap());
     let path = root.path().join("identity");
-    let complete = fs::read_to_string(&path).unwrap();
-    let (body, _) = complete.split_once("checksum").unwrap();
-    let body = body.replace("phase = complete", "phase = creating");
-    fs::write(&path, format!("{body}checksum = {:08x}\n", crc32fast::hash(body.as_bytes()))).unwrap();
+    edit_identity(root.path(), "phase = complete", "phase = creating");
     fs::remove_dir_all(root.path().join("state-1")).unwrap();
     let directory = open(root.path()).unwrap();
     assert_eq!(directory.log().last(), None);

@@ -61,8 +61,6 @@ struct Inner {
     segments: Mutex<Segments>,
     /// Held by who removes segments.
     removing: Mutex<()>,
-    /// Whether new segments say that they keep a margin: not in a directory that an earlier version is still to be able to read.
-    tells_margin: bool,
 }
 
 #[derive(Debug)]
@@ -85,32 +83,21 @@ impl Log {
         fs::create_dir_all(&directory).map_err(StorageError::io(&held.path, "create the log"))?;
         let index = Index::default();
         let address = Address { home: held.path.clone(), directory: directory.clone(), number: 1, medium };
-        let (active, end) = begin_segment(address, &index, true)?;
+        let (active, end) = begin_segment(address, &index)?;
         let all = BTreeMap::from([(1, Arc::clone(&active))]);
         let segments = Segments { index, all, active, end, durable: end, failed: false };
-        Ok(Log::over(directory, held, segments, medium, true))
+        Ok(Log::over(directory, held, segments, medium))
     }
 
     /// The log that was created there. It goes on in this medium, whichever it has so far.
-    pub(crate) fn open(
-        directory: PathBuf,
-        held: Arc<Held>,
-        medium: Medium,
-        tells_margin: bool,
-    ) -> Result<Log, StorageError> {
+    pub(crate) fn open(directory: PathBuf, held: Arc<Held>, medium: Medium) -> Result<Log, StorageError> {
         let segments = recover::recover(&directory, &held.path)?;
-        Ok(Log::over(directory, held, segments, medium, tells_margin))
+        Ok(Log::over(directory, held, segments, medium))
     }
 
-    fn over(
-        directory: PathBuf,
-        held: Arc<Held>,
-        segments: Segments,
-        medium: Medium,
-        tells_margin: bool,
-    ) -> Log {
+    fn over(directory: PathBuf, held: Arc<Held>, segments: Segments, medium: Medium) -> Log {
         let (segments, removing) = (Mutex::new(segments), Mutex::default());
-        Log { inner: Arc::new(Inner { directory, held, medium, segments, removing, tells_margin }) }
+        Log { inner: Arc::new(Inner { directory, held, medium, segments, removing }) }
     }
 
     /// Makes changes, all or none of which survive a crash; they are durable after the next [`Log::sync`].
@@ -193,10 +180,10 @@ impl Log {
         self.make_room(segments, 0)?;
         self.sync_active(segments)?;
         let number = segments.active.number() + 1;
-        let Inner { directory, held, medium, tells_margin, .. } = &*self.inner;
+        let Inner { directory, held, medium, .. } = &*self.inner;
         let address =
             Address { home: held.path.clone(), directory: directory.clone(), number, medium: *medium };
-        let (active, end) = begin_segment(address, &segments.index, *tells_margin)?;
+        let (active, end) = begin_segment(address, &segments.index)?;
         end_segment(&*segments.active, segments.end)?;
         segments.all.insert(number, Arc::clone(&active));
         (segments.active, segments.end, segments.durable) = (active, end, end);
@@ -361,15 +348,11 @@ impl Log {
 }
 
 /// A new segment with its first frame, durable; and where the next frame goes.
-fn begin_segment(
-    address: Address,
-    index: &Index,
-    tells_margin: bool,
-) -> Result<(Arc<dyn Segment>, u64), StorageError> {
+fn begin_segment(address: Address, index: &Index) -> Result<(Arc<dyn Segment>, u64), StorageError> {
     let segment = address.clone().create()?;
     let mut first = frame::begin(1024);
     index.put_summary(&mut first);
-    if tells_margin && address.medium == Medium::Files {
+    if address.medium == Medium::Files {
         ops::put_margin(&mut first, file_segment::MARGIN_BYTES);
     }
     frame::seal(&mut first, address.number, 0);

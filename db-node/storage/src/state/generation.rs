@@ -15,9 +15,7 @@ use super::recent::Recent;
 use crate::error::StorageError;
 use crate::identity::sync_directory;
 
-/// The directory of generation 0, which has no base: that is how a state lay in format 3.
-const FIRST: &str = "state";
-const LATER: &str = "state-";
+const PREFIX: &str = "state-";
 
 /// A state on disk.
 #[derive(Debug)]
@@ -58,7 +56,7 @@ impl Generation {
 
     /// The one that is there.
     pub(super) fn open(directory: &Path, number: u64) -> Result<Generation, StorageError> {
-        let base = base(directory, number)?;
+        let base = Base::open(&path(directory, number), directory)?;
         let base = base.ok_or_else(|| StorageError::damaged(directory, "its state is missing"))?;
         Ok(Self::of(number, base, Recent::open(&path(directory, number), directory)?))
     }
@@ -72,11 +70,6 @@ impl Generation {
     }
 }
 
-/// The base that a generation has, if it has one.
-pub(super) fn base(directory: &Path, number: u64) -> Result<Option<Base>, StorageError> {
-    Base::open(&path(directory, number), directory)
-}
-
 /// Begins to write a generation.
 pub(super) fn begin(directory: &Path, number: u64) -> Result<(BaseWriter, Recent), StorageError> {
     let path = path(directory, number);
@@ -86,10 +79,7 @@ pub(super) fn begin(directory: &Path, number: u64) -> Result<(BaseWriter, Recent
 
 /// Where a generation is.
 pub(super) fn path(directory: &Path, number: u64) -> PathBuf {
-    match number {
-        0 => directory.join(FIRST),
-        number => directory.join(format!("{LATER}{number}")),
-    }
+    directory.join(format!("{PREFIX}{number}"))
 }
 
 /// Removes a generation, or what there is of it. Who still reads it may go on.
@@ -136,10 +126,7 @@ pub(super) fn all(directory: &Path) -> Result<Vec<u64>, StorageError> {
     let mut numbers = Vec::new();
     for entry in fs::read_dir(directory).map_err(&failed)? {
         let name = entry.map_err(&failed)?.file_name();
-        let number = match name.to_str() {
-            Some(FIRST) => Some(0),
-            name => name.and_then(|name| name.strip_prefix(LATER)?.parse().ok()),
-        };
+        let number = name.to_str().and_then(|name| name.strip_prefix(PREFIX)?.parse().ok());
         numbers.extend(number.filter(|number| path(directory, *number).file_name() == Some(&name)));
     }
     Ok(numbers)

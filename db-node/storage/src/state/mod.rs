@@ -8,7 +8,6 @@ mod base;
 mod block;
 mod bulk;
 mod compaction;
-mod earlier;
 mod generation;
 mod merge;
 mod newest;
@@ -83,10 +82,6 @@ impl StateStore {
 
     /// The store that is there.
     pub(crate) fn open(held: Arc<Held>, found: Found) -> Result<StateStore, StorageError> {
-        if found.format <= earlier::LAST_FORMAT {
-            let (found, generation) = earlier::upgrade(&held.path, found)?;
-            return Ok(Self::over(held, found, generation));
-        }
         let generation = match Generation::open(&held.path, found.state) {
             // What was cut off may take the room that opening needs.
             Err(error) if error.is_full_disk() => {

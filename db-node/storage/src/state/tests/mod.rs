@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use super::base::MANIFEST;
-use super::bulk::BULK_FILE;
 use super::part::PartWriter;
 use super::recent::BULK_BYTES;
 use super::steps::{Step, watch};
@@ -355,31 +354,9 @@ fn a_state_that_has_shrunk_gives_its_room_back_also_after_a_restart() {
 fn say_format(root: &Path, format: u32) {
     let identity = fs::read_to_string(root.join("identity")).unwrap();
     let (body, _) = identity.split_once("checksum").unwrap();
-    let mut body = body.replace("format = 11", &format!("format = {format}"));
-    if format == 3 {
-        body = body.replace("state = 1\n", "");
-    }
+    let body = body.replace("format = 11", &format!("format = {format}"));
     fs::write(root.join("identity"), format!("{body}checksum = {:08x}\n", crc32fast::hash(body.as_bytes())))
         .unwrap();
-}
-
-/// What format 3 wrote: one database, in which a state that was installed had a tree of its own.
-fn of_format_3(root: &Path, tree_number: Option<u64>) -> Content {
-    drop(open(root));
-    fs::remove_dir_all(generation::path(root, super::FIRST_GENERATION)).unwrap();
-    say_format(root, 3);
-    let database = sled::open(root.join("state")).unwrap();
-    database.insert(b"\0agora", "n").unwrap();
-    if let Some(number) = tree_number {
-        database.insert("generation", &number.to_be_bytes()).unwrap();
-    }
-    let tree = database.open_tree(format!("state-{}", tree_number.unwrap_or(0))).unwrap();
-    for at in 0..RECORDS {
-        tree.insert([&b"r"[..], &key(at)].concat(), value(at, 0)).unwrap();
-    }
-    tree.insert(b"p", b"old").unwrap();
-    database.flush().unwrap();
-    ((0..RECORDS).map(|at| (key(at), value(at, 0))).collect(), Some(b"old".to_vec()))
 }
 
 /// A base as it was up to format 8.
@@ -389,68 +366,14 @@ fn write_base_in_one_file(generation: &Path) {
     base.finish().unwrap();
 }
 
-/// What format 5 wrote: a base, and a database with the changed records and a sum over them, which may be wrong.
-fn of_format_5(root: &Path, wrong_by: u64) -> Content {
-    drop(open(root));
-    let generation = generation::path(root, super::FIRST_GENERATION);
-    fs::remove_dir_all(&generation).unwrap();
-    say_format(root, 5);
-    let database = sled::open(&generation).unwrap();
-    write_base_in_one_file(&generation);
-    database.insert(b"\0agora", "with sum").unwrap();
-    let tree = database.open_tree("state-0").unwrap();
-    let mut sum = wrong_by;
-    for (at, value) in [(7, vec![]), (8, b"new".to_vec())] {
-        let key = [&b"r"[..], &key(at)].concat();
-        sum += u64::from(checksum_of_format_5(&key, &value));
-        tree.insert(key, value).unwrap();
-    }
-    sum += u64::from(checksum_of_format_5(b"p", b"old"));
-    tree.insert(b"p", b"old").unwrap();
-    tree.insert(b"s", &sum.to_be_bytes()).unwrap();
-    database.flush().unwrap();
-    let mut records: BTreeMap<_, _> = (0..RECORDS).map(|at| (key(at), value(at, 0))).collect();
-    records.remove(&key(7));
-    records.insert(key(8), b"new".to_vec());
-    (records, Some(b"old".to_vec()))
-}
-
-fn checksum_of_format_5(key: &[u8], value: &[u8]) -> u32 {
-    let mut hasher = crc32fast::Hasher::new_with_initial(key.len() as u32);
-    hasher.update(key);
-    hasher.update(value);
-    hasher.finalize()
-}
-
 #[test]
-fn a_directory_of_an_earlier_format_becomes_one_of_todays_when_it_is_opened() {
-    let earlier: [&dyn Fn(&Path) -> Content; 3] =
-        [&|root| of_format_3(root, None), &|root| of_format_3(root, Some(3)), &|root| of_format_5(root, 0)];
-    for write in earlier {
-        let root = tempfile::tempdir().unwrap();
-        let mut expected = write(root.path());
-        let state = open(root.path());
-        assert!(content(&state) == expected);
-        assert!(fs::read_to_string(root.path().join("identity")).unwrap().contains("format = 11"));
-        assert_eq!(generation::all(root.path()).unwrap().len(), 1);
-        state.commit([(key(9), None::<&[u8]>)].into_iter(), b"new").unwrap();
-        expected.0.remove(&key(9));
-        expected.1 = Some(b"new".to_vec());
-        state.sync().unwrap();
-        drop(state);
-        assert!(content(&open(root.path())) == expected);
-    }
-}
-
-#[test]
-fn a_directory_of_format_6_stays_one_until_its_state_changes() {
+fn a_directory_of_format_10_stays_one_until_its_state_changes() {
     let root = tempfile::tempdir().unwrap();
     let says = |format| fs::read_to_string(root.path().join("identity")).unwrap().contains(format);
     drop(open(root.path()));
-    fs::remove_file(generation::path(root.path(), super::FIRST_GENERATION).join(BULK_FILE)).unwrap();
-    say_format(root.path(), 6);
+    say_format(root.path(), 10);
     let state = open(root.path());
-    assert!(says("format = 6"));
+    assert!(says("format = 10"));
     change_in_sled(&state, 1);
     assert!(says("format = 11"));
     change_in_bulk(&state, 2);
@@ -461,14 +384,14 @@ fn a_directory_of_format_6_stays_one_until_its_state_changes() {
 }
 
 #[test]
-fn a_base_of_format_8_is_read_as_it_is_and_cut_into_parts_by_the_next_compaction() {
+fn a_single_file_checkpoint_is_read_and_split_by_the_next_compaction() {
     for is_changed in [false, true] {
         let root = tempfile::tempdir().unwrap();
         drop(open(root.path()));
         let generation = generation::path(root.path(), super::FIRST_GENERATION);
         fs::remove_file(generation.join(MANIFEST)).unwrap();
         write_base_in_one_file(&generation);
-        say_format(root.path(), 8);
+        say_format(root.path(), 10);
         let says = |format| fs::read_to_string(root.path().join("identity")).unwrap().contains(format);
         let state = open(root.path());
         assert!(content(&state).0.into_iter().eq((0..RECORDS).map(|at| (key(at), value(at, 0)))));
@@ -477,49 +400,12 @@ fn a_base_of_format_8_is_read_as_it_is_and_cut_into_parts_by_the_next_compaction
             change_in_bulk(&state, 2);
         }
         let expected = content(&state);
-        assert_eq!(says("format = 8"), !is_changed);
+        assert_eq!(says("format = 10"), !is_changed);
         assert!(matches!(state.compact(&mut || true), Ok(Compaction::Done { kept: 0, .. })));
         assert!(says("format = 11") && state.generation().base.spans().len() == 2);
         drop(state);
         assert!(content(&open(root.path())) == expected);
     }
-}
-
-#[test]
-fn a_directory_of_format_7_gets_no_segment_that_its_version_could_not_read() {
-    let second_segment = |format| {
-        let root = tempfile::tempdir().unwrap();
-        drop(open(root.path()));
-        say_format(root.path(), format);
-        let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
-        let log = Directory::open(root.path(), &identity).unwrap().log();
-        for (position, bytes) in [(1, 8 << 20), (2, 1)] {
-            log.write(crate::LogBatch { append: vec![(position, vec![1; bytes])], ..Default::default() })
-                .unwrap();
-        }
-        fs::read(root.path().join("log/0000000000000002.log")).unwrap()
-    };
-    let margin = [&b"z"[..], &4096_u64.to_be_bytes()].concat();
-    let tells_margin = |format| second_segment(format)[..100].windows(margin.len()).any(|op| op == margin);
-    assert_eq!([7, 8].map(tells_margin), [false, true]);
-}
-
-#[test]
-fn damage_in_a_directory_of_an_earlier_format_is_found_and_left_as_it_is() {
-    let root = tempfile::tempdir().unwrap();
-    of_format_5(root.path(), 1);
-    let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
-    for _ in 0..2 {
-        let refused = Directory::open(root.path(), &identity).unwrap_err();
-        assert!(matches!(refused, StorageError::Damaged { .. }), "{refused}");
-        assert_eq!(generation::all(root.path()).unwrap().len(), 1);
-    }
-    let root = tempfile::tempdir().unwrap();
-    of_format_5(root.path(), 0);
-    let generation = generation::path(root.path(), generation::all(root.path()).unwrap()[0]);
-    fs::remove_file(generation.join(MANIFEST)).unwrap();
-    let refused = Directory::open(root.path(), &identity).unwrap_err();
-    assert!(refused.to_string().contains("missing") && generation.is_dir(), "{refused}");
 }
 
 /// sled keeps large pages in files of their own, which it never syncs.
