@@ -1,28 +1,28 @@
-//! What has changed in a state.
+//! The change set of a state.
 //!
-//! Changed rows are taken out of the state as they are, which holds it up for a moment only. What is not encoded yet is when somebody
-//! writes them, while commands and queries go on.
+//! Taking the changes holds the state only briefly. Any remaining encoding is deferred to the writer, which
+//! runs concurrently with commands and queries.
 
 use std::fmt;
 
 use bytes::Bytes;
 
-/// A record that was written, or (without a value) removed.
+/// A write or removal of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     /// The table's id, then the encoded key.
     pub key: Bytes,
-    /// None: removed.
+    /// `None` for a removal.
     pub value: Option<Bytes>,
 }
 
-/// Takes a changed record: its key, and its value unless it was removed.
+/// Receives a changed record's key, and its value unless it was removed.
 pub type WriteChange<'a> = dyn FnMut(&[u8], Option<&[u8]>) + 'a;
 
-/// What has changed in a state since that was asked last. Of several changes of a record the last one counts.
+/// The changes of a state since they were last taken. The last change of a record wins.
 #[derive(Default)]
 pub struct Changes {
-    /// None is empty.
+    /// Every part is non-empty.
     parts: Vec<Box<dyn Part>>,
 }
 
@@ -44,12 +44,12 @@ impl Changes {
         }
     }
 
-    /// Encodes them, one after the other.
+    /// Encodes each change in order and passes it to `write`.
     pub fn each(&self, write: &mut WriteChange<'_>) {
         self.parts.iter().for_each(|part| part.each(write));
     }
 
-    /// All of them, encoded.
+    /// Collects the encoded changes.
     pub fn encoded(&self) -> Vec<Change> {
         let mut all = Vec::new();
         self.each(&mut |key, value| {

@@ -1,8 +1,8 @@
-//! An ordered map for keys that were counted out, in which a value is found by arithmetic instead of by comparisons.
+//! An ordered map for sequentially assigned keys, indexed by arithmetic instead of comparisons.
 //!
-//! In a tree of a million rows each look-up waits for memory some ten times, one after the other. Here a hash leads to a block
-//! of 4096 neighbouring keys. A block is two levels of an array mapped trie (Bagwell, "Ideal Hash Trees", 2001), so keys that are
-//! gone take no room, and the values lie in its leaves themselves. Clones share all until they change it, leaf by leaf.
+//! A lookup in a tree of a million rows takes about ten dependent cache misses. Here a hash leads to a block
+//! of 4096 adjacent keys. A block is a two-level array mapped trie (Bagwell, "Ideal Hash Trees", 2001), so
+//! absent keys take no space, and values are stored inline in the leaves. Clones are copy-on-write per leaf.
 
 use std::marker::PhantomData;
 use std::mem::take;
@@ -14,11 +14,11 @@ use imbl::shared_ptr::DefaultSharedPtr;
 
 use crate::prefetch::prefetch;
 
-/// A key that is a number, most of whose neighbours are keys, too.
+/// A key that maps to a densely used range of integers.
 pub trait Serial: Copy {
-    /// The number: greater for a greater key.
+    /// The key's integer. The mapping preserves order.
     fn serial(self) -> u128;
-    /// The key that has this number.
+    /// The inverse of [`Serial::serial`].
     fn of_serial(serial: u128) -> Self;
 }
 
@@ -32,13 +32,13 @@ impl Serial for u64 {
     }
 }
 
-/// Places in a node of the trie.
+/// Slots per trie node.
 const WIDTH: u128 = u64::BITS as u128;
 
-/// Who goes through a node has the child fetched that comes so many later.
-const ITERATED_AHEAD: usize = 6;
+/// Iteration prefetches this many children ahead.
+const PREFETCH_DISTANCE: usize = 6;
 
-/// A key's block, its leaf's place in that, and its own place in the leaf.
+/// Splits a key into its block, its leaf within the block, and its slot within the leaf.
 fn path(key: impl Serial) -> (u128, u32, u32) {
     let serial = key.serial();
     (serial / WIDTH / WIDTH, (serial / WIDTH % WIDTH) as u32, (serial % WIDTH) as u32)
@@ -47,7 +47,7 @@ fn path(key: impl Serial) -> (u128, u32, u32) {
 /// A map from [`Serial`] keys to values. It clones in constant time.
 #[derive(Clone, Debug)]
 pub struct DenseMap<K, V> {
-    /// No node is empty. Nothing depends on their order here, which differs from process to process.
+    /// No node is empty. The hash order differs between processes, so nothing may depend on it.
     blocks: GenericHashMap<u128, Node<Node<V>>, RandomState, DefaultSharedPtr>,
     len: usize,
     key: PhantomData<K>,
@@ -60,34 +60,33 @@ impl<K, V> Default for DenseMap<K, V> {
 }
 
 impl<K: Serial, V: Clone> DenseMap<K, V> {
-    /// How many values it has.
+    /// The number of entries.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether it has no values.
+    /// Whether the map is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// The value of a key.
     pub fn get(&self, key: &K) -> Option<&V> {
-        let (block, leaf, place) = path(*key);
-        self.blocks.get(&block)?.get(leaf)?.get(place)
+        let (block, leaf, slot) = path(*key);
+        self.blocks.get(&block)?.get(leaf)?.get(slot)
     }
 
-    /// Whether that key has a value.
+    /// Whether the key is present.
     pub fn contains_key(&self, key: &K) -> bool {
         self.get(key).is_some()
     }
 
-    /// The values of these keys. All go down one level before any goes down the next, so that the processor waits for the memory
-    /// of many at the same time.
+    /// Looks up many keys, one trie level at a time, so that their cache misses overlap.
     pub fn get_many(&self, keys: &[K]) -> Vec<Option<&V>> {
         let mut last = None;
         let leaves = keys.iter().map(|key| {
             let (block, leaf, _) = path(*key);
-            // Neighbours are often asked for together.
+            // Consecutive keys often share a block.
             last.take_if(|(its_block, _)| *its_block != block);
             last.get_or_insert_with(|| (block, self.blocks.get(&block))).1?.prefetched(leaf)
         });
@@ -97,8 +96,7 @@ impl<K: Serial, V: Clone> DenseMap<K, V> {
         values.into_iter().map(|value| value?.as_ref()).collect()
     }
 
-    /// Has the processor fetch, all at the same time, what a change of these keys' values looks at besides the values: whether their
-    /// nodes are shared.
+    /// Prefetches the reference counts that a copy-on-write update of these keys will read.
     pub fn prefetch_for_changes(&self, keys: impl Iterator<Item = K>) {
         for (block, leaf, _) in keys.map(path) {
             if let Some(leaves) = self.blocks.get(&block) {
@@ -107,46 +105,46 @@ impl<K: Serial, V: Clone> DenseMap<K, V> {
         }
     }
 
-    /// The value of a key, to be changed.
+    /// A mutable reference to the value of a key.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
-        let (block, leaf, place) = path(*key);
-        self.blocks.get_mut(&block)?.get_mut(leaf)?.get_mut(place)
+        let (block, leaf, slot) = path(*key);
+        self.blocks.get_mut(&block)?.get_mut(leaf)?.get_mut(slot)
     }
 
     /// Sets the value of a key.
     pub fn insert(&mut self, key: K, value: V) {
-        let (block, leaf, place) = path(key);
+        let (block, leaf, slot) = path(key);
         let is_new = match self.blocks.get_mut(&block) {
-            None => self.blocks.insert(block, Node::one(leaf, Node::one(place, value))).is_none(),
+            None => self.blocks.insert(block, Node::one(leaf, Node::one(slot, value))).is_none(),
             Some(leaves) => match leaves.get_mut(leaf) {
-                None => leaves.insert(leaf, Node::one(place, value)),
-                Some(values) => values.insert(place, value),
+                None => leaves.insert(leaf, Node::one(slot, value)),
+                Some(values) => values.insert(slot, value),
             },
         };
         self.len += usize::from(is_new);
     }
 
     pub(crate) fn appender(&mut self) -> Appender<'_, K, V> {
-        Appender { map: self, at: (0, 0), taken: 0, values: Vec::new() }
+        Appender { map: self, at: (0, 0), occupied: 0, values: Vec::new() }
     }
 
-    /// Removes a key; its value is returned.
+    /// Removes a key and returns its value.
     pub fn remove(&mut self, key: &K) -> Option<V> {
-        let (block, leaf, place) = path(*key);
+        let (block, leaf, slot) = path(*key);
         let leaves = self.blocks.get_mut(&block)?;
         let values = leaves.get_mut(leaf)?;
-        let removed = values.remove(place)?;
-        if values.taken == 0 {
+        let removed = values.remove(slot)?;
+        if values.occupied == 0 {
             leaves.remove(leaf);
         }
-        if leaves.taken == 0 {
+        if leaves.occupied == 0 {
             self.blocks.remove(&block);
         }
         self.len -= 1;
         Some(removed)
     }
 
-    /// All keys with their values, in order.
+    /// Iterates in key order.
     pub fn iter(&self) -> impl Iterator<Item = (K, &V)> {
         let mut blocks: Vec<_> = self.blocks.iter().collect();
         blocks.sort_unstable_by_key(|(block, _)| **block);
@@ -157,7 +155,7 @@ impl<K: Serial, V: Clone> DenseMap<K, V> {
     }
 }
 
-/// Keys that come in their order are taken in leaf by leaf, which is several times quicker than one by one.
+/// Sorted keys are inserted a leaf at a time, which is several times faster than one by one.
 impl<K: Serial, V: Clone> Extend<(K, V)> for DenseMap<K, V> {
     fn extend<I: IntoIterator<Item = (K, V)>>(&mut self, entries: I) {
         let mut appender = self.appender();
@@ -165,21 +163,21 @@ impl<K: Serial, V: Clone> Extend<(K, V)> for DenseMap<K, V> {
     }
 }
 
-/// Inserts into a map, leaf by leaf as long as keys come in their order. All is in when it is dropped.
+/// Buffers ascending keys into whole leaves. Flushes on drop.
 pub(crate) struct Appender<'a, K: Serial, V: Clone> {
     map: &'a mut DenseMap<K, V>,
-    /// The block and the place of a leaf that the map lacks.
+    /// The block and slot of the buffered leaf, which is not yet in the map.
     at: (u128, u32),
-    /// What that leaf has so far.
-    taken: u64,
+    /// The buffered leaf's bitmap.
+    occupied: u64,
     values: Vec<Option<V>>,
 }
 
 impl<K: Serial, V: Clone> Appender<'_, K, V> {
     #[inline]
     pub(crate) fn insert(&mut self, key: K, value: V) {
-        let (block, leaf, place) = path(key);
-        if self.values.is_empty() || self.at != (block, leaf) || self.taken >> place != 0 {
+        let (block, leaf, slot) = path(key);
+        if self.values.is_empty() || self.at != (block, leaf) || self.occupied >> slot != 0 {
             self.finish_leaf();
             if self.map.blocks.get(&block).is_some_and(|leaves| leaves.get(leaf).is_some()) {
                 return self.map.insert(key, value);
@@ -187,7 +185,7 @@ impl<K: Serial, V: Clone> Appender<'_, K, V> {
             self.at = (block, leaf);
             self.values.reserve_exact(WIDTH as usize);
         }
-        self.taken |= 1 << place;
+        self.occupied |= 1 << slot;
         self.values.push(Some(value));
     }
 
@@ -196,7 +194,7 @@ impl<K: Serial, V: Clone> Appender<'_, K, V> {
             return;
         }
         self.map.len += self.values.len();
-        let node = Node { taken: take(&mut self.taken), children: take(&mut self.values).into() };
+        let node = Node { occupied: take(&mut self.occupied), children: take(&mut self.values).into() };
         let (block, leaf) = self.at;
         match self.map.blocks.get_mut(&block) {
             None => drop(self.map.blocks.insert(block, Node::one(leaf, node))),
@@ -211,57 +209,56 @@ impl<K: Serial, V: Clone> Drop for Appender<'_, K, V> {
     }
 }
 
-/// 64 places, of which only those that are taken take room.
+/// A sparse array of 64 slots.
 #[derive(Clone, Debug)]
 struct Node<T> {
-    /// A bit for each place.
-    taken: u64,
-    /// Behind them is room for more. A vector would be one more place in memory to wait for.
+    /// One bit per slot.
+    occupied: u64,
+    /// The children, then spare capacity. A `Vec` would add an indirection.
     children: Arc<[Option<T>]>,
 }
 
 impl<T: Clone> Node<T> {
-    fn one(place: u32, child: T) -> Self {
-        Node { taken: 1 << place, children: Arc::new([Some(child)]) }
+    fn one(slot: u32, child: T) -> Self {
+        Node { occupied: 1 << slot, children: Arc::new([Some(child)]) }
     }
 
     fn len(&self) -> usize {
-        self.taken.count_ones() as usize
+        self.occupied.count_ones() as usize
     }
 
     fn is_shared(&self) -> bool {
         Arc::strong_count(&self.children) > 1
     }
 
-    /// Moves the children to where there is room for so many.
-    fn resize(&mut self, room: usize) {
+    fn resize(&mut self, capacity: usize) {
         let children = Arc::make_mut(&mut self.children);
-        self.children = (0..room).map(|rank| children.get_mut(rank)?.take()).collect();
+        self.children = (0..capacity).map(|rank| children.get_mut(rank)?.take()).collect();
     }
 
-    /// Which child has that place, or would have it.
-    fn rank(&self, place: u32) -> Result<usize, usize> {
-        let before = (self.taken & ((1 << place) - 1)).count_ones() as usize;
-        if self.taken >> place & 1 == 1 { Ok(before) } else { Err(before) }
+    /// The index of a slot's child, or its insertion point if the slot is empty.
+    fn rank(&self, slot: u32) -> Result<usize, usize> {
+        let before = (self.occupied & ((1 << slot) - 1)).count_ones() as usize;
+        if self.occupied >> slot & 1 == 1 { Ok(before) } else { Err(before) }
     }
 
-    fn get(&self, place: u32) -> Option<&T> {
-        self.children.get(self.rank(place).ok()?)?.as_ref()
+    fn get(&self, slot: u32) -> Option<&T> {
+        self.children.get(self.rank(slot).ok()?)?.as_ref()
     }
 
-    /// Where the child of that place is, which is on its way from memory then.
-    fn prefetched(&self, place: u32) -> Option<&Option<T>> {
-        self.children.get(self.rank(place).ok()?).inspect(|child| prefetch(*child))
+    /// Prefetches a slot's child and returns it unread.
+    fn prefetched(&self, slot: u32) -> Option<&Option<T>> {
+        self.children.get(self.rank(slot).ok()?).inspect(|child| prefetch(*child))
     }
 
-    fn get_mut(&mut self, place: u32) -> Option<&mut T> {
-        let rank = self.rank(place).ok()?;
+    fn get_mut(&mut self, slot: u32) -> Option<&mut T> {
+        let rank = self.rank(slot).ok()?;
         Arc::make_mut(&mut self.children).get_mut(rank)?.as_mut()
     }
 
-    /// Whether the place was free.
-    fn insert(&mut self, place: u32, child: T) -> bool {
-        let (rank, len) = (self.rank(place), self.len());
+    /// Returns whether the slot was empty.
+    fn insert(&mut self, slot: u32, child: T) -> bool {
+        let (rank, len) = (self.rank(slot), self.len());
         if rank.is_err() && len == self.children.len() {
             self.resize((len + 1).next_power_of_two());
         }
@@ -273,13 +270,13 @@ impl<T: Clone> Node<T> {
                 children[rank..=len].rotate_right(1);
             }
         }
-        self.taken |= 1 << place;
+        self.occupied |= 1 << slot;
         rank.is_err()
     }
 
-    fn remove(&mut self, place: u32) -> Option<T> {
-        let rank = self.rank(place).ok()?;
-        self.taken &= !(1 << place);
+    fn remove(&mut self, slot: u32) -> Option<T> {
+        let rank = self.rank(slot).ok()?;
+        self.occupied &= !(1 << slot);
         let len = self.len();
         let children = Arc::make_mut(&mut self.children);
         let removed = children[rank].take();
@@ -290,15 +287,15 @@ impl<T: Clone> Node<T> {
         removed
     }
 
-    /// The children with their numbers, if this is the node's own.
+    /// The children with their serial numbers, given the node's own.
     fn iter(&self, number: u128) -> impl Iterator<Item = (u128, &T)> {
-        let mut left = self.taken;
-        let mut ahead = self.children.iter().skip(ITERATED_AHEAD);
+        let mut left = self.occupied;
+        let mut ahead = self.children.iter().skip(PREFETCH_DISTANCE);
         self.children.iter().map_while(Option::as_ref).map(move |child| {
             ahead.next().inspect(|child| prefetch(*child));
-            let place = left.trailing_zeros();
+            let slot = left.trailing_zeros();
             left &= left - 1;
-            (number * WIDTH + u128::from(place), child)
+            (number * WIDTH + u128::from(slot), child)
         })
     }
 }
@@ -311,14 +308,14 @@ mod tests {
 
     use super::*;
 
-    /// Around the edges of leaves, of blocks, and of all numbers.
+    /// Keys near the boundaries of leaves, blocks and `u64`.
     fn key() -> impl Strategy<Value = u64> {
         prop_oneof![0..4_u64, 60..70_u64, 0..200_u64, 4090..4100_u64, u64::MAX - 3..=u64::MAX]
     }
 
     proptest! {
         #[test]
-        fn many_at_once_are_as_one_by_one_in_any_order(
+        fn extend_matches_single_inserts_in_any_order(
             mut sorted in prop::collection::vec((key(), any::<u8>()), 0..200),
             any_order in prop::collection::vec((key(), any::<u8>()), 0..100),
         ) {
@@ -333,7 +330,7 @@ mod tests {
         }
 
         #[test]
-        fn it_is_an_ordered_map_whose_clones_stay_as_they_were(
+        fn the_map_and_its_clones_match_a_btree_map(
             steps in prop::collection::vec((0..8, key(), any::<u8>()), 0..400),
             asked in prop::collection::vec(key(), 0..30),
         ) {
@@ -359,7 +356,7 @@ mod tests {
                 let there: Vec<_> = asked.iter().map(|key| model.get(key)).collect();
                 prop_assert_eq!(map.get_many(&asked), there);
                 prop_assert!(model.keys().all(|key| map.remove(key).is_some()));
-                prop_assert!(map.blocks.is_empty(), "what is gone takes no room");
+                prop_assert!(map.blocks.is_empty(), "empty nodes are freed");
             }
         }
     }

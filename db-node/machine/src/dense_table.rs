@@ -1,12 +1,12 @@
-//! A table for millions of small rows whose keys were counted out.
+//! A table for millions of small rows with sequentially assigned keys.
 //!
-//! A [`Table`](crate::Table) notes which rows have changed, and looks them up again when they are to be stored. Among millions
-//! they have left the processor's caches by then. This one encodes a row when it changes, which costs the same however many there
-//! are; in return, each change of a row is stored, however many follow.
+//! A [`Table`](crate::Table) tracks dirty keys and looks their rows up again to store them, which misses the
+//! CPU cache in a large table. This one encodes each change immediately, at a cost independent of its size.
+//! In return, it also stores changes that are soon overwritten.
 //!
-//! A row's record is stored once. What changes of it afterwards is a small record under another table's id, its *amendment*: so changes
-//! all over the table leave the large records as they are, and a compaction of the store need not write those again. Only a store has
-//! amendments; [`DenseTable::records`] gives the rows as they have become.
+//! A row's record is stored once. Later changes go to a small *delta* record under another table id, so
+//! scattered updates do not make compaction rewrite the large records. Deltas exist only in the store:
+//! [`DenseTable::records`] returns current rows.
 
 use std::ops::Deref;
 
@@ -20,20 +20,20 @@ use crate::record::{
     CorruptRecord, Record, TableId, decode, decode_key, encode, encode_key, put_key, put_value,
 };
 
-/// A row, most of which never changes.
+/// A mostly immutable row, whose mutable fields are stored as a delta.
 pub trait Amendable: Clone + PartialEq + Serialize + DeserializeOwned {
-    /// All of it that may change.
+    /// The delta: all mutable fields.
     type Amendment: Serialize + DeserializeOwned;
 
-    /// That part, as it is.
+    /// Returns the mutable fields.
     fn amendment(&self) -> Self::Amendment;
 
-    /// Replaces that part.
+    /// Overwrites the mutable fields.
     fn amend(&mut self, amendment: Self::Amendment);
 }
 
-/// A [`DenseMap`], as which it is read, with a journal of what is written. The journal grows until
-/// [`DenseTable::take_changes`] takes it. A clone shares the rows, and copies the journal.
+/// A [`DenseMap`] with a journal of its writes, which grows until [`DenseTable::take_changes`]. A clone
+/// shares the rows and copies the journal.
 #[derive(Clone, Debug)]
 pub struct DenseTable<K, V> {
     rows: DenseMap<K, V>,
@@ -54,8 +54,8 @@ where
     V: Amendable,
 {
     /// An empty table. The ids are part of the format on disk, and unique within a state machine.
-    pub fn new(id: TableId, amendments: TableId) -> Self {
-        DenseTable { rows: DenseMap::default(), journal: Journal::new(id, amendments) }
+    pub fn new(id: TableId, deltas: TableId) -> Self {
+        DenseTable { rows: DenseMap::default(), journal: Journal::new(id, deltas) }
     }
 
     /// The key of a row's record.
@@ -66,36 +66,37 @@ where
     /// Writes a row.
     pub fn insert(&mut self, key: K, value: V) {
         if self.rows.contains_key(&key) {
-            // Its amendment must go.
-            self.journal.note_removal(key);
+            // Removes the old row's delta.
+            self.journal.push_removal(key);
         }
-        self.journal.note(key, Noted::Row, &value);
+        self.journal.push(key, ChangeKind::Row, &value);
         self.rows.insert(key, value);
     }
 
-    /// Changes a row in place, if there is one, and returns what the change returns. It may only change what an amendment has.
+    /// Updates a row in place, if it exists, and returns the closure's result. The closure may change only
+    /// the delta's fields.
     pub fn update<T>(&mut self, key: &K, change: impl FnOnce(&mut V) -> T) -> Option<T> {
         let row = self.rows.get_mut(key)?;
         let before = cfg!(debug_assertions).then(|| row.clone());
         let changed = change(row);
         if let Some(mut amended) = before {
             amended.amend(row.amendment());
-            assert!(amended == *row, "a change that no amendment tells of");
+            assert!(amended == *row, "an update changed a field outside the delta");
         }
-        self.journal.note_change(*key, row);
+        self.journal.push_update(*key, row);
         Some(changed)
     }
 
     /// Removes a row, if there is one.
     pub fn remove(&mut self, key: &K) {
         if self.rows.remove(key).is_some() {
-            self.journal.note_removal(*key);
+            self.journal.push_removal(*key);
         }
     }
 
     /// Moves what changed since the last call to the end of `changes`.
     pub fn take_changes(&mut self, changes: &mut Changes) {
-        let empty = Journal::new(self.journal.table, self.journal.amendments);
+        let empty = Journal::new(self.journal.table, self.journal.deltas);
         changes.push(std::mem::replace(&mut self.journal, empty));
     }
 
@@ -104,10 +105,10 @@ where
         self.rows.iter().map(|(key, value)| Record { key: self.record_key(&key), value: encode(value) })
     }
 
-    /// Takes records of this table in, without noting them as changes.
+    /// Loads rows without journaling them.
     ///
     /// # Errors
-    /// A record can't be read; those before it are in.
+    /// A record is malformed. Earlier ones remain loaded.
     pub fn load(&mut self, records: impl Iterator<Item = Record>) -> Result<(), CorruptRecord> {
         let mut rows = self.rows.appender();
         for record in records {
@@ -120,60 +121,60 @@ where
         Ok(())
     }
 
-    /// Takes the amendment of a row in that was loaded, without noting it as a change.
+    /// Applies a stored delta to a loaded row, without journaling it.
     ///
     /// # Errors
-    /// The record can't be read, or there is no such row.
+    /// The record is malformed, or the row does not exist.
     pub fn load_amendment(&mut self, record: &Record) -> Result<(), CorruptRecord> {
         let row = self.rows.get_mut(&decode_key(record)?);
-        let row = row.ok_or_else(|| record.corrupt("amends a row that is not there"))?;
+        let row = row.ok_or_else(|| record.corrupt("a delta for a missing row"))?;
         row.amend(decode(&record.value).map_err(|why| record.corrupt(why))?);
         Ok(())
     }
 }
 
-/// What rows have become, in the order in which they did.
+/// Encoded changes in write order.
 #[derive(Clone, Debug)]
 struct Journal<K> {
     table: TableId,
-    amendments: TableId,
+    deltas: TableId,
     /// Each with the length of its value.
-    keys: Vec<(K, Noted, usize)>,
+    keys: Vec<(K, ChangeKind, usize)>,
     values: Vec<u8>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Noted {
-    /// A new one, which has no amendment.
+enum ChangeKind {
+    /// A new row, without a delta.
     Row,
-    Amendment,
-    /// Of both.
+    Delta,
+    /// Removes the row and its delta.
     Removal,
 }
 
 impl<K: Eq> Journal<K> {
-    fn new(table: TableId, amendments: TableId) -> Self {
-        Journal { table, amendments, keys: Vec::new(), values: Vec::new() }
+    fn new(table: TableId, deltas: TableId) -> Self {
+        Journal { table, deltas, keys: Vec::new(), values: Vec::new() }
     }
 
-    fn note(&mut self, key: K, noted: Noted, value: &impl Serialize) {
+    fn push(&mut self, key: K, kind: ChangeKind, value: &impl Serialize) {
         let start = self.values.len();
         put_value(value, &mut self.values);
-        self.keys.push((key, noted, self.values.len() - start));
+        self.keys.push((key, kind, self.values.len() - start));
     }
 
-    fn note_change(&mut self, key: K, row: &impl Amendable) {
-        // A command often makes or changes its row in several steps.
+    fn push_update(&mut self, key: K, row: &impl Amendable) {
+        // Coalesce, since a command often writes its row in several steps.
         let last = self.keys.pop_if(|(last, ..)| *last == key);
         self.values.truncate(self.values.len() - last.as_ref().map_or(0, |(.., length)| *length));
         match last {
-            Some((_, Noted::Row, _)) => self.note(key, Noted::Row, row),
-            _ => self.note(key, Noted::Amendment, &row.amendment()),
+            Some((_, ChangeKind::Row, _)) => self.push(key, ChangeKind::Row, row),
+            _ => self.push(key, ChangeKind::Delta, &row.amendment()),
         }
     }
 
-    fn note_removal(&mut self, key: K) {
-        self.keys.push((key, Noted::Removal, 0));
+    fn push_removal(&mut self, key: K) {
+        self.keys.push((key, ChangeKind::Removal, 0));
     }
 }
 
@@ -184,12 +185,12 @@ impl<K: Serialize + Send> Part for Journal<K> {
 
     fn each(&self, write: &mut WriteChange<'_>) {
         let (mut key_bytes, mut values) = (Vec::new(), &self.values[..]);
-        for (key, noted, length) in &self.keys {
-            let value = values.split_off(..*length).filter(|_| *noted != Noted::Removal);
-            let tables: &[TableId] = match noted {
-                Noted::Row => &[self.table],
-                Noted::Amendment => &[self.amendments],
-                Noted::Removal => &[self.table, self.amendments],
+        for (key, kind, length) in &self.keys {
+            let value = values.split_off(..*length).filter(|_| *kind != ChangeKind::Removal);
+            let tables: &[TableId] = match kind {
+                ChangeKind::Row => &[self.table],
+                ChangeKind::Delta => &[self.deltas],
+                ChangeKind::Removal => &[self.table, self.deltas],
             };
             for table in tables {
                 key_bytes.clear();
@@ -210,9 +211,9 @@ mod tests {
     use crate::table::Table;
 
     const ROWS: TableId = TableId(7);
-    const AMENDMENTS: TableId = TableId(8);
+    const DELTAS: TableId = TableId(8);
 
-    /// The second number changes.
+    /// Only the second field is mutable.
     type Pair = (u8, u64);
 
     impl Amendable for Pair {
@@ -235,31 +236,31 @@ mod tests {
 
     fn loaded(store: &BTreeMap<Bytes, Option<Bytes>>) -> Result<DenseTable<u64, Pair>, CorruptRecord> {
         let stored = store.clone().into_iter().filter_map(|(key, value)| Some(Record { key, value: value? }));
-        let (rows, amendments): (Vec<_>, Vec<_>) = stored.partition(|record| record.table() == Ok(ROWS));
-        let mut table = DenseTable::new(ROWS, AMENDMENTS);
+        let (rows, deltas): (Vec<_>, Vec<_>) = stored.partition(|record| record.table() == Ok(ROWS));
+        let mut table = DenseTable::new(ROWS, DELTAS);
         table.load(rows.into_iter())?;
-        amendments.iter().try_for_each(|record| table.load_amendment(record))?;
+        deltas.iter().try_for_each(|record| table.load_amendment(record))?;
         Ok(table)
     }
 
     #[test]
-    fn a_row_is_stored_once_and_its_amendment_is_nothing_without_it() {
-        let mut table = DenseTable::new(ROWS, AMENDMENTS);
+    fn an_update_stores_only_a_delta_which_needs_its_row() {
+        let mut table = DenseTable::new(ROWS, DELTAS);
         table.insert(1, (0, 0));
         table.update(&1, |row| row.1 = 1);
         assert!(taken(&mut table).map(|(key, _)| TableId(key[0])).eq([ROWS]));
         table.update(&1, |row| row.1 = 2);
         let store: BTreeMap<_, _> = taken(&mut table).collect();
-        assert!(store.keys().map(|key| TableId(key[0])).eq([AMENDMENTS]));
-        assert_eq!(loaded(&store).unwrap_err().why, "amends a row that is not there");
+        assert!(store.keys().map(|key| TableId(key[0])).eq([DELTAS]));
+        assert_eq!(loaded(&store).unwrap_err().why, "a delta for a missing row");
     }
 
     proptest! {
         #[test]
-        fn its_changes_make_the_records_of_a_plain_table(
+        fn stored_changes_load_as_the_records_of_a_plain_table(
             batches in prop::collection::vec(prop::collection::vec((0..3, 0..4_u64, any::<Pair>()), 0..12), 1..6),
         ) {
-            let (mut dense, mut plain) = (DenseTable::new(ROWS, AMENDMENTS), Table::new(ROWS));
+            let (mut dense, mut plain) = (DenseTable::new(ROWS, DELTAS), Table::new(ROWS));
             let mut store = BTreeMap::new();
             for batch in batches {
                 for (step, key, value) in batch {

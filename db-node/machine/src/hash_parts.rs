@@ -1,10 +1,10 @@
-//! A hash table in parts, none of which is ever so large that its growth would be felt.
+//! A partitioned hash table. Each part is small enough to rehash without a latency spike.
 
 use hashbrown::HashTable;
 
 const PARTS: usize = 1 << 8;
 
-/// A hash table of `T`, cut into parts by the hash.
+/// A hash table of `T`, partitioned by hash.
 #[derive(Debug)]
 pub struct HashParts<T> {
     parts: Vec<HashTable<T>>,
@@ -16,37 +16,37 @@ impl<T> Default for HashParts<T> {
     }
 }
 
-/// A table looks at the highest and the lowest bits of a hash: the part is told by others.
+/// Uses the middle bits, since hashbrown uses the highest and the lowest.
 fn part(hash: u64) -> usize {
     (hash >> 32) as usize % PARTS
 }
 
 impl<T> HashParts<T> {
-    /// The part in which whatever has this hash is.
+    /// The part for a hash.
     pub fn of(&self, hash: u64) -> &HashTable<T> {
         &self.parts[part(hash)]
     }
 
-    /// The part in which whatever has this hash is, to be changed.
+    /// The part for a hash, mutably.
     pub fn of_mut(&mut self, hash: u64) -> &mut HashTable<T> {
         &mut self.parts[part(hash)]
     }
 }
 
-/// Many entries on their way into a new [`HashParts`].
+/// Bulk-loads a [`HashParts`] by radix partitioning.
 ///
-/// Put into a large table as they come, each would wait for memory. So they are sorted by their parts first, and then one part after
-/// the other is filled, which fits into the processor's cache (Manegold, Boncz and Kersten, "Optimizing Main-Memory Join on Modern
-/// Hardware", 2002).
+/// Each insert into a large table would miss the CPU cache. So entries are first grouped by part, and then
+/// each part is filled while it fits in the cache (Manegold, Boncz and Kersten, "Optimizing Main-Memory Join
+/// on Modern Hardware", 2002).
 #[derive(Debug)]
 pub struct Partitioned<T> {
     parts: Vec<Vec<T>>,
 }
 
 impl<T> Partitioned<T> {
-    /// With room for about so many.
+    /// Reserves space for about `entries` entries.
     pub fn with_capacity(entries: usize) -> Self {
-        // Not all parts get as many.
+        // Slack for an uneven distribution.
         let each = entries / PARTS + entries / PARTS / 16;
         Partitioned { parts: (0..PARTS).map(|_| Vec::with_capacity(each)).collect() }
     }
@@ -56,7 +56,8 @@ impl<T> Partitioned<T> {
         self.parts[part(hash)].push(entry);
     }
 
-    /// The table that `insert` makes of them. It gets each entry with its part; those of one hash in the order in which they came.
+    /// Builds the table by calling `insert` with each entry and its part. Entries with equal hashes keep
+    /// their order.
     pub fn into_table(self, mut insert: impl FnMut(&mut HashTable<T>, T)) -> HashParts<T> {
         let fill = |entries: Vec<T>| {
             let mut part = HashTable::with_capacity(entries.len());

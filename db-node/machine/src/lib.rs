@@ -1,13 +1,15 @@
-//! What every replicated state machine of Agora is.
+//! The [`StateMachine`] trait and the tables that Agora's state machines are built from.
 //!
-//! A state machine is a pure function of its commands: `apply(state, command, time) → (state, response)`. It knows no disk,
-//! no network, no clock and no other node; whoever replicates it (see the group crate), and whoever tests it, uses this
-//! one trait. Its state lives in [`Table`]s and [`DenseTable`]s, which remember what changed since it was last asked, so that a batch of
-//! commands becomes one atomic write to the state store, and whose clones share all rows, so that a
-//! snapshot stalls nobody.
+//! A state machine is a pure function of its commands: `apply(state, command, time) → (state, response)`. It
+//! knows no disk, network, clock or other node. Replication (the group crate) and tests drive it through the
+//! same trait.
+//!
+//! Its state lives in [`Table`]s and [`DenseTable`]s. They track their changes, so a batch of commands
+//! becomes one atomic write to the state store. Their clones are copy-on-write, so a snapshot does not stall
+//! writes.
 
-mod answers;
 mod changes;
+mod dedup;
 mod dense_map;
 mod dense_table;
 mod hash_parts;
@@ -17,8 +19,8 @@ mod state_machine;
 mod system;
 mod table;
 
-pub use answers::{ANSWER_OVERHEAD_BYTES, ANSWERS_BYTES_MAX, Answers, AnswersLoader, Remembered};
 pub use changes::{Change, Changes, WriteChange};
+pub use dedup::{ANSWER_OVERHEAD_BYTES, ANSWERS_BYTES_MAX, Answers, AnswersLoader, Remembered};
 pub use dense_map::{DenseMap, Serial};
 pub use dense_table::{Amendable, DenseTable};
 pub use hash_parts::{HashParts, Partitioned};

@@ -1,11 +1,11 @@
-//! Has the processor fetch from memory what is needed soon.
+//! Software prefetching.
 //!
-//! In a large state most of the time goes to waiting for memory. A processor waits for some twenty places at once as long as for
-//! one, if it hears of them in time: so work on many keys is done in passes, each of which asks for what the next one reads.
+//! Cache misses dominate in a large state, but a CPU can overlap about twenty of them. So work on many keys
+//! runs in passes, each of which prefetches what the next one reads.
 
 const CACHE_LINE_BYTES: usize = 64;
 
-/// Begins to fetch all of a value or a slice, but not what it points to. It does not wait, and changes nothing.
+/// Hints that a value or slice will be read soon. Does not block or follow pointers.
 #[inline(always)]
 pub fn prefetch<T: ?Sized>(value: &T) {
     let start = std::ptr::from_ref(value).cast::<u8>();

@@ -1,7 +1,7 @@
-//! Records: how a state is cut into pieces for the store and for snapshots.
+//! Records: the encoding of a state in the store and in snapshots.
 //!
-//! A record's key starts with its table's id, so that all tables share one ordered key space and one atomic batch. Values
-//! are bincode behind a version byte.
+//! A record's key starts with its table's id, so that all tables share one ordered key space and one atomic
+//! batch. A value is a version byte followed by bincode.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -24,7 +24,7 @@ pub struct Record {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("corrupt record with key {key:02x?}: {why}")]
 pub struct CorruptRecord {
-    /// The record's key, as it was found.
+    /// The record's raw key.
     pub key: Vec<u8>,
     /// What is wrong with it.
     pub why: String,
@@ -32,7 +32,7 @@ pub struct CorruptRecord {
 
 const VERSION: u8 = 1;
 
-/// Most keys and most values take less, and then no time to make room as they are encoded.
+/// Initial buffer sizes, which spare most keys and values a reallocation.
 const KEY_BYTES: usize = 64;
 const VALUE_BYTES: usize = 512;
 
@@ -41,7 +41,7 @@ fn format() -> impl bincode::config::Config {
     bincode::config::standard().with_big_endian().with_fixed_int_encoding()
 }
 
-/// A key under its table's id, encoded so that the order of integers and of tuples of them is kept.
+/// Encodes a key after its table's id, preserving the order of integers and their tuples.
 pub(crate) fn encode_key<K: Serialize>(table: TableId, key: &K) -> Bytes {
     let mut bytes = Vec::with_capacity(KEY_BYTES);
     put_key(table, key, &mut bytes);
@@ -56,7 +56,7 @@ pub(crate) fn put_key<K: Serialize>(table: TableId, key: &K, bytes: &mut Vec<u8>
     debug_assert!(encoded.is_ok(), "a key that does not encode: {encoded:?}");
 }
 
-/// A value behind its version byte.
+/// Encodes a value, prefixed with the version byte.
 pub fn encode<V: Serialize>(value: &V) -> Bytes {
     let mut bytes = Vec::with_capacity(VALUE_BYTES);
     put_value(value, &mut bytes);
@@ -70,10 +70,10 @@ pub(crate) fn put_value<V: Serialize>(value: &V, bytes: &mut Vec<u8>) {
     debug_assert!(encoded.is_ok(), "a value that does not encode: {encoded:?}");
 }
 
-/// The value that [`encode`] made these bytes from.
+/// The inverse of [`encode`].
 ///
 /// # Errors
-/// Says what is wrong with the bytes: empty, of an unknown version, cut short, or with something behind them.
+/// The input is empty, truncated, of an unknown version, or has trailing bytes.
 pub fn decode<V: DeserializeOwned>(bytes: &[u8]) -> Result<V, String> {
     let (version, body) = bytes.split_first().ok_or("empty")?;
     if *version != VERSION {
@@ -91,7 +91,7 @@ pub(crate) fn decode_key<K: DeserializeOwned>(record: &Record) -> Result<K, Corr
     let body = record.key.get(1..).unwrap_or_default();
     match bincode::serde::decode_from_slice(body, format()) {
         Ok((key, read)) if read == body.len() => Ok(key),
-        Ok(_) => Err(record.corrupt("bytes behind the key")),
+        Ok(_) => Err(record.corrupt("trailing bytes after the key")),
         Err(error) => Err(record.corrupt(error.to_string())),
     }
 }
@@ -105,7 +105,7 @@ impl Record {
         self.key.first().map(|id| TableId(*id)).ok_or_else(|| self.corrupt("no table id"))
     }
 
-    /// This record, as the one that is at fault.
+    /// An error that names this record.
     pub fn corrupt(&self, why: impl Into<String>) -> CorruptRecord {
         CorruptRecord { key: self.key.to_vec(), why: why.into() }
     }

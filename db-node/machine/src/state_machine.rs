@@ -10,16 +10,18 @@ use crate::system::Summary;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timestamp(pub u64);
 
-/// These bytes are no command or no query of this state machine.
+/// The bytes are not a valid command or query of this state machine.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed: {0}")]
 pub struct Malformed(pub String);
 
-/// A deterministic state machine: equal commands in equal order at equal times make equal states and equal responses on
-/// every node. `Clone` is cheap (the tables share structure): it is how a consistent snapshot is taken.
+/// A deterministic state machine: the same commands, order and timestamps produce the same state and
+/// responses on every node. `Clone` takes a consistent snapshot, and is cheap because the tables share
+/// structure.
 pub trait StateMachine: Clone + Default + Send + Sync + 'static {
-    /// Nodes that differ in this refuse each other, so raising it takes a full stop. A change in how commands
-    /// are applied raises [`CLUSTER_VERSION`](crate::CLUSTER_VERSION) instead, which allows a rolling upgrade.
+    /// The state-machine version. Nodes that differ in it refuse each other, so raising it takes a full stop.
+    /// A change in how commands are applied raises [`CLUSTER_VERSION`](crate::CLUSTER_VERSION) instead, which
+    /// allows a rolling upgrade.
     const RULES: u32;
 
     /// The lowest `RULES` whose logs this machine replays exactly as their writers would have.
@@ -35,56 +37,57 @@ pub trait StateMachine: Clone + Default + Send + Sync + 'static {
         self.system().map(|system| system.time).unwrap_or_default()
     }
 
-    /// Whether these bytes are a command, before they enter the log.
+    /// Validates a command before it enters the log.
     ///
     /// # Errors
-    /// `Malformed` says what is wrong with them.
+    /// The bytes are not a command.
     fn check(command: &[u8]) -> Result<(), Malformed>;
 
-    /// Applies a command at a time. A command that breaks a rule gets a refusal for a response and changes nothing; so
-    /// do bytes that are no command (a later version's, say).
+    /// Applies a command. One that is invalid or cannot be decoded, such as a later version's, changes
+    /// nothing and gets a refusal as its response.
     fn apply(&mut self, now: Timestamp, command: &[u8]) -> Bytes;
 
-    /// Applies commands one after the other, with exactly the outcome of [`StateMachine::apply`] for each: nodes cut the same log
-    /// into different batches. A machine that sees what is coming can fetch it from memory ahead.
+    /// Applies a batch, which lets an implementation prefetch. The outcome must equal that of
+    /// [`StateMachine::apply`] on each command, because nodes batch the same log differently.
     fn apply_all(&mut self, commands: &[(Timestamp, Bytes)]) -> Vec<Bytes> {
         commands.iter().map(|(now, command)| self.apply(*now, command)).collect()
     }
 
-    /// Answers a query from the state as it is. What is over is over by the time of the last applied command, which in a group that
-    /// was quiet or down may be long ago. `local_now` is this node's time: later than that by as long as it was, unless its
-    /// clock is wrong, so it may only serve for what does no harm then.
+    /// Answers a query from the current state.
+    ///
+    /// Expiry follows the time of the last applied command, which may be long ago if the group was idle or
+    /// down. `local_now` is this node's current time. Use it only where a wrong clock is harmless.
     ///
     /// # Errors
-    /// `Malformed` when the bytes are no query.
+    /// The bytes are not a query.
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed>;
 
-    /// Answers queries, each exactly as [`StateMachine::query`] does. A machine that sees them all can fetch what they need from
-    /// memory together.
+    /// Answers a batch, which lets an implementation prefetch. Each result must equal that of
+    /// [`StateMachine::query`].
     fn query_all(&self, local_now: Timestamp, queries: &[&[u8]]) -> Vec<Result<Bytes, Malformed>> {
         queries.iter().map(|query| self.query(local_now, query)).collect()
     }
 
-    /// The maintenance command that is worth replicating at this (local, unreliable) time, if one is. Whoever asks may
-    /// propose it; proposing it twice or late does no harm.
+    /// The maintenance command, if any, that is due by the unreliable local clock. Proposing it twice or late
+    /// is harmless.
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes>;
 
-    /// What changed since the last call, for one atomic write. A store that takes all of it in need not hold the very
-    /// [records](StateMachine::records), but some that [load](StateMachine::load) as the same state.
+    /// The changes since the last call, for one atomic write. The stored result may differ from
+    /// [`StateMachine::records`], but must [load](StateMachine::load) as the same state.
     fn take_changes(&mut self) -> Changes;
 
-    /// All records, in a fixed order, lazily: the state of a snapshot, and most of what a checksum is computed from.
+    /// All records, lazily and in a fixed order. They make up a snapshot, and most of the checksum's input.
     fn records(&self) -> Box<dyn Iterator<Item = Record> + '_>;
 
-    /// What queries read besides the records, if that is much: indexes, as records in a fixed order. It is the same for equal states,
-    /// whether they were loaded or came about command by command, and belongs to their checksum.
+    /// Large indexes that queries read, as records in a fixed order. They are part of the checksum, so equal
+    /// states must yield equal records, whether loaded or built by commands.
     fn indexes(&self) -> Box<dyn Iterator<Item = Record> + '_> {
         Box::new(std::iter::empty())
     }
 
-    /// The state that these records make up, indexes rebuilt.
+    /// Builds a state and its indexes from records.
     ///
     /// # Errors
-    /// `CorruptRecord` names the record that can't be read, or that breaks an invariant.
+    /// A record is malformed or violates an invariant.
     fn load(records: impl Iterator<Item = Record>) -> Result<Self, CorruptRecord>;
 }

@@ -1,4 +1,4 @@
-//! A table: an ordered map that remembers which of its records changed, and that clones in constant time.
+//! An ordered map that tracks its changes and clones in constant time.
 
 use std::collections::BTreeSet;
 use std::ops::RangeBounds;
@@ -13,8 +13,8 @@ use crate::record::{
     CorruptRecord, Record, TableId, decode, decode_key, encode, encode_key, put_key, put_value,
 };
 
-/// An ordered map from keys to values. Every write notes its key; [`Table::take_changes`] turns the notes into changes. Values
-/// that are large and often changed are best behind an `Arc`, for a copy is taken of each that has changed.
+/// An ordered map that tracks dirty keys. [`Table::take_changes`] clones each changed value, so put large
+/// values that change often in an `Arc`.
 #[derive(Clone, Debug)]
 pub struct Table<K: Ord + Clone, V: Clone> {
     id: TableId,
@@ -42,12 +42,12 @@ where
         encode_key(self.id, key)
     }
 
-    /// How many rows it has.
+    /// The number of rows.
     pub fn len(&self) -> usize {
         self.rows.len()
     }
 
-    /// Whether it has no rows.
+    /// Whether the table is empty.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
@@ -57,32 +57,32 @@ where
         self.rows.get(key)
     }
 
-    /// Whether there is a row of that key.
+    /// Whether the key is present.
     pub fn contains_key(&self, key: &K) -> bool {
         self.rows.contains_key(key)
     }
 
-    /// Writes a row; what it replaced is returned.
+    /// Writes a row and returns the previous one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         self.changed.insert(key.clone());
         self.rows.insert(key, value)
     }
 
-    /// Changes a row in place, if there is one, and returns what the change returns.
+    /// Updates a row in place, if it exists, and returns the closure's result.
     pub fn update<T>(&mut self, key: &K, change: impl FnOnce(&mut V) -> T) -> Option<T> {
         let row = self.rows.get_mut(key)?;
         self.changed.insert(key.clone());
         Some(change(row))
     }
 
-    /// Removes a row; what it was is returned.
+    /// Removes a row and returns it.
     pub fn remove(&mut self, key: &K) -> Option<V> {
         let old = self.rows.remove(key)?;
         self.changed.insert(key.clone());
         Some(old)
     }
 
-    /// The rows in the order of their keys.
+    /// Iterates in key order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> {
         self.rows.iter()
     }
@@ -106,10 +106,10 @@ where
         self.rows.iter().map(|(key, value)| Record { key: encode_key(self.id, key), value: encode(value) })
     }
 
-    /// Takes a record of this table in, without noting it as a change.
+    /// Loads a record without marking it dirty.
     ///
     /// # Errors
-    /// The record can't be read.
+    /// The record is malformed.
     pub fn load(&mut self, record: &Record) -> Result<(), CorruptRecord> {
         let key = decode_key(record)?;
         let value = decode(&record.value).map_err(|why| record.corrupt(why))?;
@@ -118,7 +118,7 @@ where
     }
 }
 
-/// Rows as they were when they were taken; without a value those that were removed.
+/// Copies of the changed rows. `None` marks a removal.
 struct ChangedRows<K, V> {
     table: TableId,
     rows: Vec<(K, Option<V>)>,
@@ -157,7 +157,7 @@ mod tests {
         table.remove(&(1, 3));
         let mut changes = Changes::default();
         table.take_changes(&mut changes);
-        // They are as they were when they were taken.
+        // Later writes do not affect changes already taken.
         let before = table.clone();
         table.insert((1, 2), "later".into());
         let changes = changes.encoded();
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_records_are_refused() {
+    fn corrupt_records_are_refused() {
         let mut table: Table<u64, String> = Table::new(TableId(1));
         let good = Record { key: encode_key(TableId(1), &9_u64), value: encode(&"x".to_string()) };
         for cut in 0..good.key.len() {

@@ -1,4 +1,4 @@
-//! What deduplication knows of a command, and what it finds.
+//! The input and result of a deduplication lookup.
 
 use agora_proto::system::Header;
 use bytes::Bytes;
@@ -21,16 +21,16 @@ impl Call {
     }
 }
 
-/// What is known of a [`Call`].
+/// The result of looking up a [`Call`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Lookup {
-    /// Nothing: apply it and record the response.
+    /// It is unknown: apply it and record the response.
     New,
     /// It was applied, with this response.
     Answered(Bytes),
     /// Its key belongs to another request.
     Reused,
-    /// There is no room for its owner's record.
+    /// Its owner is over budget.
     Full,
     /// Its record may have been freed, so it must not be applied.
     Expired,

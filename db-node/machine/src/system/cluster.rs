@@ -32,7 +32,7 @@ pub struct MemberReport {
     pub dedup_budget_bytes: u64,
 }
 
-/// What a group has agreed on about itself.
+/// A group's replicated settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterState {
     /// The version by which the next entry is applied. It never goes back.

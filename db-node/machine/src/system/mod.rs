@@ -46,7 +46,7 @@ const GAP_MAX_MS: u64 = 15 * 60_000;
 /// An idle group writes a sweep this often, so that its time counts in full.
 const IDLE_SWEEP_MS: u64 = 10 * 60_000;
 /// Expired rows dropped with each new record, so that a busy table shrinks without sweeps.
-const EXPIRED_ALONG: usize = 2;
+const EXPIRED_PER_RECORD: usize = 2;
 
 /// The control entry for a member's report.
 pub fn report_command(report: Report) -> Bytes {
@@ -83,7 +83,7 @@ pub struct System {
     /// That row, or the default while there is none.
     cluster: Arc<ClusterState>,
     time: Table<(), u64>,
-    /// Log time that did not count, in all.
+    /// Total log time excluded by [`GAP_MAX_MS`].
     skipped_ms: Table<(), u64>,
     sessions: Sessions,
     usage: HourlyUsage,
@@ -103,10 +103,10 @@ impl Default for System {
 }
 
 impl System {
-    /// Sees every entry first, with its log time. Returns whether it was a control entry, which is then applied.
+    /// Must see every entry first. Applies it and returns true if it is a control entry.
     ///
     /// # Panics
-    /// The entry raises the cluster version beyond this build's. To go on would fork the state.
+    /// The entry raises the cluster version beyond this build's. Continuing would fork the state.
     pub fn apply(&mut self, now: Timestamp, command: &[u8], highest_id: impl FnOnce() -> u64) -> bool {
         let control = command.strip_prefix(CONTROL).and_then(|bytes| Control::decode(bytes).ok()?.body);
         if self.time.get(&()).map_or(control.is_some(), |time| *time < now.0) {
@@ -161,7 +161,7 @@ impl System {
         now.0.saturating_add(self.skipped_ms()).saturating_add_signed(self.cluster.clock_offset_ms)
     }
 
-    /// A command's header. Unless it names an owner, `user` does.
+    /// Decodes a command's header. The owner defaults to `user`.
     pub fn header(command: &[u8], user: impl FnOnce() -> u64) -> Header {
         let header = Header::decode(command).unwrap_or_default();
         Header { owner: if header.owner == 0 { user() } else { header.owner }, ..header }
@@ -178,7 +178,7 @@ impl System {
         SessionId { session: sequence.session(), user: is_per_user.then(|| call.user()) }
     }
 
-    /// What is known of a call. `answers` holds the keys that callers chose.
+    /// Looks up a call. `answers` holds the keys that callers chose.
     pub fn look_up(&self, answers: &mut Answers, now: Timestamp, call: &Call) -> Lookup {
         // A session's call is there too if it was first applied by version 2.
         match answers.recall(&call.key, &call.fingerprint) {
@@ -200,13 +200,13 @@ impl System {
     pub fn record(&mut self, answers: &mut Answers, now: Timestamp, call: &Call, response: &[u8]) {
         if let Some(sequence) = self.sequence(call) {
             self.sessions.record(now, self.session_id(call, sequence), call, sequence, response);
-            return self.sessions.expire(now, self.date_ms(now) / 1000, EXPIRED_ALONG);
+            return self.sessions.expire(now, self.date_ms(now) / 1000, EXPIRED_PER_RECORD);
         }
         answers.remember(now, call.key, call.fingerprint, response);
         if self.has_client_sessions() {
             let expires_ms = now.0.saturating_add(ANSWER_KEPT.as_millis() as u64);
             self.usage.charge(call.header.owner, response.len() as u64 + ANSWER_OVERHEAD_BYTES, expires_ms);
-            self.usage.expire(now, EXPIRED_ALONG);
+            self.usage.expire(now, EXPIRED_PER_RECORD);
         }
     }
 
@@ -233,7 +233,7 @@ impl System {
             || self.usage.first_expired(now).is_some()
     }
 
-    /// Drops expired rows, at most so many of each table.
+    /// Drops up to `most` expired rows of each table.
     pub fn sweep(&mut self, now: Timestamp, most: usize) {
         self.sessions.expire(now, self.date_ms(now) / 1000, most);
         self.usage.expire(now, most);
@@ -276,7 +276,7 @@ impl System {
             .chain(self.sessions.user_rows.records())
     }
 
-    /// Whether a table is one of these.
+    /// Whether `table` is a system table.
     pub fn owns(table: TableId) -> bool {
         (CLUSTER..=USER_SESSIONS).contains(&table)
     }

@@ -43,9 +43,9 @@ pub(super) struct SessionId {
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Session {
-    /// Of the latest call.
+    /// The latest call's sequence number.
     number: u64,
-    /// The highest of all its calls.
+    /// The highest issue time of its calls.
     issued_s: u64,
     expires_ms: u64,
     owner: u64,
@@ -60,7 +60,7 @@ struct CallRecord {
     response: Box<[u8]>,
 }
 
-/// A session's part in the indexes.
+/// A session's contribution to the indexes.
 #[derive(Clone, Copy, PartialEq)]
 struct Footprint {
     expires_ms: u64,
@@ -196,7 +196,7 @@ impl Sessions {
         for _ in 0..most {
             let Some(id) = self.first_expired(now) else { return };
             let Some(session) = self.remove(id) else { return };
-            self.leave(id, session.footprint(id));
+            self.remove_footprint(id, session.footprint(id));
             if session.issued_s.saturating_add(CLOCK_TOLERANCE_S) > date_s {
                 // Clocks were set back since. A horizon this high would refuse everybody's calls.
                 self.put(id, Session { expires_ms: lease_end(now), records: Vec::new(), ..session });
@@ -209,11 +209,11 @@ impl Sessions {
     pub(super) fn index(&mut self) {
         for (&session, row) in self.rows.clone().iter() {
             let id = SessionId { session, user: None };
-            self.enter(id, row.footprint(id));
+            self.add_footprint(id, row.footprint(id));
         }
         for (&(session, user), row) in self.user_rows.clone().iter() {
             let id = SessionId { session, user: Some(user) };
-            self.enter(id, row.footprint(id));
+            self.add_footprint(id, row.footprint(id));
             self.by_key.extend(row.records.iter().map(|record| (session, record.key, user)));
         }
     }
@@ -240,18 +240,18 @@ impl Sessions {
         let after = session.footprint(id);
         let before = self.replace(id, session).map(|before| before.footprint(id));
         if before != Some(after) {
-            before.into_iter().for_each(|before| self.leave(id, before));
-            self.enter(id, after);
+            before.into_iter().for_each(|before| self.remove_footprint(id, before));
+            self.add_footprint(id, after);
         }
     }
 
-    fn enter(&mut self, id: SessionId, Footprint { expires_ms, owner, bytes }: Footprint) {
+    fn add_footprint(&mut self, id: SessionId, Footprint { expires_ms, owner, bytes }: Footprint) {
         self.by_expiry.insert((expires_ms, id));
         self.shares.add(owner, bytes);
         self.bytes += bytes;
     }
 
-    fn leave(&mut self, id: SessionId, Footprint { expires_ms, owner, bytes }: Footprint) {
+    fn remove_footprint(&mut self, id: SessionId, Footprint { expires_ms, owner, bytes }: Footprint) {
         self.by_expiry.remove(&(expires_ms, id));
         self.shares.remove(owner, bytes);
         self.bytes -= bytes;

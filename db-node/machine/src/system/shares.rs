@@ -38,7 +38,7 @@ impl Shares {
     }
 }
 
-/// Who added how much to the deduplication table in which hour. Its rows do not name their owners.
+/// Bytes added to the deduplication table per owner and hour. That table's rows do not name their owners.
 #[derive(Clone, Debug)]
 pub(super) struct HourlyUsage {
     /// Bytes by the end of the hour in which they expire, and by owner.

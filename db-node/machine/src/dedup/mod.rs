@@ -1,12 +1,12 @@
-//! Remembered answers: what makes a repeated command take effect once.
+//! The deduplication table, which makes a retried command take effect once.
 //!
-//! Per idempotency key the fingerprint of the command and its response are kept, as replicated state, for 24 hours. They are
-//! bounded by the bytes that they take: at the bound new keys are refused, because forgetting early would break the promise.
+//! For each idempotency key it keeps the command's fingerprint and response for 24 hours, as replicated
+//! state. Its size is bounded in bytes. At the bound new keys are refused, since early eviction could apply a
+//! command twice.
 //!
-//! Answers come in the order of replicated time and go in the same order. So they lie one behind the other, in the form in
-//! which they are stored, cut into runs of a few kilobytes: a run is a record. The store then has a few records to write for
-//! many answers, instead of one for each at a place as random as the keys are, and memory holds no more than the bytes and an
-//! index over them.
+//! Entries arrive and expire in log-time order, so they form a queue. The queue is kept in its stored
+//! encoding, split into *runs* of a few kilobytes with one record each. The store thus writes a few
+//! sequential records instead of a random one per key, and memory holds only those bytes and an index.
 
 mod index;
 mod run;
@@ -23,45 +23,44 @@ use crate::state_machine::Timestamp;
 use index::{Index, Position};
 use run::{HEADER_BYTES, OpenRun, ROW_BYTES, Row};
 
-/// Most bytes that remembered answers take: of each the response and [`ANSWER_OVERHEAD_BYTES`].
+/// The default size limit of the table. An entry counts as its response plus [`ANSWER_OVERHEAD_BYTES`].
 pub const ANSWERS_BYTES_MAX: u64 = 2560 << 20;
-/// What an answer counts for besides its response: key, fingerprint, time and length, and its place in the index.
+/// The size of an entry without its response: key, fingerprint, time, length and index entry.
 pub const ANSWER_OVERHEAD_BYTES: u64 = ROW_BYTES as u64 + Index::ENTRY_BYTES;
 
-/// The key of the record that says where the oldest answer is.
+/// The key of the record that points to the oldest entry.
 const OLDEST: u64 = u64::MAX;
 
 /// SHA-256 of a scope and key, or of a request.
 type Hash = [u8; 32];
 
-/// What is known of a key.
+/// The result of looking up an idempotency key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Remembered {
-    /// Nothing: apply the command, and remember its response.
+    /// The key is unknown: apply the command and record its response.
     New,
-    /// The same command was answered: this was the response.
+    /// The command was already applied, with this response.
     Answered(Bytes),
-    /// Another command had that key.
+    /// The key was used for a different command.
     Reused,
-    /// No more can be remembered now.
+    /// The key is unknown and the table is full.
     Full,
 }
 
-/// The remembered answers of a state machine.
+/// The deduplication table of a state machine.
 ///
-/// A clone shares all but the index, which it builds anew should it be asked for an answer: clones are mostly made to read
-/// their records.
+/// A clone shares the rows and rebuilds the index lazily, since most clones are only read for their records.
 #[derive(Debug)]
 pub struct Answers {
     id: TableId,
     bytes_max: u64,
-    /// The runs that are complete.
+    /// The sealed runs.
     runs: Vector<Bytes>,
-    /// The number of the first of them.
+    /// The number of the first run.
     first: u64,
-    /// The run behind them, which grows.
+    /// The last run, which takes appends.
     open: OpenRun,
-    /// Where the oldest answer lies in the first run. What is before it is forgotten.
+    /// The offset of the oldest entry in the first run. Earlier rows have expired.
     oldest: usize,
     count: u64,
     bytes: u64,
@@ -69,13 +68,13 @@ pub struct Answers {
     unsaved: Unsaved,
 }
 
-/// What changed since the changes were last taken.
+/// Changes since the last [`Answers::take_changes`].
 #[derive(Clone, Copy, Debug, Default)]
 struct Unsaved {
     anything: bool,
-    /// The runs from this one to the first were removed.
+    /// Runs `removed_from..first` were removed.
     removed_from: u64,
-    /// The runs from this one on were written.
+    /// Runs `written_from..` were written.
     written_from: u64,
 }
 
@@ -86,7 +85,7 @@ impl Clone for Answers {
 }
 
 impl Answers {
-    /// None yet, in a table with this id; new keys are refused while they take `bytes_max` or more.
+    /// Creates an empty table, which refuses new keys while it holds `bytes_max` or more.
     pub fn new(id: TableId, bytes_max: u64) -> Self {
         Answers {
             id,
@@ -102,7 +101,7 @@ impl Answers {
         }
     }
 
-    /// What is known of this key and command.
+    /// Looks up a command by its key and fingerprint.
     pub fn recall(&mut self, key: &Hash, fingerprint: &Hash) -> Remembered {
         if agora_sabotage::breaks(Promise::OnceOnly) {
             return Remembered::New;
@@ -110,22 +109,25 @@ impl Answers {
         let full = self.bytes >= self.bytes_max;
         self.build_index();
         match self.find(key) {
-            Some(row) if row.is_of(fingerprint) => Remembered::Answered(Bytes::copy_from_slice(row.response)),
+            Some(row) if row.has_fingerprint(fingerprint) => {
+                Remembered::Answered(Bytes::copy_from_slice(row.response))
+            }
             Some(_) => Remembered::Reused,
             None if full => Remembered::Full,
             None => Remembered::New,
         }
     }
 
-    /// Has the processor fetch what [`Answers::recall`] will look at for these keys, for all of them at the same time.
+    /// Prefetches the index entries that [`Answers::recall`] will read for these keys.
     pub fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a Hash>) {
         let Some(index) = &self.index else { return };
         std::hint::black_box(keys.filter_map(|key| index.find(key, |_| true)).count());
     }
 
-    /// Whether this key is remembered for this command. A clone has no index, and finds nothing before its first command.
+    /// Whether the key is recorded with this fingerprint. A clone has no index, and finds nothing before its
+    /// first command.
     pub fn matches(&self, key: &Hash, fingerprint: &Hash) -> bool {
-        self.find(key).is_some_and(|row| row.is_of(fingerprint))
+        self.find(key).is_some_and(|row| row.has_fingerprint(fingerprint))
     }
 
     fn find(&self, key: &Hash) -> Option<Row<'_>> {
@@ -136,13 +138,13 @@ impl Answers {
         self.row(position)
     }
 
-    /// Remembers the response to a command that was new.
+    /// Records the response to a new command.
     pub fn remember(&mut self, now: Timestamp, key: Hash, fingerprint: Hash, response: &[u8]) {
         self.build_index();
         if !self.open.takes(now.0) {
             let complete = std::mem::take(&mut self.open).complete();
             self.runs.push_back(complete);
-            self.drop_forgotten_runs();
+            self.drop_expired_runs();
         }
         let position =
             Position { run: self.last(), offset: self.open.append(now.0, &key, &fingerprint, response) };
@@ -150,27 +152,27 @@ impl Answers {
             index.insert(&key, position);
         }
         self.count += 1;
-        self.bytes += counted(response);
+        self.bytes += entry_bytes(response);
         self.unsaved.anything = true;
     }
 
-    /// Whether an answer is older than `kept_ms` at this time.
+    /// Whether any entry is older than `kept_ms`.
     pub fn any_older(&self, now: Timestamp, kept_ms: u64) -> bool {
         self.oldest().is_some_and(|row| row.at_ms.saturating_add(kept_ms) < now.0)
     }
 
-    /// Forgets answers older than `kept_ms`, the oldest first and at most `most`; says how many.
+    /// Removes up to `most` entries older than `kept_ms`, oldest first, and returns their number.
     pub fn forget_older(&mut self, now: Timestamp, kept_ms: u64, most: usize) -> usize {
-        for forgotten in 0..most {
+        for expired in 0..most {
             if !self.any_older(now, kept_ms) {
-                return forgotten;
+                return expired;
             }
-            self.forget_oldest();
+            self.expire_oldest();
         }
         most
     }
 
-    fn forget_oldest(&mut self) {
+    fn expire_oldest(&mut self) {
         self.build_index();
         let position = Position { run: self.first, offset: self.oldest };
         let (runs, open) = (&self.runs, &self.open);
@@ -179,14 +181,14 @@ impl Answers {
             index.remove(row.key, position);
         }
         self.count -= 1;
-        self.bytes -= counted(row.response);
+        self.bytes -= entry_bytes(row.response);
         self.oldest = row.end;
         self.unsaved.anything = true;
-        self.drop_forgotten_runs();
+        self.drop_expired_runs();
     }
 
-    /// Drops the first runs of which nothing is remembered. The one that grows stays.
-    fn drop_forgotten_runs(&mut self) {
+    /// Drops sealed runs whose entries have all expired.
+    fn drop_expired_runs(&mut self) {
         while self.runs.front().is_some_and(|run| self.oldest >= run.len()) {
             self.runs.pop_front();
             self.first += 1;
@@ -199,11 +201,11 @@ impl Answers {
     }
 
     fn row(&self, position: Position) -> Option<Row<'_>> {
-        let place = usize::try_from(position.run.checked_sub(self.first)?).ok()?;
-        run::row(run_of(&self.runs, &self.open, place)?, position.offset)
+        let index = usize::try_from(position.run.checked_sub(self.first)?).ok()?;
+        run::row(run_of(&self.runs, &self.open, index)?, position.offset)
     }
 
-    /// The number of the run that grows.
+    /// The number of the open run.
     fn last(&self) -> u64 {
         self.first + self.runs.len() as u64
     }
@@ -211,11 +213,11 @@ impl Answers {
     fn build_index(&mut self) {
         if self.index.is_none() {
             let count = usize::try_from(self.count).unwrap_or_default();
-            self.index = Some(Index::of(count, |note| self.each(|key, position, _| note(key, position))));
+            self.index = Some(Index::of(count, |insert| self.each(|key, position, _| insert(key, position))));
         }
     }
 
-    /// Calls with the key, the position and the response of each answer, the oldest first.
+    /// Visits each entry's key, position and response, oldest first.
     fn each(&self, mut call: impl FnMut(&[u8], Position, &[u8])) {
         let mut offset = self.oldest;
         let runs = self.runs.iter().map(|run| &run[..]).chain([self.open.bytes()]);
@@ -228,22 +230,22 @@ impl Answers {
         }
     }
 
-    /// How many are remembered.
+    /// The number of entries.
     pub fn len(&self) -> u64 {
         self.count
     }
 
-    /// The memory that they count for.
+    /// The memory charged for the entries.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Whether no more than a tenth of the room is left. Whoever uses the answers may keep that for what matters most.
+    /// Whether at most a tenth of the capacity is free. Callers may reserve that for important commands.
     pub fn is_nearly_full(&self) -> bool {
         self.bytes >= self.bytes_max / 10 * 9
     }
 
-    /// Whether none is remembered.
+    /// Whether the table is empty.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
@@ -271,12 +273,12 @@ impl Answers {
         self.records_from(self.first)
     }
 
-    /// The records of the runs from this one on, and the one that says where the oldest answer is.
+    /// The records of runs `from..`, then the pointer to the oldest entry.
     fn records_from(&self, from: u64) -> impl Iterator<Item = Record> + '_ {
         let skipped = usize::try_from(from - self.first).unwrap_or(usize::MAX);
-        // To skip them one by one would take milliseconds when there are many.
+        // `Iterator::skip` would take milliseconds in a large table.
         let complete = self.runs.focus().narrow(skipped.min(self.runs.len())..).into_iter().cloned();
-        let open = self.open.begun().map(Bytes::copy_from_slice);
+        let open = self.open.non_empty().map(Bytes::copy_from_slice);
         let oldest = open.is_some().then(|| Record {
             key: encode_key(self.id, &OLDEST),
             value: encode(&(self.first, self.oldest as u64)),
@@ -286,35 +288,35 @@ impl Answers {
     }
 }
 
-/// The run at this place, counted from the first.
-fn run_of<'a>(runs: &'a Vector<Bytes>, open: &'a OpenRun, place: usize) -> Option<&'a [u8]> {
-    if place == runs.len() { Some(open.bytes()) } else { runs.get(place).map(|run| &run[..]) }
+/// The run at an index relative to the first.
+fn run_of<'a>(runs: &'a Vector<Bytes>, open: &'a OpenRun, index: usize) -> Option<&'a [u8]> {
+    if index == runs.len() { Some(open.bytes()) } else { runs.get(index).map(|run| &run[..]) }
 }
 
-fn counted(response: &[u8]) -> u64 {
+fn entry_bytes(response: &[u8]) -> u64 {
     response.len() as u64 + ANSWER_OVERHEAD_BYTES
 }
 
-/// Answers on their way in from their records.
+/// Rebuilds [`Answers`] from its records.
 #[derive(Debug)]
 pub struct AnswersLoader {
     answers: Answers,
     runs: VecDeque<(u64, Bytes)>,
-    /// In all runs, with those that are forgotten.
+    /// Includes expired rows.
     rows: usize,
     oldest: Option<(u64, u64)>,
 }
 
 impl AnswersLoader {
-    /// For answers of this table and bound.
+    /// Takes the same arguments as [`Answers::new`].
     pub fn new(id: TableId, bytes_max: u64) -> Self {
         AnswersLoader { answers: Answers::new(id, bytes_max), runs: VecDeque::new(), rows: 0, oldest: None }
     }
 
-    /// Takes a record in. They must come in the order of their keys.
+    /// Loads a record. Records must arrive in key order.
     ///
     /// # Errors
-    /// The record can't be read, or does not belong where it is.
+    /// The record is malformed or out of sequence.
     pub fn load(&mut self, record: &Record) -> Result<(), CorruptRecord> {
         let run: u64 = decode_key(record)?;
         if run == OLDEST {
@@ -322,15 +324,15 @@ impl AnswersLoader {
             return Ok(());
         }
         if self.runs.back().is_some_and(|(before, _)| before + 1 != run) || self.oldest.is_some() {
-            return Err(record.corrupt("a run of answers that does not follow the one before"));
+            return Err(record.corrupt("a deduplication run is out of sequence"));
         }
         self.rows += run::check(&record.value).map_err(|why| record.corrupt(why))?;
-        // A copy, for the record may be a small part of what it was read with.
+        // Copied, since the record may be a slice of a much larger buffer.
         self.runs.push_back((run, Bytes::copy_from_slice(&record.value)));
         Ok(())
     }
 
-    /// The answers that the records make up, indexed.
+    /// Builds the index and returns the table.
     ///
     /// # Errors
     /// Records are missing.
@@ -339,27 +341,31 @@ impl AnswersLoader {
         let corrupt =
             |why: &str| CorruptRecord { key: encode_key(answers.id, &OLDEST).to_vec(), why: why.to_owned() };
         let Some((last, open)) = runs.pop_back() else {
-            return if oldest.is_none() { Ok(answers) } else { Err(corrupt("no answers follow")) };
+            return if oldest.is_none() {
+                Ok(answers)
+            } else {
+                Err(corrupt("the deduplication runs are missing"))
+            };
         };
         let Some((first, offset)) = oldest else { return Err(corrupt("it is missing")) };
         if runs.front().map_or(last, |(run, _)| *run) != first {
-            return Err(corrupt("the oldest answer is not in the first run"));
+            return Err(corrupt("the oldest entry is not in the first run"));
         }
         answers.first = first;
         answers.runs = runs.into_iter().map(|(_, run)| run).collect();
         answers.open = OpenRun::of(&open);
         answers.oldest = usize::try_from(offset).unwrap_or(usize::MAX);
         let begins = |run: &[u8]| run::begins_row(run, answers.oldest);
-        let all_forgotten = answers.runs.is_empty() && answers.oldest == answers.open.bytes().len();
-        if !all_forgotten && !run_of(&answers.runs, &answers.open, 0).is_some_and(begins) {
-            return Err(corrupt("the oldest answer does not begin there"));
+        let all_expired = answers.runs.is_empty() && answers.oldest == answers.open.bytes().len();
+        if !all_expired && !run_of(&answers.runs, &answers.open, 0).is_some_and(begins) {
+            return Err(corrupt("the oldest entry is not at a row boundary"));
         }
         let (mut count, mut bytes) = (0, 0);
-        let index = Index::of(rows, |note| {
+        let index = Index::of(rows, |insert| {
             answers.each(|key, position, response| {
-                note(key, position);
+                insert(key, position);
                 count += 1;
-                bytes += counted(response);
+                bytes += entry_bytes(response);
             });
         });
         (answers.count, answers.bytes, answers.index) = (count, bytes, Some(index));

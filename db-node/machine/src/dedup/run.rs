@@ -1,25 +1,25 @@
-//! A run of answers, as it lies in memory and in its record.
+//! The encoding of a run of deduplication entries, in memory and on disk.
 //!
-//! A version byte and the time of the first answer, then the rows: how many ms later it came, how long the response is, the
-//! first half of the key, the first quarter of the fingerprint, the response. Numbers are big-endian.
+//! A run is a version byte, the time of its first row, and the rows. A row is its time offset in ms, the
+//! response's length, 16 bytes of the key, 8 bytes of the fingerprint, and the response. Integers are
+//! big-endian.
 //!
-//! 128 bits of a SHA-256 tell keys apart: finding two that agree takes 2^64 attempts, and whoever does so within the keys that
-//! are their own cheats nobody else. 64 bits of a fingerprint tell a mistaken reuse of a key from a repetition.
+//! 128 bits of SHA-256 suffice for a key: a collision takes 2^64 attempts, and one among a caller's own keys
+//! harms only that caller. 64 bits of fingerprint distinguish accidental key reuse from a retry.
 
 /// Version and time.
 pub(super) const HEADER_BYTES: usize = 9;
 /// A row without its response.
 pub(super) const ROW_BYTES: usize = 32;
-/// A run takes no more rows once it has this many bytes.
+/// A run is sealed once it reaches this size.
 const FULL_BYTES: usize = 4 << 10;
-/// Most responses are shorter, so that there is room for the last row, too.
+/// Spare capacity for the last row. Most responses are shorter.
 const RESPONSE_BYTES: usize = 512;
 
 const VERSION: u8 = 2;
 const KEY_BYTES: usize = 16;
 const FINGERPRINT_BYTES: usize = 8;
 
-/// A row of a run.
 pub(super) struct Row<'a> {
     pub(super) at_ms: u64,
     pub(super) key: &'a [u8],
@@ -34,12 +34,12 @@ impl Row<'_> {
         key.starts_with(self.key)
     }
 
-    pub(super) fn is_of(&self, fingerprint: &[u8]) -> bool {
+    pub(super) fn has_fingerprint(&self, fingerprint: &[u8]) -> bool {
         fingerprint.starts_with(self.fingerprint)
     }
 }
 
-/// The row that begins there. None: the run ends there, or before the row does.
+/// Parses the row at `offset`. `None` if the run ends there or the row is truncated.
 pub(super) fn row(run: &[u8], offset: usize) -> Option<Row<'_>> {
     let first_ms = u64::from_be_bytes(*run.get(1..)?.first_chunk()?);
     let rest = run.get(offset..)?;
@@ -57,7 +57,6 @@ pub(super) fn row(run: &[u8], offset: usize) -> Option<Row<'_>> {
     })
 }
 
-/// Whether a row begins there.
 pub(super) fn begins_row(run: &[u8], offset: usize) -> bool {
     ends(run).any(|end| end == offset) && offset < run.len() || offset == HEADER_BYTES
 }
@@ -71,7 +70,7 @@ fn ends(run: &[u8]) -> impl Iterator<Item = usize> {
     })
 }
 
-/// How many rows these bytes have, if they are a run: at least one, and nothing behind the last.
+/// Validates a run and returns its row count. A run has at least one row and no trailing bytes.
 pub(super) fn check(run: &[u8]) -> Result<usize, String> {
     match run.first() {
         Some(&VERSION) => {}
@@ -80,18 +79,18 @@ pub(super) fn check(run: &[u8]) -> Result<usize, String> {
     }
     match (1..).zip(ends(run)).last() {
         Some((rows, end)) if end == run.len() => Ok(rows),
-        _ => Err("a run of answers that is cut short".into()),
+        _ => Err("a deduplication run is truncated".into()),
     }
 }
 
-/// The run that grows. It is empty only until its first row.
+/// The run that takes appends. It has no header until its first row.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OpenRun {
     bytes: Vec<u8>,
 }
 
 impl OpenRun {
-    /// From a run that was stored.
+    /// Reopens a stored run.
     pub(super) fn of(run: &[u8]) -> Self {
         OpenRun { bytes: run.to_vec() }
     }
@@ -100,8 +99,7 @@ impl OpenRun {
         &self.bytes
     }
 
-    /// Its bytes, if there is a row.
-    pub(super) fn begun(&self) -> Option<&[u8]> {
+    pub(super) fn non_empty(&self) -> Option<&[u8]> {
         (!self.bytes.is_empty()).then_some(&self.bytes)
     }
 
@@ -109,14 +107,14 @@ impl OpenRun {
         self.bytes.get(1..)?.first_chunk().map(|ms| u64::from_be_bytes(*ms))
     }
 
-    /// Whether a row of this time belongs here, or into the next run.
+    /// Whether a row with this time still fits.
     pub(super) fn takes(&self, at_ms: u64) -> bool {
         self.first_ms().is_none_or(|first| {
             self.bytes.len() < FULL_BYTES && u32::try_from(at_ms.saturating_sub(first)).is_ok()
         })
     }
 
-    /// Adds a row, and says where it begins.
+    /// Appends a row and returns its offset.
     pub(super) fn append(
         &mut self,
         at_ms: u64,
@@ -131,8 +129,8 @@ impl OpenRun {
         }
         let offset = self.bytes.len();
         let later_ms = at_ms.saturating_sub(self.first_ms().unwrap_or(at_ms));
-        // A state machine's responses are far below 4 GiB, and `takes` has seen to the time.
-        let (later_ms, length) = (low_32_bits(later_ms), low_32_bits(response.len() as u64));
+        // Responses are far below 4 GiB, and `takes` has checked the time offset.
+        let (later_ms, length) = (saturating_u32(later_ms), saturating_u32(response.len() as u64));
         self.bytes.extend_from_slice(&later_ms.to_be_bytes());
         self.bytes.extend_from_slice(&length.to_be_bytes());
         self.bytes.extend_from_slice(&key[..KEY_BYTES]);
@@ -146,6 +144,6 @@ impl OpenRun {
     }
 }
 
-fn low_32_bits(number: u64) -> u32 {
+fn saturating_u32(number: u64) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
 }

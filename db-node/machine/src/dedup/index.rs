@@ -1,11 +1,10 @@
-//! Where the answer of a key is: a hash table from the key's first bytes to its position, and nothing else, so that it stays
-//! small beside the answers.
+//! A hash index from a key's prefix to its row. It stores nothing else, to stay small next to the rows.
 
 use hashbrown::HashTable;
 
 use crate::hash_parts::{HashParts, Partitioned};
 
-/// Where an answer begins.
+/// The start of a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Position {
     pub(super) run: u64,
@@ -14,7 +13,7 @@ pub(super) struct Position {
 
 #[derive(Clone, Copy, Debug)]
 struct Entry {
-    /// The key is a hash: its first bytes are as good as any hash of it.
+    /// Keys are already hashes, so the prefix serves as the hash.
     prefix: u64,
     position: u64,
 }
@@ -47,23 +46,23 @@ impl Entry {
         Entry { prefix: prefix(key), position: position.packed() }
     }
 
-    fn enter(self, part: &mut HashTable<Entry>) {
+    fn insert_into(self, part: &mut HashTable<Entry>) {
         part.insert_unique(self.prefix, self, |entry| entry.prefix);
     }
 }
 
 impl Index {
-    /// What an entry takes: itself and a byte of control, in a table that is two thirds full on average.
+    /// Memory per entry, including its control byte, at an average load factor of two thirds.
     pub(super) const ENTRY_BYTES: u64 = (size_of::<Entry>() as u64 + 1) * 3 / 2;
 
-    /// Of about so many answers: `each` calls its argument with the key and the position of each.
+    /// Builds an index of about `answers` entries. `each` supplies their keys and positions.
     pub(super) fn of(answers: usize, each: impl FnOnce(&mut dyn FnMut(&[u8], Position))) -> Index {
         let mut entries = Partitioned::with_capacity(answers);
         each(&mut |key, position| entries.push(prefix(key), Entry::of(key, position)));
-        Index { entries: entries.into_table(|part, entry| entry.enter(part)) }
+        Index { entries: entries.into_table(|part, entry| entry.insert_into(part)) }
     }
 
-    /// The position of this key; `matches` tells whether it is the one at a position.
+    /// Finds a key. `matches` compares the full key at a candidate position.
     pub(super) fn find(&self, key: &[u8], matches: impl Fn(Position) -> bool) -> Option<Position> {
         let prefix = prefix(key);
         let found = self
@@ -74,7 +73,7 @@ impl Index {
     }
 
     pub(super) fn insert(&mut self, key: &[u8], position: Position) {
-        Entry::of(key, position).enter(self.entries.of_mut(prefix(key)));
+        Entry::of(key, position).insert_into(self.entries.of_mut(prefix(key)));
     }
 
     pub(super) fn remove(&mut self, key: &[u8], position: Position) {

@@ -8,7 +8,7 @@ use super::*;
 const TABLE: TableId = TableId(1);
 const PLENTY: u64 = 1 << 30;
 
-/// A hash that no other number has.
+/// A distinct hash for each number.
 fn hash(number: u64) -> Hash {
     let mut hash = [0; 32];
     for (place, chunk) in (1_u64..).zip(hash.chunks_exact_mut(8)) {
@@ -34,7 +34,7 @@ fn some(count: u64) -> Answers {
 }
 
 #[test]
-fn a_key_is_answered_once_refused_when_reused_and_forgotten_in_time() {
+fn a_key_is_deduplicated_refused_when_reused_and_expires() {
     let mut answers = Answers::new(TABLE, 2 * ANSWER_OVERHEAD_BYTES);
     let (a, b, c) = (hash(1), hash(2), hash(3));
     assert_eq!(answers.recall(&a, &[9; 32]), Remembered::New);
@@ -50,7 +50,7 @@ fn a_key_is_answered_once_refused_when_reused_and_forgotten_in_time() {
 }
 
 #[test]
-fn the_bound_is_one_of_bytes() {
+fn the_table_is_bounded_in_bytes() {
     let response = [7; 1000];
     let mut answers = Answers::new(TABLE, 10_000);
     let mut count = 0;
@@ -60,11 +60,11 @@ fn the_bound_is_one_of_bytes() {
     }
     assert_eq!(count, 10_000_u64.div_ceil(1000 + ANSWER_OVERHEAD_BYTES));
     assert_eq!(answers.forget_older(Timestamp(1002), 1000, 1), 1);
-    assert_eq!(answers.recall(&hash(0), &hash(0)), Remembered::New, "what is forgotten makes room");
+    assert_eq!(answers.recall(&hash(0), &hash(0)), Remembered::New, "expiry frees capacity");
 }
 
 #[test]
-fn that_the_room_runs_out_is_known_before() {
+fn a_nearly_full_table_still_accepts_keys() {
     let mut answers = Answers::new(TABLE, 10 * ANSWER_OVERHEAD_BYTES);
     for n in 0..9 {
         assert!(!answers.is_nearly_full(), "{n}");
@@ -86,7 +86,7 @@ fn many_answers_share_a_record() {
 }
 
 #[test]
-fn a_clone_answers_as_its_original_does() {
+fn a_clone_is_independent_of_its_original() {
     let mut answers = some(300);
     let mut clone = answers.clone();
     answers.forget_older(Timestamp(3000), 1900, usize::MAX);
@@ -109,7 +109,7 @@ fn answers_far_apart_keep_their_times() {
 }
 
 #[test]
-fn damaged_records_are_refused() {
+fn corrupt_records_are_refused() {
     let mut answers = some(200);
     answers.forget_older(Timestamp(2000), 980, usize::MAX);
     let good: Vec<Record> = answers.records().collect();
@@ -118,15 +118,15 @@ fn damaged_records_are_refused() {
     for left_out in 0..good.len() {
         let mut records = good.clone();
         records.remove(left_out);
-        // Without the run that grows, what is left is just what was there before it.
+        // Without the open run, the rest is a valid earlier state.
         assert_eq!(load(records, PLENTY).is_err(), left_out + 2 != good.len(), "{left_out}");
     }
     for (place, record) in good.iter().enumerate() {
-        let is_damaged = |cut: &usize| check(&record.value[..*cut]).is_err();
-        // Only where an answer ends, each of which has a key of 32 bytes, something whole is left.
+        let is_corrupt = |cut: &usize| check(&record.value[..*cut]).is_err();
+        // Only a cut at a row boundary leaves a valid run, and a row has at least 32 bytes.
         let length = record.value.len();
-        assert!((0..length).filter(is_damaged).count() >= length - length / 32);
-        for cut in (0..length).filter(is_damaged) {
+        assert!((0..length).filter(is_corrupt).count() >= length - length / 32);
+        for cut in (0..length).filter(is_corrupt) {
             let mut records = good.clone();
             records[place].value = record.value.slice(..cut);
             assert!(load(records, PLENTY).is_err());
@@ -140,7 +140,6 @@ fn damaged_records_are_refused() {
     }
 }
 
-/// What happens to answers.
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Remember { key: u64, bytes: u16 },
@@ -157,7 +156,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     proptest::collection::vec(step, 0..400)
 }
 
-/// What is remembered, in plain collections: by order of arrival the time, the key and the response.
+/// The reference model: time, key and response in arrival order.
 #[derive(Default)]
 struct Model {
     rows: Vec<(u64, u64, Vec<u8>)>,
@@ -171,7 +170,7 @@ impl Model {
 
     fn agrees_with(&self, answers: &mut Answers) -> Result<(), TestCaseError> {
         prop_assert_eq!(answers.len(), self.rows.len() as u64);
-        let bytes: u64 = self.rows.iter().map(|(.., response)| counted(response)).sum();
+        let bytes: u64 = self.rows.iter().map(|(.., response)| entry_bytes(response)).sum();
         prop_assert_eq!(answers.bytes, bytes);
         for key in 0..400 {
             let expected = match self.rows.iter().find(|(_, known, _)| *known == key) {
@@ -202,10 +201,9 @@ fn save(answers: &mut Answers, store: &mut BTreeMap<Bytes, Bytes>) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Whatever happens, what is remembered is what the model remembers; the changes lead to the records, and these to the
-    /// same answers.
+    /// Lookups match the model, the changes add up to the records, and the records load as the same table.
     #[test]
-    fn it_is_a_queue_with_an_index(steps in steps()) {
+    fn the_table_matches_a_model_across_reloads(steps in steps()) {
         let (mut answers, mut model) = (Answers::new(TABLE, PLENTY), Model::default());
         let mut store = BTreeMap::new();
         for (now, step) in (1_u64..).zip(steps.into_iter().chain([Step::Save])) {
@@ -229,7 +227,7 @@ proptest! {
                     let mut loaded = load(stored, PLENTY).unwrap();
                     model.agrees_with(&mut loaded)?;
                     prop_assert!(loaded.records().eq(answers.records()));
-                    // The one that was loaded goes on where the other was.
+                    // Continue with the reloaded table.
                     answers = loaded;
                 }
             }
