@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::error::StorageError;
-use crate::identity::{self, DiskId, Found, Identity, Phase};
+use crate::identity::{self, DiskId, Identity, IdentityFile, Phase};
 use crate::log::{Log, Medium};
 use crate::state::{FIRST_GENERATION, StateStore};
 
@@ -13,7 +13,7 @@ pub(crate) const LOCK: &str = "lock";
 const LOG: &str = "log";
 const SCRATCH: &str = "scratch";
 
-/// An open data directory. It stays locked until the last of its log, its state store and itself is dropped.
+/// An open data directory. It stays locked until it, its log and its state store are all dropped.
 #[derive(Clone, Debug)]
 pub struct Directory {
     path: PathBuf,
@@ -22,27 +22,28 @@ pub struct Directory {
     state: StateStore,
 }
 
-/// Holds the lock for as long as anything of the directory is open.
+/// The exclusive lock on a data directory, shared by its log and state store.
 #[derive(Debug)]
-pub(crate) struct Held {
+pub(crate) struct DirectoryLock {
     pub(crate) path: PathBuf,
     _lock: File,
 }
 
 impl Directory {
-    /// Opens the data directory of a node, or creates it if there is nothing there.
+    /// Opens a node's data directory, or creates it if the path is missing or empty.
     ///
     /// # Errors
-    /// It is in use, damaged, foreign or no data directory; or the file system refused. Then nothing was changed, but for what sled
-    /// writes whenever it is opened.
+    /// It is in use, corrupt, foreign, of an unsupported format or not a data directory, or I/O failed.
+    /// Nothing is changed, except for what sled writes on every open.
     pub fn open(path: impl AsRef<Path>, identity: &Identity) -> Result<Directory, StorageError> {
         Self::open_with(path, identity, Medium::default())
     }
 
-    /// The same with a log that goes on in this medium. What it has in another one stays there until it is purged.
+    /// Like [`Directory::open`], with new log segments in `medium`. Existing segments stay in theirs until
+    /// purged.
     ///
     /// # Errors
-    /// As of [`Directory::open`].
+    /// As [`Directory::open`].
     pub fn open_with(
         path: impl AsRef<Path>,
         identity: &Identity,
@@ -59,54 +60,63 @@ impl Directory {
             found => Ok(found),
         };
         if read_own()?.is_none() {
-            refuse_strangers(path)?;
+            ensure_empty(path)?;
         }
-        let held = Arc::new(lock(path)?);
-        // Read again: another process may have created it while this one waited for nothing but the lock.
+        let lock = Arc::new(lock(path)?);
+        // Read again: another process may have created it before we took the lock.
         match read_own()? {
-            Some(found) if found.phase == Phase::Complete => Self::open_existing(held, found, medium),
-            _ => Self::create(held, identity, medium),
+            Some(found) if found.phase == Phase::Complete => Self::open_existing(lock, found, medium),
+            _ => Self::create(lock, identity, medium),
         }
     }
 
-    fn open_existing(held: Arc<Held>, found: Found, medium: Medium) -> Result<Directory, StorageError> {
-        let path = held.path.clone();
-        // Whoever wrote the identity file last may have been killed before its name was durable.
+    fn open_existing(
+        lock: Arc<DirectoryLock>,
+        found: IdentityFile,
+        medium: Medium,
+    ) -> Result<Directory, StorageError> {
+        let path = lock.path.clone();
+        // The last writer of the identity file may have been killed before its rename was durable.
         identity::sync_directory(&path)?;
         remove(&path, SCRATCH)?;
         if !path.join(LOG).is_dir() {
-            return Err(StorageError::damaged(&path, "its log is missing"));
+            return Err(StorageError::corrupt(&path, "its log is missing"));
         }
         let disk = found.disk;
-        let state = StateStore::open(Arc::clone(&held), found)?;
-        let log = Log::open(path.join(LOG), held, medium)?;
+        let state = StateStore::open(Arc::clone(&lock), found)?;
+        let log = Log::open(path.join(LOG), lock, medium)?;
         Ok(Directory { disk, log, state, path })
     }
 
-    fn create(held: Arc<Held>, identity: &Identity, medium: Medium) -> Result<Directory, StorageError> {
-        let path = held.path.clone();
+    fn create(
+        lock: Arc<DirectoryLock>,
+        identity: &Identity,
+        medium: Medium,
+    ) -> Result<Directory, StorageError> {
+        let path = lock.path.clone();
         let disk = DiskId::random();
         let (identity, format) = (identity.clone(), identity::FORMAT);
-        let mut found = Found { format, identity, disk, state: FIRST_GENERATION, phase: Phase::Creating };
+        let mut found =
+            IdentityFile { format, identity, disk, state: FIRST_GENERATION, phase: Phase::Creating };
         identity::write(&path, &found)?;
-        sync_way_to(&path)?;
+        sync_ancestors(&path)?;
         StateStore::remove_all(&path)?;
         for name in [LOG, SCRATCH] {
             remove(&path, name)?;
         }
         found.phase = Phase::Complete;
-        let state = StateStore::create(Arc::clone(&held), found.clone())?;
-        let log = Log::create(path.join(LOG), held, medium)?;
+        let state = StateStore::create(Arc::clone(&lock), found.clone())?;
+        let log = Log::create(path.join(LOG), lock, medium)?;
         identity::write(&path, &found)?;
         Ok(Directory { disk, log, state, path })
     }
 
-    /// Where it is.
+    /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// What tells it from the directory that this node had before, if it lost one.
+    /// Distinguishes this directory from any that the node had before.
     pub fn disk(&self) -> DiskId {
         self.disk
     }
@@ -121,34 +131,34 @@ impl Directory {
         self.state.clone()
     }
 
-    /// A place for files that need not outlive the process: what lies there is removed at the next start.
+    /// A directory for temporary files, cleared at the next start.
     ///
     /// # Errors
-    /// The file system refused.
+    /// I/O failed.
     pub fn scratch(&self) -> Result<PathBuf, StorageError> {
         let scratch = self.path.join(SCRATCH);
         fs::create_dir_all(&scratch).map_err(StorageError::io(&self.path, "create the scratch directory"))?;
         Ok(scratch)
     }
 
-    /// Bytes on disk, without those of [`Directory::scratch`].
+    /// Bytes on disk, excluding [`Directory::scratch`].
     ///
     /// # Errors
-    /// The file system refused.
+    /// I/O failed.
     pub fn disk_bytes(&self) -> Result<u64, StorageError> {
         Ok(self.log.disk_bytes() + self.state.disk_bytes()?)
     }
 }
 
-/// Makes the names durable that lead to a directory: without them a power failure could make the next start a first one.
-fn sync_way_to(path: &Path) -> Result<(), StorageError> {
+/// Without this, a power loss could drop the whole directory, and the next start would look like a first one.
+fn sync_ancestors(path: &Path) -> Result<(), StorageError> {
     let whole = path.canonicalize().map_err(StorageError::io(path, "find the directory"))?;
-    // One that may not be read, or lies on a file system without syncs, was not made for this node just now.
+    // Errors are ignored: an ancestor that cannot be read or synced was not just created for this node.
     whole.ancestors().skip(1).for_each(|above| drop(identity::sync_directory(above)));
     Ok(())
 }
 
-fn refuse_strangers(path: &Path) -> Result<(), StorageError> {
+fn ensure_empty(path: &Path) -> Result<(), StorageError> {
     let failed = StorageError::io(path, "list the directory");
     for entry in fs::read_dir(path).map_err(&failed)? {
         if !identity::may_precede_identity(&entry.map_err(&failed)?.file_name()) {
@@ -158,11 +168,11 @@ fn refuse_strangers(path: &Path) -> Result<(), StorageError> {
     Ok(())
 }
 
-fn lock(path: &Path) -> Result<Held, StorageError> {
+fn lock(path: &Path) -> Result<DirectoryLock, StorageError> {
     let opened = File::options().create(true).truncate(false).write(true).open(path.join(LOCK));
     let lock = opened.map_err(StorageError::io(path, "open the lock file"))?;
     match lock.try_lock() {
-        Ok(()) => Ok(Held { path: path.to_owned(), _lock: lock }),
+        Ok(()) => Ok(DirectoryLock { path: path.to_owned(), _lock: lock }),
         Err(TryLockError::WouldBlock) => Err(StorageError::InUse { directory: path.to_owned() }),
         Err(TryLockError::Error(error)) => Err(StorageError::io(path, "lock")(error)),
     }

@@ -1,29 +1,28 @@
-//! What can go wrong with a data directory. Each error names the directory, and those that a person must solve name the
-//! ways out.
+//! Storage errors. Each names the data directory, and the remedy if an operator must act.
 
 use std::path::{Path, PathBuf};
 
 use crate::identity::{Identity, OLDEST_FORMAT};
 
-/// What can be done about a data directory that can't be used as it is: the end of an error's text. With an older copy a node would
-/// break its promises, and what was acknowledged could get lost.
-const WAYS_OUT: &str = ". If that can't be repaired and the group has a healthy majority without this node, move its directory \
+/// Appended to errors about an unusable directory. With an older copy a node would forget its votes, and
+/// acknowledged writes could be lost.
+const REMEDIES: &str = ". If that can't be repaired and the group has a healthy majority without this node, move its directory \
  away and start it again (`agora replace-node` does both): with an empty directory it joins as a new \
  member and catches up. Without such a majority, bootstrap the database from another node's data with \
  `agora recover`. Do not restore an older copy of this directory: it lacks the node's later votes and \
  acknowledged writes";
 
-/// Why storage refused or failed.
+/// A storage error.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// The file system refused.
+    /// A file system operation failed.
     #[error("can't {action} in data directory {}: {source}", directory.display())]
     Io {
         /// The data directory.
         directory: PathBuf,
-        /// What was tried.
+        /// The operation.
         action: &'static str,
-        /// What the file system said.
+        /// The underlying error.
         source: std::io::Error,
     },
     /// Another process has it open.
@@ -32,12 +31,12 @@ pub enum StorageError {
         /// The data directory.
         directory: PathBuf,
     },
-    /// It holds something, but nothing that a node wrote.
+    /// It is not empty and has no identity file.
     #[error(
         "directory {} is not empty and has no identity file, so it is not the data directory of a node: \
          name another directory, or empty this one if nothing in it is needed. If it was this node's, it \
          is corrupt{}",
-        directory.display(), WAYS_OUT
+        directory.display(), REMEDIES
     )]
     NotADataDirectory {
         /// The directory.
@@ -52,9 +51,9 @@ pub enum StorageError {
     Foreign {
         /// The data directory.
         directory: PathBuf,
-        /// Whose it is.
+        /// The stored identity.
         found: Box<Identity>,
-        /// Who asked.
+        /// The caller's identity.
         wanted: Box<Identity>,
     },
     /// Its format is too new or too old for this build.
@@ -68,23 +67,23 @@ pub enum StorageError {
         directory: PathBuf,
         /// The format that was found.
         found: u32,
-        /// The format that this program knows.
+        /// The newest format that this build reads.
         known: u32,
     },
-    /// Something in it is not as it was written.
-    #[error("data directory {} is corrupt: {what}{}", directory.display(), WAYS_OUT)]
+    /// Its contents are corrupt.
+    #[error("data directory {} is corrupt: {what}{}", directory.display(), REMEDIES)]
     Damaged {
         /// The data directory.
         directory: PathBuf,
-        /// What was found.
+        /// A description of the corruption.
         what: String,
     },
     /// sled failed.
-    #[error("the database in data directory {} failed: {source}{}", directory.display(), WAYS_OUT)]
+    #[error("the database in data directory {} failed: {source}{}", directory.display(), REMEDIES)]
     Database {
         /// The data directory.
         directory: PathBuf,
-        /// What sled said.
+        /// The underlying error.
         source: sled::Error,
     },
     /// Entries must be contiguous: this append would leave a hole or overwrite.
@@ -92,12 +91,12 @@ pub enum StorageError {
     Gap {
         /// The data directory.
         directory: PathBuf,
-        /// Where the append would have gone.
+        /// The position of the append.
         at: u64,
-        /// Where it has to go.
+        /// The log's next position.
         expected: u64,
     },
-    /// An entry is larger than the log takes.
+    /// An entry or batch exceeds the log's size limit.
     #[error("an entry of {bytes} bytes is too large for the log in {}", directory.display())]
     TooLarge {
         /// The data directory.
@@ -108,12 +107,13 @@ pub enum StorageError {
 }
 
 impl StorageError {
-    /// The ways out of a data directory that can't be used, for the end of an error's text; nothing if they are in there already.
+    /// The remedies for an unusable data directory, to append to an error message. Empty if `text` already
+    /// has them.
     pub fn ways_out(text: &str) -> &'static str {
-        if text.contains(WAYS_OUT) { "" } else { WAYS_OUT }
+        if text.contains(REMEDIES) { "" } else { REMEDIES }
     }
 
-    /// Whether there was no room on the disk: later there may be.
+    /// Whether the disk was full, so a retry may succeed.
     #[must_use]
     pub fn is_full_disk(&self) -> bool {
         matches!(self, StorageError::Io { source, .. } if source.kind() == std::io::ErrorKind::StorageFull)
@@ -127,11 +127,11 @@ impl StorageError {
         move |source| StorageError::Io { directory: directory.clone(), action, source }
     }
 
-    pub(crate) fn damaged(directory: &Path, what: impl Into<String>) -> StorageError {
+    pub(crate) fn corrupt(directory: &Path, what: impl Into<String>) -> StorageError {
         StorageError::Damaged { directory: directory.to_owned(), what: what.into() }
     }
 
-    /// sled's own findings of corruption are damage; everything else is a failure that may pass.
+    /// Converts a sled error. Anything but corruption may be transient.
     pub(crate) fn database(directory: &Path) -> impl Fn(sled::Error) -> StorageError + use<> {
         let directory = directory.to_owned();
         move |source| match source {

@@ -1,5 +1,4 @@
-//! The identity file: whose data directory this is and where its current state lies, in text that a person can read, with a
-//! checksum.
+//! The identity file: checksummed text that names a data directory's owner and current generation.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -11,7 +10,7 @@ use uuid::Uuid;
 use crate::error::StorageError;
 use crate::sync::sync_all;
 
-/// Whose data a directory holds.
+/// The owner of a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The cluster's name.
@@ -28,9 +27,10 @@ impl fmt::Display for Identity {
     }
 }
 
-/// Which disk, as it were, a data directory is: drawn at random when it is created, and kept in it for good.
+/// A data directory's permanent id, chosen at random on creation.
 ///
-/// A node that has lost its directory gets another one, and so can be told from the node that made its promises.
+/// A node that loses its directory gets a new id, so peers know that its earlier votes and acknowledgements
+/// are gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DiskId(Uuid);
 
@@ -39,7 +39,7 @@ impl DiskId {
         DiskId(Uuid::new_v4())
     }
 
-    /// All 128 bits of it.
+    /// The id as an integer.
     pub fn as_u128(self) -> u128 {
         self.0.as_u128()
     }
@@ -51,10 +51,9 @@ impl fmt::Display for DiskId {
     }
 }
 
-/// What the identity file says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Found {
-    /// In which its state is. The file is always written in today's.
+pub(crate) struct IdentityFile {
+    /// The format as read. Writes always use [`FORMAT`].
     pub(crate) format: u32,
     pub(crate) identity: Identity,
     pub(crate) disk: DiskId,
@@ -63,7 +62,7 @@ pub(crate) struct Found {
     pub(crate) phase: Phase,
 }
 
-/// How far the creation of a directory has come. While it is not complete nothing in it was ever acknowledged.
+/// The progress of a directory's creation. Nothing is acknowledged before it is complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     Creating,
@@ -72,18 +71,19 @@ pub(crate) enum Phase {
 
 const NAME: &str = "identity";
 const NEW_NAME: &str = "identity.new";
-/// The one that is written. It adds the system tables to 10, which builds of that format take for corruption.
+/// The format that is written. It adds the system tables to format 10, whose builds would report them as
+/// corruption.
 pub(crate) const FORMAT: u32 = 11;
 /// The oldest readable format. Earlier ones were never released.
 pub(crate) const OLDEST_FORMAT: u32 = 10;
 
-/// Names that may lie in a directory that is not yet a data directory: what a start leaves that died at once, and what a new file
-/// system has.
+/// Whether a directory without an identity file may contain this name: a leftover of an interrupted first
+/// start, or part of a new file system.
 pub(crate) fn may_precede_identity(name: &std::ffi::OsStr) -> bool {
     name == NEW_NAME || name == crate::directory::LOCK || name == "lost+found"
 }
 
-fn text(Found { identity, disk, state, phase, .. }: &Found) -> String {
+fn text(IdentityFile { identity, disk, state, phase, .. }: &IdentityFile) -> String {
     let phase = match phase {
         Phase::Creating => "creating",
         Phase::Complete => "complete",
@@ -96,14 +96,14 @@ fn text(Found { identity, disk, state, phase, .. }: &Found) -> String {
     )
 }
 
-/// Writes the file so that after a crash either the old or the new one is there.
-pub(crate) fn write(directory: &Path, found: &Found) -> Result<(), StorageError> {
+/// Replaces the file atomically and durably.
+pub(crate) fn write(directory: &Path, found: &IdentityFile) -> Result<(), StorageError> {
     prepare(directory, found)?;
     publish(directory)
 }
 
-/// The first half of [`write`]: if it fails, the old file is there.
-pub(crate) fn prepare(directory: &Path, found: &Found) -> Result<(), StorageError> {
+/// The first half of [`write()`]. On failure the old file remains.
+pub(crate) fn prepare(directory: &Path, found: &IdentityFile) -> Result<(), StorageError> {
     agora_sabotage::room().map_err(StorageError::io(directory, "write the identity file"))?;
     let failed = StorageError::io(directory, "write the identity file");
     let body = text(found);
@@ -113,7 +113,7 @@ pub(crate) fn prepare(directory: &Path, found: &Found) -> Result<(), StorageErro
     sync_all(&file).map_err(&failed)
 }
 
-/// The second half: if it fails, nobody knows which one is there after a crash.
+/// The second half of [`write()`]. On failure a restart may find either file.
 pub(crate) fn publish(directory: &Path) -> Result<(), StorageError> {
     let renamed = fs::rename(directory.join(NEW_NAME), directory.join(NAME));
     renamed.map_err(StorageError::io(directory, "write the identity file"))?;
@@ -125,26 +125,26 @@ pub(crate) fn sync_directory(directory: &Path) -> Result<(), StorageError> {
     synced.map_err(StorageError::io(directory, "sync the directory"))
 }
 
-/// The identity file's content; None if there is no such file.
-pub(crate) fn read(directory: &Path) -> Result<Option<Found>, StorageError> {
+/// `None` if there is no identity file.
+pub(crate) fn read(directory: &Path) -> Result<Option<IdentityFile>, StorageError> {
     let bytes = match fs::read(directory.join(NAME)) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(StorageError::io(directory, "read the identity file")(error)),
     };
-    let damaged = |what: &str| StorageError::damaged(directory, format!("its identity file {what}"));
-    let text = String::from_utf8(bytes).map_err(|_| damaged("is not text"))?;
-    let (body, checksum) = text.rsplit_once("checksum = ").ok_or_else(|| damaged("has no checksum"))?;
+    let corrupt = |what: &str| StorageError::corrupt(directory, format!("its identity file {what}"));
+    let text = String::from_utf8(bytes).map_err(|_| corrupt("is not text"))?;
+    let (body, checksum) = text.rsplit_once("checksum = ").ok_or_else(|| corrupt("has no checksum"))?;
     if checksum.trim_end() != format!("{:08x}", crc32fast::hash(body.as_bytes())) {
-        return Err(damaged("does not match its checksum"));
+        return Err(corrupt("does not match its checksum"));
     }
     parse(directory, body).map(Some)
 }
 
-fn parse(directory: &Path, body: &str) -> Result<Found, StorageError> {
+fn parse(directory: &Path, body: &str) -> Result<IdentityFile, StorageError> {
     let field = |name: &str| {
         let line = body.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(" = "));
-        line.ok_or_else(|| StorageError::damaged(directory, format!("its identity file has no {name}")))
+        line.ok_or_else(|| StorageError::corrupt(directory, format!("its identity file has no {name}")))
     };
     let format = field("format")?.parse().unwrap_or(u32::MAX);
     if !(OLDEST_FORMAT..=FORMAT).contains(&format) {
@@ -155,14 +155,14 @@ fn parse(directory: &Path, body: &str) -> Result<Found, StorageError> {
     let identity = Identity { cluster: name("cluster")?, node: name("node")?, database: name("database")? };
     let phase = if field("phase")? == "complete" { Phase::Complete } else { Phase::Creating };
     let state = field("state")?.parse();
-    let state = state.map_err(|_| StorageError::damaged(directory, "its identity file names no state"))?;
+    let state = state.map_err(|_| StorageError::corrupt(directory, "its identity file names no state"))?;
     let disk = field("disk")?.parse().map(DiskId);
-    let disk = disk.map_err(|_| StorageError::damaged(directory, "its identity file names no disk"))?;
-    Ok(Found { format, identity, disk, state, phase })
+    let disk = disk.map_err(|_| StorageError::corrupt(directory, "its identity file names no disk"))?;
+    Ok(IdentityFile { format, identity, disk, state, phase })
 }
 
-/// Undoes what `{:?}` did for names: quotes, and escapes of quotes, backslashes and what is not printable. What can't be
-/// undone stays as it is, and then differs from the name that was asked for, which is reported.
+/// Reverses the `{:?}` escaping of a name. An invalid escape yields a different name, which is then reported
+/// as foreign.
 fn unquoted(quoted: &str) -> String {
     let inner = quoted.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(quoted);
     let mut plain = String::with_capacity(inner.len());
@@ -198,18 +198,18 @@ mod tests {
         for name in ["plain", "", "with \"quotes\" and \\", "Ἀγορά\n\u{7f}\u{200b}", "checksum = 1"] {
             let identity = Identity { cluster: name.into(), node: "n".into(), database: name.into() };
             let (disk, phase) = (DiskId::random(), Phase::Complete);
-            let found = Found { format: FORMAT, identity, disk, state: 7, phase };
+            let found = IdentityFile { format: FORMAT, identity, disk, state: 7, phase };
             write(directory.path(), &found).unwrap();
             assert_eq!(read(directory.path()).unwrap(), Some(found));
         }
     }
 
     #[test]
-    fn any_flipped_bit_is_found() {
+    fn any_flipped_bit_is_detected() {
         let directory = tempfile::tempdir().unwrap();
         let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
         let (disk, phase) = (DiskId::random(), Phase::Complete);
-        let found = Found { format: FORMAT, identity, disk, state: 7, phase };
+        let found = IdentityFile { format: FORMAT, identity, disk, state: 7, phase };
         write(directory.path(), &found).unwrap();
         let path = directory.path().join(NAME);
         let good = fs::read(&path).unwrap();

@@ -1,25 +1,26 @@
-//! A durable log in files or in sled, and a state store over dense files and sled.
+//! A write-ahead log (WAL) and a checkpointed state store.
 //!
-//! A node's data directory holds an identity file, a lock, the segments of the log in `log/`, whose fdatasync is what an
-//! acknowledged write waits for, and a state in `state-N/`, which is written without waiting because the log can rebuild
-//! what it lacks: in `base-0`, `base-1` and so on, which `base` lists, all records as they once were, and in a sled database what
-//! has changed since, or, of a large batch, where it lies in `bulk`. When that has become much, base and changes together become
-//! the base of `state-N+1/`; files without changes are linked, not written again.
+//! A node's data directory holds an identity file, a lock file, and:
+//! - `log/`: the WAL's segments. A write is acknowledged after their fdatasync.
+//! - `state-N/`: a checkpoint and a journal of later changes, synced lazily because the WAL can be replayed.
+//!   The checkpoint is the manifest `base` and its parts `base-0`, `base-1` and so on. The journal is a sled
+//!   database, with large batches in `bulk`. Compaction merges both into `state-N+1/`, and hard-links
+//!   unchanged parts.
 //!
-//! The log is in plain files unless sled is asked for ([`Medium`]), which makes each sync take about twice as long. A base is not in
-//! sled because sled takes almost three times as much for the same records even if it gets them in order, and gives nothing
-//! back.
+//! The WAL is in plain files by default; sled ([`Medium`]) about doubles the sync latency. Checkpoints avoid
+//! sled, which takes almost three times the space even for sorted input, and never returns it.
 //!
-//! What holds:
-//! - a [`LogBatch`] is on disk as a whole or not at all, whenever the process dies;
-//! - what [`Log::sync`] returned for is still there after kill -9 and power loss;
-//! - a state and the position it was applied up to are never apart;
-//! - a directory that is damaged, or that belongs to another node, is refused with a message that names it and the ways
-//!   out; it is never silently started afresh;
-//! - a directory keeps the [`DiskId`] that it was created with, and no other directory has it: a node that starts empty in
-//!   the place of one that had promised something is known by that.
+//! Guarantees:
+//! - A [`LogBatch`] is atomic across crashes.
+//! - Writes that precede a successful [`Log::sync`] survive kill -9 and power loss.
+//! - A state and its applied position change atomically.
+//! - A corrupt or foreign directory is refused with an error that names it and the remedy. It is never
+//!   silently reinitialized.
+//! - A directory has a unique, permanent [`DiskId`], which reveals a node that restarts empty after it has
+//!   voted.
 //!
-//! It knows no protocol and no marketplace. All functions block: async callers use a thread of their own.
+//! This crate knows nothing of replication or the marketplace. All functions block, so async callers use a
+//! dedicated thread.
 
 mod database;
 mod directory;

@@ -1,4 +1,4 @@
-//! The one place where the disk is waited for, so that what that costs can be counted.
+//! All fsyncs go through here, to be counted and timed.
 
 use std::fs::File;
 use std::io;
@@ -7,7 +7,7 @@ use std::time::Instant;
 
 static SYNCS: AtomicU64 = AtomicU64::new(0);
 
-/// How often this process has made a file or a directory of a data directory durable.
+/// The number of fsync and fdatasync calls that this process has made for its data directories.
 pub fn syncs() -> u64 {
     SYNCS.load(Ordering::Relaxed)
 }

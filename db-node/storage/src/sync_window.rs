@@ -21,7 +21,7 @@ const WRITES_MAX: u64 = 40;
 /// A write to sled.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Write {
-    /// Of a value with this many bytes.
+    /// Inserts a value of this many bytes.
     Insert(usize),
     /// It may merge pages, so it takes a window of its own.
     Remove,

@@ -1,7 +1,8 @@
-//! kill -9 in the middle of writing, again and again: what was acknowledged is there each time, and nothing is torn.
+//! Repeated kill -9 during log writes: acknowledged entries survive, and none is torn.
 //!
-//! A process of its own writes to the log of a data directory, in files and in sled, and says after each sync how far it has come. `AGORA_KILLS`
-//! says how often it is killed: `AGORA_KILLS=200 cargo test -p agora-storage --test crash -- --nocapture`.
+//! A child process writes to a log in files or in sled, and prints its position after each sync.
+//! `AGORA_KILLS` sets the number of kills: `AGORA_KILLS=200 cargo test -p agora-storage --test crash --
+//! --nocapture`.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
 
 use std::io::{BufRead, BufReader};
@@ -11,11 +12,11 @@ use std::time::Duration;
 
 use agora_storage::{Directory, Identity, LogBatch, Medium};
 
-/// Set in the process that writes: where to.
+/// Set to the data directory in the child process.
 const WRITER: &str = "AGORA_CRASH_TEST_DIRECTORY";
 const KILLS: &str = "AGORA_KILLS";
-const KILLS_IF_NOT_SET: u32 = 5;
-/// Entries that the log keeps, about; what is older is purged.
+const DEFAULT_KILLS: u32 = 5;
+/// The approximate number of entries that a purge retains.
 const KEEP: u64 = 500;
 
 fn open(path: &Path, medium: Medium) -> Directory {
@@ -23,8 +24,7 @@ fn open(path: &Path, medium: Medium) -> Directory {
     Directory::open_with(path, &identity, medium).unwrap()
 }
 
-/// An entry that tells whether it is torn, some of them of several pieces. A position has another entry each time that it
-/// is written anew, so that `round` is part of it.
+/// A self-verifying entry, which may span several pieces. `round` distinguishes rewrites of a position.
 fn entry(position: u64, round: u64) -> Vec<u8> {
     let length = 16 + (position * 7919 % 20_000) as usize;
     let mut bytes: Vec<u8> = [position, round].iter().flat_map(|number| number.to_be_bytes()).collect();
@@ -36,23 +36,23 @@ fn number(bytes: &[u8]) -> u64 {
     u64::from_be_bytes(bytes.try_into().unwrap())
 }
 
-/// What the writing process does until it is killed.
+/// The child process.
 fn write_until_killed(path: &Path, medium: Medium) -> ! {
     let directory = open(path, medium);
     let log = directory.log();
     let mut round = log.meta("round").map_or(0, |bytes| number(&bytes)) + 1;
     let mut next = log.last().or(log.purged()).unwrap_or(0) + 1;
-    // As after a change of leaders: some of the last entries are replaced by others.
+    // Truncate the tail, as after a leader change.
     let first_new = next.saturating_sub(3).max(log.first().unwrap_or(next)).max(2);
     let meta = |round: u64| vec![("round", Some(round.to_be_bytes().to_vec()))];
     log.write(LogBatch { meta: meta(round), truncate_after: Some(first_new - 1), ..LogBatch::default() })
         .unwrap();
     log.sync().unwrap();
     next = next.min(first_new.max(log.last().or(log.purged()).unwrap_or(0) + 1));
-    let begun = next;
+    let started = next;
     for turn in 0_u64.. {
-        // The same again now and then, beside the entries that take their place.
-        let replaced = if turn % 4 == 3 { (turn % 5).min(next - begun) } else { 0 };
+        // Sometimes truncate and append in one batch.
+        let replaced = if turn % 4 == 3 { (turn % 5).min(next - started) } else { 0 };
         round += u64::from(replaced > 0);
         next -= replaced;
         let truncate_after = (replaced > 0).then(|| next - 1);
@@ -69,19 +69,19 @@ fn write_until_killed(path: &Path, medium: Medium) -> ! {
 
 #[test]
 fn a_log_in_files_is_intact_after_each_kill_9() {
-    kill_again_and_again(Medium::Files);
+    kill_repeatedly(Medium::Files);
 }
 
 #[test]
 fn a_log_in_sled_is_intact_after_each_kill_9() {
-    kill_again_and_again(Medium::Sled);
+    kill_repeatedly(Medium::Sled);
 }
 
-fn kill_again_and_again(medium: Medium) {
+fn kill_repeatedly(medium: Medium) {
     if let Some(path) = std::env::var_os(WRITER) {
         write_until_killed(Path::new(&path), medium);
     }
-    let kills = std::env::var(KILLS).map_or(KILLS_IF_NOT_SET, |text| text.parse().unwrap());
+    let kills = std::env::var(KILLS).map_or(DEFAULT_KILLS, |text| text.parse().unwrap());
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("node");
     let mut farthest = 0;
@@ -93,7 +93,7 @@ fn kill_again_and_again(medium: Medium) {
         assert!(found >= last, "kill {kill}: {last} was durable, but the log ends at {found}");
         assert_eq!(first, log.purged().unwrap_or(0) + 1, "kill {kill}: more is gone than was purged");
         farthest = farthest.max(found);
-        // The writer may have been some entries farther, which were cut off since.
+        // The writer may have been a few entries further before a truncation.
         assert!(
             first <= (farthest + 8).saturating_sub(KEEP).max(1),
             "kill {kill}: it is purged up to {first}"
@@ -110,13 +110,13 @@ fn kill_again_and_again(medium: Medium) {
             );
             newest = of_round;
         }
-        // What was written last may be there before anybody says so.
+        // The last write may be durable without having been reported.
         assert!((round..=round + 1).contains(&newest), "kill {kill}: entries of {newest}, not of {round}");
     }
     println!("{medium:?}: {kills} kills, {farthest} positions written: the log was intact each time");
 }
 
-/// Lets a process write, kills it at some moment, and returns the last position that it said was durable, and its round.
+/// Starts and kills a writer. Returns the last position that it reported durable, and its round.
 fn run_and_kill(path: &Path, medium: Medium, kill: u32) -> (u64, u64) {
     let test = format!("a_log_in_{medium:?}_is_intact_after_each_kill_9").to_lowercase();
     let mut child = Command::new(std::env::current_exe().unwrap())
@@ -125,19 +125,19 @@ fn run_and_kill(path: &Path, medium: Medium, kill: u32) -> (u64, u64) {
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    let mut said = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
     let durable = |line: String| {
         let (position, round) = line.split_once("durable ")?.1.split_once(' ')?;
         Some((position.parse().ok()?, round.parse().ok()?))
     };
-    let mut last = said.by_ref().find_map(durable).unwrap();
-    // Another moment each time, so that all phases of a write are met.
+    let mut last = lines.by_ref().find_map(durable).unwrap();
+    // Vary the delay to hit every phase of a write.
     let killer = std::thread::spawn(move || {
         std::thread::sleep(Duration::from_micros(u64::from(kill * 7919 % 40) * 997));
         child.kill().unwrap();
         child.wait().unwrap();
     });
-    for line in said {
+    for line in lines {
         last = durable(line).unwrap_or(last);
     }
     killer.join().unwrap();

@@ -1,4 +1,4 @@
-//! What happens to a data directory that is reopened, foreign, damaged or in use.
+//! Opening a data directory that is intact, foreign, corrupt or in use.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,15 +18,15 @@ fn entry(position: u64) -> (u64, Vec<u8>) {
     (position, format!("entry {position}").into_bytes())
 }
 
-/// A person has to solve it, and is told where, and how in any case.
-fn tells_ways_out(refused: &StorageError, path: &Path) {
+/// The error must name the directory and both remedies.
+fn assert_names_remedies(refused: &StorageError, path: &Path) {
     let text = refused.to_string();
     assert!(text.contains(&path.display().to_string()), "{text}");
     assert!(text.contains("agora replace-node") && text.contains("agora recover"), "{text}");
 }
 
 #[test]
-fn what_was_written_is_there_after_reopening() {
+fn writes_survive_reopening() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("node");
     {
@@ -97,16 +97,16 @@ fn another_nodes_directory_is_refused_and_left_alone() {
 }
 
 #[test]
-fn a_directory_of_other_things_is_refused_and_left_alone() {
+fn an_unrelated_directory_is_refused_and_left_alone() {
     let root = tempfile::tempdir().unwrap();
     fs::write(root.path().join("thesis.tex"), "precious").unwrap();
     let refused = open(root.path()).unwrap_err();
     assert!(matches!(refused, StorageError::NotADataDirectory { .. }), "{refused}");
-    tells_ways_out(&refused, root.path());
+    assert_names_remedies(&refused, root.path());
     assert_eq!(fs::read_dir(root.path()).unwrap().count(), 1);
 }
 
-/// With their content. sled makes notes whenever it is opened: in its database, and in files of their own.
+/// All files with their contents, ignoring the data and snapshots that sled writes on every open.
 fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for path in directory.read_dir().unwrap().map(|entry| entry.unwrap().path()) {
@@ -121,7 +121,7 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[test]
-fn a_lost_identity_or_database_is_damage_and_never_a_fresh_start() {
+fn a_missing_file_is_corruption_and_never_a_fresh_start() {
     for lost in ["identity", "log", "state-1", "log/0000000000000001.log", "state-1/db", "state-1/base"] {
         let root = tempfile::tempdir().unwrap();
         drop(open(root.path()).unwrap());
@@ -134,9 +134,10 @@ fn a_lost_identity_or_database_is_damage_and_never_a_fresh_start() {
         let before = files(root.path());
         let refused = open(root.path()).unwrap_err();
         assert!(files(root.path()) == before, "without {lost} something was changed");
-        let told = matches!(refused, StorageError::Damaged { .. } | StorageError::NotADataDirectory { .. });
-        assert!(told, "without {lost}: {refused}");
-        tells_ways_out(&refused, root.path());
+        let is_expected =
+            matches!(refused, StorageError::Damaged { .. } | StorageError::NotADataDirectory { .. });
+        assert!(is_expected, "without {lost}: {refused}");
+        assert_names_remedies(&refused, root.path());
     }
 }
 
@@ -170,7 +171,7 @@ fn an_unsupported_format_is_refused_and_left_untouched() {
 }
 
 #[test]
-fn a_creation_that_was_cut_off_is_begun_again() {
+fn an_interrupted_creation_starts_over() {
     let root = tempfile::tempdir().unwrap();
     drop(open(root.path()).unwrap());
     let path = root.path().join("identity");
@@ -182,15 +183,15 @@ fn a_creation_that_was_cut_off_is_begun_again() {
 }
 
 #[test]
-fn a_state_is_replaced_as_a_whole_or_not_at_all() {
+fn a_state_is_replaced_atomically() {
     let root = tempfile::tempdir().unwrap();
     let records = |state: &agora_storage::StateStore| state.records().map(Result::unwrap).collect::<Vec<_>>();
     {
         let state = open(root.path()).unwrap().state();
         state.commit([(b"old", Some(b"1"))].into_iter(), b"p1").unwrap();
         state.sync().unwrap();
-        let mut cut_off = state.stage().unwrap();
-        cut_off.put(b"never", b"seen").unwrap();
+        let mut abandoned = state.stage().unwrap();
+        abandoned.put(b"never", b"seen").unwrap();
     }
     {
         let state = open(root.path()).unwrap().state();

@@ -1,7 +1,6 @@
-//! kill -9 in the middle of the installation or the compaction of a state, again and again: the state is the old one or the new
-//! one, as a whole.
+//! Repeated kill -9 during installation and compaction leaves either the old or the new state.
 //!
-//! A process of its own installs one state after the other over what is there, changes it, and compacts it.
+//! A child process installs, changes and compacts one state after another.
 //! `AGORA_KILLS=200 cargo test -p agora-storage --test install_crash -- --nocapture`
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
 
@@ -12,16 +11,16 @@ use std::time::Instant;
 
 use agora_storage::{Compaction, Directory, Identity, StateStore};
 
-/// Set in the process that installs: where to.
+/// Set to the data directory in the child process.
 const INSTALLER: &str = "AGORA_INSTALL_TEST_DIRECTORY";
 const KILLS: &str = "AGORA_KILLS";
-const KILLS_IF_NOT_SET: u32 = 6;
+const DEFAULT_KILLS: u32 = 6;
 const INSTALLATION: &str = "installation";
 const COMPACTION: &str = "compaction";
 /// Records of a state: enough for several batches.
 const RECORDS: u64 = 4000;
 const RECORD_BYTES: usize = 200;
-/// It fills a part of the base, and does not change: compactions keep it.
+/// Fills one part and never changes, so compaction reuses it.
 const FIRST_RECORD_BYTES: usize = 4 << 20;
 
 fn open(path: &Path) -> Directory {
@@ -33,17 +32,17 @@ fn number(bytes: &[u8]) -> u64 {
     u64::from_be_bytes(bytes.try_into().unwrap())
 }
 
-/// Two for each round: when its state is installed, and when that has been changed.
+/// Each round has two positions: after its installation, and after its changes.
 fn position_of(state: &StateStore) -> u64 {
     state.position().map_or(0, |position| number(&position))
 }
 
-/// Whether the changes of a round are about this record: now so many that they lie beside sled, now so few that they lie in there.
+/// Whether a round changes this record. Rounds alternate between a bulk batch and one that fits in sled.
 fn is_changed(round: u64, at: u64) -> bool {
     at % [3, 10][round as usize % 2] == 1
 }
 
-/// A record of the state at a position: it says at which one it was written.
+/// A record as of `position`. Its value encodes the position that wrote it.
 fn record(position: u64, at: u64) -> ([u8; 8], Vec<u8>) {
     let round = position / 2;
     let written = if is_changed(round, at) { position } else { 2 * round };
@@ -51,12 +50,12 @@ fn record(position: u64, at: u64) -> ([u8; 8], Vec<u8>) {
     (at.to_be_bytes(), written.to_be_bytes().repeat(bytes / 8))
 }
 
-/// Rounds have different numbers of records, so that none covers another one.
+/// Record counts differ, so that a round cannot mask the leftovers of another.
 fn count(round: u64) -> u64 {
     RECORDS + round % 7 * 100
 }
 
-/// What the installing process does until it is killed. It says what it begins, and which position is durable then.
+/// The child process. Before each step it prints the step and the durable position.
 fn install_until_killed(path: &Path) -> ! {
     let directory = open(path);
     let state = directory.state();
@@ -79,11 +78,11 @@ fn the_state_is_whole_after_each_kill_9_in_the_middle_of_an_installation() {
     if let Some(path) = std::env::var_os(INSTALLER) {
         install_until_killed(Path::new(&path));
     }
-    let kills = std::env::var(KILLS).map_or(KILLS_IF_NOT_SET, |text| text.parse().unwrap());
+    let kills = std::env::var(KILLS).map_or(DEFAULT_KILLS, |text| text.parse().unwrap());
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("node");
     let (mut tries, mut hits) = (0, 0);
-    // Only those count that have hit what they were aimed at.
+    // Count only the kills that hit the intended step.
     while hits < kills {
         assert!(tries < 10 * kills + 20, "only {hits} of {tries} kills have hit");
         let aim = [INSTALLATION, COMPACTION][hits as usize % 2];
@@ -111,8 +110,8 @@ fn check(path: &Path, durable: u64, kill: &str) {
     assert_eq!(found, count(position / 2), "{kill}: the records of {position}");
 }
 
-/// Lets a process work, and kills it when such a share of that step has passed, by how long it took the time before. Returns what it had
-/// begun last, and the position that was durable then.
+/// Kills a child at fraction `share` of a step, estimated from the step's previous duration. Returns the last
+/// step started, and the position durable then.
 fn run_and_kill(path: &Path, step: &str, share: f64) -> (String, u64) {
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(["--nocapture", "--exact"])
@@ -121,18 +120,18 @@ fn run_and_kill(path: &Path, step: &str, share: f64) -> (String, u64) {
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    let said = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
-    let mut begun = said.filter_map(|line| {
+    let lines = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
+    let mut steps = lines.filter_map(|line| {
         let (step, durable) = line.split_once("begins ")?.1.split_once(' ')?;
         Some((step.to_owned(), durable.parse().ok()?))
     });
-    begun.find(|(begun, _)| begun == step).unwrap();
+    steps.find(|(steps, _)| steps == step).unwrap();
     let beginning = Instant::now();
-    begun.next().unwrap();
+    steps.next().unwrap();
     let took = beginning.elapsed();
-    let aimed_at = begun.find(|(begun, _)| begun == step).unwrap();
+    let aimed_at = steps.find(|(steps, _)| steps == step).unwrap();
     std::thread::sleep(took.mul_f64(share));
     child.kill().unwrap();
     child.wait().unwrap();
-    begun.last().unwrap_or(aimed_at)
+    steps.last().unwrap_or(aimed_at)
 }

@@ -1,4 +1,4 @@
-//! What a crash leaves of the log, and what is no crash but damage.
+//! Crash recovery and corruption detection of a log in files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,10 +21,10 @@ fn segment(root: &Path, number: u64) -> PathBuf {
     root.join("log").join(format!("{number:016x}.log"))
 }
 
-/// Of a frame, before its payload.
+/// The size of a frame's header.
 const HEADER_BYTES: usize = 20;
 
-/// Where the frames of a segment end, but for an empty one that vouches for them. (The zeros behind them don't tell: a frame may end with some.)
+/// The end of a segment's frames, excluding a sync marker. Parses them, since a frame may end in zeros.
 fn end(path: &Path) -> usize {
     let bytes = fs::read(path).unwrap();
     let (mut at, mut end) = (0, 0);
@@ -42,7 +42,7 @@ fn change(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
     fs::write(path, bytes).unwrap();
 }
 
-/// A log of as many segments as that, with entries of a megabyte, all of them synced.
+/// A synced log with this many segments, of 1 MiB entries.
 fn with_segments(root: &Path, segments: u64) -> Log {
     let log = open(root).unwrap();
     let mut position = 1;
@@ -54,7 +54,7 @@ fn with_segments(root: &Path, segments: u64) -> Log {
     log
 }
 
-fn refused_as_damaged(root: &Path) -> String {
+fn refused_as_corrupt(root: &Path) -> String {
     let refused = open(root).unwrap_err();
     assert!(matches!(refused, StorageError::Damaged { .. }), "{refused}");
     assert!(refused.to_string().contains(&root.display().to_string()), "{refused}");
@@ -62,7 +62,7 @@ fn refused_as_damaged(root: &Path) -> String {
 }
 
 #[test]
-fn a_changed_byte_of_what_was_durable_is_damage_and_changes_nothing() {
+fn a_corrupt_durable_frame_is_refused_and_left_untouched() {
     let root = tempfile::tempdir().unwrap();
     let log = open(root.path()).unwrap();
     for position in 1..4 {
@@ -75,7 +75,7 @@ fn a_changed_byte_of_what_was_durable_is_damage_and_changes_nothing() {
     let good = fs::read(&path).unwrap();
     for at in [0, 10, 100, 5_000, 21_000, 40_000, 60_000] {
         change(&path, |bytes| bytes[at] ^= 1);
-        refused_as_damaged(root.path());
+        refused_as_corrupt(root.path());
         assert_eq!(fs::read(&path).unwrap().len(), good.len());
         fs::write(&path, &good).unwrap();
     }
@@ -83,7 +83,7 @@ fn a_changed_byte_of_what_was_durable_is_damage_and_changes_nothing() {
 }
 
 #[test]
-fn a_file_that_has_lost_its_end_is_damage_and_changes_nothing() {
+fn a_truncated_file_is_refused_and_left_untouched() {
     for (entries, bytes) in [(100, 20_000), (3, 1 << 20)] {
         let root = tempfile::tempdir().unwrap();
         let log = open(root.path()).unwrap();
@@ -99,17 +99,17 @@ fn a_file_that_has_lost_its_end_is_damage_and_changes_nothing() {
         let near_headers = ends.into_iter().flat_map(|end| [0, 1, 6, 9, HEADER_BYTES].map(|more| end + more));
         for length in (0..end).step_by(299_999).chain(near_headers).chain([1 << 20, end - 1]) {
             fs::write(&path, &good[..length]).unwrap();
-            refused_as_damaged(root.path());
+            refused_as_corrupt(root.path());
             assert!(fs::read(&path).unwrap() == good[..length]);
         }
-        assert!(refused_as_damaged(root.path()).contains("is truncated"));
+        assert!(refused_as_corrupt(root.path()).contains("is truncated"));
         fs::write(&path, &good).unwrap();
         assert_eq!(open(root.path()).unwrap().last(), Some(entries));
     }
 }
 
 #[test]
-fn a_crash_that_takes_back_what_a_file_has_grown_since_its_sync_costs_nothing() {
+fn losing_unsynced_preallocation_loses_no_entry() {
     let root = tempfile::tempdir().unwrap();
     let path = segment(root.path(), 1);
     let length = || fs::metadata(&path).unwrap().len() as usize;
@@ -142,27 +142,27 @@ fn an_entry_that_changes_under_an_open_log_is_reported_and_not_served() {
 }
 
 #[test]
-fn a_lost_segment_is_damage() {
+fn a_missing_segment_is_corruption() {
     let root = tempfile::tempdir().unwrap();
     drop(with_segments(root.path(), 4));
     for lost in 1..=4 {
         let (path, kept) = (segment(root.path(), lost), root.path().join("kept"));
         fs::rename(&path, &kept).unwrap();
-        refused_as_damaged(root.path());
+        refused_as_corrupt(root.path());
         fs::rename(&kept, &path).unwrap();
     }
     open(root.path()).unwrap();
     fs::write(root.path().join("log/notes.txt"), "what is this?").unwrap();
-    assert!(refused_as_damaged(root.path()).contains("notes.txt"));
+    assert!(refused_as_corrupt(root.path()).contains("notes.txt"));
 }
 
 #[test]
-fn a_crash_while_a_segment_is_begun_costs_nothing() {
+fn a_crash_during_segment_creation_loses_nothing() {
     let root = tempfile::tempdir().unwrap();
     let log = with_segments(root.path(), 2);
     let last = log.last().unwrap();
     drop(log);
-    // The third segment was created, and part of its first frame is there.
+    // The third segment has only part of its first frame.
     let first_frame = fs::read(segment(root.path(), 2)).unwrap();
     for bytes in [0, 5, 30] {
         fs::write(segment(root.path(), 3), &first_frame[..bytes]).unwrap();
@@ -170,30 +170,30 @@ fn a_crash_while_a_segment_is_begun_costs_nothing() {
         assert_eq!(log.last(), Some(last));
         assert!(!segment(root.path(), 3).exists());
     }
-    // Of the second one only its first frame is there, and the first does not yet say that it follows.
+    // The second segment exists, but the first lacks its end-of-segment frame.
     let first = segment(root.path(), 1);
-    let said = end(&first);
-    change(&first, |bytes| bytes[said - 21..].fill(0));
+    let first_end = end(&first);
+    change(&first, |bytes| bytes[first_end - 21..].fill(0));
     open(root.path()).unwrap();
-    // From now on it does.
+    // Recovery has added that frame.
     fs::remove_file(segment(root.path(), 2)).unwrap();
-    refused_as_damaged(root.path());
+    refused_as_corrupt(root.path());
 }
 
 #[test]
-fn a_last_segment_that_lost_its_beginning_is_damage() {
+fn a_last_segment_without_its_first_frame_is_corruption() {
     let root = tempfile::tempdir().unwrap();
     drop(with_segments(root.path(), 3));
     let path = segment(root.path(), 3);
     for left in [vec![], vec![0; 2 << 20]] {
         fs::write(&path, &left).unwrap();
-        refused_as_damaged(root.path());
+        refused_as_corrupt(root.path());
         assert_eq!(fs::read(&path).unwrap(), left);
     }
 }
 
 #[test]
-fn segments_go_when_their_entries_are_purged_and_the_rest_is_as_it_was() {
+fn purging_deletes_segments_and_preserves_the_rest() {
     let root = tempfile::tempdir().unwrap();
     let log = open(root.path()).unwrap();
     let meta = vec![("vote", Some(b"v1".to_vec()))];
@@ -223,7 +223,7 @@ fn segments_go_when_their_entries_are_purged_and_the_rest_is_as_it_was() {
 }
 
 #[test]
-fn a_crash_while_purged_segments_are_removed_costs_nothing() {
+fn a_crash_during_segment_deletion_loses_nothing() {
     const SEGMENTS: u64 = 5;
     let root = tempfile::tempdir().unwrap();
     let log = with_segments(root.path(), SEGMENTS);
@@ -236,7 +236,7 @@ fn a_crash_while_purged_segments_are_removed_costs_nothing() {
     drop(log);
     for removed in 0..complete.len() {
         assert!((1..SEGMENTS).all(|number| !path(number).exists()), "{removed}");
-        // As if the crash had come after so many.
+        // Simulates a crash after `removed` deletions.
         complete[removed..].iter().for_each(|(number, bytes)| fs::write(path(*number), bytes).unwrap());
         let log = open(root.path()).unwrap();
         assert!(content(&log) == left, "{removed}");
@@ -245,12 +245,12 @@ fn a_crash_while_purged_segments_are_removed_costs_nothing() {
 }
 
 #[test]
-fn purged_segments_go_from_the_oldest_on_and_those_that_could_not_go_later() {
+fn segments_are_deleted_oldest_first_and_failures_are_retried() {
     let root = tempfile::tempdir().unwrap();
     let log = with_segments(root.path(), 5);
     let path = |number| segment(root.path(), number);
     let purge = LogBatch { purge_upto: log.last().map(|last| last - 1), ..LogBatch::default() };
-    // What is no file can't be removed as one.
+    // A directory in its place makes the deletion fail.
     fs::remove_file(path(2)).unwrap();
     fs::create_dir(path(2)).unwrap();
     log.write(purge.clone()).unwrap_err();
@@ -263,13 +263,13 @@ fn purged_segments_go_from_the_oldest_on_and_those_that_could_not_go_later() {
 #[derive(Clone, Debug)]
 enum Step {
     Append(Vec<usize>),
-    /// So many of the last entries, or all, by one of this size.
+    /// Replaces up to this many of the last entries with one of this size.
     Replace(u64, usize),
     Purge(u64),
     Sync,
 }
 
-/// What happens to what was not durable.
+/// The effect of a crash on unsynced bytes.
 #[derive(Clone, Debug)]
 enum Crash {
     LostFrom(Index),
@@ -321,8 +321,8 @@ fn batch(log: &Log, step: &Step) -> LogBatch {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(60))]
 
-    /// Whatever becomes of what was not durable: each batch is there as a whole or not at all, none without those before
-    /// it, and all that were synced are there; and the log goes on from there.
+    /// Recovery yields a prefix of whole batches that includes all synced ones, and the log accepts further
+    /// writes.
     #[test]
     fn a_crash_leaves_a_prefix_with_all_that_was_synced(
         steps in proptest::collection::vec(step(), 1..20),
@@ -331,7 +331,7 @@ proptest! {
         let root = tempfile::tempdir().unwrap();
         let log = open(root.path()).unwrap();
         let path = segment(root.path(), 1);
-        // What may be found after the crash: the first is what was durable.
+        // The valid outcomes of a crash, starting with the durable state.
         let mut possible = vec![content(&log)];
         let mut durable = end(&path);
         for step in &steps {
@@ -349,7 +349,7 @@ proptest! {
         let written = end(&path);
         let place = |index: &Index| durable + index.index(written - durable + 1);
         change(&path, |bytes| match &crash {
-            // It does not get shorter: nothing is written where it is not durably long enough.
+            // Zeroed rather than truncated, since writes stay within the durable length.
             Crash::LostFrom(at) => bytes[place(at)..].fill(0),
             Crash::ZeroesFrom(from, to) => {
                 let (from, to) = (place(from), place(to));

@@ -1,4 +1,4 @@
-//! What a crash leaves of a log in sled, and what is no crash but damage.
+//! Crash recovery and corruption detection of a log in sled.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ fn open(root: &Path) -> Result<Log, StorageError> {
     open_with(root, Medium::Sled)
 }
 
-/// One more entry of this size, and a vote that tells which.
+/// Appends an entry of this size, and stores its position as the vote.
 fn append(log: &Log, bytes: usize) {
     let position = log.last().max(log.purged()).unwrap_or(0) + 1;
     let meta = vec![("vote", Some(position.to_be_bytes().to_vec()))];
@@ -37,7 +37,7 @@ fn segment(root: &Path, number: u64) -> PathBuf {
     root.join("log").join(format!("{number:016x}.sled"))
 }
 
-/// A log of as many segments as that, all of it synced.
+/// A synced log with this many segments.
 fn with_segments(root: &Path, segments: u64) -> Log {
     let log = open(root).unwrap();
     while !segment(root, segments).exists() {
@@ -47,7 +47,7 @@ fn with_segments(root: &Path, segments: u64) -> Log {
     log
 }
 
-/// A data directory as kill -9 would leave it now. Each case has one of its own, since sled changes what it opens.
+/// Copies a directory as kill -9 would leave it. Each case needs its own, since sled writes on open.
 fn copy_of(root: &Path) -> TempDir {
     let copy = tempdir().unwrap();
     copy_into(root, copy.path());
@@ -74,8 +74,8 @@ fn length(path: &Path) -> usize {
     path.metadata().unwrap().len() as usize
 }
 
-/// Also the second time, when sled has made the best of it.
-fn is_refused_as_damaged(root: &Path) -> bool {
+/// Opens twice, since sled's recovery modifies the files.
+fn is_refused_as_corrupt(root: &Path) -> bool {
     let Err(refused) = open(root) else { return false };
     for refused in [refused, open(root).unwrap_err()] {
         assert!(matches!(refused, StorageError::Damaged { .. }), "{refused}");
@@ -85,7 +85,7 @@ fn is_refused_as_damaged(root: &Path) -> bool {
 }
 
 #[test]
-fn damage_to_what_was_synced_is_never_passed_over() {
+fn corruption_of_synced_entries_is_never_skipped() {
     let root = tempdir().unwrap();
     let log = open(root.path()).unwrap();
     for bytes in [10, 20_000, 300].into_iter().cycle().take(60) {
@@ -94,22 +94,22 @@ fn damage_to_what_was_synced_is_never_passed_over() {
     }
     let (written, mut refused) = (content(&log), 0);
     let end = length(&segment(root.path(), 1).join("db"));
-    let places = || (0..end).step_by(end / 20).chain([end - 100, end - 1]);
-    for (at, is_cut) in places().flat_map(|at| [(at, false), (at, true)]) {
-        let damaged = copy_of(root.path());
-        let path = segment(damaged.path(), 1).join("db");
+    let offsets = || (0..end).step_by(end / 20).chain([end - 100, end - 1]);
+    for (at, is_cut) in offsets().flat_map(|at| [(at, false), (at, true)]) {
+        let corrupt = copy_of(root.path());
+        let path = segment(corrupt.path(), 1).join("db");
         change(&path, |bytes| if is_cut { bytes.truncate(at) } else { bytes[at] ^= 4 });
-        match is_refused_as_damaged(damaged.path()) {
+        match is_refused_as_corrupt(corrupt.path()) {
             true => refused += 1,
-            // Much of the file are earlier versions of pages.
-            false => assert!(content(&open(damaged.path()).unwrap()) == written, "{at}, {is_cut}"),
+            // Much of the file is obsolete page versions.
+            false => assert!(content(&open(corrupt.path()).unwrap()) == written, "{at}, {is_cut}"),
         }
     }
-    assert!(refused >= places().count(), "{refused}");
+    assert!(refused >= offsets().count(), "{refused}");
 }
 
 #[test]
-fn what_is_lost_of_a_segment_is_damage() {
+fn a_missing_segment_file_is_corruption() {
     let root = tempdir().unwrap();
     let _log = with_segments(root.path(), 3);
     let losses: [fn(&Path); 4] = [
@@ -120,15 +120,15 @@ fn what_is_lost_of_a_segment_is_damage() {
     ];
     for number in 1..=3 {
         for (which, lose) in losses.iter().enumerate() {
-            let damaged = copy_of(root.path());
-            lose(&segment(damaged.path(), number));
-            assert!(is_refused_as_damaged(damaged.path()), "loss {which} of segment {number}");
-            assert_eq!(segment(damaged.path(), number).exists(), which > 0, "nothing is cleared away");
+            let corrupt = copy_of(root.path());
+            lose(&segment(corrupt.path(), number));
+            assert!(is_refused_as_corrupt(corrupt.path()), "loss {which} of segment {number}");
+            assert_eq!(segment(corrupt.path(), number).exists(), which > 0, "nothing is cleared away");
         }
     }
 }
 
-/// The large batch is so large that parts of it are synced before all of it is written.
+/// The batch is large enough to be synced partway through.
 #[test]
 fn a_crash_in_the_middle_of_a_batch_leaves_all_before_it_and_nothing_of_it() {
     let root = tempdir().unwrap();
@@ -146,16 +146,16 @@ fn a_crash_in_the_middle_of_a_batch_leaves_all_before_it_and_nothing_of_it() {
         change(&segment(left.path(), 1).join("db"), |bytes| bytes.truncate(cut));
         let log = open(left.path()).unwrap();
         assert!(content(&log) == synced, "cut at {cut}");
-        // Over the places of what was torn.
+        // Overwrite the torn range.
         (0..10).for_each(|_| append(&log, 3000));
         log.sync().unwrap();
         assert!(content(&open(copy_of(left.path()).path()).unwrap()) == content(&log), "cut at {cut}");
     }
 }
 
-/// As after a change of leaders. Whatever sled has of it counts only when the batch is whole.
+/// As after a leader change. A partially stored batch must have no effect.
 #[test]
-fn a_crash_while_entries_are_cut_off_and_replaced_leaves_the_old_ones_or_the_new_ones() {
+fn truncating_and_appending_is_atomic_across_a_crash() {
     let root = tempdir().unwrap();
     let log = open(root.path()).unwrap();
     (0..6).for_each(|_| append(&log, 5000));
@@ -169,7 +169,7 @@ fn a_crash_while_entries_are_cut_off_and_replaced_leaves_the_old_ones_or_the_new
     assert!(content(&open(copy_of(after.path()).path()).unwrap()) == new && new != old);
     let [durable, written] = [&before, &after].map(|root| length(&segment(root.path(), 1).join("db")));
     let found = (0..=8).map(|eighths| {
-        // The sync has not come to its end: the witness is as it was.
+        // The sync did not finish, so the watermark is unchanged.
         let left = copy_of(after.path());
         fs::copy(segment(before.path(), 1).join("durable"), segment(left.path(), 1).join("durable")).unwrap();
         change(&segment(left.path(), 1).join("db"), |bytes| {
@@ -184,7 +184,7 @@ fn a_crash_while_entries_are_cut_off_and_replaced_leaves_the_old_ones_or_the_new
 }
 
 #[test]
-fn a_crash_while_a_segment_is_begun_or_removed_costs_nothing() {
+fn a_crash_during_segment_creation_or_deletion_loses_nothing() {
     let root = tempdir().unwrap();
     let log = with_segments(root.path(), 3);
     let unpurged = copy_of(root.path());
@@ -198,7 +198,7 @@ fn a_crash_while_a_segment_is_begun_or_removed_costs_nothing() {
             copy_into(&segment(unpurged.path(), number), to);
         }
         gone.iter().for_each(|name| fs::remove_file(first.join(name)).unwrap());
-        // The next one has not come as far as to its witness.
+        // The next segment's watermark was not yet renamed.
         fs::rename(next.join("durable"), next.join("durable.new")).unwrap();
         let found = open(left.path()).unwrap();
         assert!(content(&found) == content(&log), "{gone:?}");

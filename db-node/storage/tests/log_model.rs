@@ -83,7 +83,7 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
-    fn the_log_does_what_a_vector_does(first in medium(), steps in proptest::collection::vec(step(), 1..25)) {
+    fn the_log_matches_a_vector_model(first in medium(), steps in proptest::collection::vec(step(), 1..25)) {
         let root = tempfile::tempdir().unwrap();
         let mut directory = Directory::open_with(root.path(), &identity(), first).unwrap();
         let mut model = Model { next: 1, ..Model::default() };
@@ -110,7 +110,7 @@ proptest! {
                     log.write(LogBatch { meta, purge_upto: Some(upto), ..LogBatch::default() }).unwrap();
                 },
                 Step::PurgeBeyond { before, beyond, after } => {
-                    // Three writes folded into one batch: what the purge takes along need not be there.
+                    // Three writes folded into one batch. Entries that the purge covers need not be stored.
                     let mut append = model.append(&before);
                     let upto = model.next + beyond;
                     model.purge(upto);
@@ -125,8 +125,8 @@ proptest! {
                     }
                     let append = vec![(model.next + gap, vec![])];
                     let refused = log.write(LogBatch { meta, append, ..LogBatch::default() });
-                    let told = matches!(refused, Err(StorageError::Gap { .. }));
-                    prop_assert!(told, "a gap was not refused");
+                    let is_gap = matches!(refused, Err(StorageError::Gap { .. }));
+                    prop_assert!(is_gap, "a gap was not refused");
                 },
                 Step::Reopen(medium) => {
                     model.writes -= 1;

@@ -1,8 +1,8 @@
-//! A segment in a file. It is filled with zeros a little ahead of what is written, so that a sync has only data to write, and
-//! not the file's size and the place of its blocks as well.
+//! A segment in a file. The file is zero-filled ahead of the writes, so a sync need not also write its size
+//! and block map.
 //!
-//! Nothing is written within a margin from its end, as far as that end is durable, and it never gets shorter. So no crash leaves a file
-//! with a frame in its margin: such a one was cut short, and may have lost what was acknowledged.
+//! The file never shrinks, and nothing is written within a *margin* of its durable end. So no crash leaves a
+//! frame in the margin: such a file was truncated, and may have lost acknowledged entries.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -11,50 +11,56 @@ use std::os::unix::fs::FileExt;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::segment::{Address, Contents, Medium, SEGMENT_BYTES, Segment, unless_gone};
+use super::segment::{Address, Contents, Medium, SEGMENT_BYTES, Segment, ignore_not_found};
 use crate::error::StorageError;
 use crate::identity::sync_directory;
 use crate::large_file::LargeFile;
 use crate::sync::sync_data;
 
-/// How far ahead: half as far at least, so that the syncs that come anyway make its length durable in time.
-const AHEAD_BYTES: u64 = 1 << 20;
-/// How long the margin is.
+/// The file grows by this much when less than half of it is left, so that regular syncs make the new length
+/// durable in time.
+const PREALLOCATE_BYTES: u64 = 1 << 20;
 pub(super) const MARGIN_BYTES: u64 = 4 << 10;
-/// So many are written at a time. Linux keeps what one call wrote as one piece of its cache, and walks through all of that piece at
-/// each later write into it, and at each sync.
+/// The unit of zero-filling. Linux caches one write as one folio, and walks the whole folio on each later
+/// write to it and each sync.
 static ZEROS: [u8; 32 << 10] = [0; 32 << 10];
 
 #[derive(Debug)]
 pub(super) struct FileSegment {
     address: Address,
     file: File,
-    /// The same file once it is removed for good: nobody waits while its room is given back.
+    /// Set once the file is durably unlinked, so that it is freed in the background.
     removed: OnceLock<LargeFile>,
-    /// The same file, opened once more: the system tells of an error once for each time that a file was opened.
-    again: File,
+    /// For concurrent syncs: the kernel reports a write error once per open file description.
+    second_handle: File,
     length: AtomicU64,
     /// No crash leaves it shorter than this.
     durable_length: AtomicU64,
 }
 
 impl FileSegment {
-    /// An empty one; what an earlier attempt has left is overwritten.
+    /// Creates an empty segment, overwriting any leftover of an earlier attempt.
     pub(super) fn create(address: Address) -> Result<FileSegment, StorageError> {
-        let failed = StorageError::io(&address.home, "create a log segment");
-        Self::over(address, File::options().create(true).truncate(true)).map_err(failed)
+        let failed = StorageError::io(&address.data_dir, "create a log segment");
+        Self::new(address, File::options().create(true).truncate(true)).map_err(failed)
     }
 
-    /// The one that is there, as it is.
     pub(super) fn open(address: Address) -> Result<FileSegment, StorageError> {
-        let failed = StorageError::io(&address.home, "read the log");
-        Self::over(address, &mut File::options()).map_err(failed)
+        let failed = StorageError::io(&address.data_dir, "read the log");
+        Self::new(address, &mut File::options()).map_err(failed)
     }
 
-    fn over(address: Address, options: &mut OpenOptions) -> io::Result<FileSegment> {
+    fn new(address: Address, options: &mut OpenOptions) -> io::Result<FileSegment> {
         let file = options.read(true).write(true).open(address.path())?;
-        let (again, length) = (File::open(address.path())?, file.metadata()?.len().into());
-        Ok(FileSegment { address, file, removed: OnceLock::new(), again, length, durable_length: 0.into() })
+        let (second_handle, length) = (File::open(address.path())?, file.metadata()?.len().into());
+        Ok(FileSegment {
+            address,
+            file,
+            removed: OnceLock::new(),
+            second_handle,
+            length,
+            durable_length: 0.into(),
+        })
     }
 
     fn write_zeros(&self, range: Range<u64>) -> io::Result<()> {
@@ -90,8 +96,8 @@ impl Segment for FileSegment {
 
     fn resume(&self, durable: u64, end: u64) -> Result<(), StorageError> {
         let failed = self.address.failed("write the log");
-        // After a sync that has failed the system takes what it could not write for written, and the disk may have something else
-        // than it says. So all is written once more, also where there seem to be zeros.
+        // After a failed sync the kernel marks the unwritten pages clean, so the page cache may differ from
+        // the disk. Rewrite the whole tail, including its zeros.
         self.write_zeros(end..self.disk_bytes()).map_err(&failed)?;
         self.file.write_all_at(&self.read(durable, (end - durable) as usize)?, durable).map_err(&failed)?;
         self.sync(end)
@@ -99,8 +105,8 @@ impl Segment for FileSegment {
 
     fn grow_for(&self, end: u64) -> Result<bool, StorageError> {
         let before = self.disk_bytes();
-        if end + AHEAD_BYTES / 2 > before {
-            let length = before.max(end) + AHEAD_BYTES;
+        if end + PREALLOCATE_BYTES / 2 > before {
+            let length = before.max(end) + PREALLOCATE_BYTES;
             let grown = agora_sabotage::room().and_then(|()| self.write_zeros(before..length));
             grown.map_err(self.address.failed("write the log"))?;
             self.length.store(length, Ordering::Release);
@@ -112,7 +118,7 @@ impl Segment for FileSegment {
         debug_assert!(self.has_room_for(offset + frame.len() as u64), "a write into the margin");
         let written = match agora_sabotage::room() {
             Ok(()) => self.file.write_all_at(frame, offset),
-            // What still fits is written, as on a disk that is full.
+            // Simulates the partial write of a full disk.
             Err(full) => self.file.write_all_at(&frame[..frame.len() / 2], offset).and(Err(full)),
         };
         written.map_err(self.address.failed("write the log"))
@@ -122,7 +128,7 @@ impl Segment for FileSegment {
         self.write(frame, offset)
     }
 
-    fn vouch(&self, frame: &[u8], offset: u64) -> Result<(), StorageError> {
+    fn mark_durable(&self, frame: &[u8], offset: u64) -> Result<(), StorageError> {
         if self.has_room_for(offset + frame.len() as u64) { self.write(frame, offset) } else { Ok(()) }
     }
 
@@ -130,8 +136,8 @@ impl Segment for FileSegment {
         self.sync_by(&self.file)
     }
 
-    fn sync_apart(&self, _: u64) -> Result<(), StorageError> {
-        self.sync_by(&self.again)
+    fn sync_concurrently(&self, _: u64) -> Result<(), StorageError> {
+        self.sync_by(&self.second_handle)
     }
 
     fn read(&self, offset: u64, length: usize) -> Result<Vec<u8>, StorageError> {
@@ -149,10 +155,10 @@ impl Segment for FileSegment {
     }
 
     fn remove(&self) -> Result<(), StorageError> {
-        let removed = unless_gone(fs::remove_file(self.address.path()));
+        let removed = ignore_not_found(fs::remove_file(self.address.path()));
         removed.map_err(self.address.failed("remove a segment of the log"))?;
         sync_directory(&self.address.directory)?;
-        // Before that it must not shrink: it might come back.
+        // It must not shrink before the unlink is durable, since a crash could bring it back.
         if let Ok(file) = self.file.try_clone() {
             self.removed.get_or_init(|| LargeFile(file));
         }

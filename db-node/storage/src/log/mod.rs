@@ -1,9 +1,9 @@
-//! The log: contiguous entries of opaque bytes by position, and a few named values beside them, changed together.
+//! The write-ahead log: contiguous opaque entries and a few metadata values, updated atomically.
 //!
-//! It lies in segments, which are files or sled databases, and only ever written at their end: a frame for each batch of changes. A
-//! frame counts as a whole or not at all, by its checksum. What the log holds, and where, is kept in memory, and found again at the
-//! start by reading the segments; one fdatasync makes all frames before it durable. A segment begins with all that is known besides
-//! entries, so those before it can go once their entries are purged.
+//! The log is a series of append-only segments, each a file or a sled database. A batch is one checksummed
+//! frame, and one fdatasync makes all earlier frames durable. The index is kept in memory, and rebuilt from
+//! the segments at startup. Each segment starts with the log's bounds and metadata, so earlier segments can
+//! be deleted once their entries are purged.
 
 mod file_segment;
 mod frame;
@@ -21,28 +21,27 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use agora_sabotage::Promise;
 
-use crate::directory::Held;
+use crate::directory::DirectoryLock;
 use crate::error::StorageError;
 use crate::identity::sync_directory;
 use index::Index;
 pub use segment::Medium;
 use segment::{Address, Segment};
 
-/// The largest entry.
 const ENTRY_BYTES_MAX: usize = 256 << 20;
-/// The largest batch. A member that was away for long writes all that others have kept for it, up to a gibibyte, at once.
+/// A member that catches up may write all that its peers retained for it, up to 1 GiB, in one batch.
 const BATCH_BYTES_MAX: usize = 2 << 30;
 
-/// Changes to the log that take effect as a whole, in the order of the fields; only the removal of purged entries may lag.
+/// An atomic change of the log, applied in field order. Only the deletion of purged segments may lag.
 #[derive(Clone, Debug, Default)]
 pub struct LogBatch {
-    /// Named values to set, or (None) to remove.
+    /// Metadata values to set, or to remove if `None`.
     pub meta: Vec<(&'static str, Option<Vec<u8>>)>,
     /// Removes all entries above this position.
     pub truncate_after: Option<u64>,
-    /// Entries to append, contiguous, behind the last that is left.
+    /// Entries to append. They must directly follow the last remaining entry.
     pub append: Vec<(u64, Vec<u8>)>,
-    /// Forgets all entries up to and including this position, which may lie beyond the last.
+    /// Purges all entries up to and including this position, which may be beyond the last.
     pub purge_upto: Option<u64>,
 }
 
@@ -55,11 +54,11 @@ pub struct Log {
 #[derive(Debug)]
 struct Inner {
     directory: PathBuf,
-    held: Arc<Held>,
-    /// Of new segments.
+    lock: Arc<DirectoryLock>,
+    /// The medium of new segments.
     medium: Medium,
     segments: Mutex<Segments>,
-    /// Held by who removes segments.
+    /// Serializes the deletion of segments.
     removing: Mutex<()>,
 }
 
@@ -68,71 +67,79 @@ struct Segments {
     index: Index,
     /// By number, without gaps. All but the last are complete and durable.
     all: BTreeMap<u64, Arc<dyn Segment>>,
-    /// The last of them, and where its next frame goes.
+    /// The last segment, and the offset of its next frame.
     active: Arc<dyn Segment>,
     end: u64,
-    /// Up to where the last one is durable.
+    /// The active segment's durable offset.
     durable: u64,
-    /// A sync has failed: what is on the disk is not known any more, and no later sync can tell.
+    /// A sync failed. The disk's contents are now unknown, and no later sync can be trusted.
     failed: bool,
 }
 
 impl Log {
-    /// A new log in a directory of its own.
-    pub(crate) fn create(directory: PathBuf, held: Arc<Held>, medium: Medium) -> Result<Log, StorageError> {
-        fs::create_dir_all(&directory).map_err(StorageError::io(&held.path, "create the log"))?;
+    pub(crate) fn create(
+        directory: PathBuf,
+        lock: Arc<DirectoryLock>,
+        medium: Medium,
+    ) -> Result<Log, StorageError> {
+        fs::create_dir_all(&directory).map_err(StorageError::io(&lock.path, "create the log"))?;
         let index = Index::default();
-        let address = Address { home: held.path.clone(), directory: directory.clone(), number: 1, medium };
+        let address =
+            Address { data_dir: lock.path.clone(), directory: directory.clone(), number: 1, medium };
         let (active, end) = begin_segment(address, &index)?;
         let all = BTreeMap::from([(1, Arc::clone(&active))]);
         let segments = Segments { index, all, active, end, durable: end, failed: false };
-        Ok(Log::over(directory, held, segments, medium))
+        Ok(Log::new(directory, lock, segments, medium))
     }
 
-    /// The log that was created there. It goes on in this medium, whichever it has so far.
-    pub(crate) fn open(directory: PathBuf, held: Arc<Held>, medium: Medium) -> Result<Log, StorageError> {
-        let segments = recover::recover(&directory, &held.path)?;
-        Ok(Log::over(directory, held, segments, medium))
+    /// Recovers an existing log. New segments use `medium`.
+    pub(crate) fn open(
+        directory: PathBuf,
+        lock: Arc<DirectoryLock>,
+        medium: Medium,
+    ) -> Result<Log, StorageError> {
+        let segments = recover::recover(&directory, &lock.path)?;
+        Ok(Log::new(directory, lock, segments, medium))
     }
 
-    fn over(directory: PathBuf, held: Arc<Held>, segments: Segments, medium: Medium) -> Log {
+    fn new(directory: PathBuf, lock: Arc<DirectoryLock>, segments: Segments, medium: Medium) -> Log {
         let (segments, removing) = (Mutex::new(segments), Mutex::default());
-        Log { inner: Arc::new(Inner { directory, held, medium, segments, removing }) }
+        Log { inner: Arc::new(Inner { directory, lock, medium, segments, removing }) }
     }
 
-    /// Makes changes, all or none of which survive a crash; they are durable after the next [`Log::sync`].
+    /// Writes a batch atomically. It is durable after the next [`Log::sync`].
     ///
     /// # Errors
-    /// `Gap` if the entries are not contiguous, `TooLarge`, or the disk failed. Nothing was changed, unless it was the
-    /// removal of purged entries that failed: then the next purge goes on with it.
+    /// `Gap` if the entries are not contiguous, `TooLarge`, or the disk failed. Nothing is changed, unless
+    /// only the deletion of purged segments failed; the next purge retries that.
     pub fn write(&self, batch: LogBatch) -> Result<(), StorageError> {
         let mut segments = self.segments();
         self.check_disk(&segments)?;
-        let mut frame = self.checked(&segments.index, &batch)?;
+        let mut frame = self.encode(&segments.index, &batch)?;
         if segments.active.is_full(segments.end) || segments.active.medium() != self.inner.medium {
             let rolled = self.roll(&mut segments);
-            // What is left of a half begun segment must not be followed by frames in the one before.
+            // Once a partial new segment exists, the previous one must take no more frames.
             segments.failed |= rolled.is_err();
             rolled?;
         }
-        self.make_room(&mut segments, frame.len())?;
+        self.reserve(&mut segments, frame.len())?;
         let (number, end) = (segments.active.number(), segments.end);
         frame::seal(&mut frame, number, segments.durable);
         segments.active.write(&frame, end)?;
         let ops = frame::payload(&frame);
         for op in ops::read(ops) {
-            // These can't fail: they were checked before they were put there.
-            let op = op.map_err(|why| self.damaged(&why))?;
+            // These cannot fail: `encode` validated the batch.
+            let op = op.map_err(|why| self.corrupt(&why))?;
             let at = (number, end + frame::HEADER_BYTES as u64);
-            segments.index.apply(op, ops, at).map_err(|why| self.damaged(&why))?;
+            segments.index.apply(op, ops, at).map_err(|why| self.corrupt(&why))?;
         }
         segments.end += frame.len() as u64;
         drop(segments);
         if batch.purge_upto.is_some() { self.remove_purged() } else { Ok(()) }
     }
 
-    /// The changes as a frame without its header, in the order in which they are made.
-    fn checked(&self, index: &Index, batch: &LogBatch) -> Result<Vec<u8>, StorageError> {
+    /// Validates a batch and encodes it as an unsealed frame.
+    fn encode(&self, index: &Index, batch: &LogBatch) -> Result<Vec<u8>, StorageError> {
         let mut ops =
             frame::begin(128 + batch.append.iter().map(|(_, bytes)| bytes.len() + 16).sum::<usize>());
         for (name, value) in &batch.meta {
@@ -143,14 +150,15 @@ impl Log {
         }
         let last = index.last().map(|last| batch.truncate_after.map_or(last, |after| last.min(after)));
         let last = last.filter(|last| Some(*last) >= index.first());
-        // A purge beyond the end makes room for entries that follow it, and not for the entries before.
+        // A purge beyond the end goes first, so that later entries can follow it. The entries it covers are
+        // skipped.
         let purged_first = batch.purge_upto.filter(|upto| last.is_none_or(|last| *upto > last));
         if let Some(position) = purged_first {
             ops::put_purge(&mut ops, position);
         }
         let mut before = last.max(index.purged()).max(purged_first);
         for (position, bytes) in batch.append.iter().filter(|(position, _)| Some(*position) > purged_first) {
-            let directory = || self.inner.held.path.clone();
+            let directory = || self.inner.lock.path.clone();
             if let Some(expected) = before.map(|before| before + 1)
                 && *position != expected
             {
@@ -168,21 +176,21 @@ impl Log {
         Ok(ops)
     }
 
-    /// Sees to it that a frame of this length may be written, and behind it one that vouches for it or ends the segment. It
-    /// waits for the disk only if hundreds of kilobytes have come since the last sync.
-    fn make_room(&self, segments: &mut Segments, length: usize) -> Result<(), StorageError> {
+    /// Preallocates space for a frame, and for a sync marker or end-of-segment frame after it. Syncs only if
+    /// hundreds of kilobytes were written since the last sync.
+    fn reserve(&self, segments: &mut Segments, length: usize) -> Result<(), StorageError> {
         let end = segments.end + (length + frame::HEADER_BYTES + 1) as u64;
         if segments.active.grow_for(end)? { Ok(()) } else { self.sync_active(segments) }
     }
 
-    /// Ends the active segment and begins another one. All that was written is durable then.
+    /// Syncs and ends the active segment, and starts the next.
     fn roll(&self, segments: &mut Segments) -> Result<(), StorageError> {
-        self.make_room(segments, 0)?;
+        self.reserve(segments, 0)?;
         self.sync_active(segments)?;
         let number = segments.active.number() + 1;
-        let Inner { directory, held, medium, .. } = &*self.inner;
+        let Inner { directory, lock, medium, .. } = &*self.inner;
         let address =
-            Address { home: held.path.clone(), directory: directory.clone(), number, medium: *medium };
+            Address { data_dir: lock.path.clone(), directory: directory.clone(), number, medium: *medium };
         let (active, end) = begin_segment(address, &segments.index)?;
         end_segment(&*segments.active, segments.end)?;
         segments.all.insert(number, Arc::clone(&active));
@@ -190,8 +198,8 @@ impl Log {
         Ok(())
     }
 
-    /// Removes the segments of which nothing is left, the oldest first: whatever interrupts it, the rest is without gaps. Nobody else
-    /// waits for it, but in sled for one sync.
+    /// Deletes fully purged segments, oldest first, so that an interruption leaves no gap. Blocks no other
+    /// caller, except for one sync in sled.
     fn remove_purged(&self) -> Result<(), StorageError> {
         let _removing = self.inner.removing.lock().unwrap_or_else(PoisonError::into_inner);
         let segments = self.segments();
@@ -201,10 +209,10 @@ impl Log {
         if purged.is_empty() {
             return Ok(());
         }
-        // Were the purge lost and the segments gone, the log would seem damaged.
+        // The purge must be durable first, or the missing segments would look like corruption.
         let (active, end) = (Arc::clone(&segments.active), segments.end);
         drop(segments);
-        let outcome = active.sync_apart(end);
+        let outcome = active.sync_concurrently(end);
         self.synced(&mut self.segments(), active.number(), end, outcome)?;
         for segment in purged {
             segment.remove()?;
@@ -218,7 +226,7 @@ impl Log {
         self.synced(segments, segments.active.number(), segments.end, synced)
     }
 
-    /// Takes note of a sync of a segment that covered all up to `upto`.
+    /// Records the outcome of syncing segment `number` up to `upto`.
     fn synced(
         &self,
         segments: &mut Segments,
@@ -227,7 +235,7 @@ impl Log {
         outcome: Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         outcome.inspect_err(|_| segments.failed = true)?;
-        // The system tells of an error once. Whoever syncs at the same time as the one who was told hears that all is well.
+        // The kernel reports an error only once, so a concurrent sync may have consumed it.
         self.check_disk(segments)?;
         if segments.active.number() == number {
             segments.durable = segments.durable.max(upto);
@@ -235,10 +243,10 @@ impl Log {
         Ok(())
     }
 
-    /// Makes everything that was written before this call durable, with one fdatasync. Blocks.
+    /// Makes all earlier writes durable, with one fdatasync. Blocks.
     ///
     /// # Errors
-    /// The disk failed; nothing is known then about what was not durable before, and no later write or sync succeeds.
+    /// The disk failed. Unsynced writes may be lost, and all later writes and syncs fail.
     pub fn sync(&self) -> Result<(), StorageError> {
         if agora_sabotage::breaks(Promise::Durability) {
             return Ok(());
@@ -252,51 +260,52 @@ impl Log {
         self.synced(&mut self.segments(), active.number(), end, outcome)
     }
 
-    /// Says behind the last frame how much is durable, in an empty one that the next takes the place of. Without either, damage to
-    /// what was acknowledged last looks like a write that a crash has torn, and is cut off. For who has nothing to write for a while.
+    /// Writes a sync marker: an empty frame with the durable offset, which the next frame overwrites. Call it
+    /// when the log goes idle. Without a later frame, corruption of the last acknowledged write looks like a
+    /// torn write and is discarded.
     pub fn vouch(&self) {
         let (segments, mut empty) = (self.segments(), frame::begin(0));
         frame::seal(&mut empty, segments.active.number(), segments.durable);
         if !segments.failed {
-            // Nothing rests on it. A disk that fails does so again at the next write.
-            let _ = segments.active.vouch(&empty, segments.end);
+            // Best effort. A failing disk will fail the next write too.
+            let _ = segments.active.mark_durable(&empty, segments.end);
         }
     }
 
-    /// The entries of a range, in order, up to about `max_bytes` of them, but at least one if there is one.
+    /// Reads a range in order, up to about `max_bytes`. Returns at least one entry if the range has any.
     ///
     /// # Errors
-    /// `Damaged` if an entry is not what was written.
+    /// `Damaged` if an entry fails its checksum.
     pub fn read(
         &self,
         range: impl RangeBounds<u64>,
         max_bytes: usize,
     ) -> Result<Vec<(u64, Vec<u8>)>, StorageError> {
         let mut entries: Vec<(u64, Vec<u8>)> = Vec::new();
-        // What is to be read is looked up first: a segment that is purged meanwhile stays readable while it is held.
-        for (position, place, segment) in self.places(&range, max_bytes) {
-            let bytes = segment.read(place.offset, place.length as usize)?;
-            if crc32fast::hash(&bytes) != place.checksum {
+        // Holding the segments keeps them readable during a concurrent purge.
+        for (position, location, segment) in self.locations(&range, max_bytes) {
+            let bytes = segment.read(location.offset, location.length as usize)?;
+            if crc32fast::hash(&bytes) != location.checksum {
                 let what = format!("the entry at log position {position} does not match its checksum");
-                return Err(self.damaged(&what));
+                return Err(self.corrupt(&what));
             }
             entries.push((position, bytes));
         }
         Ok(entries)
     }
 
-    fn places(
+    fn locations(
         &self,
         range: &impl RangeBounds<u64>,
         max_bytes: usize,
-    ) -> Vec<(u64, index::Place, Arc<dyn Segment>)> {
+    ) -> Vec<(u64, index::Location, Arc<dyn Segment>)> {
         let segments = self.segments();
         let mut bytes = 0;
         let mut found = Vec::new();
-        for (position, place) in segments.index.within(range) {
-            let Some(segment) = segments.all.get(&place.segment) else { break };
-            found.push((position, place, Arc::clone(segment)));
-            bytes += place.length as usize;
+        for (position, location) in segments.index.within(range) {
+            let Some(segment) = segments.all.get(&location.segment) else { break };
+            found.push((position, location, Arc::clone(segment)));
+            bytes += location.length as usize;
             if bytes >= max_bytes {
                 break;
             }
@@ -304,12 +313,12 @@ impl Log {
         found
     }
 
-    /// The first position that is still there; None if the log is empty.
+    /// The first position, or `None` if the log is empty.
     pub fn first(&self) -> Option<u64> {
         self.segments().index.first()
     }
 
-    /// The last position; None if the log is empty.
+    /// The last position, or `None` if the log is empty.
     pub fn last(&self) -> Option<u64> {
         self.segments().index.last()
     }
@@ -319,7 +328,7 @@ impl Log {
         self.segments().index.purged()
     }
 
-    /// A named value.
+    /// A metadata value.
     pub fn meta(&self, name: &str) -> Option<Vec<u8>> {
         self.segments().index.meta(name).map(<[u8]>::to_vec)
     }
@@ -336,18 +345,18 @@ impl Log {
     fn check_disk(&self, segments: &Segments) -> Result<(), StorageError> {
         let again = || std::io::Error::other("its disk has failed before");
         if segments.failed {
-            Err(StorageError::io(&self.inner.held.path, "write the log")(again()))
+            Err(StorageError::io(&self.inner.lock.path, "write the log")(again()))
         } else {
             Ok(())
         }
     }
 
-    fn damaged(&self, what: &str) -> StorageError {
-        StorageError::damaged(&self.inner.held.path, what)
+    fn corrupt(&self, what: &str) -> StorageError {
+        StorageError::corrupt(&self.inner.lock.path, what)
     }
 }
 
-/// A new segment with its first frame, durable; and where the next frame goes.
+/// Creates a segment with a durable first frame. Returns it and the offset of its next frame.
 fn begin_segment(address: Address, index: &Index) -> Result<(Arc<dyn Segment>, u64), StorageError> {
     let segment = address.clone().create()?;
     let mut first = frame::begin(1024);
@@ -366,7 +375,7 @@ fn begin_segment(address: Address, index: &Index) -> Result<(Arc<dyn Segment>, u
     Ok((segment, end))
 }
 
-/// Says behind the last frame of a segment, which is durable, that another one follows: from here on its loss is noticed.
+/// Marks a durable segment as having a successor, so that the successor's loss is detected.
 fn end_segment(segment: &dyn Segment, end: u64) -> Result<(), StorageError> {
     let mut last = frame::begin(1);
     ops::put_end(&mut last);

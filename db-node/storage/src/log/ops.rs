@@ -1,6 +1,6 @@
-//! The payload of a frame: the changes that it makes, one behind the other, in the order in which they are made.
+//! A frame's payload: a sequence of operations.
 //!
-//! Each is a tag and its fields; numbers are big-endian.
+//! Each is a tag and its fields. Integers are big-endian.
 
 const SUMMARY: u8 = b's';
 const META: u8 = b'm';
@@ -10,22 +10,23 @@ const PURGE: u8 = b'p';
 const END: u8 = b'e';
 const MARGIN: u8 = b'z';
 
-/// A change, as it is read.
+/// A decoded operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Op<'a> {
-    /// What the log held when the segment began: the last purged position, the first and the last one.
+    /// The last purged, first and last positions at the start of the segment.
     Summary { purged: Option<u64>, bounds: Option<(u64, u64)> },
-    /// A named value, set or removed.
+    /// Sets or removes a metadata value.
     Meta { name: &'a str, value: Option<&'a [u8]> },
     /// Entries above this position are removed.
     Truncate(u64),
     /// An entry; its bytes are `start..start + length` of the payload.
     Append { position: u64, start: usize, length: u32 },
-    /// Entries up to this position are forgotten.
+    /// Entries up to this position are purged.
     Purge(u64),
     /// Another segment follows.
     End,
-    /// No frame reaches into the last so many bytes of the segment's file. Segments of earlier formats don't say so.
+    /// No frame extends into this many bytes at the end of the file. Absent in sled, and in segments
+    /// inherited from before format 8.
     Margin(u64),
 }
 
@@ -73,13 +74,13 @@ fn put_option(to: &mut Vec<u8>, number: Option<u64>) {
     to.extend_from_slice(&number.unwrap_or_default().to_be_bytes());
 }
 
-/// The log refuses entries that are anywhere near the largest length.
+/// The log's size limits keep lengths far below `u32::MAX`.
 fn put_bytes(to: &mut Vec<u8>, bytes: &[u8]) {
     to.extend_from_slice(&u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_be_bytes());
     to.extend_from_slice(bytes);
 }
 
-/// The changes in a payload. After an error there are no more.
+/// Decodes a payload, stopping after the first error.
 pub(super) fn read(payload: &[u8]) -> impl Iterator<Item = Result<Op<'_>, String>> {
     let mut reader = Reader { payload, at: 0 };
     std::iter::from_fn(move || {
@@ -157,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_put_is_read_and_what_is_cut_short_is_refused() {
+    fn operations_round_trip_and_truncation_is_detected() {
         let mut payload = Vec::new();
         put_summary(&mut payload, Some(3), Some((4, 9)));
         put_margin(&mut payload, 6);

@@ -1,5 +1,4 @@
-//! A segment: a run of frames that is only ever written at its end, and goes as a whole. It lies in a file or in sled, and one log
-//! may have some of each.
+//! A segment: an append-only sequence of frames, deleted as a unit. One log may mix file and sled segments.
 
 use std::fmt::Debug;
 use std::fs;
@@ -13,7 +12,7 @@ use crate::error::StorageError;
 /// A segment takes no more frames once it has this many bytes.
 pub(super) const SEGMENT_BYTES: u64 = 8 << 20;
 
-/// What a log keeps its entries and named values in.
+/// The storage backend of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Medium {
     /// Plain files. A sync is one write and one fdatasync.
@@ -23,53 +22,49 @@ pub enum Medium {
     Sled,
 }
 
-/// Frames by their offsets. Only syncs and reads may happen beside anything else.
+/// Frames addressed by offset. Only syncs and reads may run concurrently with other calls.
 pub(super) trait Segment: Debug + Send + Sync {
-    /// Its place among the others, from 1 on.
+    /// The segment's sequence number, starting at 1.
     fn number(&self) -> u64;
-    /// What it lies in.
     fn medium(&self) -> Medium;
-    /// All that there is of it, for a start.
+    /// Reads the whole segment, for recovery.
     fn contents(&self) -> Result<Contents, StorageError>;
-    /// Makes it go on behind `end`, and durable up to there, as it was up to `durable` for certain.
+    /// Erases everything after `end` and makes the rest durable. Bytes before `durable` already are.
     fn resume(&self, durable: u64, end: u64) -> Result<(), StorageError>;
 
-    /// Has it grow so that it is ahead of what is to end there. Tells whether that may be written at once, and not only after a sync.
+    /// Preallocates space up to `end`. Returns false if a sync is needed before writing there.
     fn grow_for(&self, end: u64) -> Result<bool, StorageError>;
-    /// Writes a frame there, where it has grown for one.
+    /// Writes a frame into preallocated space.
     fn write(&self, frame: &[u8], offset: u64) -> Result<(), StorageError>;
-    /// Writes its last frame so that kill -9 does not take it, though a power failure may.
+    /// Writes the last frame. It survives kill -9, but not necessarily power loss.
     fn finish(&self, frame: &[u8], offset: u64) -> Result<(), StorageError>;
-    /// Leaves proof that it is durable as far as this empty frame says, which the next frame may take the place of.
-    fn vouch(&self, frame: &[u8], offset: u64) -> Result<(), StorageError>;
-    /// Makes durable what was written, which are whole frames up to this offset at least.
+    /// Records the durable offset that this empty frame carries. The next frame may overwrite it.
+    fn mark_durable(&self, frame: &[u8], offset: u64) -> Result<(), StorageError>;
+    /// Makes all writes durable. They form whole frames at least up to `upto`.
     fn sync(&self, upto: u64) -> Result<(), StorageError>;
-    /// The same for somebody else at the same time. Both hear of an error.
-    fn sync_apart(&self, upto: u64) -> Result<(), StorageError>;
-    /// Bytes that were written.
+    /// A sync that may overlap [`Segment::sync`]. Both calls see an error.
+    fn sync_concurrently(&self, upto: u64) -> Result<(), StorageError>;
     fn read(&self, offset: u64, length: usize) -> Result<Vec<u8>, StorageError>;
 
-    /// Whether the frame behind this offset is for the next segment.
+    /// Whether a frame at `end` belongs in the next segment.
     fn is_full(&self, end: u64) -> bool;
-    /// Bytes on disk.
     fn disk_bytes(&self) -> u64;
-    /// Removes it for good, or what an earlier attempt has left of it. Who holds it may go on reading.
+    /// Deletes the segment durably. Can be retried, and open handles stay readable.
     fn remove(&self) -> Result<(), StorageError>;
 }
 
-/// What is found of a segment.
 pub(super) struct Contents {
-    /// Its frames, the last of which may not be whole, and perhaps zeros.
+    /// The frames, possibly followed by a torn one and zeros.
     pub(super) bytes: Vec<u8>,
-    /// Up to where it was durable, as far as anything but its frames tells.
+    /// The durable offset recorded outside the frames, or 0.
     pub(super) durable: usize,
 }
 
-/// Where a segment is.
+/// A segment's location.
 #[derive(Clone, Debug)]
 pub(super) struct Address {
     /// The data directory, for errors.
-    pub(super) home: PathBuf,
+    pub(super) data_dir: PathBuf,
     /// The log's directory.
     pub(super) directory: PathBuf,
     pub(super) number: u64,
@@ -86,15 +81,21 @@ impl Medium {
 }
 
 impl Address {
-    /// Of all that lies in a log's directory, by number.
-    pub(super) fn list(directory: &Path, home: &Path) -> Result<Vec<Address>, StorageError> {
-        let failed = StorageError::io(home, "read the log's directory");
+    /// Lists a log's segments in order.
+    pub(super) fn list(directory: &Path, data_dir: &Path) -> Result<Vec<Address>, StorageError> {
+        let failed = StorageError::io(data_dir, "read the log's directory");
         let mut all = Vec::new();
         for entry in fs::read_dir(directory).map_err(&failed)? {
             let path = entry.map_err(&failed)?.path();
-            let unknown = || StorageError::damaged(home, format!("{} is not a log segment", path.display()));
+            let unknown =
+                || StorageError::corrupt(data_dir, format!("{} is not a log segment", path.display()));
             let (number, medium) = Self::parse(&path).ok_or_else(unknown)?;
-            all.push(Address { home: home.to_owned(), directory: directory.to_owned(), number, medium });
+            all.push(Address {
+                data_dir: data_dir.to_owned(),
+                directory: directory.to_owned(),
+                number,
+                medium,
+            });
         }
         all.sort_unstable_by_key(|address| address.number);
         Ok(all)
@@ -112,7 +113,6 @@ impl Address {
         self.directory.join(format!("{:016x}.{}", self.number, self.medium.extension()))
     }
 
-    /// An empty segment there.
     pub(super) fn create(self) -> Result<Arc<dyn Segment>, StorageError> {
         agora_sabotage::room().map_err(self.failed("create a log segment"))?;
         Ok(match self.medium {
@@ -121,7 +121,7 @@ impl Address {
         })
     }
 
-    /// The segment that is there; none if there is only what a crash has left of its creation or removal.
+    /// `None` if only the leftovers of an interrupted creation or deletion exist.
     pub(super) fn open(self) -> Result<Option<Arc<dyn Segment>>, StorageError> {
         Ok(match self.medium {
             Medium::Files => Some(Arc::new(FileSegment::open(self)?)),
@@ -130,11 +130,10 @@ impl Address {
     }
 
     pub(super) fn failed(&self, action: &'static str) -> impl Fn(std::io::Error) -> StorageError {
-        move |source| StorageError::io(&self.home, action)(source)
+        move |source| StorageError::io(&self.data_dir, action)(source)
     }
 }
 
-/// Of a removal: what is gone already needs none.
-pub(super) fn unless_gone(removed: std::io::Result<()>) -> std::io::Result<()> {
+pub(super) fn ignore_not_found(removed: std::io::Result<()>) -> std::io::Result<()> {
     removed.or_else(|error| if error.kind() == std::io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }

@@ -1,8 +1,8 @@
-//! A segment in a sled database: the pieces of its frames, by their offsets. Each segment has a database of its own, since sled gives
-//! little back of what is removed from one.
+//! A segment in sled: pieces of frames, keyed by offset. Each segment has its own database, since sled
+//! reclaims little space from removals.
 //!
-//! Where its file is damaged sled goes back to what it was before that place, without a word. So a small file beside it says how much
-//! has been durable. That file comes last and goes first: a directory without it is no segment.
+//! sled silently rolls a corrupt file back to an earlier state. So a separate *watermark* file records the
+//! durable offset. It is created last and deleted first: a directory without it is not a segment.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -10,60 +10,60 @@ use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::segment::{Address, Contents, Medium, SEGMENT_BYTES, Segment, unless_gone};
+use super::segment::{Address, Contents, Medium, SEGMENT_BYTES, Segment, ignore_not_found};
 use crate::database::{Database, LOG, PIECE_BYTES};
 use crate::error::StorageError;
 use crate::identity::sync_directory;
 use crate::sync::{sync_all, sync_data};
 use crate::sync_window::Write;
 
-const WITNESS: &str = "durable";
-const NEW_WITNESS: &str = "durable.new";
-/// The witness itself is made durable with one in so many syncs, and when the log rests.
-const SYNCS_PER_WITNESS: u32 = 64;
+const WATERMARK: &str = "durable";
+const NEW_WATERMARK: &str = "durable.new";
+/// The watermark itself is synced once in this many syncs, and when the log is idle.
+const SYNCS_PER_WATERMARK: u32 = 64;
 
 #[derive(Debug)]
 pub(super) struct SledSegment {
     address: Address,
     database: Database,
-    /// Held by who syncs.
-    witness: Mutex<Witness>,
-    /// A write or a sync has failed: nobody knows what is in the database.
+    /// Locked during a sync.
+    watermark: Mutex<Watermark>,
+    /// A write or sync failed, so the database's contents are unknown.
     failed: AtomicBool,
 }
 
-/// The file that says up to which offset a segment has been durable. After a power failure it may say a little less, and damage
-/// to that little is taken for a write that was torn.
+/// The file with the segment's durable offset. It may lag after a power loss, and corruption beyond it then
+/// looks like a torn write.
 #[derive(Debug)]
-struct Witness {
+struct Watermark {
     file: File,
     durable: u64,
-    /// How often it was written since it was synced.
+    /// Updates since its last sync.
     unsynced: u32,
 }
 
-impl Witness {
-    /// Far less than a disk writes at once, so never torn.
+impl Watermark {
+    /// Much smaller than a sector, so never torn.
     fn bytes(durable: u64) -> Vec<u8> {
         let offset = durable.to_be_bytes();
         [&offset[..], &crc32fast::hash(&offset).to_be_bytes()].concat()
     }
 
-    fn create(address: &Address) -> io::Result<Witness> {
+    fn create(address: &Address) -> io::Result<Watermark> {
         let path = address.path();
-        let file = File::create(path.join(NEW_WITNESS))?;
+        let file = File::create(path.join(NEW_WATERMARK))?;
         file.write_all_at(&Self::bytes(0), 0)?;
         sync_all(&file)?;
-        // Whatever it witnesses is there before it.
+        // sled's files must be durable before the watermark appears.
         sync_all(&File::open(&path)?)?;
-        fs::rename(path.join(NEW_WITNESS), path.join(WITNESS))?;
+        fs::rename(path.join(NEW_WATERMARK), path.join(WATERMARK))?;
         sync_all(&File::open(&path)?)?;
-        Ok(Witness { file, durable: 0, unsynced: 0 })
+        Ok(Watermark { file, durable: 0, unsynced: 0 })
     }
 
-    fn open(address: &Address) -> Result<Option<Witness>, StorageError> {
+    fn open(address: &Address) -> Result<Option<Watermark>, StorageError> {
         let failed = address.failed("read the log");
-        let file = match File::options().read(true).write(true).open(address.path().join(WITNESS)) {
+        let file = match File::options().read(true).write(true).open(address.path().join(WATERMARK)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             file => file.map_err(&failed)?,
         };
@@ -71,14 +71,14 @@ impl Witness {
         (&file).take(64).read_to_end(&mut bytes).map_err(&failed)?;
         let durable = bytes.first_chunk().map(|offset| u64::from_be_bytes(*offset));
         let durable = durable.filter(|durable| bytes == Self::bytes(*durable));
-        Ok(Some(Witness { file, durable: durable.ok_or_else(|| not_as_written(address))?, unsynced: 0 }))
+        Ok(Some(Watermark { file, durable: durable.ok_or_else(|| integrity_error(address))?, unsynced: 0 }))
     }
 
-    fn note(&mut self, durable: u64) -> io::Result<()> {
+    fn advance(&mut self, durable: u64) -> io::Result<()> {
         self.durable = self.durable.max(durable);
         self.file.write_all_at(&Self::bytes(self.durable), 0)?;
         self.unsynced += 1;
-        if self.unsynced < SYNCS_PER_WITNESS { Ok(()) } else { self.sync() }
+        if self.unsynced < SYNCS_PER_WATERMARK { Ok(()) } else { self.sync() }
     }
 
     fn sync(&mut self) -> io::Result<()> {
@@ -86,40 +86,40 @@ impl Witness {
     }
 }
 
-fn not_as_written(address: &Address) -> StorageError {
+fn integrity_error(address: &Address) -> StorageError {
     let what = format!("segment {:016x} of its log fails its integrity check", address.number);
-    StorageError::damaged(&address.home, what)
+    StorageError::corrupt(&address.data_dir, what)
 }
 
-/// Removes what there is of a segment without its witness.
-pub(super) fn remove_remains(address: &Address) -> Result<(), StorageError> {
-    unless_gone(fs::remove_dir_all(address.path())).map_err(address.failed("remove a segment of the log"))?;
+/// Deletes a segment directory that has no watermark.
+pub(super) fn remove_leftovers(address: &Address) -> Result<(), StorageError> {
+    ignore_not_found(fs::remove_dir_all(address.path()))
+        .map_err(address.failed("remove a segment of the log"))?;
     sync_directory(&address.directory)
 }
 
 impl SledSegment {
-    /// An empty one.
     pub(super) fn create(address: Address) -> Result<SledSegment, StorageError> {
         fs::create_dir(address.path()).map_err(address.failed("create a log segment"))?;
-        let database = Database::create(&address.path(), &address.home, &LOG)?;
+        let database = Database::create(&address.path(), &address.data_dir, &LOG)?;
         database.sync()?;
-        let witness = Witness::create(&address).map_err(address.failed("create a log segment"))?;
-        Ok(Self::over(address, database, witness))
+        let watermark = Watermark::create(&address).map_err(address.failed("create a log segment"))?;
+        Ok(Self::new(address, database, watermark))
     }
 
-    /// The one that is there, if there are more than remains of one.
+    /// `None` if only the leftovers of an interrupted creation or deletion exist.
     pub(super) fn open(address: Address) -> Result<Option<SledSegment>, StorageError> {
-        let Some(witness) = Witness::open(&address)? else { return Ok(None) };
-        let database = Database::open(&address.path(), &address.home, &LOG)?;
-        Ok(Some(Self::over(address, database, witness)))
+        let Some(watermark) = Watermark::open(&address)? else { return Ok(None) };
+        let database = Database::open(&address.path(), &address.data_dir, &LOG)?;
+        Ok(Some(Self::new(address, database, watermark)))
     }
 
-    fn over(address: Address, database: Database, witness: Witness) -> SledSegment {
-        SledSegment { address, database, witness: witness.into(), failed: false.into() }
+    fn new(address: Address, database: Database, watermark: Watermark) -> SledSegment {
+        SledSegment { address, database, watermark: watermark.into(), failed: false.into() }
     }
 
-    fn witness(&self) -> MutexGuard<'_, Witness> {
-        self.witness.lock().unwrap_or_else(PoisonError::into_inner)
+    fn watermark(&self) -> MutexGuard<'_, Watermark> {
+        self.watermark.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Writes or removes one piece.
@@ -129,7 +129,7 @@ impl SledSegment {
         change: impl FnOnce(&sled::Db) -> sled::Result<T>,
     ) -> Result<T, StorageError> {
         if !self.database.has_room(write) {
-            // In the middle of a frame, so there is nothing new to witness.
+            // This is mid-frame, so the watermark does not advance.
             self.sync(0)?;
         }
         self.unless_failed(|| self.database.write(write, change))
@@ -142,7 +142,7 @@ impl SledSegment {
         act().inspect_err(|_| self.failed.store(true, Ordering::Release))
     }
 
-    /// What lies from the piece with this key on without a gap, until that reaches an offset.
+    /// Concatenates the pieces from key `start` up to offset `until` or the first gap.
     fn pieces(&self, start: u64, until: u64) -> Result<Vec<u8>, StorageError> {
         self.database.with(|sled| {
             let (mut bytes, mut pieces) = (Vec::new(), sled.range(start.to_be_bytes()..));
@@ -167,7 +167,7 @@ impl Segment for SledSegment {
     }
 
     fn contents(&self) -> Result<Contents, StorageError> {
-        let durable = self.witness().durable;
+        let durable = self.watermark().durable;
         Ok(Contents {
             bytes: self.pieces(0, u64::MAX)?,
             durable: usize::try_from(durable).unwrap_or(usize::MAX),
@@ -200,29 +200,29 @@ impl Segment for SledSegment {
         self.sync(offset + frame.len() as u64)
     }
 
-    fn vouch(&self, _: &[u8], _: u64) -> Result<(), StorageError> {
-        self.witness().sync().map_err(self.address.failed("sync the log"))
+    fn mark_durable(&self, _: &[u8], _: u64) -> Result<(), StorageError> {
+        self.watermark().sync().map_err(self.address.failed("sync the log"))
     }
 
     fn sync(&self, upto: u64) -> Result<(), StorageError> {
-        let mut witness = self.witness();
+        let mut watermark = self.watermark();
         self.unless_failed(|| {
             self.database.sync()?;
-            witness.note(upto).map_err(self.address.failed("sync the log"))
+            watermark.advance(upto).map_err(self.address.failed("sync the log"))
         })
     }
 
-    fn sync_apart(&self, upto: u64) -> Result<(), StorageError> {
+    fn sync_concurrently(&self, upto: u64) -> Result<(), StorageError> {
         self.sync(upto)
     }
 
     fn read(&self, offset: u64, length: usize) -> Result<Vec<u8>, StorageError> {
         let first = self.database.with(|sled| sled.range(..=offset.to_be_bytes()).next_back().transpose())?;
         let start = first.and_then(|(key, _)| key.as_ref().try_into().ok()).map(u64::from_be_bytes);
-        let start = start.filter(|start| *start <= offset).ok_or_else(|| not_as_written(&self.address))?;
+        let start = start.filter(|start| *start <= offset).ok_or_else(|| integrity_error(&self.address))?;
         let bytes = self.pieces(start, offset + length as u64)?;
         let wanted = bytes.get((offset - start) as usize..).and_then(|rest| rest.get(..length));
-        wanted.map(<[u8]>::to_vec).ok_or_else(|| not_as_written(&self.address))
+        wanted.map(<[u8]>::to_vec).ok_or_else(|| integrity_error(&self.address))
     }
 
     fn is_full(&self, end: u64) -> bool {
@@ -235,9 +235,9 @@ impl Segment for SledSegment {
 
     fn remove(&self) -> Result<(), StorageError> {
         let path = self.address.path();
-        let removed = unless_gone(fs::remove_file(path.join(WITNESS)));
-        let durable = removed.and_then(|()| unless_gone(File::open(&path).and_then(|it| sync_all(&it))));
+        let removed = ignore_not_found(fs::remove_file(path.join(WATERMARK)));
+        let durable = removed.and_then(|()| ignore_not_found(File::open(&path).and_then(|it| sync_all(&it))));
         durable.map_err(self.address.failed("remove a segment of the log"))?;
-        remove_remains(&self.address)
+        remove_leftovers(&self.address)
     }
 }

@@ -1,29 +1,29 @@
-//! Blocks of records: how a state is read. To give each of millions of records memory of its own would take longer than all else
-//! that a compaction does.
+//! Blocks of records, the unit in which a state is read. One allocation per record would dominate the cost of
+//! compaction.
 
 use bytes::Bytes;
 
 use super::{KeyValue, record};
 use crate::error::StorageError;
 
-/// A block is complete when it has so many bytes.
+/// A block is complete once it reaches this size.
 pub(super) const BLOCK_BYTES: usize = 64 << 10;
 
-/// Whole records, which are put at its end and taken from its front.
+/// A FIFO buffer of encoded records.
 #[derive(Debug, Default)]
 pub struct Block {
     bytes: Vec<u8>,
-    /// What is before has been taken.
+    /// The read offset.
     at: usize,
 }
 
 impl Block {
-    /// An empty one with room for the record that makes it complete, too, if that is not unusually large.
-    pub(super) fn with_room() -> Block {
+    /// An empty block, with spare capacity for a typical last record.
+    pub(super) fn preallocated() -> Block {
         Block { bytes: Vec::with_capacity(BLOCK_BYTES + BLOCK_BYTES / 8), at: 0 }
     }
 
-    /// None: these are no records.
+    /// `None` if the bytes are not a sequence of records.
     pub(super) fn of(bytes: Vec<u8>) -> Option<Block> {
         let mut at = 0;
         while at < bytes.len() {
@@ -36,7 +36,7 @@ impl Block {
         self.at == self.bytes.len()
     }
 
-    /// What the records that are left take.
+    /// The size of the unread records.
     pub(super) fn bytes(&self) -> u64 {
         (self.bytes.len() - self.at) as u64
     }
@@ -50,7 +50,7 @@ impl Block {
         record::put(key, value, &mut self.bytes);
     }
 
-    /// The key of the record that is taken next.
+    /// Peeks at the next key.
     pub(super) fn key(&self) -> Option<&[u8]> {
         record::take_field(&self.bytes, &mut { self.at })
     }
@@ -59,7 +59,7 @@ impl Block {
         record::take(&self.bytes, &mut self.at)
     }
 
-    /// The keys and values that are left. They share its memory, all of which stays as long as one of them does.
+    /// The unread keys and values. Each keeps the whole block's memory alive.
     pub fn into_records(self) -> impl Iterator<Item = (Bytes, Bytes)> {
         let (bytes, mut at) = (Bytes::from(self.bytes), self.at);
         std::iter::from_fn(move || {
@@ -68,7 +68,7 @@ impl Block {
     }
 }
 
-/// The records of these blocks, each by itself.
+/// Flattens blocks into owned records.
 pub(super) fn records(
     mut blocks: impl Iterator<Item = Result<Block, StorageError>>,
 ) -> impl Iterator<Item = Result<KeyValue, StorageError>> {
@@ -79,7 +79,7 @@ pub(super) fn records(
     })
 }
 
-/// Records in the order of their keys, which are taken range by range.
+/// Consumes sorted records one key range at a time.
 pub(super) struct Cursor<I> {
     block: Block,
     blocks: std::iter::Fuse<I>,
@@ -90,7 +90,7 @@ impl<I: Iterator<Item = Result<Block, StorageError>>> Cursor<I> {
         Cursor { block: Block::default(), blocks: blocks.fuse() }
     }
 
-    /// The key of the record that is taken next.
+    /// Peeks at the next key.
     pub(super) fn key(&mut self) -> Result<Option<&[u8]>, StorageError> {
         refill(&mut self.block, &mut self.blocks)?;
         Ok(self.block.key())
@@ -102,7 +102,7 @@ impl<I: Iterator<Item = Result<Block, StorageError>>> Cursor<I> {
         is_in_range: impl Fn(&[u8]) -> bool,
     ) -> impl Iterator<Item = Result<Block, StorageError>> {
         let mut next = move || {
-            let mut block = Block::with_room();
+            let mut block = Block::preallocated();
             while !block.is_complete()
                 && self.key()?.is_some_and(&is_in_range)
                 && let Some((key, value)) = self.block.take()
@@ -115,7 +115,7 @@ impl<I: Iterator<Item = Result<Block, StorageError>>> Cursor<I> {
     }
 }
 
-/// Puts the next block in the place of one that is used up. It stays empty only when there are no more records.
+/// Replaces an exhausted block with the next. It stays empty only at the end of the input.
 #[inline]
 pub(super) fn refill(
     block: &mut Block,

@@ -1,8 +1,8 @@
-//! Large batches of changes: they lie in a file beside sled's, which has only where each of them is.
+//! A side file for large journal batches. sled stores only their extents.
 //!
-//! sled writes what it holds three times over, as its pages fill and split, and under full load that is most of what a node's disk
-//! does. A batch is durable here before sled hears of it, and counts only
-//! once sled has it. What a crash leaves of one that does not count is never read, and goes with its generation.
+//! sled's page splits amplify writes threefold, which would dominate disk traffic under full load. A batch is
+//! synced here first, and commits once sled has its extent. An uncommitted batch left by a crash is never
+//! read, and is deleted with its generation.
 
 use std::fs::File;
 use std::io;
@@ -17,12 +17,11 @@ pub(super) const BULK_FILE: &str = "bulk";
 /// Where a batch is: offset, length and checksum.
 type Extent = [[u8; 8]; 3];
 
-/// The file.
 #[derive(Debug)]
 pub(super) struct Bulk(LargeFile);
 
 impl Bulk {
-    /// The one in this generation's directory, or a new one. If one was lost, reading tells.
+    /// Opens or creates a generation's file. A lost file is detected on read.
     pub(super) fn open(generation: &Path) -> io::Result<Bulk> {
         let path = generation.join(BULK_FILE);
         let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
@@ -30,21 +29,20 @@ impl Bulk {
         Ok(Bulk(LargeFile(file)))
     }
 
-    /// How large it is.
     pub(super) fn bytes(&self) -> io::Result<u64> {
         Ok(self.0.metadata()?.len())
     }
 
-    /// Appends a batch durably, and returns what [`Bulk::read`] finds it by. One at a time.
+    /// Appends a batch durably and returns its extent. Calls must not overlap.
     pub(super) fn append(&self, batch: &[u8]) -> io::Result<Extent> {
         let offset = self.bytes()?;
         let written = self.0.write_all_at(batch, offset).and_then(|()| agora_sabotage::sync());
-        // On a full disk the next start needs the room.
+        // Truncate on failure: if the disk is full, the next start needs the space.
         written.and_then(|()| sync_data(&self.0)).inspect_err(|_| drop(self.0.set_len(offset)))?;
         Ok([offset, batch.len() as u64, crc32fast::hash(batch).into()].map(u64::to_be_bytes))
     }
 
-    /// Appends the batch of this extent to `bytes`. False: it is not as it was written.
+    /// Appends the extent's batch to `bytes`. Returns false if it is corrupt.
     pub(super) fn read(&self, extent: &[u8], bytes: &mut Vec<u8>) -> io::Result<bool> {
         let (&[offset, length, checksum], []) = extent.as_chunks() else { return Ok(false) };
         let [offset, length, checksum] = [offset, length, checksum].map(u64::from_be_bytes);

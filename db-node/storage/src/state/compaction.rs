@@ -1,175 +1,179 @@
-//! Compaction: writes the state anew, densely, when its files have grown too large for what is in them.
+//! Compaction: merges the journal into a new checkpoint once the files have outgrown the live data.
 //!
-//! The new generation's base is made of the current generation's records as they are at the beginning; parts in which nothing
-//! has changed are kept as they are. All changes that are made from then on go into both generations. Nobody waits for this but for
-//! a moment, while the new generation becomes current.
+//! The new checkpoint holds the records as of the start, and reuses unchanged parts. Later commits go to both
+//! generations. They block only briefly, during the switch.
 
 use std::iter::empty;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
-use super::base::Base;
 use super::block::{Block, Cursor};
+use super::checkpoint::Checkpoint;
+use super::failpoints::Step;
+use super::journal::{Changes, Journal};
 use super::merge::merged;
-use super::recent::{Changes, Recent};
 use super::staged::StagedState;
-use super::steps::Step;
-use super::{StateStore, room};
+use super::{StateStore, free_space};
 use crate::error::StorageError;
 
-/// Less than this is never too much.
+/// Less overhead than this never triggers compaction.
 const FLOOR_BYTES: u64 = 48 << 20;
-/// More than this always is: whoever loads a state has all changes in memory for a moment.
+/// More always does, since loading a state holds the whole journal in memory.
 const CEILING_BYTES: u64 = 1 << 30;
-/// After so many bytes it is asked whether to go on.
-const PIECE_BYTES: u64 = 1 << 20;
-/// Of so many parts that are kept, one is checked on the disk, each time another; the rest wherever the system has them.
+/// The interval between cancellation checks.
+const POLL_BYTES: u64 = 1 << 20;
+/// One in this many reused parts, in rotation, is verified from the disk. The rest may be verified from the
+/// page cache.
 const PARTS_PER_SCRUB: u64 = 8;
 
-/// How large the files of a state are.
+/// A state's sizes in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Sizes {
-    /// Its base, which is dense.
-    pub(super) base: u64,
-    /// What has changed since, which is not.
-    pub(super) recent: u64,
-    /// What its next base will take, if it is known to have shrunk; otherwise the same as its base.
+    pub(super) checkpoint: u64,
+    pub(super) journal: u64,
+    /// The next checkpoint's size if the state is known to have shrunk, else the current one's.
     pub(super) live: u64,
 }
 
 impl Sizes {
-    /// Whether the state is to be written anew. While it is, the disk has the old base, what changed, and the new base: at most
-    /// two and a half times what is live, if that is large.
+    /// During compaction the disk holds both checkpoints and the journal. This threshold limits that to 2.5
+    /// times the live data of a large state.
     pub(super) fn are_worth_compaction(self) -> bool {
-        self.base + self.recent - self.live > (self.live / 2).clamp(FLOOR_BYTES, CEILING_BYTES)
+        self.checkpoint + self.journal - self.live > (self.live / 2).clamp(FLOOR_BYTES, CEILING_BYTES)
     }
 }
 
-/// A generation that takes all changes that the current one takes.
+/// A staged generation that receives a copy of every commit.
 #[derive(Debug)]
-pub(super) struct Follower {
+pub(super) struct Mirror {
     number: u64,
-    recent: Recent,
+    journal: Journal,
     failed: Option<StorageError>,
 }
 
-impl Follower {
-    /// Takes changes. If it can't it is of no use any more, but whoever makes them need not know.
+impl Mirror {
+    /// A failure aborts the compaction, but not the commit.
     pub(super) fn apply(&mut self, changes: &Changes) {
         if self.failed.is_none() {
-            self.failed = self.recent.apply(changes).err();
+            self.failed = self.journal.apply(changes).err();
         }
     }
 }
 
-/// What became of a compaction.
+/// The outcome of a compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compaction {
-    /// It is done.
+    /// It completed.
     Done {
-        /// Bytes of the state's files before.
+        /// The size of the state's files before, in bytes.
         before: u64,
-        /// And afterwards.
+        /// Their size afterwards.
         after: u64,
-        /// So many of those did not have to be written.
+        /// Bytes reused from the old checkpoint.
         kept: u64,
     },
-    /// It was to stop.
+    /// The caller cancelled it.
     Stopped,
     /// Another state was installed meanwhile.
     Overtaken,
 }
 
 impl StateStore {
-    /// Whether [`StateStore::compact`] is worth while.
+    /// Whether [`StateStore::compact`] is due.
     ///
     /// # Errors
-    /// The file system refused.
+    /// I/O failed.
     pub fn is_worth_compaction(&self) -> Result<bool, StorageError> {
         Ok(self.sizes()?.are_worth_compaction())
     }
 
     fn sizes(&self) -> Result<Sizes, StorageError> {
         let generation = self.generation();
-        let base = generation.base.bytes();
-        let live = base.saturating_sub(generation.shrunk_by.load(Ordering::Relaxed));
-        Ok(Sizes { base, recent: generation.recent.bytes()?, live })
+        let checkpoint = generation.checkpoint.bytes();
+        let live = checkpoint.saturating_sub(generation.shrunk_by.load(Ordering::Relaxed));
+        Ok(Sizes { checkpoint, journal: generation.journal.bytes()?, live })
     }
 
-    /// Finds out whether the state has shrunk, for [`StateStore::is_worth_compaction`]: a removal takes a few bytes and does not say
-    /// how many it frees. So it reads all records, unless none was removed since the last count, or the files are small. Blocks, and
-    /// asks the caller as [`StateStore::compact`] does.
+    /// Measures the live data for [`StateStore::is_worth_compaction`], since a tombstone does not record how
+    /// much it frees. Scans all records, unless the files are small or nothing was removed since the last
+    /// scan. Blocks, and polls `should_continue` as [`StateStore::compact`] does.
     ///
     /// # Errors
-    /// The disk failed, or the state is damaged.
-    pub fn count_live(&self, goes_on: &mut dyn FnMut() -> bool) -> Result<(), StorageError> {
+    /// The disk failed, or the state is corrupt.
+    pub fn count_live(&self, should_continue: &mut dyn FnMut() -> bool) -> Result<(), StorageError> {
         let generation = self.generation();
-        let (base, removals) = (generation.base.bytes(), generation.recent.removals());
+        let (checkpoint, removals) = (generation.checkpoint.bytes(), generation.journal.removals());
         let is_counted = removals == generation.removals_counted.load(Ordering::Relaxed);
-        if is_counted || base + generation.recent.bytes()? <= FLOOR_BYTES {
+        if is_counted || checkpoint + generation.journal.bytes()? <= FLOOR_BYTES {
             return Ok(());
         }
-        let (mut live, mut asked_at) = (0, 0);
-        for block in generation.blocks(&self.inner.held.path) {
+        let (mut live, mut polled_at) = (0, 0);
+        for block in generation.blocks(&self.inner.lock.path) {
             live += block?.bytes();
-            if live >= asked_at + PIECE_BYTES {
-                asked_at = live;
-                if !goes_on() {
+            if live >= polled_at + POLL_BYTES {
+                polled_at = live;
+                if !should_continue() {
                     return Ok(());
                 }
             }
         }
-        generation.shrunk_by.store(base.saturating_sub(live), Ordering::Relaxed);
+        generation.shrunk_by.store(checkpoint.saturating_sub(live), Ordering::Relaxed);
         generation.removals_counted.store(removals, Ordering::Relaxed);
         Ok(())
     }
 
-    /// Makes sure that the state can be written once more, and that the log has room then.
+    /// Checks that the disk has space for a second copy of the state, plus the log's reserve.
     ///
     /// # Errors
     /// The disk is too full.
     pub fn make_sure_of_room_for_copy(&self) -> Result<(), StorageError> {
-        let (Sizes { live, recent, .. }, path) = (self.sizes()?, &self.inner.held.path);
-        room::make_sure_of(live + recent, path).map_err(StorageError::io(path, "rewrite the state"))
+        let (Sizes { live, journal, .. }, path) = (self.sizes()?, &self.inner.lock.path);
+        free_space::make_sure_of_room(live + journal, path)
+            .map_err(StorageError::io(path, "rewrite the state"))
     }
 
-    /// Writes the state anew, densely, while changes go on. Blocks for as long as that takes; the caller is asked on the way
-    /// whether to go on, and may take its time to answer. One at a time.
+    /// Writes a new checkpoint while commits continue. Blocks. Polls `should_continue`, which may sleep to throttle
+    /// it or return false to cancel it. Calls must not overlap.
     ///
     /// # Errors
-    /// The disk failed, or is too full; the old state stays.
-    pub fn compact(&self, goes_on: &mut dyn FnMut() -> bool) -> Result<Compaction, StorageError> {
+    /// The disk failed or is too full. The old state remains.
+    pub fn compact(&self, should_continue: &mut dyn FnMut() -> bool) -> Result<Compaction, StorageError> {
         let before = self.sizes()?;
-        let path = &self.inner.held.path;
-        make_sure_of_room(before.live, path)?;
-        let mut rewrite = Rewrite { staged: self.stage()?, directory: path, goes_on, piece: 0 };
-        let (base, changes) = rewrite.staged.follow()?;
-        let kept = match rewrite.run(&base, Cursor::new(changes)) {
+        let path = &self.inner.lock.path;
+        ensure_free_space(before.live, path)?;
+        let mut rewrite =
+            Rewrite { staged: self.stage()?, directory: path, should_continue, unpolled_bytes: 0 };
+        let (checkpoint, changes) = rewrite.staged.start_mirroring()?;
+        let kept = match rewrite.run(&checkpoint, Cursor::new(changes)) {
             Ok(kept) => kept,
             Err(Abandoned(outcome)) => return outcome,
         };
-        if !rewrite.staged.take_over()? {
+        if !rewrite.staged.promote()? {
             return Ok(Compaction::Overtaken);
         }
         let after = self.sizes()?;
-        Ok(Compaction::Done { before: before.base + before.recent, after: after.base + after.recent, kept })
+        Ok(Compaction::Done {
+            before: before.checkpoint + before.journal,
+            after: after.checkpoint + after.journal,
+            kept,
+        })
     }
 }
 
-fn make_sure_of_room(bytes: u64, directory: &Path) -> Result<(), StorageError> {
-    room::make_sure_of(bytes, directory).map_err(StorageError::io(directory, "compact the state"))
+fn ensure_free_space(bytes: u64, directory: &Path) -> Result<(), StorageError> {
+    free_space::make_sure_of_room(bytes, directory).map_err(StorageError::io(directory, "compact the state"))
 }
 
-/// The writing of the next base.
+/// Writes the next checkpoint.
 struct Rewrite<'a> {
     staged: StagedState,
     directory: &'a Path,
-    goes_on: &'a mut dyn FnMut() -> bool,
-    /// Bytes since it was last asked whether to go on.
-    piece: u64,
+    should_continue: &'a mut dyn FnMut() -> bool,
+    /// Bytes since the last cancellation check.
+    unpolled_bytes: u64,
 }
 
-/// It has ended before the base was written: with this.
+/// The result of a compaction that ended early.
 struct Abandoned(Result<Compaction, StorageError>);
 
 impl From<StorageError> for Abandoned {
@@ -179,14 +183,14 @@ impl From<StorageError> for Abandoned {
 }
 
 impl Rewrite<'_> {
-    /// Makes it of a base and its changes, and tells how many bytes it has kept.
+    /// Merges a checkpoint with its changes. Returns the bytes reused.
     fn run(
         &mut self,
-        base: &Base,
+        checkpoint: &Checkpoint,
         mut changes: Cursor<impl Iterator<Item = Result<Block, StorageError>>>,
     ) -> Result<u64, Abandoned> {
         let mut kept = 0;
-        for (turn, span) in (self.staged.number..).zip(base.spans()) {
+        for (turn, span) in (self.staged.number..).zip(checkpoint.spans()) {
             self.write(merged(empty(), changes.take_while(|key| span.begins_after(key))))?;
             let (old, is_unchanged) =
                 (span.blocks(self.directory), changes.key()?.is_none_or(|key| span.ends_before(key)));
@@ -195,7 +199,7 @@ impl Rewrite<'_> {
                 if turn % PARTS_PER_SCRUB == 0 {
                     span.evict();
                 }
-                // Damage can be mended now, from memory; at the next start it can't.
+                // Verify the part: corruption can be repaired from memory now, but not after a restart.
                 for block in old {
                     self.count(block?.bytes())?;
                 }
@@ -219,65 +223,65 @@ impl Rewrite<'_> {
         Ok(())
     }
 
-    /// So many more bytes are done. After each piece it looks whether it may go on.
+    /// Records progress, and periodically checks whether to continue.
     fn count(&mut self, bytes: u64) -> Result<(), Abandoned> {
-        self.piece += bytes;
-        if self.piece < PIECE_BYTES {
+        self.unpolled_bytes += bytes;
+        if self.unpolled_bytes < POLL_BYTES {
             return Ok(());
         }
-        self.piece = 0;
-        make_sure_of_room(PIECE_BYTES, self.directory)?;
+        self.unpolled_bytes = 0;
+        ensure_free_space(POLL_BYTES, self.directory)?;
         self.staged.reached(Step::Piece)?;
-        if !(self.goes_on)() {
+        if !(self.should_continue)() {
             return Err(Abandoned(Ok(Compaction::Stopped)));
         }
-        if self.staged.is_followed()? { Ok(()) } else { Err(Abandoned(Ok(Compaction::Overtaken))) }
+        if self.staged.is_mirrored()? { Ok(()) } else { Err(Abandoned(Ok(Compaction::Overtaken))) }
     }
 }
 
 impl StagedState {
-    /// Has all changes from here on made in this one, too, and returns the base and its changes up to here.
-    fn follow(
+    /// Mirrors all later commits to this generation. Returns the current checkpoint and its changes so far.
+    fn start_mirroring(
         &self,
-    ) -> Result<(Base, impl Iterator<Item = Result<Block, StorageError>> + use<>), StorageError> {
+    ) -> Result<(Checkpoint, impl Iterator<Item = Result<Block, StorageError>> + use<>), StorageError> {
         let mut current = self.store.inner.current();
-        if let Some(position) = current.generation.recent.position() {
+        if let Some(position) = current.generation.journal.position() {
             let mut changes = Changes::default();
             changes.set_position(&position);
-            self.recent.apply(&changes)?;
+            self.journal.apply(&changes)?;
         }
-        let follower = Follower { number: self.number, recent: self.recent.clone(), failed: None };
-        current.follower = Some(follower);
-        Ok((current.generation.base.clone(), current.generation.recent.blocks()))
+        let mirror = Mirror { number: self.number, journal: self.journal.clone(), failed: None };
+        current.mirror = Some(mirror);
+        Ok((current.generation.checkpoint.clone(), current.generation.journal.blocks()))
     }
 
-    /// No more changes are made in this one: its files go.
-    pub(super) fn unfollow(&self) {
-        self.store.inner.current().follower.take_if(|follower| follower.number == self.number);
+    /// Must precede the deletion of this generation's files.
+    pub(super) fn stop_mirroring(&self) {
+        self.store.inner.current().mirror.take_if(|mirror| mirror.number == self.number);
     }
 
-    /// Whether it has all changes; not if another state was installed.
-    fn is_followed(&self) -> Result<bool, StorageError> {
-        self.check(&mut self.store.inner.current().follower)
+    /// Whether it has received every commit. False once another state is installed.
+    fn is_mirrored(&self) -> Result<bool, StorageError> {
+        self.check(&mut self.store.inner.current().mirror)
     }
 
-    fn check(&self, follower: &mut Option<Follower>) -> Result<bool, StorageError> {
-        match follower.take_if(|follower| follower.number == self.number && follower.failed.is_some()) {
-            Some(Follower { failed: Some(failed), .. }) => Err(failed),
-            _ => Ok(follower.as_ref().is_some_and(|follower| follower.number == self.number)),
+    fn check(&self, mirror: &mut Option<Mirror>) -> Result<bool, StorageError> {
+        match mirror.take_if(|mirror| mirror.number == self.number && mirror.failed.is_some()) {
+            Some(Mirror { failed: Some(failed), .. }) => Err(failed),
+            _ => Ok(mirror.as_ref().is_some_and(|mirror| mirror.number == self.number)),
         }
     }
 
-    /// Makes it durable and current if it has all changes.
-    fn take_over(mut self) -> Result<bool, StorageError> {
+    /// Makes it durable and current, provided it has received every commit.
+    fn promote(mut self) -> Result<bool, StorageError> {
         let generation = self.complete()?;
         let store = self.store.clone();
         let mut current = store.inner.current();
-        if !self.check(&mut current.follower)? {
+        if !self.check(&mut current.mirror)? {
             return Ok(false);
         }
-        // What was changed since it was completed; there is not much of it.
-        self.recent.sync()?;
+        // Covers the few commits since `complete`.
+        self.journal.sync()?;
         let old = self.switch(&mut current, generation)?;
         drop(current);
         self.discard(&old)?;
@@ -289,14 +293,15 @@ impl StagedState {
 mod tests {
     use super::*;
 
-    fn worth(base_mib: u64, recent_mib: u64) -> bool {
-        Sizes { base: base_mib << 20, recent: recent_mib << 20, live: base_mib << 20 }.are_worth_compaction()
+    fn worth(checkpoint_mib: u64, journal_mib: u64) -> bool {
+        Sizes { checkpoint: checkpoint_mib << 20, journal: journal_mib << 20, live: checkpoint_mib << 20 }
+            .are_worth_compaction()
     }
 
     #[test]
-    fn one_that_has_shrunk_is_written_anew_when_its_files_take_half_as_much_again_as_what_is_left() {
+    fn a_shrunk_state_is_compacted_at_50_percent_overhead() {
         let worth = |live_mib: u64| {
-            Sizes { base: 280 << 20, recent: 20 << 20, live: live_mib << 20 }.are_worth_compaction()
+            Sizes { checkpoint: 280 << 20, journal: 20 << 20, live: live_mib << 20 }.are_worth_compaction()
         };
         assert!(!worth(280) && !worth(200) && worth(199) && worth(0));
     }
@@ -308,16 +313,19 @@ mod tests {
     }
 
     #[test]
-    fn a_large_one_is_written_anew_when_its_changes_take_half_of_its_base() {
+    fn a_large_state_is_compacted_when_the_journal_exceeds_half_the_checkpoint() {
         assert!(!worth(1000, 500) && worth(1000, 501));
         assert!(!worth(4000, 1024) && worth(4000, 1025));
     }
 
     #[test]
-    fn with_the_new_base_beside_it_a_large_state_never_takes_three_times_its_base() {
-        for base in [100_u64, 200, 1000, 10_000] {
-            let recent = (0..).find(|recent| worth(base, *recent)).unwrap();
-            assert!(base + recent + base < 3 * base, "{base} MiB, and {recent} of changes");
+    fn peak_disk_use_stays_below_three_checkpoints() {
+        for checkpoint in [100_u64, 200, 1000, 10_000] {
+            let journal = (0..).find(|journal| worth(checkpoint, *journal)).unwrap();
+            assert!(
+                checkpoint + journal + checkpoint < 3 * checkpoint,
+                "{checkpoint} MiB, and {journal} of changes"
+            );
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Generations: each is a whole state in a directory of its own, a base and what has changed since. The identity file says
-//! which one is current; any other is left from something that was cut off, and goes.
+//! A generation: a checkpoint and its journal in one directory. The identity file names the current one. Any
+//! other found at startup is a leftover of a crash, and is deleted.
 
 use std::collections::HashMap;
 use std::fs;
@@ -8,10 +8,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 
-use super::base::{Base, BaseWriter};
 use super::block::Block;
+use super::checkpoint::{Checkpoint, CheckpointWriter};
+use super::journal::Journal;
 use super::merge::merged;
-use super::recent::Recent;
 use crate::error::StorageError;
 use crate::identity::sync_directory;
 
@@ -21,68 +21,73 @@ const PREFIX: &str = "state-";
 #[derive(Debug)]
 pub(super) struct Generation {
     pub(super) number: u64,
-    pub(super) base: Base,
-    pub(super) recent: Recent,
-    /// By so many bytes the records took less than the base when they were last counted.
+    pub(super) checkpoint: Checkpoint,
+    pub(super) journal: Journal,
+    /// The checkpoint's size minus the live data, as last measured.
     pub(super) shrunk_by: AtomicU64,
-    /// [`Recent::removals`] at that time.
+    /// [`Journal::removals`] at that time.
     pub(super) removals_counted: AtomicU64,
 }
 
 impl Generation {
-    fn of(number: u64, base: Base, recent: Recent) -> Generation {
-        Generation { number, base, recent, shrunk_by: AtomicU64::new(0), removals_counted: AtomicU64::new(0) }
+    fn of(number: u64, checkpoint: Checkpoint, journal: Journal) -> Generation {
+        Generation {
+            number,
+            checkpoint,
+            journal,
+            shrunk_by: AtomicU64::new(0),
+            removals_counted: AtomicU64::new(0),
+        }
     }
 
-    /// An empty one. It is durable when this returns.
+    /// Creates an empty generation, durably.
     pub(super) fn create(directory: &Path, number: u64) -> Result<Generation, StorageError> {
-        let (mut base, recent) = begin(directory, number)?;
-        Self::complete(directory, number, (&mut base, recent))
+        let (mut checkpoint, journal) = begin(directory, number)?;
+        Self::complete(directory, number, (&mut checkpoint, journal))
     }
 
-    /// What was begun, with all that was written into it. It is durable when this returns.
+    /// Finishes what [`begin`] started, and makes it durable.
     pub(super) fn complete(
         directory: &Path,
         number: u64,
-        (base, recent): (&mut BaseWriter, Recent),
+        (checkpoint, journal): (&mut CheckpointWriter, Journal),
     ) -> Result<Generation, StorageError> {
-        let base = base.finish().map_err(StorageError::io(directory, "write the state"))?;
-        recent.complete()?;
-        recent.sync()?;
+        let checkpoint = checkpoint.finish().map_err(StorageError::io(directory, "write the state"))?;
+        journal.complete()?;
+        journal.sync()?;
         sync_directory(&path(directory, number))?;
         sync_directory(directory)?;
-        Ok(Self::of(number, base, recent))
+        Ok(Self::of(number, checkpoint, journal))
     }
 
-    /// The one that is there.
     pub(super) fn open(directory: &Path, number: u64) -> Result<Generation, StorageError> {
-        let base = Base::open(&path(directory, number), directory)?;
-        let base = base.ok_or_else(|| StorageError::damaged(directory, "its state is missing"))?;
-        Ok(Self::of(number, base, Recent::open(&path(directory, number), directory)?))
+        let checkpoint = Checkpoint::open(&path(directory, number), directory)?;
+        let checkpoint =
+            checkpoint.ok_or_else(|| StorageError::corrupt(directory, "its state is missing"))?;
+        Ok(Self::of(number, checkpoint, Journal::open(&path(directory, number), directory)?))
     }
 
-    /// All records as they are now, in the order of their keys.
+    /// All current records in key order.
     pub(super) fn blocks(
         &self,
         directory: &Path,
     ) -> impl Iterator<Item = Result<Block, StorageError>> + Send + use<> {
-        merged(self.base.blocks(directory), self.recent.blocks())
+        merged(self.checkpoint.blocks(directory), self.journal.blocks())
     }
 }
 
-/// Begins to write a generation.
-pub(super) fn begin(directory: &Path, number: u64) -> Result<(BaseWriter, Recent), StorageError> {
+/// Creates a generation's directory and writers.
+pub(super) fn begin(directory: &Path, number: u64) -> Result<(CheckpointWriter, Journal), StorageError> {
     let path = path(directory, number);
     fs::create_dir(&path).map_err(StorageError::io(directory, "create a directory for the state"))?;
-    Ok((BaseWriter::new(&path), Recent::create(&path, directory)?))
+    Ok((CheckpointWriter::new(&path), Journal::create(&path, directory)?))
 }
 
-/// Where a generation is.
 pub(super) fn path(directory: &Path, number: u64) -> PathBuf {
     directory.join(format!("{PREFIX}{number}"))
 }
 
-/// Removes a generation, or what there is of it. Who still reads it may go on.
+/// Deletes a generation, even a partial one. Open readers are unaffected.
 pub(super) fn remove(directory: &Path, number: u64) -> Result<(), StorageError> {
     match fs::remove_dir_all(path(directory, number)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -92,13 +97,12 @@ pub(super) fn remove(directory: &Path, number: u64) -> Result<(), StorageError> 
     }
 }
 
-/// Removes all others, which are left from something that was cut off.
 pub(super) fn remove_all_but(directory: &Path, current: u64) -> Result<(), StorageError> {
     let others = all(directory)?.into_iter().filter(|number| *number != current);
     others.into_iter().try_for_each(|other| remove(directory, other))
 }
 
-/// Bytes that all generations take; a file that they share counts once. Files come and go meanwhile.
+/// The size of all generations, counting hard-linked files once. Tolerates concurrent deletion.
 pub(super) fn bytes(directory: &Path) -> Result<u64, StorageError> {
     let mut files = HashMap::new();
     for number in all(directory)? {
@@ -108,7 +112,7 @@ pub(super) fn bytes(directory: &Path) -> Result<u64, StorageError> {
     Ok(files.into_values().sum())
 }
 
-/// Notes the length of each file at or below this path, by its inode.
+/// Collects the lengths of the files under `path`, by inode.
 fn measure(path: &Path, files: &mut HashMap<u64, u64>) -> io::Result<()> {
     let measured = fs::metadata(path).and_then(|metadata| {
         if metadata.is_dir() {
@@ -120,7 +124,7 @@ fn measure(path: &Path, files: &mut HashMap<u64, u64>) -> io::Result<()> {
     measured.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
-/// The generations of which there is anything.
+/// Lists the generations on disk, including partial ones.
 pub(super) fn all(directory: &Path) -> Result<Vec<u64>, StorageError> {
     let failed = StorageError::io(directory, "list the directory");
     let mut numbers = Vec::new();

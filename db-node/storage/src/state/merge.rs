@@ -1,22 +1,22 @@
-//! A base with what has changed since, as one.
+//! The merge of a checkpoint with its journal.
 
 use std::cmp::Ordering;
 
 use super::block::{Block, refill};
 use crate::error::StorageError;
 
-/// The records of a base and, in the place of those with the same keys, what they have become; both in the order of their
-/// keys. An empty value among the changes is a removal.
+/// Merges two streams sorted by key. A change overrides the checkpoint's record, and an empty value is a
+/// tombstone.
 pub(super) fn merged(
-    base: impl Iterator<Item = Result<Block, StorageError>>,
+    checkpoint: impl Iterator<Item = Result<Block, StorageError>>,
     changes: impl Iterator<Item = Result<Block, StorageError>>,
 ) -> impl Iterator<Item = Result<Block, StorageError>> {
-    let (mut base, mut changes) = (base.fuse(), changes.fuse());
+    let (mut checkpoint, mut changes) = (checkpoint.fuse(), changes.fuse());
     let (mut old, mut new) = (Block::default(), Block::default());
     let mut next = move || {
-        let mut block = Block::with_room();
+        let mut block = Block::preallocated();
         while !block.is_complete() {
-            refill(&mut old, &mut base)?;
+            refill(&mut old, &mut checkpoint)?;
             refill(&mut new, &mut changes)?;
             let order = match (old.key(), new.key()) {
                 (None, None) => break,
@@ -60,12 +60,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_the_base_with_the_changes_made(
-            base: BTreeMap<u8, [u8; 1]>,
+        fn merging_applies_writes_and_tombstones(
+            checkpoint: BTreeMap<u8, [u8; 1]>,
             changes: BTreeMap<u8, Option<[u8; 1]>>,
         ) {
-            let base: BTreeMap<u8, Vec<u8>> = base.into_iter().map(|(key, value)| (key, value.into())).collect();
-            let mut expected = base.clone();
+            let checkpoint: BTreeMap<u8, Vec<u8>> = checkpoint.into_iter().map(|(key, value)| (key, value.into())).collect();
+            let mut expected = checkpoint.clone();
             for (key, value) in &changes {
                 match value {
                     Some(value) => drop(expected.insert(*key, value.to_vec())),
@@ -74,17 +74,17 @@ mod tests {
             }
             let value = |value: Option<[u8; 1]>| value.map_or(Vec::new(), Vec::from);
             let changes = changes.into_iter().map(|(key, change)| (key, value(change))).collect();
-            let found: Result<Vec<KeyValue>, _> = records(merged(all(&base), all(&changes))).collect();
+            let found: Result<Vec<KeyValue>, _> = records(merged(all(&checkpoint), all(&changes))).collect();
             let expected: Result<Vec<KeyValue>, StorageError> = records(all(&expected)).collect();
             prop_assert_eq!(found.unwrap(), expected.unwrap());
         }
     }
 
     #[test]
-    fn an_error_of_either_side_is_told() {
+    fn an_error_of_either_input_is_propagated() {
         let record = |key: u8| one(key, &[1]);
-        let damage = || Err(StorageError::damaged("d".as_ref(), "x"));
-        let (good, bad) = (|| [record(1), record(2)].into_iter(), || [record(1), damage()].into_iter());
+        let corrupt = || Err(StorageError::corrupt("d".as_ref(), "x"));
+        let (good, bad) = (|| [record(1), record(2)].into_iter(), || [record(1), corrupt()].into_iter());
         assert!(merged(good(), good()).all(|block| block.is_ok()));
         assert!(merged(bad(), good()).next().unwrap().is_err());
         assert!(merged(good(), bad()).next().unwrap().is_err());

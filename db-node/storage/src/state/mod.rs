@@ -1,22 +1,21 @@
-//! The state store: the records of a state machine, and the position up to which they were applied, never apart.
+//! The state store: a state machine's records and applied position, updated atomically.
 //!
-//! A state lies in a generation: a dense base, which is written once, and a sled database with what has changed since. A whole
-//! new state, be it another one or the same without the gaps, is written as the next generation and then made current by
-//! one small write.
+//! A state is stored as a generation: an immutable checkpoint and a journal in sled. Snapshot installation
+//! and compaction both write a new generation, and then switch to it with one rename.
 
-mod base;
 mod block;
 mod bulk;
+mod checkpoint;
 mod compaction;
+mod failpoints;
+mod free_space;
 mod generation;
+mod journal;
 mod merge;
-mod newest;
 mod part;
-mod recent;
 mod record;
-mod room;
+mod sort;
 mod staged;
-mod steps;
 #[cfg(test)]
 mod tests;
 
@@ -24,16 +23,16 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::directory::Held;
+use crate::directory::DirectoryLock;
 use crate::error::StorageError;
-use crate::identity::{self, Found};
-use compaction::Follower;
+use crate::identity::{self, IdentityFile};
+use compaction::Mirror;
 use generation::Generation;
-use recent::Changes;
+use journal::Changes;
 
 pub use block::Block;
 pub use compaction::Compaction;
-pub use room::make_sure_of as make_sure_of_room;
+pub use free_space::make_sure_of_room;
 pub use staged::StagedState;
 
 /// The generation that a new directory begins with.
@@ -47,20 +46,19 @@ pub struct StateStore {
 
 #[derive(Debug)]
 struct Inner {
-    held: Arc<Held>,
+    lock: Arc<DirectoryLock>,
     current: Mutex<Current>,
     /// The number of the next generation that is written.
     next: AtomicU64,
 }
 
-/// What is current. Changes are made, and generations switched, by whoever holds it.
+/// Its lock serializes commits and generation switches.
 #[derive(Debug)]
 struct Current {
-    /// What the identity file says.
-    found: Found,
+    identity: IdentityFile,
     generation: Arc<Generation>,
-    follower: Option<Follower>,
-    /// It is not known which generation a restart would find.
+    mirror: Option<Mirror>,
+    /// A switch failed midway, so a restart might find either generation.
     undecided: bool,
 }
 
@@ -74,40 +72,41 @@ impl Inner {
 }
 
 impl StateStore {
-    /// An empty store, durable, in a data directory that is being created.
-    pub(crate) fn create(held: Arc<Held>, found: Found) -> Result<StateStore, StorageError> {
-        let generation = Generation::create(&held.path, found.state)?;
-        Ok(Self::over(held, found, generation))
+    /// Creates an empty store, durably, in a new data directory.
+    pub(crate) fn create(
+        lock: Arc<DirectoryLock>,
+        identity: IdentityFile,
+    ) -> Result<StateStore, StorageError> {
+        let generation = Generation::create(&lock.path, identity.state)?;
+        Ok(Self::new(lock, identity, generation))
     }
 
-    /// The store that is there.
-    pub(crate) fn open(held: Arc<Held>, found: Found) -> Result<StateStore, StorageError> {
-        let generation = match Generation::open(&held.path, found.state) {
-            // What was cut off may take the room that opening needs.
+    pub(crate) fn open(lock: Arc<DirectoryLock>, identity: IdentityFile) -> Result<StateStore, StorageError> {
+        let generation = match Generation::open(&lock.path, identity.state) {
+            // Leftover generations may occupy the space that opening needs.
             Err(error) if error.is_full_disk() => {
-                generation::remove_all_but(&held.path, found.state)?;
-                Generation::open(&held.path, found.state)?
+                generation::remove_all_but(&lock.path, identity.state)?;
+                Generation::open(&lock.path, identity.state)?
             }
             opened => opened?,
         };
-        generation::remove_all_but(&held.path, found.state)?;
-        Ok(Self::over(held, found, generation))
+        generation::remove_all_but(&lock.path, identity.state)?;
+        Ok(Self::new(lock, identity, generation))
     }
 
-    fn over(held: Arc<Held>, found: Found, generation: Generation) -> StateStore {
+    fn new(lock: Arc<DirectoryLock>, identity: IdentityFile, generation: Generation) -> StateStore {
         let next = AtomicU64::new(generation.number + 1);
-        let current = Current { found, generation: Arc::new(generation), follower: None, undecided: false };
-        StateStore { inner: Arc::new(Inner { held, current: Mutex::new(current), next }) }
+        let current = Current { identity, generation: Arc::new(generation), mirror: None, undecided: false };
+        StateStore { inner: Arc::new(Inner { lock, current: Mutex::new(current), next }) }
     }
 
-    /// Removes what a creation that was cut off has left.
+    /// Deletes the leftovers of an interrupted creation.
     pub(crate) fn remove_all(directory: &Path) -> Result<(), StorageError> {
         generation::all(directory)?.into_iter().try_for_each(|number| generation::remove(directory, number))
     }
 
-    /// Writes (or, without a value, removes) records together with the position that they lead to, atomically. A value is never
-    /// empty. It becomes durable with the next [`StateStore::sync`]; until then a crash may bring back an earlier state with
-    /// its position.
+    /// Atomically writes records and the applied position. `None` removes a record, and values must not be
+    /// empty. Until the next [`StateStore::sync`], a crash may roll back to an earlier commit.
     ///
     /// # Errors
     /// The disk failed; nothing was changed.
@@ -126,7 +125,7 @@ impl StateStore {
         )
     }
 
-    /// As [`StateStore::commit`]: `each` calls its argument with each key, and its value, if it has one.
+    /// As [`StateStore::commit`], with `each` supplying the changes through a callback.
     ///
     /// # Errors
     /// The disk failed; nothing was changed.
@@ -139,15 +138,15 @@ impl StateStore {
         each(&mut |key, value| all.put(key, value));
         all.set_position(position);
         let mut current = self.inner.current();
-        current.check(&self.inner.held.path)?;
-        if current.found.format < identity::FORMAT {
-            // Not when it is opened: a node that refuses to start may need the earlier version once more.
-            identity::write(&self.inner.held.path, &current.found)?;
-            current.found.format = identity::FORMAT;
+        current.check(&self.inner.lock.path)?;
+        if current.identity.format < identity::FORMAT {
+            // Not done on open: a node that refuses to start may need the previous release again.
+            identity::write(&self.inner.lock.path, &current.identity)?;
+            current.identity.format = identity::FORMAT;
         }
-        current.generation.recent.apply(&all)?;
-        if let Some(follower) = &mut current.follower {
-            follower.apply(&all);
+        current.generation.journal.apply(&all)?;
+        if let Some(mirror) = &mut current.mirror {
+            mirror.apply(&all);
         }
         Ok(())
     }
@@ -159,26 +158,26 @@ impl StateStore {
     pub fn sync(&self) -> Result<(), StorageError> {
         let generation = {
             let current = self.inner.current();
-            current.check(&self.inner.held.path)?;
+            current.check(&self.inner.lock.path)?;
             Arc::clone(&current.generation)
         };
         // If another generation becomes current meanwhile, it is durable by then.
-        generation.recent.sync()
+        generation.journal.sync()
     }
 
     /// The position of the last commit or installation.
     pub fn position(&self) -> Option<Vec<u8>> {
-        self.generation().recent.position()
+        self.generation().journal.position()
     }
 
-    /// All records as they are now, in the order of their keys.
+    /// All current records in key order.
     pub fn records(&self) -> impl Iterator<Item = Result<KeyValue, StorageError>> + Send + use<> {
         block::records(self.blocks())
     }
 
-    /// The same in blocks of some 64 KiB, which is quicker.
+    /// As [`StateStore::records`], but faster, in blocks of about 64 KiB.
     pub fn blocks(&self) -> impl Iterator<Item = Result<Block, StorageError>> + Send + use<> {
-        self.generation().blocks(&self.inner.held.path)
+        self.generation().blocks(&self.inner.lock.path)
     }
 
     /// Replaces the whole state, atomically and durably. Blocks.
@@ -201,7 +200,7 @@ impl StateStore {
         staged.install(position)
     }
 
-    /// Begins a new state beside the current one.
+    /// Starts writing a replacement for the current state.
     ///
     /// # Errors
     /// The disk failed.
@@ -209,12 +208,12 @@ impl StateStore {
         StagedState::begin(self, self.inner.next.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Bytes on disk, with those of a state that is being written.
+    /// Bytes on disk, including any staged state.
     ///
     /// # Errors
-    /// The file system refused.
+    /// I/O failed.
     pub fn disk_bytes(&self) -> Result<u64, StorageError> {
-        generation::bytes(&self.inner.held.path)
+        generation::bytes(&self.inner.lock.path)
     }
 
     fn generation(&self) -> Arc<Generation> {

@@ -1,7 +1,7 @@
-//! A part of a base: records, densely, in one file that never changes again.
+//! One immutable file of a checkpoint.
 //!
-//! It is a mark, then blocks, then a block that is empty. A block is the length of its content, a checksum of the whole file
-//! up to there, and the content: records in the order of their keys, each key and each value behind its length.
+//! It consists of a magic number, blocks, and an empty final block. A block is its content's length, a
+//! running checksum of all content so far, and the content: length-prefixed keys and values in key order.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -15,14 +15,14 @@ use crate::error::StorageError;
 use crate::large_file::LargeFile;
 use crate::sync::sync_data;
 
-/// How a file begins: it tells what its records are.
-pub(super) type Mark = [u8; 4];
+/// Identifies the kind of file.
+pub(super) type Magic = [u8; 4];
 /// Length, checksum.
 const HEADER_BYTES: usize = 4 + 4;
-/// Made durable after so many bytes at most, so that whoever else waits for the disk never waits for all of it.
+/// The sync interval, which keeps other writers from waiting behind a whole file.
 const UNSYNCED_BYTES: u64 = 1 << 20;
 
-/// A part that can be read. All clones are the same file, which may have been removed meanwhile.
+/// An open part. Clones share the file, which stays readable after deletion.
 #[derive(Clone, Debug)]
 pub(super) struct Part {
     file: Arc<LargeFile>,
@@ -30,24 +30,22 @@ pub(super) struct Part {
 }
 
 impl Part {
-    /// The part in that file.
     pub(super) fn open(path: &Path) -> io::Result<Part> {
         let file = LargeFile(File::options().read(true).write(true).open(path)?);
         let bytes = file.metadata()?.len();
         Ok(Part { file: Arc::new(file), bytes })
     }
 
-    /// How large the file is.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Whether it begins with this mark.
-    pub(super) fn has(&self, mark: Mark) -> io::Result<bool> {
-        Ok(self.four_bytes(0)? == Some(mark))
+    /// Whether the file starts with `magic`.
+    pub(super) fn has(&self, magic: Magic) -> io::Result<bool> {
+        Ok(self.four_bytes(0)? == Some(magic))
     }
 
-    /// The checksum of all its records, as its end tells it. To read them shows whether that is so.
+    /// The stored checksum of all records. Only reading them verifies it.
     pub(super) fn checksum(&self) -> io::Result<Option<[u8; 4]>> {
         self.four_bytes(self.bytes.saturating_sub(4))
     }
@@ -57,13 +55,13 @@ impl Part {
         (at + 4 <= self.bytes).then(|| self.file.read_exact_at(&mut bytes, at).map(|()| bytes)).transpose()
     }
 
-    /// Whether this is a name of its file.
+    /// Whether `path` links to this file.
     pub(super) fn is_at(&self, path: &Path) -> io::Result<bool> {
         let (own, named) = (self.file.metadata()?, path.metadata()?);
         Ok((own.dev(), own.ino()) == (named.dev(), named.ino()))
     }
 
-    /// Asks the system to drop it from its cache. Not all can, or do.
+    /// Evicts the file from the page cache, on a best-effort basis.
     pub(super) fn evict(&self) {
         #[cfg(target_os = "linux")]
         let _ = nix::fcntl::posix_fadvise(
@@ -74,19 +72,19 @@ impl Part {
         );
     }
 
-    /// The file, unless a clone has it, too.
+    /// The file, if this is the last clone.
     pub(super) fn into_file(self) -> Option<LargeFile> {
         Arc::into_inner(self.file)
     }
 
-    /// All records in the order of their keys, of a part of this data directory. Damage ends them with an error.
+    /// All records in key order. Stops after the first error, which names `directory`.
     pub(super) fn blocks(
         &self,
-        mark: Mark,
+        magic: Magic,
         directory: &Path,
     ) -> impl Iterator<Item = Result<Block, StorageError>> + Send + use<> {
         let directory = directory.to_owned();
-        let mut blocks = Blocks { part: self.clone(), mark, at: 0, checksum: crc32fast::Hasher::new() };
+        let mut blocks = BlockReader { part: self.clone(), magic, at: 0, checksum: crc32fast::Hasher::new() };
         let mut ended = false;
         std::iter::from_fn(move || {
             if ended {
@@ -101,56 +99,55 @@ impl Part {
 
 enum Failure {
     Io(io::Error),
-    Damage,
+    Corrupt,
 }
 
 impl Failure {
     fn of(self, directory: &Path) -> StorageError {
         match self {
             Failure::Io(error) => StorageError::io(directory, "read the state")(error),
-            Failure::Damage => StorageError::damaged(directory, "its state fails its integrity check"),
+            Failure::Corrupt => StorageError::corrupt(directory, "its state fails its integrity check"),
         }
     }
 }
 
-/// Reads one block after the other.
-struct Blocks {
+struct BlockReader {
     part: Part,
-    mark: Mark,
+    magic: Magic,
     at: u64,
     checksum: crc32fast::Hasher,
 }
 
-impl Blocks {
-    /// None: that was the last one.
+impl BlockReader {
+    /// `None` at the end of the file.
     fn next(&mut self) -> Result<Option<Block>, Failure> {
-        if self.at == 0 && self.read(self.mark.len())? != self.mark {
-            return Err(Failure::Damage);
+        if self.at == 0 && self.read(self.magic.len())? != self.magic {
+            return Err(Failure::Corrupt);
         }
         let header = self.read(HEADER_BYTES)?;
-        let (length, checksum) = header.split_first_chunk().ok_or(Failure::Damage)?;
-        let length = usize::try_from(u32::from_be_bytes(*length)).map_err(|_| Failure::Damage)?;
+        let (length, checksum) = header.split_first_chunk().ok_or(Failure::Corrupt)?;
+        let length = usize::try_from(u32::from_be_bytes(*length)).map_err(|_| Failure::Corrupt)?;
         let block = self.read(length)?;
         self.checksum.update(&block);
         if self.checksum.clone().finalize().to_be_bytes() != checksum {
-            return Err(Failure::Damage);
+            return Err(Failure::Corrupt);
         }
         match length {
             0 if self.at == self.part.bytes => Ok(None),
-            0 => Err(Failure::Damage),
-            _ => Block::of(block).map(Some).ok_or(Failure::Damage),
+            0 => Err(Failure::Corrupt),
+            _ => Block::of(block).map(Some).ok_or(Failure::Corrupt),
         }
     }
 
     fn read(&mut self, length: usize) -> Result<Vec<u8>, Failure> {
         let end = self.at + length as u64;
         if end > self.part.bytes {
-            return Err(Failure::Damage);
+            return Err(Failure::Corrupt);
         }
         let mut bytes = vec![0; length];
         self.part.file.read_exact_at(&mut bytes, self.at).map_err(|error| match error.kind() {
-            // It was cut short since it was opened.
-            io::ErrorKind::UnexpectedEof => Failure::Damage,
+            // The file was truncated after it was opened.
+            io::ErrorKind::UnexpectedEof => Failure::Corrupt,
             _ => Failure::Io(error),
         })?;
         self.at = end;
@@ -158,10 +155,8 @@ impl Blocks {
     }
 }
 
-/// A part on its way to its file.
 #[derive(Debug)]
 pub(super) struct PartWriter {
-    /// As far as it is written.
     part: Part,
     block: Vec<u8>,
     checksum: crc32fast::Hasher,
@@ -169,21 +164,19 @@ pub(super) struct PartWriter {
 }
 
 impl PartWriter {
-    /// Begins a new file.
-    pub(super) fn create(path: &Path, mark: Mark) -> io::Result<PartWriter> {
+    pub(super) fn create(path: &Path, magic: Magic) -> io::Result<PartWriter> {
         let file = Arc::new(LargeFile(File::options().read(true).write(true).create_new(true).open(path)?));
-        (&**file).write_all(&mark)?;
+        (&**file).write_all(&magic)?;
         let (block, checksum) = (Vec::with_capacity(BLOCK_BYTES), crc32fast::Hasher::new());
-        Ok(PartWriter { part: Part { file, bytes: mark.len() as u64 }, block, checksum, unsynced: 0 })
+        Ok(PartWriter { part: Part { file, bytes: magic.len() as u64 }, block, checksum, unsynced: 0 })
     }
 
-    /// Appends a record.
     pub(super) fn put(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
         record::put(key, value, &mut self.block);
         if self.block.len() >= BLOCK_BYTES { self.write_block() } else { Ok(()) }
     }
 
-    /// How large the file is so far.
+    /// The file's size so far.
     pub(super) fn bytes(&self) -> u64 {
         self.part.bytes
     }
@@ -208,7 +201,7 @@ impl PartWriter {
         sync_data(&self.part.file)
     }
 
-    /// Writes what is left of it, and makes it durable.
+    /// Writes the remaining blocks and syncs the file.
     pub(super) fn finish(mut self) -> io::Result<Part> {
         if !self.block.is_empty() {
             self.write_block()?;
@@ -226,7 +219,7 @@ mod tests {
     use super::*;
     use crate::state::{KeyValue, block};
 
-    const MARK: Mark = *b"test";
+    const MAGIC: Magic = *b"test";
 
     fn numbered(count: u32) -> Vec<KeyValue> {
         let value = |at: u32| vec![at as u8; (at * 7919 % 3000) as usize];
@@ -234,7 +227,7 @@ mod tests {
     }
 
     fn write(path: &Path, records: &[KeyValue]) {
-        let mut writer = PartWriter::create(path, MARK).unwrap();
+        let mut writer = PartWriter::create(path, MAGIC).unwrap();
         for (key, value) in records {
             writer.put(key, value).unwrap();
         }
@@ -242,11 +235,11 @@ mod tests {
     }
 
     fn read(path: &Path) -> Result<Vec<KeyValue>, StorageError> {
-        block::records(Part::open(path).unwrap().blocks(MARK, path)).collect()
+        block::records(Part::open(path).unwrap().blocks(MAGIC, path)).collect()
     }
 
     #[test]
-    fn records_come_back_whatever_their_number_and_size() {
+    fn records_of_any_number_and_size_round_trip() {
         let root = tempfile::tempdir().unwrap();
         for count in [0, 1, 2, 500] {
             let (path, records) = (root.path().join(count.to_string()), numbered(count));
@@ -259,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn any_flipped_bit_and_any_missing_or_additional_byte_is_found() {
+    fn bit_flips_truncation_and_trailing_bytes_are_detected() {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("part");
         write(&path, &numbered(4));
@@ -278,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_block_is_found() {
+    fn a_missing_block_is_detected() {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("part");
         write(&path, &numbered(500));

@@ -1,4 +1,4 @@
-//! Records as bytes, in a base and in batches of changes: a key and then a value, each behind its length.
+//! The record encoding of checkpoints and the journal: a key and a value, each length-prefixed.
 
 /// Appends a record.
 #[inline]
@@ -7,13 +7,13 @@ pub(super) fn put(key: &[u8], value: &[u8], bytes: &mut Vec<u8>) {
     put_field(value, bytes);
 }
 
-/// The key and the value of the record that begins there; moves on behind it. None: there is none.
+/// Decodes the record at `at` and advances past it. `None` if there is no complete record.
 #[inline]
 pub(super) fn take<'a>(bytes: &'a [u8], at: &mut usize) -> Option<(&'a [u8], &'a [u8])> {
     Some((take_field(bytes, at)?, take_field(bytes, at)?))
 }
 
-/// Appends a length, in seven bits a byte, and so many bytes.
+/// Appends a field, prefixed with its length as a varint.
 #[inline]
 pub(super) fn put_field(field: &[u8], bytes: &mut Vec<u8>) {
     let mut length = field.len();
@@ -25,7 +25,7 @@ pub(super) fn put_field(field: &[u8], bytes: &mut Vec<u8>) {
     bytes.extend_from_slice(field);
 }
 
-/// What [`put_field`] has appended there; moves on behind it.
+/// Decodes the field at `at` and advances past it.
 #[inline]
 pub(super) fn take_field<'a>(bytes: &'a [u8], at: &mut usize) -> Option<&'a [u8]> {
     let mut byte = *bytes.get(*at)?;

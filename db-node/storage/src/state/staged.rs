@@ -1,126 +1,130 @@
-//! A new generation on its way: records go into its base, and at the end it becomes current at once or not at all.
+//! Writing a new generation, and switching to it atomically.
 //!
-//! The steps, each of them durable before the next one: base and changes are complete; the identity file names the new
-//! generation instead of the old one; the old one is removed. A crash leaves the old state or the new one, as a whole,
-//! and what else lies there is removed at the next start.
+//! Each step is durable before the next: complete the checkpoint and journal, name the new generation in the
+//! identity file, delete the old one. A crash leaves the old or the new state intact, and the next start
+//! deletes the other.
 
 use std::sync::Arc;
 
-use super::base::{BaseWriter, Span};
+use super::checkpoint::{CheckpointWriter, Span};
+use super::failpoints::{Step, reached};
 use super::generation::{self, Generation};
-use super::recent::{Changes, Recent};
-use super::steps::{Step, reached};
+use super::journal::{Changes, Journal};
 use super::{Current, StateStore};
 use crate::error::StorageError;
 use crate::identity;
 
-/// How many bytes of records that come out of order are written together.
+/// The batch size for records that arrive out of order.
 const OUT_OF_ORDER_BYTES: usize = 4 << 20;
 
-/// A new state that is being written beside the current one, and that becomes current at once or not at all.
+/// A new state under construction, which replaces the current one atomically.
 #[derive(Debug)]
 pub struct StagedState {
     pub(super) store: StateStore,
     pub(super) number: u64,
-    pub(super) recent: Recent,
-    base: BaseWriter,
+    pub(super) journal: Journal,
+    checkpoint: CheckpointWriter,
     out_of_order: Changes,
-    /// Its files stay, whatever becomes of this.
+    /// Whether its files must survive a drop.
     kept: bool,
 }
 
 impl Drop for StagedState {
     fn drop(&mut self) {
         if !self.kept {
-            self.unfollow();
-            // What can't be removed now is removed at the next start.
-            let _ = generation::remove(&self.store.inner.held.path, self.number);
+            self.stop_mirroring();
+            // On failure the next start deletes it.
+            let _ = generation::remove(&self.store.inner.lock.path, self.number);
         }
     }
 }
 
 impl StagedState {
     pub(super) fn begin(store: &StateStore, number: u64) -> Result<StagedState, StorageError> {
-        let directory = &store.inner.held.path;
-        let begun = generation::begin(directory, number);
-        let (base, recent) = begun.inspect_err(|_| drop(generation::remove(directory, number)))?;
+        let directory = &store.inner.lock.path;
+        let started = generation::begin(directory, number);
+        let (checkpoint, journal) = started.inspect_err(|_| drop(generation::remove(directory, number)))?;
         let out_of_order = Changes::default();
-        let staged = StagedState { store: store.clone(), number, recent, base, out_of_order, kept: false };
+        let staged =
+            StagedState { store: store.clone(), number, journal, checkpoint, out_of_order, kept: false };
         staged.reached(Step::Begun)?;
         Ok(staged)
     }
 
-    /// Adds a record. It is best to add them in the order of their keys.
+    /// Adds a record. Ascending key order is the most efficient.
     ///
     /// # Errors
     /// The disk failed.
     pub fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
-        let path = &self.store.inner.held.path;
-        if self.base.put(key, value).map_err(|error| StorageError::io(path, "write the state")(error))? {
+        let path = &self.store.inner.lock.path;
+        if self
+            .checkpoint
+            .put(key, value)
+            .map_err(|error| StorageError::io(path, "write the state")(error))?
+        {
             return Ok(());
         }
-        // A base has no place for it. The next one will.
+        // A record out of order stays in the journal until the next compaction.
         self.out_of_order.put(key, Some(value));
         if self.out_of_order.bytes() < OUT_OF_ORDER_BYTES {
             return Ok(());
         }
-        self.recent.apply(&std::mem::take(&mut self.out_of_order))
+        self.journal.apply(&std::mem::take(&mut self.out_of_order))
     }
 
-    /// See [`BaseWriter::keep`].
+    /// See [`CheckpointWriter::keep`].
     pub(super) fn keep(&mut self, span: &Span) -> Result<Option<u64>, StorageError> {
-        self.base.keep(span).map_err(StorageError::io(&self.store.inner.held.path, "write the state"))
+        self.checkpoint.keep(span).map_err(StorageError::io(&self.store.inner.lock.path, "write the state"))
     }
 
-    /// Makes it durable, then current, and removes the state that was. Blocks.
+    /// Makes the state durable and current, and deletes the previous one. Blocks.
     ///
     /// # Errors
     /// The disk failed; the old state stays.
     pub fn install(mut self, position: &[u8]) -> Result<(), StorageError> {
         self.out_of_order.set_position(position);
-        self.recent.apply(&std::mem::take(&mut self.out_of_order))?;
+        self.journal.apply(&std::mem::take(&mut self.out_of_order))?;
         let generation = self.complete()?;
         let old = self.switch(&mut self.store.clone().inner.current(), generation)?;
         self.discard(&old)
     }
 
-    /// All of it, durable.
+    /// Finishes the generation and makes it durable.
     pub(super) fn complete(&mut self) -> Result<Generation, StorageError> {
-        let written = (&mut self.base, self.recent.clone());
-        let generation = Generation::complete(&self.store.inner.held.path, self.number, written)?;
+        let written = (&mut self.checkpoint, self.journal.clone());
+        let generation = Generation::complete(&self.store.inner.lock.path, self.number, written)?;
         self.reached(Step::Durable)?;
         Ok(generation)
     }
 
-    /// Makes it the current generation, and returns the one that was.
+    /// Makes `generation` current and returns the previous one.
     pub(super) fn switch(
         &mut self,
         current: &mut Current,
         generation: Generation,
     ) -> Result<Arc<Generation>, StorageError> {
-        let directory = &self.store.inner.held.path;
+        let directory = &self.store.inner.lock.path;
         current.check(directory)?;
-        let mut found = current.found.clone();
-        (found.state, found.format) = (self.number, identity::FORMAT);
-        identity::prepare(directory, &found)?;
+        let mut identity = current.identity.clone();
+        (identity.state, identity.format) = (self.number, identity::FORMAT);
+        identity::prepare(directory, &identity)?;
         self.reached(Step::Prepared)?;
         self.kept = true;
         let published = identity::publish(directory).and_then(|()| self.reached(Step::Current));
-        // From here on either may be the one that a restart finds.
+        // After a failure here, a restart may find either generation.
         current.undecided = published.is_err();
         published?;
-        (current.found, current.follower) = (found, None);
+        (current.identity, current.mirror) = (identity, None);
         Ok(std::mem::replace(&mut current.generation, Arc::new(generation)))
     }
 
-    /// Removes the generation that was.
     pub(super) fn discard(&self, old: &Generation) -> Result<(), StorageError> {
-        // What can't be removed now is removed at the next start.
-        let _ = generation::remove(&self.store.inner.held.path, old.number);
+        // On failure the next start deletes it.
+        let _ = generation::remove(&self.store.inner.lock.path, old.number);
         self.reached(Step::Removed)
     }
 
     pub(super) fn reached(&self, step: Step) -> Result<(), StorageError> {
-        reached(step).map_err(StorageError::io(&self.store.inner.held.path, "write a new state"))
+        reached(step).map_err(StorageError::io(&self.store.inner.lock.path, "write a new state"))
     }
 }

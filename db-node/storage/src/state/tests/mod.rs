@@ -1,4 +1,4 @@
-//! What crashes, failing disks and others who write at the same time leave of a state that is being replaced.
+//! Generation switches under crashes, disk failures and concurrent commits.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,18 +7,18 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use super::base::MANIFEST;
+use super::checkpoint::MANIFEST;
+use super::failpoints::{Step, watch};
+use super::journal::BULK_BYTES;
 use super::part::PartWriter;
-use super::recent::BULK_BYTES;
-use super::steps::{Step, watch};
 use super::{Compaction, StateStore, generation};
 use crate::{Directory, Identity, StorageError};
 
-mod kept_parts;
+mod part_reuse;
 
 type Content = (BTreeMap<Vec<u8>, Vec<u8>>, Option<Vec<u8>>);
 
-/// Enough for a few pieces of a compaction.
+/// Enough for a few cancellation checks in a compaction.
 const RECORDS: u64 = 6000;
 const STEPS: [Step; 6] =
     [Step::Begun, Step::Piece, Step::Durable, Step::Prepared, Step::Current, Step::Removed];
@@ -46,7 +46,7 @@ fn change(state: &StateStore, round: u64) {
     change_in_sled(state, round);
 }
 
-/// Writes every third record anew, and removes every seventh.
+/// Overwrites every third record, and removes every seventh.
 fn change_in_bulk(state: &StateStore, round: u64) {
     let every = |nth, at: &u64| (at + round).is_multiple_of(nth);
     let touched = (0..RECORDS).filter(|at| every(3, at) || every(7, at));
@@ -54,13 +54,13 @@ fn change_in_bulk(state: &StateStore, round: u64) {
     state.commit(changes, &key(round)).unwrap();
 }
 
-/// Writes or removes about as many records as sled takes into its own file at once.
+/// Commits a batch just below the bulk threshold.
 fn change_in_sled(state: &StateStore, round: u64) {
     let touched = (0..BULK_BYTES as u64 / 1024).map(|nth| (nth * 37 + round) % RECORDS);
     state.commit(touched.map(|at| (key(at), (at % 11 != 0).then(|| value(at, round)))), &key(round)).unwrap();
 }
 
-/// A state with a base and much that has changed since.
+/// A state with a checkpoint and a large journal.
 fn filled(root: &Path) -> StateStore {
     let state = open(root);
     state.install((0..RECORDS).map(|at| (key(at), value(at, 0))), &key(0)).unwrap();
@@ -82,7 +82,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Does it, and returns what a crash after each of its steps would leave.
+/// Runs `act`, and returns a copy of the directory from after each step.
 fn crashed_after_each_step(root: &Path, act: impl FnOnce()) -> BTreeMap<Step, PathBuf> {
     let left = Rc::new(RefCell::new(BTreeMap::new()));
     let (directory, leaving) = (root.to_owned(), Rc::clone(&left));
@@ -145,17 +145,17 @@ fn a_crash_after_any_step_of_a_compaction_changes_nothing_and_the_next_one_succe
 fn a_compaction_that_has_ended_takes_no_more_changes() {
     let root = tempfile::tempdir().unwrap();
     let state = filled(root.path());
-    let is_followed = || state.inner.current().follower.is_some();
+    let is_mirrored = || state.inner.current().mirror.is_some();
     let stopped = state.compact(&mut || {
-        assert!(is_followed());
+        assert!(is_mirrored());
         false
     });
     assert!(matches!(stopped, Ok(Compaction::Stopped)), "{stopped:?}");
-    assert!(!is_followed(), "changes would go on into files that are gone");
+    assert!(!is_mirrored(), "commits would be mirrored to deleted files");
 }
 
 #[test]
-fn a_disk_that_fails_on_the_way_leaves_the_old_state_in_use_and_no_litter() {
+fn a_disk_failure_during_compaction_keeps_the_old_state_and_no_leftovers() {
     let root = tempfile::tempdir().unwrap();
     let state = filled(root.path());
     for fails_at in [Step::Begun, Step::Piece, Step::Durable, Step::Prepared] {
@@ -164,7 +164,7 @@ fn a_disk_that_fails_on_the_way_leaves_the_old_state_in_use_and_no_litter() {
         let watching = watch(full);
         let failed = state.compact(&mut || true);
         assert!(matches!(&failed, Err(error) if error.is_full_disk()), "{fails_at:?}: {failed:?}");
-        assert!(state.inner.current().follower.is_none(), "{fails_at:?}");
+        assert!(state.inner.current().mirror.is_none(), "{fails_at:?}");
         drop(watching);
         assert!(content(&state) == before, "{fails_at:?}");
         assert_eq!(generation::all(root.path()).unwrap().len(), 1, "{fails_at:?}");
@@ -177,7 +177,7 @@ fn a_disk_that_fails_on_the_way_leaves_the_old_state_in_use_and_no_litter() {
 }
 
 #[test]
-fn if_nobody_knows_which_state_is_current_nothing_is_written_until_a_restart_has_told() {
+fn an_undecided_switch_refuses_writes_until_restart() {
     let root = tempfile::tempdir().unwrap();
     let state = filled(root.path());
     let before = content(&state);
@@ -211,7 +211,7 @@ fn changes_during_a_compaction_are_in_both_the_old_state_and_the_new_one() {
         });
         assert!(matches!(compacted, Ok(Compaction::Done { .. })));
     });
-    assert!(round > 12, "changes before, at and behind the place that the compaction was at: {}", round - 10);
+    assert!(round > 12, "too few commits during the compaction: {}", round - 10);
     let after = content(&state);
     for step in [Step::Durable, Step::Prepared, Step::Current, Step::Removed] {
         assert!(content(&open(&left[&step])) == after, "{step:?}");
@@ -223,7 +223,7 @@ fn changes_during_a_compaction_are_in_both_the_old_state_and_the_new_one() {
 }
 
 #[test]
-fn what_was_durable_in_the_old_state_at_the_last_moment_is_durable_in_the_new_one() {
+fn a_commit_synced_just_before_the_switch_stays_durable() {
     let root = tempfile::tempdir().unwrap();
     let (path, crashed) = (root.path().join("node"), root.path().join("crashed"));
     let state = filled(&path);
@@ -264,7 +264,7 @@ fn a_state_that_is_installed_during_a_compaction_stays() {
 }
 
 #[test]
-fn a_compaction_that_is_to_stop_leaves_nothing() {
+fn a_cancelled_compaction_leaves_no_files() {
     let root = tempfile::tempdir().unwrap();
     let state = filled(root.path());
     let before = content(&state);
@@ -283,7 +283,7 @@ fn a_state_without_a_position_has_none_afterwards() {
 }
 
 #[test]
-fn records_that_come_out_of_order_are_all_there() {
+fn records_installed_out_of_order_are_kept() {
     let root = tempfile::tempdir().unwrap();
     let state = open(root.path());
     let scattered = || (0..RECORDS).map(|at| (key(at * 7919 % RECORDS), value(at, 0)));
@@ -310,25 +310,25 @@ fn disk_use_stays_bounded_however_often_the_same_records_are_written() {
         assert!(before > 2 * live, "sled gave the space back itself: {before} bytes for {live}");
         assert!(matches!(state.compact(&mut || true), Ok(Compaction::Done { .. })));
         let on_disk = state.disk_bytes().unwrap();
-        // What sled takes for a database with nothing in it is no part of the comparison.
+        // Allows for the size of an empty sled database.
         assert!(on_disk < live + live / 20 + (2 << 20), "{on_disk} bytes for {live}");
     }
 }
 
 #[test]
-fn a_state_that_has_shrunk_gives_its_room_back_also_after_a_restart() {
+fn a_shrunk_state_frees_its_space_even_after_a_restart() {
     const LARGE: u64 = 60;
     let root = tempfile::tempdir().unwrap();
     let state = open(root.path());
     state.install((0..LARGE).map(|at| (key(at), vec![7; 1 << 20])), &key(0)).unwrap();
-    // How often it asks on the way tells whether it reads.
+    // The number of polls shows whether it scanned.
     let count = |state: &StateStore| {
         let mut pieces = 0;
-        let mut goes_on = || {
+        let mut should_continue = || {
             pieces += 1;
             true
         };
-        state.count_live(&mut goes_on).unwrap();
+        state.count_live(&mut should_continue).unwrap();
         (pieces, state.is_worth_compaction().unwrap())
     };
     let remove = |records: std::ops::Range<u64>| {
@@ -350,8 +350,8 @@ fn a_state_that_has_shrunk_gives_its_room_back_also_after_a_restart() {
     assert_eq!(count(&state), (0, false));
 }
 
-/// Has the identity file say that an earlier version wrote this directory.
-fn say_format(root: &Path, format: u32) {
+/// Rewrites the format in the identity file.
+fn set_format(root: &Path, format: u32) {
     let identity = fs::read_to_string(root.join("identity")).unwrap();
     let (body, _) = identity.split_once("checksum").unwrap();
     let body = body.replace("format = 11", &format!("format = {format}"));
@@ -359,11 +359,11 @@ fn say_format(root: &Path, format: u32) {
         .unwrap();
 }
 
-/// A base as it was up to format 8.
-fn write_base_in_one_file(generation: &Path) {
-    let mut base = PartWriter::create(&generation.join(MANIFEST), *b"agb1").unwrap();
-    (0..RECORDS).for_each(|at| base.put(&key(at), &value(at, 0)).unwrap());
-    base.finish().unwrap();
+/// A directory of format 10 may have inherited such a checkpoint.
+fn write_single_file_checkpoint(generation: &Path) {
+    let mut checkpoint = PartWriter::create(&generation.join(MANIFEST), *b"agb1").unwrap();
+    (0..RECORDS).for_each(|at| checkpoint.put(&key(at), &value(at, 0)).unwrap());
+    checkpoint.finish().unwrap();
 }
 
 #[test]
@@ -371,7 +371,7 @@ fn a_directory_of_format_10_stays_one_until_its_state_changes() {
     let root = tempfile::tempdir().unwrap();
     let says = |format| fs::read_to_string(root.path().join("identity")).unwrap().contains(format);
     drop(open(root.path()));
-    say_format(root.path(), 10);
+    set_format(root.path(), 10);
     let state = open(root.path());
     assert!(says("format = 10"));
     change_in_sled(&state, 1);
@@ -390,8 +390,8 @@ fn a_single_file_checkpoint_is_read_and_split_by_the_next_compaction() {
         drop(open(root.path()));
         let generation = generation::path(root.path(), super::FIRST_GENERATION);
         fs::remove_file(generation.join(MANIFEST)).unwrap();
-        write_base_in_one_file(&generation);
-        say_format(root.path(), 10);
+        write_single_file_checkpoint(&generation);
+        set_format(root.path(), 10);
         let says = |format| fs::read_to_string(root.path().join("identity")).unwrap().contains(format);
         let state = open(root.path());
         assert!(content(&state).0.into_iter().eq((0..RECORDS).map(|at| (key(at), value(at, 0)))));
@@ -402,7 +402,7 @@ fn a_single_file_checkpoint_is_read_and_split_by_the_next_compaction() {
         let expected = content(&state);
         assert_eq!(says("format = 10"), !is_changed);
         assert!(matches!(state.compact(&mut || true), Ok(Compaction::Done { kept: 0, .. })));
-        assert!(says("format = 11") && state.generation().base.spans().len() == 2);
+        assert!(says("format = 11") && state.generation().checkpoint.spans().len() == 2);
         drop(state);
         assert!(content(&open(root.path())) == expected);
     }
@@ -410,7 +410,7 @@ fn a_single_file_checkpoint_is_read_and_split_by_the_next_compaction() {
 
 /// sled keeps large pages in files of their own, which it never syncs.
 #[test]
-fn changes_of_any_size_lie_in_the_file_that_is_synced() {
+fn no_batch_size_makes_sled_write_blobs() {
     let root = tempfile::tempdir().unwrap();
     let state = open(root.path());
     for round in 0..20 {
@@ -423,9 +423,9 @@ fn changes_of_any_size_lie_in_the_file_that_is_synced() {
     assert_eq!(fs::read_dir(blobs).unwrap().count(), 0);
 }
 
-/// Flips bits all over the file with the changes. A crash may cut off its end, so damage there looks like one: then the state is an
-/// earlier one, as a whole, and the log brings it up to date. Returns what is said else.
-fn damage_leaves_an_error_or_one_of(states: &[Content], path: &Path) -> BTreeSet<String> {
+/// Flips bits across the journal's file, and returns the resulting errors. Corruption near the end looks like
+/// a crash, and must yield a consistent earlier state, from which the log can be replayed.
+fn corruption_yields_an_error_or_one_of(states: &[Content], path: &Path) -> BTreeSet<String> {
     let file = |root: &Path| {
         let current = generation::all(root).unwrap();
         assert_eq!(current.len(), 1);
@@ -434,13 +434,13 @@ fn damage_leaves_an_error_or_one_of(states: &[Content], path: &Path) -> BTreeSet
     let good = fs::read(file(path)).unwrap();
     let mut errors = BTreeSet::new();
     for at in (0..good.len()).step_by(good.len() / 30) {
-        let damaged = path.with_extension("damaged");
-        copy(path, &damaged);
+        let corrupt = path.with_extension("corrupt");
+        copy(path, &corrupt);
         let mut bad = good.clone();
         bad[at] ^= 4;
-        fs::write(file(&damaged), bad).unwrap();
+        fs::write(file(&corrupt), bad).unwrap();
         let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
-        let read = Directory::open(&damaged, &identity).and_then(|directory| {
+        let read = Directory::open(&corrupt, &identity).and_then(|directory| {
             let state = directory.state();
             let records: Result<BTreeMap<_, _>, _> = state.records().collect();
             Ok((records?, state.position()))
@@ -450,13 +450,13 @@ fn damage_leaves_an_error_or_one_of(states: &[Content], path: &Path) -> BTreeSet
             Err(StorageError::Damaged { what, .. }) => drop(errors.insert(what)),
             Err(other) => panic!("bit flipped in byte {at}: {other}"),
         }
-        fs::remove_dir_all(damaged).unwrap();
+        fs::remove_dir_all(corrupt).unwrap();
     }
     errors
 }
 
 #[test]
-fn damage_to_what_has_changed_never_leaves_half_of_it() {
+fn journal_corruption_never_yields_a_partial_batch() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("node");
     let state = open(&path);
@@ -473,17 +473,17 @@ fn damage_to_what_has_changed_never_leaves_half_of_it() {
     };
     (1..25).for_each(&mut change);
     drop(state);
-    let errors = damage_leaves_an_error_or_one_of(&states, &path);
+    let errors = corruption_yields_an_error_or_one_of(&states, &path);
     assert!(!errors.is_empty(), "some of it can't be mistaken for a crash");
 }
 
 #[test]
-fn damage_to_what_has_changed_during_a_compaction_never_leaves_half_of_it() {
+fn corruption_of_mirrored_commits_never_yields_a_partial_state() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("node");
     let state = filled(&path);
     let (mut round, mut states) = (4, Vec::new());
-    // So little each time that the last of them lie together in the part of the file that may be cut off.
+    // Small batches, so that the last ones share the tail that sled may drop.
     let mut change_once = || {
         let touched = (0..50).map(|nth| (nth * 113 + round) % RECORDS);
         let changes = touched.map(|at| (key(at), Some(value(at, round))));
@@ -496,7 +496,7 @@ fn damage_to_what_has_changed_during_a_compaction_never_leaves_half_of_it() {
     change_once();
     state.sync().unwrap();
     drop(state);
-    // Whatever is cut off, the state is one of after the compaction.
-    let errors = damage_leaves_an_error_or_one_of(&states[states.len() - 2..], &path);
+    // No truncation may yield a state from before the end of the compaction.
+    let errors = corruption_yields_an_error_or_one_of(&states[states.len() - 2..], &path);
     assert!(errors.contains("its state has lost its content"), "{errors:?}");
 }

@@ -1,39 +1,40 @@
-//! What has changed since the base of a generation was written, and the position that it leads to: a sled database.
+//! The journal: the changes since a generation's checkpoint and the applied position, in sled.
 //!
-//! Changes that were made together are a batch, and batches are only ever appended: however many records there are, to write one
-//! costs the same. What a record has become is found out when all are read, which happens at a start and for a compaction.
+//! Batches are only appended, so the cost of a write does not depend on the state's size. A record's latest
+//! value is resolved when the whole journal is read, at startup and for compaction.
 //!
-//! sled passes over what it can't read of its file. So batches are cut into numbered pieces, each with a checksum of all pieces up
-//! to it. What may be missing then is the end, as after a crash. A large batch is one piece, which says where it lies (`bulk`).
+//! sled silently skips what it cannot read. So batches are split into numbered pieces with a running
+//! checksum, and only the tail can go missing undetected, as after a crash. A large batch is stored in
+//! `bulk`, and has one piece with its extent.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::block::Block;
 use super::bulk::Bulk;
-use super::newest::newest;
 use super::record;
+use super::sort::latest_by_key;
 use crate::database::{Database, PIECE_BYTES, STATE};
 use crate::error::StorageError;
 use crate::sync_window::Write;
 
-/// Of the tree with the pieces, by their numbers.
+/// The sled tree that holds the pieces by number.
 const TREE: &str = "batches";
-/// A record by which a database that is complete is told from one that is new or has lost its content. Its value is the number of
-/// pieces that there were then.
+/// Distinguishes a completed journal from one that is new or has lost its content. The value is the piece
+/// count at completion.
 const MARKER: &[u8] = b"\0complete";
 
-/// What a piece has besides its records is hardly ever more.
+/// Buffer capacity for a piece's header, which is rarely larger.
 const PIECE_HEADER_BYTES: usize = 512;
-/// A batch of so many bytes lies beside sled. In there, too, it could not be written without a sync.
+/// Batches of at least this size go to the bulk file. They would need a sync in sled too.
 pub(super) const BULK_BYTES: usize = 160 << 10;
-/// What a piece says of itself.
+/// Flags of a piece.
 const HAS_POSITION: u8 = 1;
 const IS_EXTENT: u8 = 2;
 
-/// The database. All clones are the same.
+/// A shared handle to a journal.
 #[derive(Clone, Debug)]
-pub(super) struct Recent {
+pub(super) struct Journal {
     tree: sled::Tree,
     database: Arc<Database>,
     end: Arc<Mutex<End>>,
@@ -42,67 +43,64 @@ pub(super) struct Recent {
     directory: Arc<Path>,
 }
 
-/// Changes that are made together.
+/// An atomic batch of changes.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
-    /// One after the other; of those with the same key the last one counts. An empty value is a removal.
+    /// In write order; the last change of a key wins. An empty value is a tombstone.
     records: Vec<u8>,
     removals: u64,
     position: Option<Vec<u8>>,
 }
 
 impl Changes {
-    /// Writes a record, or without a value removes it.
+    /// Writes a record, or removes it if `value` is `None`.
     pub(super) fn put(&mut self, key: &[u8], value: Option<&[u8]>) {
         debug_assert!(value.is_none_or(|value| !value.is_empty()), "an empty value stands for a removal");
         record::put(key, value.unwrap_or_default(), &mut self.records);
         self.removals += u64::from(value.is_none());
     }
 
-    /// Moves the position.
     pub(super) fn set_position(&mut self, position: &[u8]) {
         self.position = Some(position.to_vec());
     }
 
-    /// Whether they are to lie beside sled.
     fn is_bulky(&self) -> bool {
         self.bytes() >= BULK_BYTES
     }
 
-    /// How large they are.
     pub(super) fn bytes(&self) -> usize {
         self.records.len()
     }
 }
 
-/// Where the last piece ends.
+/// The journal's state after its last piece.
 #[derive(Clone, Debug, Default)]
 struct End {
     pieces: u64,
-    /// Of all pieces, one after the other.
+    /// The running checksum of all pieces.
     checksum: u32,
     position: Option<Vec<u8>>,
-    /// See [`Recent::removals`].
+    /// See [`Journal::removals`].
     removals: u64,
-    /// A batch could not be appended. Some of it may lie behind the end, so nothing else is written there.
+    /// An append failed and may have left a partial batch, so no more are allowed.
     failed: bool,
 }
 
 /// A part of a batch.
 struct Piece<'a> {
-    /// Of all pieces up to this one.
+    /// The running checksum, including this piece.
     checksum: u32,
-    /// So many more belong to its batch.
+    /// The number of pieces left in the batch.
     following: u32,
-    /// The one that the batch leads to.
+    /// The applied position after the batch.
     position: Option<&'a [u8]>,
-    /// It does not have the records, but where they are.
+    /// Whether `records` holds an extent of the bulk file instead.
     is_extent: bool,
     records: &'a [u8],
 }
 
 impl<'a> Piece<'a> {
-    /// Its bytes behind others with that checksum.
+    /// Encodes the piece, continuing the running checksum `before`. Returns the bytes and the new checksum.
     fn to_bytes(&self, before: u32) -> (Vec<u8>, u32) {
         let mut bytes = Vec::with_capacity(self.records.len() + PIECE_HEADER_BYTES);
         bytes.extend_from_slice(&[0; size_of::<u32>()]);
@@ -137,14 +135,14 @@ fn checksum(before: u32, bytes: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-impl Recent {
-    /// A database without changes, in a directory of its own in this data directory.
-    pub(super) fn create(path: &Path, directory: &Path) -> Result<Recent, StorageError> {
-        Self::over(Database::create(path, directory, &STATE)?, path, directory)
+impl Journal {
+    /// Creates an empty journal at `path`.
+    pub(super) fn create(path: &Path, directory: &Path) -> Result<Journal, StorageError> {
+        Self::new(Database::create(path, directory, &STATE)?, path, directory)
     }
 
-    /// Marks it as complete: the base beside it is written. If sled later cuts off the end of a damaged file, the mark goes before
-    /// anything that belongs to the base.
+    /// Records that the checkpoint is written. If sled later drops the tail of a corrupt file, this marker is
+    /// lost before any batch that the checkpoint needs.
     pub(super) fn complete(&self) -> Result<(), StorageError> {
         let end = self.end();
         let pieces = end.pieces.to_be_bytes();
@@ -162,27 +160,32 @@ impl Recent {
         self.database.write(write, act).map(drop)
     }
 
-    /// The database that is there.
-    pub(super) fn open(path: &Path, directory: &Path) -> Result<Recent, StorageError> {
-        let recent = Self::over(Database::open(path, directory, &STATE)?, path, directory)?;
-        let lost = || StorageError::damaged(directory, "its state has lost its content");
-        let marker = recent.database.with(|sled| sled.get(MARKER))?.ok_or_else(lost)?;
+    pub(super) fn open(path: &Path, directory: &Path) -> Result<Journal, StorageError> {
+        let journal = Self::new(Database::open(path, directory, &STATE)?, path, directory)?;
+        let lost = || StorageError::corrupt(directory, "its state has lost its content");
+        let marker = journal.database.with(|sled| sled.get(MARKER))?.ok_or_else(lost)?;
         let complete = u64::from_be_bytes(marker.as_ref().try_into().map_err(|_| lost())?);
-        let end = recent.last()?;
+        let end = journal.last()?;
         if end.pieces < complete {
             return Err(lost());
         }
-        *recent.end() = end;
-        Ok(recent)
+        *journal.end() = end;
+        Ok(journal)
     }
 
-    fn over(database: Database, path: &Path, directory: &Path) -> Result<Recent, StorageError> {
+    fn new(database: Database, path: &Path, directory: &Path) -> Result<Journal, StorageError> {
         let bulk = Arc::new(Bulk::open(path).map_err(StorageError::io(directory, "open the state"))?);
         let tree = database.with(|sled| sled.open_tree(TREE))?;
-        Ok(Recent { tree, database: database.into(), end: Arc::default(), bulk, directory: directory.into() })
+        Ok(Journal {
+            tree,
+            database: database.into(),
+            end: Arc::default(),
+            bulk,
+            directory: directory.into(),
+        })
     }
 
-    /// The end of the last batch that is complete. What there is behind it goes: a crash has cut it off.
+    /// Finds the end of the last complete batch, and removes a torn batch after it.
     fn last(&self) -> Result<End, StorageError> {
         while let Some((number, piece)) = self.database.with(|_| self.tree.last())? {
             let pieces =
@@ -198,14 +201,14 @@ impl Recent {
                     });
                 }
                 (Some(_), Some(_)) => self.write(Write::Remove, |_| self.tree.remove(&number))?,
-                _ => return Err(self.not_as_written()),
+                _ => return Err(self.integrity_error()),
             }
         }
         Ok(End::default())
     }
 
-    fn not_as_written(&self) -> StorageError {
-        StorageError::damaged(&self.directory, "its state fails its integrity check")
+    fn integrity_error(&self) -> StorageError {
+        StorageError::corrupt(&self.directory, "its state fails its integrity check")
     }
 
     fn end(&self) -> MutexGuard<'_, End> {
@@ -217,7 +220,7 @@ impl Recent {
         if end.failed { Err(StorageError::io(&self.directory, "write the state")(failed())) } else { Ok(()) }
     }
 
-    /// Makes changes, all or none.
+    /// Appends a batch atomically.
     pub(super) fn apply(&self, changes: &Changes) -> Result<(), StorageError> {
         agora_sabotage::room().map_err(StorageError::io(&self.directory, "write the state"))?;
         let mut end = self.end();
@@ -233,20 +236,20 @@ impl Recent {
         appended
     }
 
-    /// Appends a batch behind that end, which moves on.
+    /// Writes a batch's pieces and advances `end`.
     fn append(&self, changes: &Changes, end: &mut End) -> Result<(), StorageError> {
         let (records, is_extent) = (&changes.records[..], changes.is_bulky());
         let extent = is_extent.then(|| self.bulk.append(records)).transpose();
         let extent = extent.map_err(StorageError::io(&self.directory, "write the state"))?;
         let mut parts = extent.as_ref().map_or(records, |extent| extent.as_flattened()).chunks(PIECE_BYTES);
         loop {
-            // Also without any record there is one, for the position.
+            // An empty batch still has one piece, for the position.
             let records = parts.next().unwrap_or_default();
             let following = parts.len() as u32;
             let piece =
                 Piece { checksum: 0, following, position: end.position.as_deref(), is_extent, records };
             let (bytes, checksum) = piece.to_bytes(end.checksum);
-            // Large batches that sled has not synced would be much for the log to make up for after a crash.
+            // Limits the large batches that the log must replay after a crash.
             if is_extent {
                 self.database.sync()?;
             }
@@ -261,7 +264,7 @@ impl Recent {
     /// Makes everything before this call durable. Blocks.
     pub(super) fn sync(&self) -> Result<(), StorageError> {
         self.database.sync()?;
-        // The system tells of an error once: a change that synced at the same time may have been the one that was told.
+        // The kernel reports an error only once, so a concurrent append may have consumed it.
         self.check(&self.end())
     }
 
@@ -270,16 +273,15 @@ impl Recent {
         self.end().position.clone()
     }
 
-    /// How many records it has been told to remove. Whatever it had when it was opened counts as one.
+    /// The number of tombstones written. Any content found on open counts as one.
     pub(super) fn removals(&self) -> u64 {
         self.end().removals
     }
 
-    /// What has changed until now, in the order of the keys; a record that was removed has an empty value. All of it is read when
-    /// the first one is asked for.
+    /// The changes so far in key order, including tombstones. The first `next` reads the whole journal.
     pub(super) fn blocks(&self) -> impl Iterator<Item = Result<Block, StorageError>> + Send + use<> {
-        let (recent, pieces) = (self.clone(), self.end().pieces);
-        let read = move || newest(recent.read(pieces)?).ok_or_else(|| recent.not_as_written());
+        let (journal, pieces) = (self.clone(), self.end().pieces);
+        let read = move || latest_by_key(journal.read(pieces)?).ok_or_else(|| journal.integrity_error());
         std::iter::once_with(read).flat_map(|newest| {
             let (blocks, error) = match newest {
                 Ok(blocks) => (Some(blocks), None),
@@ -289,10 +291,10 @@ impl Recent {
         })
     }
 
-    /// The records of so many pieces.
+    /// Reads and verifies the first `pieces` pieces.
     fn read(&self, pieces: u64) -> Result<Vec<u8>, StorageError> {
         let failed = StorageError::io(&self.directory, "read the state");
-        // Neither of these is less than what there is, if it is not damaged.
+        // Both are upper bounds on the size, unless the journal is corrupt.
         let most =
             pieces.saturating_mul(PIECE_BYTES as u64).saturating_add(self.bulk.bytes().map_err(&failed)?);
         let most = self.bytes().unwrap_or_default().min(most);
@@ -300,16 +302,16 @@ impl Recent {
         let mut found = self.tree.range(..pieces.to_be_bytes());
         for number in 0..pieces {
             let next = self.database.with(|_| found.next().transpose())?;
-            let (key, value) = next.ok_or_else(|| self.not_as_written())?;
-            let piece = Piece::from_bytes(&value).ok_or_else(|| self.not_as_written())?;
+            let (key, value) = next.ok_or_else(|| self.integrity_error())?;
+            let piece = Piece::from_bytes(&value).ok_or_else(|| self.integrity_error())?;
             before = checksum(before, &value[size_of::<u32>()..]);
             if key != number.to_be_bytes() || piece.checksum != before {
-                return Err(self.not_as_written());
+                return Err(self.integrity_error());
             }
             if !piece.is_extent {
                 bytes.extend_from_slice(piece.records);
             } else if !self.bulk.read(piece.records, &mut bytes).map_err(&failed)? {
-                return Err(self.not_as_written());
+                return Err(self.integrity_error());
             }
         }
         Ok(bytes)
@@ -331,41 +333,41 @@ mod tests {
     use crate::state::bulk::BULK_FILE;
     use crate::state::{KeyValue, block};
 
-    fn records(recent: &Recent) -> Result<Vec<KeyValue>, StorageError> {
-        block::records(recent.blocks()).collect()
+    fn records(journal: &Journal) -> Result<Vec<KeyValue>, StorageError> {
+        block::records(journal.blocks()).collect()
     }
 
     /// Four batches of three pieces each.
-    fn filled(path: &Path) -> Recent {
-        let recent = Recent::create(path, path).unwrap();
-        recent.complete().unwrap();
+    fn filled(path: &Path) -> Journal {
+        let journal = Journal::create(path, path).unwrap();
+        journal.complete().unwrap();
         for round in 0..4_u8 {
             let mut changes = Changes::default();
             changes.put(&[round], Some(&vec![round; 2 * PIECE_BYTES]));
             changes.set_position(&[round]);
-            recent.apply(&changes).unwrap();
+            journal.apply(&changes).unwrap();
         }
-        assert_eq!(recent.end().pieces, 12);
-        recent
+        assert_eq!(journal.end().pieces, 12);
+        journal
     }
 
-    /// What a power failure takes at worst: all that has made the file longer since the last sync, but not what was written in the middle
-    /// of it.
+    /// Simulates the worst power loss: the file's growth since the last sync is lost, but overwrites within
+    /// it persist.
     #[test]
-    fn a_power_failure_takes_nothing_that_was_synced() {
+    fn power_loss_keeps_everything_synced() {
         let root = tempfile::tempdir().unwrap();
         let (path, left) = (root.path().join("now"), root.path().join("left"));
         std::fs::create_dir(&path).unwrap();
-        let recent = Recent::create(&path, &path).unwrap();
-        recent.complete().unwrap();
-        recent.sync().unwrap();
+        let journal = Journal::create(&path, &path).unwrap();
+        journal.complete().unwrap();
+        journal.sync().unwrap();
         let length = || std::fs::metadata(path.join(DATABASE_FILE)).unwrap().len();
         let mut durable = (0, length());
         for round in 0..2000_u32 {
             let mut changes = Changes::default();
             changes.put(&round.to_be_bytes(), Some(&[7; PIECE_BYTES - 100]));
-            let syncs_first = !recent.database.has_room(Write::Insert(changes.bytes()));
-            recent.apply(&changes).unwrap();
+            let syncs_first = !journal.database.has_room(Write::Insert(changes.bytes()));
+            journal.apply(&changes).unwrap();
             if syncs_first {
                 durable = (u64::from(round), length());
             }
@@ -381,7 +383,7 @@ mod tests {
                     .set_len(durable.1)
                     .unwrap();
                 assert!(durable.0 + 40 > u64::from(round));
-                let found = Recent::open(&left, &left).unwrap();
+                let found = Journal::open(&left, &left).unwrap();
                 let pieces = found.end().pieces;
                 let records = records(&found).unwrap().len();
                 assert!(pieces >= durable.0, "of {} pieces that were synced {pieces} are left", durable.0);
@@ -392,92 +394,92 @@ mod tests {
         }
     }
 
-    fn put_large(recent: &Recent, key: u8) {
+    fn put_large(journal: &Journal, key: u8) {
         let mut changes = Changes::default();
         changes.put(&[key], Some(&vec![key; BULK_BYTES]));
         changes.set_position(&[key]);
-        recent.apply(&changes).unwrap();
-        recent.sync().unwrap();
+        journal.apply(&changes).unwrap();
+        journal.sync().unwrap();
     }
 
     #[test]
-    fn a_large_batch_that_sled_has_not_heard_of_does_not_count() {
+    fn a_bulk_batch_without_its_extent_is_ignored() {
         let root = tempfile::tempdir().unwrap();
-        let recent = filled(root.path());
-        put_large(&recent, 2);
-        let mut expected = records(&recent).unwrap();
+        let journal = filled(root.path());
+        put_large(&journal, 2);
+        let mut expected = records(&journal).unwrap();
         assert!(expected[2] == (vec![2], vec![2; BULK_BYTES]));
-        recent.bulk.append(b"what a crash has cut off").unwrap();
-        drop(recent);
-        let recent = Recent::open(root.path(), root.path()).unwrap();
-        assert!(records(&recent).unwrap() == expected && recent.position() == Some(vec![2]));
-        put_large(&recent, 9);
+        journal.bulk.append(b"what a crash has cut off").unwrap();
+        drop(journal);
+        let journal = Journal::open(root.path(), root.path()).unwrap();
+        assert!(records(&journal).unwrap() == expected && journal.position() == Some(vec![2]));
+        put_large(&journal, 9);
         expected.push((vec![9], vec![9; BULK_BYTES]));
-        assert!(records(&recent).unwrap() == expected);
+        assert!(records(&journal).unwrap() == expected);
     }
 
     #[test]
-    fn damage_to_a_large_batch_is_found() {
+    fn a_corrupt_bulk_batch_is_detected() {
         let root = tempfile::tempdir().unwrap();
         put_large(&filled(root.path()), 9);
         let path = root.path().join(BULK_FILE);
         let good = std::fs::read(&path).unwrap();
-        let is_found = || {
-            let read = records(&Recent::open(root.path(), root.path()).unwrap());
+        let is_detected = || {
+            let read = records(&Journal::open(root.path(), root.path()).unwrap());
             matches!(read, Err(StorageError::Damaged { .. }))
         };
-        assert!(!is_found());
+        assert!(!is_detected());
         for at in [0, good.len() / 2, good.len() - 1] {
             let mut bad = good.clone();
             bad[at] ^= 4;
             std::fs::write(&path, bad).unwrap();
-            assert!(is_found(), "bit flipped in byte {at}");
+            assert!(is_detected(), "bit flipped in byte {at}");
             std::fs::write(&path, &good[..at]).unwrap();
-            assert!(is_found(), "{at} bytes are left");
+            assert!(is_detected(), "{at} bytes are left");
         }
         std::fs::remove_file(&path).unwrap();
-        assert!(is_found(), "the file is gone");
+        assert!(is_detected(), "the file is gone");
     }
 
     #[test]
-    fn a_start_that_was_cut_off_hinders_no_later_one() {
+    fn a_partial_sled_snapshot_does_not_prevent_opening() {
         let root = tempfile::tempdir().unwrap();
         drop(filled(root.path()));
         for unfinished in [&b""[..], b"some of it, but not all"] {
             std::fs::write(root.path().join("snap.7FFFFFFFFFFFFFFF.generating"), unfinished).unwrap();
-            let recent = Recent::open(root.path(), root.path()).unwrap();
-            assert_eq!(records(&recent).unwrap().len(), 4);
+            let journal = Journal::open(root.path(), root.path()).unwrap();
+            assert_eq!(records(&journal).unwrap().len(), 4);
         }
     }
 
     #[test]
-    fn damage_that_sled_passes_over_is_found() {
+    fn corruption_that_sled_skips_is_detected() {
         let root = tempfile::tempdir().unwrap();
-        let recent = filled(root.path());
-        assert_eq!(records(&recent).unwrap().len(), 4);
+        let journal = filled(root.path());
+        assert_eq!(records(&journal).unwrap().len(), 4);
         for number in 0..12_u64 {
-            let piece = recent.tree.remove(number.to_be_bytes()).unwrap().unwrap();
-            assert!(records(&recent).is_err(), "piece {number} is missing");
-            let another = recent.tree.get(((number + 1) % 12).to_be_bytes()).unwrap().unwrap();
-            recent.tree.insert(number.to_be_bytes(), another).unwrap();
-            assert!(records(&recent).is_err(), "piece {number} is another one");
-            recent.tree.insert(number.to_be_bytes(), piece).unwrap();
+            let piece = journal.tree.remove(number.to_be_bytes()).unwrap().unwrap();
+            assert!(records(&journal).is_err(), "piece {number} is missing");
+            let another = journal.tree.get(((number + 1) % 12).to_be_bytes()).unwrap().unwrap();
+            journal.tree.insert(number.to_be_bytes(), another).unwrap();
+            assert!(records(&journal).is_err(), "piece {number} is another one");
+            journal.tree.insert(number.to_be_bytes(), piece).unwrap();
         }
-        assert_eq!(records(&recent).unwrap().len(), 4);
+        assert_eq!(records(&journal).unwrap().len(), 4);
     }
 
     #[test]
-    fn of_a_batch_whose_end_is_missing_nothing_is_there() {
+    fn a_torn_batch_is_discarded() {
         let root = tempfile::tempdir().unwrap();
-        let recent = filled(root.path());
-        recent.tree.remove(11_u64.to_be_bytes()).unwrap();
-        recent.sync().unwrap();
-        drop(recent);
-        let recent = Recent::open(root.path(), root.path()).unwrap();
-        assert_eq!((records(&recent).unwrap().len(), recent.position()), (3, Some(vec![2])));
+        let journal = filled(root.path());
+        journal.tree.remove(11_u64.to_be_bytes()).unwrap();
+        journal.sync().unwrap();
+        drop(journal);
+        let journal = Journal::open(root.path(), root.path()).unwrap();
+        assert_eq!((records(&journal).unwrap().len(), journal.position()), (3, Some(vec![2])));
         let mut changes = Changes::default();
         changes.put(b"k", Some(b"v"));
-        recent.apply(&changes).unwrap();
-        assert_eq!((records(&recent).unwrap().len(), recent.position()), (4, Some(vec![2])));
+        journal.apply(&changes).unwrap();
+        assert_eq!((records(&journal).unwrap().len(), journal.position()), (4, Some(vec![2])));
     }
 }

@@ -1,25 +1,25 @@
-//! The steps of a switch to a new generation, so that tests can see what a crash or a failing disk at each of them leaves.
+//! Failpoints in a generation switch, at which tests inject crashes and disk errors.
 
 use std::io;
 
-/// What has just been done.
+/// The step just completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Step {
-    /// There is a directory for the new generation.
+    /// The new generation's directory exists.
     Begun,
     /// Some of the records are written.
     Piece,
-    /// All is written and durable.
+    /// The new generation is complete and durable.
     Durable,
-    /// The new identity file is there, beside the old one.
+    /// The new identity file exists under its temporary name.
     Prepared,
-    /// It has taken the old one's place.
+    /// It has replaced the old one.
     Current,
     /// The old generation is gone.
     Removed,
 }
 
-/// Called after each of them. An error is as good as one of the disk.
+/// Called after each step. An error is treated as a disk error.
 #[cfg(not(test))]
 pub(super) fn reached(_: Step) -> io::Result<()> {
     Ok(())
@@ -38,7 +38,7 @@ pub(super) fn reached(step: Step) -> io::Result<()> {
     WATCHER.with_borrow_mut(|watcher| watcher.as_mut().map_or(Ok(()), |watcher| watcher(step)))
 }
 
-/// Has this thread's steps watched, until the returned value is dropped.
+/// Calls `watcher` at this thread's steps until the guard is dropped.
 #[cfg(test)]
 pub(super) fn watch(watcher: impl FnMut(Step) -> io::Result<()> + 'static) -> Watching {
     WATCHER.set(Some(Box::new(watcher)));

@@ -1,19 +1,19 @@
-//! Room on the disk, without which nothing is begun that can be done without.
+//! The free-space check that precedes optional work.
 
 use std::io;
 use std::path::Path;
 
 use nix::sys::statvfs::statvfs;
 
-/// So much is left to those who can't do without, the log above all: or an eighth of the disk, if that is less.
+/// Reserved for essential writes, mainly the log. Capped at an eighth of the disk.
 const RESERVE_BYTES: u64 = 128 << 20;
 const RESERVE_PART: u64 = 8;
 
-/// Makes sure that the disk of this directory has room for so many bytes, and that enough is left then.
+/// Checks that the directory's file system has `bytes` free, plus a reserve for the log.
 ///
 /// # Errors
-/// It has not.
-pub fn make_sure_of(bytes: u64, directory: &Path) -> io::Result<()> {
+/// `StorageFull` if it does not.
+pub fn make_sure_of_room(bytes: u64, directory: &Path) -> io::Result<()> {
     let disk = statvfs(directory)?;
     let free = disk.blocks_available().saturating_mul(disk.fragment_size());
     let all = disk.blocks().saturating_mul(disk.fragment_size());
@@ -37,10 +37,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn there_is_room_for_nothing_but_not_for_more_than_any_disk_has() {
+    fn a_request_beyond_the_free_space_is_refused() {
         let root = tempfile::tempdir().unwrap();
-        make_sure_of(0, root.path()).unwrap();
-        let refused = make_sure_of(u64::MAX >> 1, root.path()).unwrap_err();
+        make_sure_of_room(0, root.path()).unwrap();
+        let refused = make_sure_of_room(u64::MAX >> 1, root.path()).unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::StorageFull);
     }
 }

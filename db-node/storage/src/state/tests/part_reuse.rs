@@ -1,11 +1,11 @@
-//! Compactions keep the parts of a base in which nothing has changed.
+//! Compaction reuses the unchanged parts of a checkpoint.
 
 use std::ops::Range;
 
 use proptest::prelude::*;
 
 use super::*;
-use crate::state::base::PART_BYTES;
+use crate::state::checkpoint::PART_BYTES;
 
 /// Four records fill a part.
 const RECORD_BYTES: usize = PART_BYTES as usize / 4;
@@ -14,15 +14,15 @@ fn large(at: u64) -> (Vec<u8>, Option<Vec<u8>>) {
     (key(at), Some(vec![at as u8; RECORD_BYTES]))
 }
 
-/// With parts from 10 to 40, 50 to 80, 90 to 120, and 130 to 160.
+/// A state whose parts cover keys 10 to 40, 50 to 80, 90 to 120, and 130 to 160.
 fn in_parts(root: &Path) -> StateStore {
     let state = open(root);
     state.install((1..=16).map(|nth| (key(nth * 10), vec![nth as u8; RECORD_BYTES])), b"p").unwrap();
-    assert_eq!(state.generation().base.spans().len(), 4);
+    assert_eq!(state.generation().checkpoint.spans().len(), 4);
     state
 }
 
-/// Compacts, which changes nothing, and tells how many large records were kept.
+/// Compacts, checks that the content is unchanged, and returns the number of large records reused.
 fn compact(state: &StateStore) -> u64 {
     let before = content(state);
     let Compaction::Done { kept, .. } = state.compact(&mut || true).unwrap() else { panic!("not done") };
@@ -34,12 +34,12 @@ fn put_small(state: &StateStore, at: u64) {
     state.commit([(key(at), Some(b"v"))].into_iter(), &key(at)).unwrap();
 }
 
-fn part(state: &StateStore, place: usize) -> PathBuf {
-    generation::path(&state.inner.held.path, state.generation().number).join(format!("{MANIFEST}-{place}"))
+fn part(state: &StateStore, index: usize) -> PathBuf {
+    generation::path(&state.inner.lock.path, state.generation().number).join(format!("{MANIFEST}-{index}"))
 }
 
 #[test]
-fn a_part_is_written_anew_only_for_a_change_from_its_first_key_to_its_last() {
+fn a_part_is_rewritten_only_for_a_change_in_its_key_range() {
     for (at, kept) in [(0, 16), (49, 16), (50, 12), (55, 12), (80, 12), (81, 16), (161, 16)] {
         let root = tempfile::tempdir().unwrap();
         let state = in_parts(root.path());
@@ -58,18 +58,18 @@ fn a_queue_is_written_at_its_ends_only_and_leaves_no_small_parts_behind() {
     for round in 0..12 {
         add(16 + round..17 + round);
         state.commit([(key(round), None::<&[u8]>)].into_iter(), b"p").unwrap();
-        let (kept, parts) = (compact(&state), state.generation().base.spans().len());
+        let (kept, parts) = (compact(&state), state.generation().checkpoint.spans().len());
         assert!(kept >= 11 && parts <= 8, "round {round}: {kept} of 16 records kept, in {parts} parts");
     }
     for round in 0..12 {
         put_small(&state, 100 + round);
         compact(&state);
     }
-    assert!(state.generation().base.spans().len() <= 9);
+    assert!(state.generation().checkpoint.spans().len() <= 9);
 }
 
 #[test]
-fn a_part_that_is_kept_takes_no_room_a_second_time() {
+fn a_reused_part_takes_no_extra_space() {
     let root = tempfile::tempdir().unwrap();
     let state = in_parts(root.path());
     let (before, mut most) = (state.disk_bytes().unwrap(), 0);
@@ -82,7 +82,7 @@ fn a_part_that_is_kept_takes_no_room_a_second_time() {
 }
 
 #[test]
-fn parts_that_are_kept_outlast_a_crash_and_a_failure_after_any_step() {
+fn reused_parts_survive_a_crash_or_failure_at_any_step() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("node");
     let state = in_parts(&path);
@@ -102,7 +102,7 @@ fn parts_that_are_kept_outlast_a_crash_and_a_failure_after_any_step() {
 }
 
 #[test]
-fn who_reads_may_go_on_while_parts_are_kept_and_then_replaced() {
+fn a_reader_is_unaffected_by_reuse_and_replacement_of_parts() {
     let root = tempfile::tempdir().unwrap();
     let state = in_parts(root.path());
     let (expected, records) = (content(&state).0, state.records());
@@ -113,7 +113,7 @@ fn who_reads_may_go_on_while_parts_are_kept_and_then_replaced() {
 }
 
 #[test]
-fn damage_to_a_part_that_would_be_kept_is_found() {
+fn corruption_in_a_reused_part_is_detected() {
     for cut in [false, true] {
         let root = tempfile::tempdir().unwrap();
         let state = in_parts(root.path());
@@ -129,7 +129,7 @@ fn damage_to_a_part_that_would_be_kept_is_found() {
 }
 
 #[test]
-fn a_part_that_can_not_be_linked_is_written_anew() {
+fn a_part_that_cannot_be_linked_is_rewritten() {
     for is_replaced in [false, true] {
         let root = tempfile::tempdir().unwrap();
         let state = in_parts(root.path());
@@ -148,8 +148,8 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(6))]
 
     #[test]
-    fn whatever_is_kept_the_state_is_what_its_changes_make_it(
-        // Of a key: it is removed, gets a small value, or a large one.
+    fn compaction_preserves_the_state_under_random_changes(
+        // Each change removes a key, or gives it a small or a large value.
         rounds in prop::collection::vec(prop::collection::vec((0..36_u64, 0..3_usize), 0..5), 4),
     ) {
         let root = tempfile::tempdir().unwrap();
