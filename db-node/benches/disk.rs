@@ -1,11 +1,11 @@
-//! How much disk a product node uses for its data in an hour of writes: everything in its directory, the log among it, as a
-//! multiple of the records of its state. It ends with an error if that is ever more than three.
+//! Space amplification of a product node over an hour of writes: its directory's size, WAL included, divided
+//! by its live records. Fails if that ever exceeds 3.
 //!
-//! `cargo bench -p agora-db-node --bench disk`; `AGORA_MINUTES` (60), `AGORA_RATE` (800 writes a second; what they answered is
-//! remembered for a day and bounded, so ten times as many would be refused in the end), `AGORA_ITEMS` (a million) and
-//! `AGORA_SEED` set what is done, `TMPDIR` the disk. All three members run in this process, over loopback and real disks.
+//! `cargo bench -p agora-db-node --bench disk`, with `AGORA_MINUTES` (60), `AGORA_RATE` (800 writes a second;
+//! ten times that would fill the deduplication table), `AGORA_ITEMS` (a million) and `AGORA_SEED`. `TMPDIR`
+//! selects the disk. All three members run in this process, over loopback and real disks.
 
-// A benchmark that can't go on stops.
+// A benchmark may panic.
 #![allow(clippy::expect_used, clippy::panic)]
 
 mod group;
@@ -27,12 +27,13 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-/// Writes of so much time are begun at once.
+/// Writes are issued in bursts at this interval.
 const TICK: Duration = Duration::from_millis(100);
-/// How often it is looked: what compacts a log or a state holds two copies for seconds only.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Every so many looks the live data is counted anew, and a line printed. It grows meanwhile, by the answers that are remembered, so it is never taken for more than it is.
-const LOOKS_A_LINE: u32 = 60;
+/// Short, since compaction holds two copies for only seconds.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// The live data is recounted for each line printed. The deduplication table only grows in between, so the
+/// ratio is never understated.
+const SAMPLES_PER_LINE: u32 = 60;
 const RATIO_MAX: f64 = 3.0;
 
 #[tokio::main]
@@ -56,25 +57,25 @@ async fn measure() -> ExitCode {
     fill(&writer, (0..items).map(|at| encoded(at, register(&mut random, &mut numbers)))).await;
     println!("{items} items, seed {seed}; {rate} changes of prices a second for {minutes} minutes");
 
-    let (begun, mut next, mut looked) = (Instant::now(), items, 0);
-    let (mut live, mut most, mut most_lately) = (live(&state).await, 0.0_f64, 0.0_f64);
+    let (started, mut next, mut sampled) = (Instant::now(), items, 0);
+    let (mut live, mut most, mut recent_peak) = (live(&state).await, 0.0_f64, 0.0_f64);
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while begun.elapsed() < Duration::from_secs(60 * minutes) {
+    while started.elapsed() < Duration::from_secs(60 * minutes) {
         ticks.tick().await;
-        let due = items + (begun.elapsed().as_secs_f64() * rate as f64) as u64;
+        let due = items + (started.elapsed().as_secs_f64() * rate as f64) as u64;
         fill(&writer, (next..due).map(|at| encoded(at, change(&mut random, &numbers)))).await;
         next = next.max(due);
-        if begun.elapsed() >= LOOK_EVERY * (looked + 1) {
-            looked += 1;
-            most_lately = most_lately.max(most_used(root.path()).await as f64 / live as f64);
-            if looked % LOOKS_A_LINE == 0 {
-                let (minute, writes) = (looked / LOOKS_A_LINE, next - items);
+        if started.elapsed() >= SAMPLE_INTERVAL * (sampled + 1) {
+            sampled += 1;
+            recent_peak = recent_peak.max(max_disk_use(root.path()).await as f64 / live as f64);
+            if sampled % SAMPLES_PER_LINE == 0 {
+                let (minute, writes) = (sampled / SAMPLES_PER_LINE, next - items);
                 println!(
-                    "minute {minute}, {writes} writes: {} MiB live, at most {most_lately:.2} times on disk",
+                    "minute {minute}, {writes} writes: {} MiB live, at most {recent_peak:.2} times on disk",
                     live >> 20
                 );
-                most = most.max(std::mem::take(&mut most_lately));
+                most = most.max(std::mem::take(&mut recent_peak));
                 live = self::live(&state).await;
             }
         }
@@ -82,12 +83,12 @@ async fn measure() -> ExitCode {
     for member in group {
         member.kill().await;
     }
-    let most = most.max(most_lately);
+    let most = most.max(recent_peak);
     println!("at most {most:.2} times the live data");
     if most <= RATIO_MAX { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Bytes of the records of a state, as a snapshot has them: a store's amendments of items do not count.
+/// The size of a state's records as in a snapshot, which excludes deltas.
 async fn live(state: &StateStore) -> u64 {
     let stored = state.records().map(|record| record.expect("a record"));
     let counted = tokio::task::spawn_blocking(move || {
@@ -102,16 +103,16 @@ async fn live(state: &StateStore) -> u64 {
     counted.await.expect("a count").max(1)
 }
 
-/// Bytes that the member has on its disk that has most.
-async fn most_used(root: &Path) -> u64 {
+/// The highest disk use among the members.
+async fn max_disk_use(root: &Path) -> u64 {
     let root = root.to_owned();
-    let looked = tokio::task::spawn_blocking(move || {
+    let sampled = tokio::task::spawn_blocking(move || {
         (0..MEMBERS).map(|me| used(&root.join(me.to_string()), &mut HashSet::new())).max().unwrap_or(0)
     });
-    looked.await.expect("a look")
+    sampled.await.expect("a sample")
 }
 
-/// What a directory and those in it take; a file with several names counts once. Files come and go meanwhile.
+/// A directory's disk use, counting hard-linked files once. Tolerates concurrent deletion.
 fn used(directory: &Path, seen: &mut HashSet<u64>) -> u64 {
     let Ok(entries) = std::fs::read_dir(directory) else { return 0 };
     let size = |entry: std::fs::DirEntry| match entry.metadata() {

@@ -3,7 +3,7 @@
 //! `cargo bench -p agora-db-node --bench footprint`. `AGORA_PROGRAM` names an `agora` to measure instead, and
 //! `AGORA_DATABASE` only `customer` or `product`.
 
-#![allow(clippy::expect_used, reason = "a benchmark that can't go on stops")]
+#![allow(clippy::expect_used, reason = "a benchmark may panic")]
 
 mod interrupt;
 #[allow(dead_code, reason = "shared with other benchmarks")]

@@ -1,10 +1,10 @@
-//! How long a product node takes, from the start of its process until it is ready, with a million items by default: a follower is
-//! killed at the end of a busy time, and then again and again. It ends with an error if that has ever taken more than 2 s.
+//! A product node's time from process start to readiness, with a million items by default. A follower is
+//! killed repeatedly after heavy writes. Fails if any restart exceeds 2 s.
 //!
-//! `cargo bench -p agora-db-node --bench restart`; `AGORA_ITEMS` and `AGORA_SEED` set the number of items and the
-//! randomness, `TMPDIR` the disk. All nodes are real ones on this machine.
+//! `cargo bench -p agora-db-node --bench restart`, with `AGORA_ITEMS` and `AGORA_SEED`. `TMPDIR` selects the
+//! disk. The nodes are processes on this machine.
 
-// A benchmark that can't go on stops.
+// A benchmark may panic.
 #![allow(clippy::expect_used, clippy::panic)]
 
 mod interrupt;
@@ -36,11 +36,11 @@ async fn measure() -> ExitCode {
     let mut longest = Duration::ZERO;
     for _ in 0..RESTARTS {
         market.nodes.kill(&follower);
-        let begun = Instant::now();
+        let started = Instant::now();
         market.nodes.start(Role::Product, &follower);
         market.status(&follower, false, |status| status.ready).await;
-        println!("ready {:.2?} after its start", begun.elapsed());
-        longest = longest.max(begun.elapsed());
+        println!("ready {:.2?} after its start", started.elapsed());
+        longest = longest.max(started.elapsed());
     }
     if longest > READY_WITHIN {
         eprintln!("error: a start has taken {longest:.2?}, more than {READY_WITHIN:?}");

@@ -1,11 +1,10 @@
-//! How long writes stand still beside snapshots of a million items: while all nodes make their states durable and purge their logs,
-//! and while the leader builds and sends one for a follower that has lost its disk, which installs it. It ends with an error if a
-//! write has then taken more than 50 ms, or the nodes do not hold the same afterwards.
+//! Write stalls with a million items: while all nodes sync their states and purge their logs, and while a
+//! follower that lost its disk gets a snapshot. Fails if a write exceeds 50 ms or the replicas diverge.
 //!
-//! `cargo bench -p agora-db-node --bench snapshot`; `AGORA_ITEMS` and `AGORA_SEED` set the number of items and the
-//! randomness, `TMPDIR` the disk. All nodes are real ones on this machine. One client changes prices, one after the other.
+//! `cargo bench -p agora-db-node --bench snapshot`, with `AGORA_ITEMS` and `AGORA_SEED`. `TMPDIR` selects the
+//! disk. The nodes are processes on this machine, and one client changes prices sequentially.
 
-// A benchmark that can't go on stops.
+// A benchmark may panic.
 #![allow(clippy::expect_used, clippy::panic)]
 
 mod interrupt;
@@ -27,12 +26,12 @@ use market::Market;
 use nodes::deadline;
 use tokio::time::sleep;
 
-/// After so long what filling or a killed node left behind holds up nobody: it is on disk or removed, and its memory is given back. A
-/// virtual machine's disk may stand still while its host takes back memory.
+/// Time for writeback, deletion and memory reclaim to finish after the fill or a kill. A VM's disk may stall
+/// while its host reclaims memory.
 const SETTLE: Duration = Duration::from_secs(20);
-/// For so long writes are watched after a snapshot, too: files are removed later.
+/// Measurement continues this long after a snapshot, since files are deleted later.
 const AFTERMATH: Duration = Duration::from_secs(1);
-const WAIT_MAX: Duration = Duration::from_millis(50);
+const LATENCY_MAX: Duration = Duration::from_millis(50);
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -49,17 +48,17 @@ async fn measure() -> ExitCode {
             market.status(name, false, |status| status.first > before.first).await;
         }
     };
-    let kept = longest_beside(&market, &mut changes, "all nodes purge their logs", purged).await;
+    let kept = max_latency_during(&market, &mut changes, "all nodes purge their logs", purged).await;
 
     let lost = market.follower().await;
     market.nodes.kill(&lost);
     market.nodes.delete_data(&lost);
-    // On a machine of its own it would not keep the others busy with its memory and with what was removed.
+    // On separate machines, reclaiming this node's memory and files would not slow the others.
     sleep(SETTLE).await;
     market.nodes.start(Role::Product, &lost);
     let installed = market.status(&lost, false, |status| status.ready).map(drop);
     let sent =
-        longest_beside(&market, &mut changes, "a snapshot is built, sent and installed", installed).await;
+        max_latency_during(&market, &mut changes, "a snapshot is built, sent and installed", installed).await;
 
     let all = market.names.iter().map(|name| market.status(name, false, |_| true));
     let last = join_all(all).await.iter().map(|status| status.applied).max();
@@ -70,22 +69,22 @@ async fn measure() -> ExitCode {
         states.insert((status.applied, status.checksum));
     }
     assert_eq!(states.len(), 1, "the nodes differ: {states:?}");
-    println!("all nodes hold the same");
-    if kept.max(sent) > WAIT_MAX {
-        eprintln!("error: a write has taken {:.1?}, more than {WAIT_MAX:?}", kept.max(sent));
+    println!("all replicas agree");
+    if kept.max(sent) > LATENCY_MAX {
+        eprintln!("error: a write has taken {:.1?}, more than {LATENCY_MAX:?}", kept.max(sent));
         return ExitCode::FAILURE;
     }
     ExitCode::SUCCESS
 }
 
-/// Writes until something has happened, and tells the longest that a write took.
-async fn longest_beside(
+/// Writes until `happened` completes, and returns the maximum latency.
+async fn max_latency_during(
     market: &Market,
     changes: &mut impl Iterator<Item = Command>,
     what: &str,
     happened: impl Future<Output = ()>,
 ) -> Duration {
-    let (begun, mut waits) = (Instant::now(), Vec::new());
+    let (started, mut latencies) = (Instant::now(), Vec::new());
     let is_over = Cell::new(false);
     let watch = async {
         happened.await;
@@ -94,18 +93,18 @@ async fn longest_beside(
     };
     let write = async {
         for change in changes.take_while(|_| !is_over.get()) {
-            let begun = Instant::now();
+            let started = Instant::now();
             items::check(market.database.execute(&change, deadline()).await.expect("a write"));
-            waits.push(begun.elapsed());
+            latencies.push(started.elapsed());
         }
     };
     tokio::join!(watch, write);
-    waits.sort_unstable();
-    let (median, longest) = (waits[waits.len() / 2], waits[waits.len() - 1]);
+    latencies.sort_unstable();
+    let (median, longest) = (latencies[latencies.len() / 2], latencies[latencies.len() - 1]);
     println!(
         "{what}: {} writes in {:.1?}, median {median:.1?}, longest {longest:.1?}",
-        waits.len(),
-        begun.elapsed()
+        latencies.len(),
+        started.elapsed()
     );
     longest
 }

@@ -28,7 +28,7 @@ fn authorize(caller: Caller, path: &str, peers: CertRole) -> Result<(), String> 
         "/agora.v1.database.Database/Pipeline" => caller.require(&[CertRole::Frontend, CertRole::Admin]),
         "/agora.v1.database.Database/ChangeSeat" => caller.require(&[CertRole::Admin]),
         _ if path.starts_with("/agora.v1.admin.") => caller.require(&[CertRole::Admin]),
-        // Whatever is not listed is replication.
+        // All other methods are replication.
         _ => caller.require(&[peers]),
     }
 }

@@ -37,7 +37,7 @@ impl Kind {
         }
     }
 
-    /// As nodes and data directories call it.
+    /// The name used in status replies and identity files.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Kind::Customer => "customer",

@@ -1,6 +1,7 @@
-//! Connections to a node, bounded in number: each takes a file handle, and those are few and needed for the data, too.
-//! When all places are taken new connections wait in the operating system's queue until one is closed. So one on which
-//! nobody begins to speak HTTP/2 is given up; whoever has begun is asked by pings whether it is still there.
+//! Limits incoming connections, to leave file descriptors for storage.
+//!
+//! At the limit, new connections wait in the listen backlog. So a connection that does not send the HTTP/2
+//! preface in time is closed. After the preface, keepalive pings detect dead clients.
 
 use std::io;
 use std::pin::Pin;
@@ -16,50 +17,52 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Sleep, sleep};
 use tonic::transport::server::Connected;
 
-/// When no connection can be had from the operating system (it has no more file handles, say), the next attempt is made after this.
-const AFTER_ERROR: Duration = Duration::from_millis(100);
+/// The pause after `accept` fails, for example for lack of file descriptors.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// What every client of HTTP/2 begins with.
+/// The HTTP/2 client preface.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const PREFACE_BYTES: usize = PREFACE.len();
 
-/// A connection with a place of its own.
+/// A connection that counts towards the limit.
 pub(crate) struct Connection<S = TcpStream> {
     stream: S,
     caller: Caller,
-    /// It began with something else, such as a scrape. No pings watch it, so it keeps its deadline.
+    /// It sent something other than the preface, such as a scrape. It gets no pings, so it keeps its
+    /// deadline.
     is_http1: bool,
-    /// So many bytes of the preface have not come.
+    /// Preface bytes not yet received.
     missing: usize,
-    /// When it is given up if they still have not.
-    due: Pin<Box<Sleep>>,
-    _place: OwnedSemaphorePermit,
+    /// The deadline for the preface.
+    deadline: Pin<Box<Sleep>>,
+    _permit: OwnedSemaphorePermit,
 }
 
-/// The connections that come in, at most so many at a time, each of which has to begin within this time. Ends never.
+/// Accepts connections forever, with at most `limit` open at a time.
 pub(crate) fn connections(
     listener: TcpListener,
-    most: usize,
-    begin_within: Duration,
+    limit: usize,
+    preface_timeout: Duration,
 ) -> impl Stream<Item = io::Result<Connection>> {
-    let places = Arc::new(Semaphore::new(most));
-    futures::stream::unfold((listener, places), move |(listener, places)| async move {
-        let place = Arc::clone(&places).acquire_owned().await.ok()?;
+    let permits = Arc::new(Semaphore::new(limit));
+    futures::stream::unfold((listener, permits), move |(listener, permits)| async move {
+        let permit = Arc::clone(&permits).acquire_owned().await.ok()?;
         let stream = accept(&listener).await;
-        let due = Box::pin(sleep(begin_within));
+        let deadline = Box::pin(sleep(preface_timeout));
         let connection = Connection {
             stream,
             caller: Caller::Unauthenticated,
             is_http1: false,
             missing: PREFACE_BYTES,
-            due,
-            _place: place,
+            deadline,
+            _permit: permit,
         };
-        Some((Ok(connection), (listener, places)))
+        Some((Ok(connection), (listener, permits)))
     })
 }
 
-/// Those that pass the TLS handshake. Handshakes run concurrently, bounded by the places that they hold.
+/// Yields the connections that pass the TLS handshake. Handshakes run concurrently, bounded by the connection
+/// limit.
 pub(crate) fn secured(
     incoming: impl Stream<Item = io::Result<Connection>>,
     acceptor: Acceptor,
@@ -67,9 +70,9 @@ pub(crate) fn secured(
     let handshakes = incoming.map(move |connection| {
         let acceptor = acceptor.clone();
         async move {
-            let Connection { stream, is_http1, missing, due, _place, .. } = connection.ok()?;
+            let Connection { stream, is_http1, missing, deadline, _permit, .. } = connection.ok()?;
             let (stream, caller) = acceptor.accept(stream).await?;
-            Some(Ok(Connection { stream, caller, is_http1, missing, due, _place }))
+            Some(Ok(Connection { stream, caller, is_http1, missing, deadline, _permit }))
         }
     });
     handshakes.buffer_unordered(usize::MAX).filter_map(std::future::ready)
@@ -79,7 +82,7 @@ async fn accept(listener: &TcpListener) -> TcpStream {
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
-                // Messages are small and written at once: waiting for more to send would only delay them.
+                // Messages are small and written whole, so Nagle's algorithm would only delay them.
                 if let Err(error) = stream.set_nodelay(true) {
                     tracing::debug!(%error, "can't set TCP_NODELAY");
                 }
@@ -87,7 +90,7 @@ async fn accept(listener: &TcpListener) -> TcpStream {
             }
             Err(error) => {
                 tracing::warn!(%error, "can't accept a connection");
-                tokio::time::sleep(AFTER_ERROR).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
@@ -113,7 +116,10 @@ impl<S: Io> AsyncRead for Connection<S> {
         self.is_http1 |=
             expected.zip(buffer.filled().iter().skip(before)).any(|(expected, byte)| expected != byte);
         self.missing = self.missing.saturating_sub(buffer.filled().len() - before);
-        if read.is_pending() && (self.missing > 0 || self.is_http1) && self.due.as_mut().poll(cx).is_ready() {
+        if read.is_pending()
+            && (self.missing > 0 || self.is_http1)
+            && self.deadline.as_mut().poll(cx).is_ready()
+        {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
         read
@@ -159,7 +165,7 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[tokio::test]
-    async fn who_finds_all_places_taken_waits_for_one() {
+    async fn a_connection_beyond_the_limit_waits() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let mut incoming = pin!(connections(listener, 1, 60_000 * MS));
@@ -173,23 +179,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_does_not_begin_to_speak_is_given_up() {
+    async fn a_connection_without_a_preface_times_out() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let mut incoming = pin!(connections(listener, 1, 20 * MS));
         let (partial, other) = (&PREFACE[..PREFACE_BYTES - 1], &[0; PREFACE_BYTES][..]);
-        for (bytes, is_given_up) in [(&[][..], true), (partial, true), (other, true), (PREFACE, false)] {
-            let said = bytes.len();
+        for (bytes, is_closed) in [(&[][..], true), (partial, true), (other, true), (PREFACE, false)] {
+            let sent = bytes.len();
             let mut client = TcpStream::connect(address).await.unwrap();
             client.write_all(bytes).await.unwrap();
             let mut connection = incoming.next().await.unwrap().unwrap();
-            // What was said may take longer to come than there is time to begin.
-            let mut come = [0; PREFACE_BYTES];
-            while said > 0 && connection.stream.peek(&mut come).await.unwrap() < said {}
-            let patience = if is_given_up { 60_000 * MS } else { 100 * MS };
-            let read = timeout(patience, connection.read_to_end(&mut Vec::new())).await;
+            // Wait for the bytes, which may arrive later than the short timeout.
+            let mut received = [0; PREFACE_BYTES];
+            while sent > 0 && connection.stream.peek(&mut received).await.unwrap() < sent {}
+            let wait = if is_closed { 60_000 * MS } else { 100 * MS };
+            let read = timeout(wait, connection.read_to_end(&mut Vec::new())).await;
             let timed_out = matches!(read, Ok(Err(error)) if error.kind() == io::ErrorKind::TimedOut);
-            assert_eq!(timed_out, is_given_up, "after {said} bytes");
+            assert_eq!(timed_out, is_closed, "after {sent} bytes");
         }
     }
 }

@@ -1,17 +1,17 @@
-//! The database node: one member of the customer or of the product group.
+//! The database node: one member of the customer or the product group.
 //!
-//! It puts a state machine, a group that replicates it, a data directory and a gRPC service together into one process. It is the
-//! only place that knows which of the two databases is replicated in which way.
+//! It combines a state machine, a replication group, a data directory and a gRPC service into one process.
+//! Only this crate knows which protocol replicates which database.
 //!
 //! - `args`: the command line.
-//! - `node`: the life of the process: open, start, serve, stop.
-//! - `connections`: what the service listens to, bounded.
-//! - `access`: which certificate role may call what.
-//! - `monitor`, `probes`: the group's status as metrics, and as health checks.
-//! - `member`: which group replicates which state machine.
-//! - [`recovery`]: a database founded anew from what one node has.
-//! - [`restore`]: a database bootstrapped from a backup.
-//! - [`service`]: the gRPC face.
+//! - `node`: the process lifecycle.
+//! - `connections`: the connection limit.
+//! - `access`: authorization by certificate role.
+//! - `monitor`, `probes`: the group's status as metrics and health checks.
+//! - `member`: pairs each state machine with its protocol.
+//! - [`recovery`]: bootstraps a database from one surviving node.
+//! - [`restore`]: bootstraps a database from a backup.
+//! - [`service`]: the gRPC services.
 
 mod access;
 mod args;
@@ -31,7 +31,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use args::Args;
 
-/// Runs a database node until it is told to stop. The arguments are those of the command line, the program's name first.
+/// Runs a database node until shutdown. `args` is the command line, starting with the program's name.
 ///
 /// Exit codes: as [`agora_process::run_program`].
 pub fn main(args: Vec<OsString>) -> ExitCode {

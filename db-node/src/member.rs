@@ -1,4 +1,4 @@
-//! Which group replicates which state machine: the customer database by atomic broadcast, the product database by Raft.
+//! Starts a group member: atomic broadcast for the customer database, Raft for the product database.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,13 +17,13 @@ use tonic::service::RoutesBuilder;
 
 use crate::args::Kind;
 
-/// A member that runs, whichever group it belongs to.
+/// A running member of either group.
 pub(crate) enum Running {
     Broadcast(broadcast::Running),
     Raft(Box<raft::Running>),
 }
 
-/// Starts the member and mounts what it offers to its peers.
+/// Starts the member and mounts its peer service.
 pub(crate) async fn start(
     kind: Kind,
     file: &ClusterFile,
@@ -63,8 +63,7 @@ pub(crate) async fn start(
     Ok((group, running))
 }
 
-/// The group's members by the cluster file: those of the customer group by their index, those of the product group by their
-/// seat.
+/// The group's members in the cluster file, by member id. A customer node's id is its index.
 pub(crate) fn members(kind: Kind, file: &ClusterFile) -> BTreeMap<usize, (String, SocketAddr)> {
     let members = match kind {
         Kind::Customer => file.customer.iter().enumerate().collect(),
@@ -73,7 +72,7 @@ pub(crate) fn members(kind: Kind, file: &ClusterFile) -> BTreeMap<usize, (String
     members.into_iter().map(|(at, member)| (at, (member.name.clone(), member.address))).collect()
 }
 
-/// How often customer nodes have moved, by their indexes.
+/// The number of address changes of each customer node, by member id.
 fn moves(file: &ClusterFile) -> BTreeMap<usize, u32> {
     let moves = |(index, node): (usize, &Endpoint)| Some((index, *file.moves.get(&node.name)?));
     file.customer.iter().enumerate().filter_map(moves).collect()
@@ -106,7 +105,7 @@ fn faults(file: &ClusterFile) -> LinkFaults {
 }
 
 impl Running {
-    /// Returns, with the reason, when the member can't go on.
+    /// Resolves with the reason when the member fails fatally.
     pub(crate) async fn failed(&self) -> String {
         match self {
             Running::Broadcast(running) => running.failed().await,
@@ -114,7 +113,7 @@ impl Running {
         }
     }
 
-    /// By which members are added and removed, where they can be.
+    /// The handle for membership changes, if the protocol has them.
     pub(crate) fn roster(&self) -> Option<Roster> {
         match self {
             Running::Broadcast(_) => None,
@@ -122,14 +121,14 @@ impl Running {
         }
     }
 
-    /// Gives up what the others would miss if it stopped: its leadership.
-    pub(crate) async fn hand_over(&self) {
+    /// Does nothing unless this member is a Raft leader.
+    pub(crate) async fn transfer_leadership(&self) {
         if let Running::Raft(running) = self {
             running.hand_over().await;
         }
     }
 
-    /// Stops it, and leaves its disk in order.
+    /// Shuts down gracefully, syncing the state.
     pub(crate) async fn stop(self) {
         match self {
             Running::Broadcast(running) => running.stop().await,

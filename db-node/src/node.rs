@@ -1,4 +1,4 @@
-//! The life of a node: open the data, start the member, serve, stop.
+//! A node's lifecycle: open the data, start the member, serve, stop.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,22 +22,22 @@ use crate::probes::Probes;
 use crate::service::{Disk, Service, ServiceOptions};
 use crate::{access, monitor};
 
-/// How long calls under way may take when the node stops.
-const DRAIN: Duration = Duration::from_secs(3);
+/// How long a shutdown waits for calls in flight.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long connections may take to close after that.
-const CLOSE: Duration = Duration::from_millis(500);
-/// Flow control must not hold back what the bounds on calls and messages allow.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
+/// Large enough that only the limits on calls and messages apply backpressure.
 const WINDOW_BYTES: u32 = 16 << 20;
-/// Connections at a time: peers and clients need one or two each. More wait until one is closed.
+/// Peers and clients need one or two connections each. Further ones wait in the listen backlog.
 const CONNECTIONS: usize = 512;
-/// Clients say at once that they speak HTTP/2. Who has not done so after this time gives its place to others.
-const BEGIN_WITHIN: Duration = Duration::from_secs(10);
+/// Real clients send the HTTP/2 preface at once.
+const PREFACE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Streams on one connection: clients need one or two.
 const STREAMS: u32 = 32;
-/// Clients whose machine has vanished are noticed when they answer no ping for this long.
+/// The keepalive interval, which detects clients whose machine has vanished.
 const PING_AFTER: Duration = Duration::from_secs(10);
 
-/// Runs a node until it is told to stop.
+/// Runs a node until shutdown.
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     let file = ClusterFile::read(&args.config)?;
     let (_, address) = file.find(args.database.role(), &args.name)?;
@@ -45,13 +45,13 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     let me = members.iter().find(|(_, (name, _))| *name == args.name).map(|(me, _)| *me);
     let me = me.context("the cluster file gives this node no member id")?;
     let runtime = agora_process::runtime()?;
-    let result = runtime.block_on(live(args.database, &args.name, me, address, &file));
-    // What still runs on blocking threads must not keep a node alive that is done.
-    runtime.shutdown_timeout(CLOSE);
+    let result = runtime.block_on(start_and_serve(args.database, &args.name, me, address, &file));
+    // Blocking tasks must not keep a stopped node alive.
+    runtime.shutdown_timeout(CLOSE_TIMEOUT);
     result
 }
 
-async fn live(
+async fn start_and_serve(
     kind: Kind,
     name: &str,
     me: usize,
@@ -59,7 +59,7 @@ async fn live(
     file: &ClusterFile,
 ) -> anyhow::Result<()> {
     let stop = agora_process::shutdown_signal()?;
-    // First the port: two processes with one name must not get as far as the data.
+    // Bind first, so that a second process with this name fails before it touches the data.
     let Some(server) = stop.run_until_cancelled(agora_process::Server::bind(file, kind.role(), name)).await
     else {
         return Ok(());
@@ -131,7 +131,7 @@ pub(crate) async fn open(kind: Kind, name: &str, file: &ClusterFile) -> anyhow::
     })
 }
 
-/// Serves until told to stop, or until the member can't go on.
+/// Serves until shutdown, or until the member fails.
 async fn serve(
     listener: TcpListener,
     acceptor: Acceptor,
@@ -150,7 +150,7 @@ async fn serve(
         .accept_http1(matches!(acceptor, Acceptor::Plain))
         .add_routes(routes)
         .serve_with_incoming_shutdown(
-            secured(connections(listener, CONNECTIONS, BEGIN_WITHIN), acceptor),
+            secured(connections(listener, CONNECTIONS, PREFACE_TIMEOUT), acceptor),
             close.clone().cancelled_owned(),
         );
     let mut server = tokio::spawn(server);
@@ -159,14 +159,14 @@ async fn serve(
         why = running.failed() => Err(anyhow!(why)),
         ended = &mut server => Err(anyhow!("the server stopped unexpectedly: {ended:?}")),
     };
-    // While calls are drained the member still talks to its peers, or none of them would be answered.
+    // The member must keep replicating during the drain, or no call could complete.
     if outcome.is_ok() {
-        running.hand_over().await;
-        service.drain(DRAIN).await;
+        running.transfer_leadership().await;
+        service.drain(DRAIN_TIMEOUT).await;
     }
     running.stop().await;
     close.cancel();
-    if !server.is_finished() && tokio::time::timeout(CLOSE, &mut server).await.is_err() {
+    if !server.is_finished() && tokio::time::timeout(CLOSE_TIMEOUT, &mut server).await.is_err() {
         server.abort();
     }
     outcome

@@ -1,4 +1,4 @@
-//! What standard tools ask a node: `grpc.health.v1`, reflection, and metrics and probes over HTTP.
+//! Endpoints for standard tools: `grpc.health.v1`, reflection, and metrics and probes over HTTP.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A database that has lost the majority of its nodes for good, founded anew from what one of them has.
+//! Bootstraps a database from one surviving node, after the permanent loss of its majority.
 
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -13,64 +13,64 @@ use anyhow::{Context, anyhow, bail, ensure};
 use crate::args::Kind;
 use crate::{member, node, working_copy};
 
-/// What was made of the data that are left.
+/// The result of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovered {
     /// Which database: customer or product.
     pub database: &'static str,
-    /// Up to which slot of its log, or which entry.
+    /// The last slot or log index recovered.
     pub upto: u64,
     /// All nodes of the database, with their new data directories.
     pub directories: Vec<(String, PathBuf)>,
 }
 
-/// Where directories are until all of them are complete.
+/// Holds the new directories until all are complete.
 const UNFINISHED: &str = ".unfinished";
-/// Below that, where the source is copied to. No node can have this name.
+/// Its subdirectory for the copy of the source. No node can have this name.
 const SOURCE: &str = ".source";
 
-/// Makes new data directories below `into` for all nodes of a database, each with what this node has. The node must not run, and its
-/// data is only read. Must be called within a tokio runtime.
+/// Creates data directories under `into` for all nodes of a database, from the data of node `name`. That node
+/// must be stopped, and its data is only read. Must be called within a tokio runtime.
 ///
 /// # Errors
-/// There is no such node, it runs, its data can't be used, or there is something in the way. Then there is no new directory.
+/// The node is unknown or running, its data is unusable, or a target exists. No directory is created then.
 pub async fn recover(file: &ClusterFile, name: &str, into: &Path) -> anyhow::Result<Recovered> {
     let is_of = |kind: &Kind| file.find(kind.role(), name).is_ok();
     let kind = [Kind::Customer, Kind::Product].into_iter().find(is_of);
     let kind = kind.with_context(|| format!("the cluster file has no database node \"{name}\""))?;
-    let left = file.data_of(name);
-    if !left.is_dir() {
-        bail!("{} does not exist", left.display());
+    let survivor = file.data_of(name);
+    if !survivor.is_dir() {
+        bail!("{} does not exist", survivor.display());
     }
     let names = member::members(kind, file).into_values().map(|(name, _)| name);
     let directories: Vec<(String, PathBuf)> = names.map(|name| (name.clone(), into.join(name))).collect();
     if let Some((_, path)) = directories.iter().find(|(_, path)| path.exists()) {
         bail!("{} already exists", path.display());
     }
-    let (source, absolute) = (left.canonicalize()?, std::path::absolute(into)?);
+    let (source, absolute) = (survivor.canonicalize()?, std::path::absolute(into)?);
     let existing = absolute.ancestors().find_map(|path| path.canonicalize().ok());
     if existing.is_some_and(|path| path.starts_with(source)) {
-        bail!("{} is inside {}, which must stay unchanged", into.display(), left.display());
+        bail!("{} is inside {}, which must stay unchanged", into.display(), survivor.display());
     }
-    // Others have no business in the data.
+    // The data is private to its owner.
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(into)?;
-    let there = ClusterFile { data: into.join(UNFINISHED), ..file.clone() };
-    if there.data.exists() {
-        std::fs::remove_dir_all(&there.data)?;
+    let staging = ClusterFile { data: into.join(UNFINISHED), ..file.clone() };
+    if staging.data.exists() {
+        std::fs::remove_dir_all(&staging.data)?;
     }
-    let filled = fill(kind, file, name, &there).await;
-    let upto =
-        filled.with_context(|| format!("can't recover the {} database from {}", kind.name(), left.display()));
+    let filled = fill(kind, file, name, &staging).await;
+    let upto = filled
+        .with_context(|| format!("can't recover the {} database from {}", kind.name(), survivor.display()));
     let recovered = upto.and_then(|upto| {
         for (name, path) in &directories {
-            std::fs::rename(there.data_of(name), path)?;
+            std::fs::rename(staging.data_of(name), path)?;
         }
         let synced = std::fs::File::open(into).and_then(|directory| directory.sync_all());
         synced.with_context(|| format!("can't sync {}", into.display()))?;
         Ok(Recovered { database: kind.name(), upto, directories })
     });
-    // What can't be removed now is removed by the next attempt.
-    let _ = std::fs::remove_dir_all(&there.data);
+    // On failure the next attempt deletes it.
+    let _ = std::fs::remove_dir_all(&staging.data);
     recovered
 }
 
@@ -84,25 +84,25 @@ pub(crate) async fn create_all(kind: Kind, file: &ClusterFile) -> anyhow::Result
     Ok(directories)
 }
 
-async fn fill(kind: Kind, file: &ClusterFile, name: &str, there: &ClusterFile) -> anyhow::Result<u64> {
-    let copied = ClusterFile { data: there.data.join(SOURCE), ..file.clone() };
+async fn fill(kind: Kind, file: &ClusterFile, name: &str, staging: &ClusterFile) -> anyhow::Result<u64> {
+    let copied = ClusterFile { data: staging.data.join(SOURCE), ..file.clone() };
     let (source, copy) = (file.data_of(name), copied.data_of(name));
     let [source_name, copy_name] = [&source, &copy].map(|path| path.display().to_string());
     tokio::task::spawn_blocking(move || working_copy::create(&source, &copy)).await??;
-    // The copy is gone by the time anybody reads an error about it.
+    // Name the source in errors, since the copy is about to be deleted.
     let rename = |error| anyhow!(format!("{error:#}").replace(&copy_name, &source_name));
-    replay(kind, &copied, name, there).await.map_err(rename)
+    replay(kind, &copied, name, staging).await.map_err(rename)
 }
 
-async fn replay(kind: Kind, file: &ClusterFile, name: &str, there: &ClusterFile) -> anyhow::Result<u64> {
-    let left = node::open(kind, name, file).await?;
-    let (members, directories) = (member::members(kind, file), create_all(kind, there).await?);
+async fn replay(kind: Kind, file: &ClusterFile, name: &str, staging: &ClusterFile) -> anyhow::Result<u64> {
+    let survivor = node::open(kind, name, file).await?;
+    let (members, directories) = (member::members(kind, file), create_all(kind, staging).await?);
     let runtime = tokio::runtime::Handle::current();
     let filled = tokio::task::spawn_blocking(move || match kind {
-        Kind::Customer => broadcast::recover(MachineKind::of::<CustomerDb>(), &left, &directories),
+        Kind::Customer => broadcast::recover(MachineKind::of::<CustomerDb>(), &survivor, &directories),
         Kind::Product => {
             let kind = MachineKind::of::<ProductDb>();
-            runtime.block_on(raft::recover(kind, &left, &members, &directories))
+            runtime.block_on(raft::recover(kind, &survivor, &members, &directories))
         }
     });
     Ok(filled.await??)

@@ -1,4 +1,4 @@
-//! What is no call, no message of a peer or too large, at the ports of real nodes: it gets its error and changes nothing.
+//! Malformed and oversized input to real nodes gets an error and changes nothing.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -27,37 +27,37 @@ use tonic::{Code, Streaming};
 const STATUS: &str = "/agora.v1.database.Database/Status";
 const CHANGE_SEAT: &str = "/agora.v1.database.Database/ChangeSeat";
 const LINK: &str = "/agora.v1.peer.Peer/Link";
-/// More than any node takes.
+/// Exceeds every message limit.
 const TOO_LARGE: usize = (64 << 20) + 1;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn garbage_at_customer_nodes_changes_nothing_and_they_go_on() {
+async fn customer_nodes_reject_garbage_and_keep_serving() {
     let mut random = StdRng::seed_from_u64(crate::nodes::seed());
     let mut nodes = Nodes::new(3, 1);
     nodes.start_all();
     let members = Nodes::addresses(&nodes.file.customer);
-    // By a client that asks only one node. Others ask a second one when an answer is late, and what comes twice changes the time in
-    // the state, perhaps only after it was looked at.
+    // Use a single-node client. Others hedge a slow call, and the duplicate could advance the state's time
+    // after the checksum is taken.
     let id = create_buyer(&only(&members[0].0, members[0].1), "first").await;
     let before = checksums_at_rest(&nodes, &members).await;
-    for (seat, (me, address)) in members.iter().enumerate() {
-        let only_it = only(me, *address);
-        let from = &members[(seat + 1) % 3].0;
+    for (member_id, (me, address)) in members.iter().enumerate() {
+        let pinned = only(me, *address);
+        let from = &members[(member_id + 1) % 3].0;
         let introduce = |name: &str, moved| {
             let address_book = Some(broadcast::Whereabouts { moved });
             let extension =
                 broadcast::Handshake { name: name.into(), moves: 0, address_book }.encode_to_vec();
-            hello(&nodes, seat as u64, "broadcast", CustomerDb::RULES, extension)
+            hello(&nodes, member_id as u64, "broadcast", CustomerDb::RULES, extension)
         };
         let stranger = [PIPELINE, STATUS, CHANGE_SEAT, LINK].map(Call::of);
         let peer = Call { first: Some(introduce(from, vec![]).encode_to_vec()), ..Call::of(LINK) };
         for call in stranger.iter().chain([&peer]) {
             for garbage in Garbage::ALL {
-                call.go_wrong(garbage, *address, &mut random).await;
+                call.send_garbage(garbage, *address, &mut random).await;
             }
-            assert_eq!(buyer(&only_it, "first").await, Some(id), "{me} after {call:?}");
+            assert_eq!(buyer(&pinned, "first").await, Some(id), "{me} after {call:?}");
         }
-        too_large_for_a_call(*address).await;
+        assert_rejects_oversized_call(*address).await;
         let requests = |length| {
             let commands = vec![vec![0; length].into()];
             let requests = vec![broadcast::Request { commands, ..broadcast::Request::default() }];
@@ -74,8 +74,8 @@ async fn garbage_at_customer_nodes_changes_nothing_and_they_go_on() {
                 link(*address, introduce(from, vec![]), vec![payload(0, &frame)]).await.unwrap();
             assert_eq!(replies.message().await.unwrap_err().code(), code);
         }
-        nobody_has_moved(*address, from, introduce).await;
-        assert_eq!(buyer(&only_it, "first").await, Some(id), "{me}");
+        assert_rejects_bad_address_books(*address, from, introduce).await;
+        assert_eq!(buyer(&pinned, "first").await, Some(id), "{me}");
         assert!(nodes.group(me).await.moved.is_empty(), "{me}");
     }
     assert_eq!(equal_checksums(&nodes, &members).await, before);
@@ -85,28 +85,28 @@ async fn garbage_at_customer_nodes_changes_nothing_and_they_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn garbage_at_product_nodes_changes_nothing_and_they_go_on() {
+async fn product_nodes_reject_garbage_and_keep_serving() {
     let mut random = StdRng::seed_from_u64(crate::nodes::seed());
     let mut nodes = Nodes::new(1, 3);
     nodes.start_all();
     let members = Nodes::addresses(&nodes.file.product);
-    // By a client that asks only one node, as above.
+    // Use a single-node client, as above.
     let id = register_item(&only(&members[0].0, members[0].1), "first").await.id.unwrap();
     let before = checksums_at_rest(&nodes, &members).await;
-    for (seat, (me, address)) in (0_u64..).zip(&members) {
-        let only_it = only(me, *address);
-        let hello = hello(&nodes, seat, "raft", ProductDb::RULES, Vec::new());
+    for (member_id, (me, address)) in (0_u64..).zip(&members) {
+        let pinned = only(me, *address);
+        let hello = hello(&nodes, member_id, "raft", ProductDb::RULES, Vec::new());
         let stranger = [PIPELINE, STATUS, CHANGE_SEAT, LINK].map(Call::of);
         let peer = Call { first: Some(hello.encode_to_vec()), ..Call::of(LINK) };
         for call in stranger.iter().chain([&peer]) {
             for garbage in Garbage::ALL {
-                call.go_wrong(garbage, *address, &mut random).await;
+                call.send_garbage(garbage, *address, &mut random).await;
             }
-            assert_eq!(item(&only_it, id).await.unwrap().name, "first", "{me} after {call:?}");
+            assert_eq!(item(&pinned, id).await.unwrap().name, "first", "{me} after {call:?}");
         }
-        too_large_for_a_call(*address).await;
-        nonsense_from_a_peer(*address, hello).await;
-        assert_eq!(item(&only_it, id).await.unwrap().name, "first", "{me}");
+        assert_rejects_oversized_call(*address).await;
+        assert_rejects_bad_raft_messages(*address, hello).await;
+        assert_eq!(item(&pinned, id).await.unwrap().name, "first", "{me}");
     }
     assert_eq!(equal_checksums(&nodes, &members).await, before);
     for (me, address) in &members {
@@ -130,8 +130,8 @@ async fn checksums_at_rest(nodes: &Nodes, members: &[(String, SocketAddr)]) -> V
     }
 }
 
-/// What a peer of the customer group may not say of who has moved, and what nobody else may.
-async fn nobody_has_moved(
+/// Invalid address books are rejected, and so is a valid one from a non-member.
+async fn assert_rejects_bad_address_books(
     address: SocketAddr,
     from: &str,
     introduce: impl Fn(&str, Vec<broadcast::whereabouts::Moved>) -> Packet,
@@ -142,7 +142,7 @@ async fn nobody_has_moved(
         moves,
     };
     let good = moved(1, "10.0.0.1:7101", 1);
-    let nonsense = [
+    let invalid = [
         (vec![moved(3, "10.0.0.1:7101", 1)], "there is no member 3"),
         (vec![moved(1, "nowhere", 1)], "\"nowhere\" is not a usable address for member 1"),
         (vec![moved(1, "0.0.0.0:7101", 1)], "not a usable address"),
@@ -153,7 +153,7 @@ async fn nobody_has_moved(
         (vec![good.clone(); 4], "lists 4 moved members"),
         (vec![good.clone(); 1 << 16], "exceeds"),
     ];
-    for (moved, why) in nonsense {
+    for (moved, why) in invalid {
         let refused = link(address, introduce(from, moved), vec![]).await.unwrap_err();
         assert!(refused.contains(why), "{refused}");
     }
@@ -161,8 +161,7 @@ async fn nobody_has_moved(
     assert!(refused.contains("is not member"), "{refused}");
 }
 
-/// What a peer of the product group may not say.
-async fn nonsense_from_a_peer(address: SocketAddr, hello: Packet) {
+async fn assert_rejects_bad_raft_messages(address: SocketAddr, hello: Packet) {
     use raft_request::Body;
     let Some(packet::Body::Hello(Hello { from: node, .. })) = hello.body else { unreachable!() };
     let leads = raft::Vote { term: 1000, node, committed: true };
@@ -171,7 +170,7 @@ async fn nonsense_from_a_peer(address: SocketAddr, hello: Packet) {
     let append = |vote, prev, leader_commit| {
         Some(Body::Append(raft::AppendEntries { vote: Some(vote), prev, leader_commit, entries: vec![] }))
     };
-    // A whole snapshot, of whatever position and records, with the right checksum.
+    // A complete snapshot with a valid checksum, and any position and records.
     let whole_snapshot = |position: &raft::AppliedPosition, records: &'static str, checksum| {
         Some(Body::Snapshot(raft::SnapshotChunk {
             vote: Some(leads),
@@ -187,7 +186,7 @@ async fn nonsense_from_a_peer(address: SocketAddr, hello: Packet) {
         raft::StoredMembership { log_id: id(1000, 1000), membership: Some(raft::Membership::default()) };
     let elsewhere = raft::AppliedPosition { membership: Some(membership), ..Default::default() };
     let there = raft::AppliedPosition { log_id: id(1000, 1_000_000), ..elsewhere.clone() };
-    let nonsense = [
+    let invalid = [
         (None, "without a body"),
         (whole_snapshot(&elsewhere, "", 0), "position does not match"),
         (whole_snapshot(&there, "no records", 1_475_999_662), "ends within a record"),
@@ -199,7 +198,7 @@ async fn nonsense_from_a_peer(address: SocketAddr, hello: Packet) {
         (append(raft::Vote { node: node + 1, ..leads }, None, None), "is not the leader of vote"),
         (append(leads, id(1001, 1000), None), "from a later leader"),
         (append(leads, id(1000, 1000), id(999, 1001)), "no log has both"),
-        // What has that index was committed long ago.
+        // That index was committed long ago.
         (append(leads, id(1000, 1), id(1000, 1)), "no log has both"),
         (
             Some(Body::Vote(raft::VoteRequest { vote: Some(impossible), ..Default::default() })),
@@ -230,9 +229,9 @@ async fn nonsense_from_a_peer(address: SocketAddr, hello: Packet) {
             "is out of range",
         ),
     ];
-    let (nonsense, because): (Vec<_>, Vec<_>) = nonsense.into_iter().unzip();
-    let nonsense = (2..).zip(nonsense).map(|(id, body)| payload(id, &raft::RaftRequest { body }));
-    let mut replies = link(address, hello.clone(), nonsense.collect()).await.unwrap();
+    let (invalid, because): (Vec<_>, Vec<_>) = invalid.into_iter().unzip();
+    let invalid = (2..).zip(invalid).map(|(id, body)| payload(id, &raft::RaftRequest { body }));
+    let mut replies = link(address, hello.clone(), invalid.collect()).await.unwrap();
     for _ in &because {
         let reply = replies.message().await.unwrap().unwrap();
         let because = because[usize::try_from(reply.id).unwrap() - 2];
@@ -268,15 +267,15 @@ async fn link(address: SocketAddr, hello: Packet, packets: Vec<Packet>) -> Resul
     if reply.refused_because.is_empty() { Ok(replies) } else { Err(reply.refused_because) }
 }
 
-/// A message that is too large for a client's stream ends that.
-async fn too_large_for_a_call(address: SocketAddr) {
+/// An oversized message ends a client's stream.
+async fn assert_rejects_oversized_call(address: SocketAddr) {
     let call = database::Call { id: 1, body: Some(Body::Command(vec![0; 2 << 20].into())) };
     let mut client = DatabaseClient::new(channel(address).await);
     let mut replies = client.pipeline(tokio_stream::iter([call])).await.unwrap().into_inner();
     assert_eq!(replies.message().await.unwrap_err().code(), Code::OutOfRange);
 }
 
-/// A frame with all that it must have, and this body.
+/// A frame with all required fields and this body.
 fn frame(body: Option<broadcast::frame::Body>) -> broadcast::Frame {
     let epoch = Some(broadcast::Epoch { counter: 1, coordinator: 0 });
     broadcast::Frame { incarnation: 1, epoch, body, ..broadcast::Frame::default() }
@@ -302,7 +301,7 @@ async fn checksums(nodes: &Nodes, members: &[(String, SocketAddr)]) -> Vec<Strin
     checksums
 }
 
-/// The same, once they are all equal.
+/// Waits until all checksums are equal.
 async fn equal_checksums(nodes: &Nodes, members: &[(String, SocketAddr)]) -> Vec<String> {
     let until = deadline();
     loop {
@@ -310,7 +309,7 @@ async fn equal_checksums(nodes: &Nodes, members: &[(String, SocketAddr)]) -> Vec
         if checksums.iter().all(|checksum| !checksum.is_empty() && *checksum == checksums[0]) {
             return checksums;
         }
-        assert!(Instant::now() < until, "they do not come to the same state: {checksums:?}");
+        assert!(Instant::now() < until, "the nodes do not converge: {checksums:?}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

@@ -35,9 +35,9 @@ async fn writes_wait_for_both(nodes: &mut Nodes, role: Role, write: impl AsyncFn
         nodes.slow_down_disk(name, FSYNC);
         tokio::time::sleep(NOTICED_WITHIN).await;
         for number in 0..5 {
-            let begun = Instant::now();
+            let started = Instant::now();
             write(&format!("{name}-{number}")).await;
-            let took = begun.elapsed();
+            let took = started.elapsed();
             assert!(took >= FSYNC, "a write was acknowledged after {took:?}, before the fsync of {name}");
         }
         nodes.slow_down_disk(name, Duration::ZERO);

@@ -1,6 +1,6 @@
-//! What real customer nodes survive: kill -9 of any two, of the next owner, of a coordinator at its work, of all; a pause; a full disk;
-//! a data directory that is deleted under a node at work.
-//! Each time nothing acknowledged is lost, writes go on, and in the end all replicas hold the same.
+//! Faults of real customer nodes: kill -9 of any two, the next sequencer, an epoch's coordinator or all; a
+//! pause; a full disk; a deleted data directory. No acknowledged write is lost, writes resume, and the
+//! replicas converge.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -14,32 +14,32 @@ use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 
 const WRITERS: usize = 8;
-/// Acknowledged calls after which writes count as going on.
-const SOME: usize = 40;
+/// The number of acknowledged writes that counts as progress.
+const PROGRESS_WRITES: usize = 40;
 
-/// Five customer nodes at work.
+/// Starts five customer nodes under load.
 async fn five(change: impl FnOnce(&mut agora_process::ClusterFile)) -> (Nodes, Writers) {
     let mut nodes = Nodes::with(5, 1, change);
     for name in nodes.customers() {
         nodes.start(Role::Customer, &name);
     }
     let writers = Writers::start(&nodes.customer(), WRITERS);
-    writers.go_on(SOME).await;
+    writers.wait_for_progress(PROGRESS_WRITES).await;
     (nodes, writers)
 }
 
-async fn back(nodes: &mut Nodes, names: &[&str]) {
+async fn rejoin(nodes: &mut Nodes, names: &[&str]) {
     for name in names {
         nodes.start(Role::Customer, name);
     }
-    nodes.until_all_take_turns(&nodes.customers()).await;
+    nodes.until_all_in_roster(&nodes.customers()).await;
 }
 
-/// All that was promised holds.
+/// Checks progress, durability and convergence.
 async fn check(nodes: &Nodes, writers: Writers) {
-    writers.go_on(SOME).await;
+    writers.wait_for_progress(PROGRESS_WRITES).await;
     let acknowledged = writers.end_and_check().await;
-    assert!(acknowledged >= 2 * SOME);
+    assert!(acknowledged >= 2 * PROGRESS_WRITES);
     nodes.agree().await;
 }
 
@@ -55,57 +55,57 @@ async fn any_two_nodes_may_be_killed_at_once_and_then_all_five() {
         let pair = [names[one].as_str(), names[other].as_str()];
         println!("killing {pair:?}");
         nodes.kill_all(&pair);
-        writers.go_on(SOME).await;
-        back(&mut nodes, &pair).await;
+        writers.wait_for_progress(PROGRESS_WRITES).await;
+        rejoin(&mut nodes, &pair).await;
     }
     println!("killing all");
     let all: Vec<&str> = names.iter().map(String::as_str).collect();
     nodes.kill_all(&all);
-    back(&mut nodes, &all).await;
+    rejoin(&mut nodes, &all).await;
     check(&nodes, writers).await;
 }
 
-/// How many lines in the logs say that an epoch was begun, and how many that one was joined, because this member is silent.
-fn told(nodes: &Nodes, silent: &str) -> [usize; 2] {
+/// Counts the log lines for epochs started and joined because this member was silent.
+fn count_logged(nodes: &Nodes, silent: &str) -> [usize; 2] {
     let reason = format!("reason=\"{silent} is silent\"");
     let logs: String = nodes.customers().iter().map(|name| nodes.log(name)).collect();
     let lines: Vec<&str> = logs.lines().filter(|line| line.contains(&reason)).collect();
-    let told = |did: &str| lines.iter().filter(|line| line.contains(did)).count();
-    [told("began an epoch"), told("joined an epoch")]
+    let count_logged = |did: &str| lines.iter().filter(|line| line.contains(did)).count();
+    [count_logged("began an epoch"), count_logged("joined an epoch")]
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_owner_of_the_next_slot_is_noticed_by_its_connections_and_not_only_by_its_silence() {
-    // Nobody is put out within this time without any other sign: a slot has to be held up for so long, and silence to last longer.
+async fn a_killed_sequencer_is_detected_by_its_closed_connections() {
+    // No timeout can exclude a member sooner: a slot must stall this long, and silence must last longer.
     const WITHOUT_CONNECTIONS: Duration = Duration::from_millis(500);
-    // A machine that stands still for a moment makes a round late, or has another member put out first. So not every one has to
-    // show it; but without the connections none would.
+    // A brief machine stall may delay a round or exclude another member first. So not every round must be
+    // fast, but with timeouts alone none would be.
     const ENOUGH: usize = 2;
     const ROUNDS: usize = 20;
     let (mut nodes, writers) = five(|_| {}).await;
     let names = nodes.customers();
     let (mut rounds, mut shown) = (Vec::new(), 0);
     while shown < ENOUGH {
-        assert!(rounds.len() < ROUNDS, "put out after, and the logs tell why: {rounds:?}");
+        assert!(rounds.len() < ROUNDS, "time to exclusion, and whether its reason was logged: {rounds:?}");
         let owner = nodes.group(&names[0]).await.next_owner;
         let other = names.iter().find(|name| **name != owner).unwrap();
-        let before = told(&nodes, &owner);
+        let before = count_logged(&nodes, &owner);
         let killed = Instant::now();
         nodes.kill(&owner);
-        nodes.until_put_out(&owner, other).await;
-        let put_out_after = killed.elapsed();
-        writers.go_on(SOME).await;
-        back(&mut nodes, &[&owner]).await;
-        let after = told(&nodes, &owner);
-        let is_told = before[0] < after[0] && before[1] < after[1];
-        shown += usize::from(put_out_after < WITHOUT_CONNECTIONS && is_told);
-        rounds.push((put_out_after, is_told));
+        nodes.until_excluded(&owner, other).await;
+        let excluded_after = killed.elapsed();
+        writers.wait_for_progress(PROGRESS_WRITES).await;
+        rejoin(&mut nodes, &[&owner]).await;
+        let after = count_logged(&nodes, &owner);
+        let is_logged = before[0] < after[0] && before[1] < after[1];
+        shown += usize::from(excluded_after < WITHOUT_CONNECTIONS && is_logged);
+        rounds.push((excluded_after, is_logged));
     }
-    println!("put out after, and the logs tell why: {rounds:?}");
+    println!("time to exclusion, and whether its reason was logged: {rounds:?}");
     check(&nodes, writers).await;
 }
 
-/// The epoch that a node said last that it prepares.
+/// The last epoch that a node logged as preparing.
 fn prepares(log: &str) -> Option<&str> {
     let line = log.lines().rev().find(|line| line.contains("preparing an epoch"))?;
     line.split("epoch=").nth(1)?.split(' ').next()
@@ -113,10 +113,10 @@ fn prepares(log: &str) -> Option<&str> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_coordinator_that_is_killed_in_the_middle_of_an_epoch_change_is_replaced() {
-    // Slow links, so that there is a middle.
+    // Slow links make the epoch change long enough to interrupt.
     let (mut nodes, writers) = five(|file| file.links.delay_ms_max = 40).await;
     let mut hits = 0;
-    // A few are enough, unless the machine is so busy that this test comes too late for the middle each time.
+    // A few rounds suffice, unless a busy machine keeps delaying the kill.
     for round in 0..20 {
         let names = nodes.customers();
         let before: Vec<usize> = names.iter().map(|name| nodes.log(name).len()).collect();
@@ -136,7 +136,7 @@ async fn a_coordinator_that_is_killed_in_the_middle_of_an_epoch_change_is_replac
             tokio::time::sleep(Duration::from_millis(1)).await;
         };
         nodes.kill(&coordinator);
-        writers.go_on(SOME).await;
+        writers.wait_for_progress(PROGRESS_WRITES).await;
         let is_in_it = |line: &str| {
             let entered = line.contains("joined an epoch") || line.contains("began an epoch");
             entered && line.contains(&format!("epoch={epoch} "))
@@ -147,7 +147,7 @@ async fn a_coordinator_that_is_killed_in_the_middle_of_an_epoch_change_is_replac
             if hit { "in the middle" } else { "too late" }
         );
         hits += usize::from(hit);
-        back(&mut nodes, &[&first, &coordinator]).await;
+        rejoin(&mut nodes, &[&first, &coordinator]).await;
         if hits == 2 || hits > 0 && round >= 3 {
             break;
         }
@@ -157,42 +157,43 @@ async fn a_coordinator_that_is_killed_in_the_middle_of_an_epoch_change_is_replac
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_stands_still_is_put_out_and_taken_in_again_when_it_goes_on() {
+async fn a_paused_node_is_excluded_and_readmitted() {
     let mut random = StdRng::seed_from_u64(seed());
     let (nodes, writers) = five(|_| {}).await;
     let names = nodes.customers();
     let paused = &names[random.random_range(0..5)];
     let other = names.iter().find(|name| *name != paused).unwrap();
     nodes.signal(paused, "-STOP");
-    nodes.until_put_out(paused, other).await;
-    writers.go_on(SOME).await;
+    nodes.until_excluded(paused, other).await;
+    writers.wait_for_progress(PROGRESS_WRITES).await;
     nodes.signal(paused, "-CONT");
-    nodes.until_all_take_turns(&names).await;
+    nodes.until_all_in_roster(&names).await;
     check(&nodes, writers).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_data_directory_is_deleted_at_work_is_taken_in_again_and_then_counts() {
+async fn a_node_whose_directory_is_deleted_rejoins_as_a_voter() {
     let mut random = StdRng::seed_from_u64(seed());
     let (mut nodes, writers) = five(|_| {}).await;
     let mut names = nodes.customers();
     names.shuffle(&mut random);
-    // At last two disks are new ones, and needed for a majority.
+    // In the end, the majority depends on both new disks.
     for name in &names[..2] {
         println!("deleting the data of {name}");
         nodes.delete_data(name);
         nodes.kill(name);
-        writers.go_on(SOME).await;
-        back(&mut nodes, &[name]).await;
+        writers.wait_for_progress(PROGRESS_WRITES).await;
+        rejoin(&mut nodes, &[name]).await;
     }
     let others = [names[2].as_str(), names[3].as_str()];
     nodes.kill_all(&others);
-    writers.go_on(SOME).await;
-    back(&mut nodes, &others).await;
+    writers.wait_for_progress(PROGRESS_WRITES).await;
+    rejoin(&mut nodes, &others).await;
     check(&nodes, writers).await;
 }
 
-/// A node without space on its disk has ended and says which directory it is; the group goes on; with space again it catches up.
+/// A node with a full disk exits and names its directory, the group continues, and the node catches up once
+/// it has space.
 async fn runs_out_of_space(nodes: &mut Nodes, writers: Writers, name: &str, give_space: impl FnOnce()) {
     let data = nodes.file.data_of(name).display().to_string();
     let status = nodes.ended(name);
@@ -200,28 +201,28 @@ async fn runs_out_of_space(nodes: &mut Nodes, writers: Writers, name: &str, give
     let log = nodes.log(name);
     let last = log.lines().rfind(|line| line.contains(" ERROR ")).unwrap_or_default();
     assert!(last.contains(&data), "the error names no directory: {log}");
-    writers.go_on(SOME).await;
+    writers.wait_for_progress(PROGRESS_WRITES).await;
     give_space();
-    back(nodes, &[name]).await;
+    rejoin(nodes, &[name]).await;
     check(nodes, writers).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_may_not_write_more_ends_with_its_directory_named_and_catches_up_later() {
+async fn a_node_at_its_file_size_limit_exits_and_catches_up_later() {
     let (mut nodes, writers) = five(|_| {}).await;
     let name = nodes.customers()[2].clone();
     nodes.signal(&name, "-TERM");
     nodes.ended(&name);
-    let limited = limits::without_room(&nodes, Role::Customer, &name);
+    let limited = limits::with_file_size_limit(&nodes, Role::Customer, &name);
     nodes.start_by(limited, &name);
     runs_out_of_space(&mut nodes, writers, &name, || {}).await;
 }
 
-/// A file system of its own. Unmounted when the test ends.
+/// A tmpfs, unmounted on drop.
 struct SmallDisk<'a>(&'a Path);
 
 impl<'a> SmallDisk<'a> {
-    /// None: this user may not mount.
+    /// `None` if this user may not mount.
     fn mount(at: &'a Path) -> Option<Self> {
         std::fs::create_dir_all(at).unwrap();
         let mut mount = Command::new("mount");
@@ -229,15 +230,15 @@ impl<'a> SmallDisk<'a> {
         mount.status().is_ok_and(|status| status.success()).then_some(SmallDisk(at))
     }
 
-    /// Leaves no more than this free.
+    /// Leaves at most `leave` bytes free.
     fn fill(&self, leave: usize) {
         let ballast = self.ballast();
         let mut size = 32 << 20;
-        // A file of the size that still fits.
+        // Find the largest file that fits.
         while std::fs::write(&ballast, vec![1; size]).is_err() {
             size -= 64 << 10;
         }
-        // Shortened in place: the node writes meanwhile, and may take all that is given back.
+        // Truncate in place: if the file were rewritten, the running node could take all the freed space.
         let ballast = std::fs::File::options().write(true).open(&ballast).unwrap();
         ballast.set_len(u64::try_from(size.saturating_sub(leave)).unwrap()).unwrap();
     }
@@ -255,7 +256,7 @@ impl Drop for SmallDisk<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_disk_is_full_ends_with_its_directory_named_and_catches_up_later() {
+async fn a_node_with_a_full_disk_exits_and_catches_up_later() {
     let mut nodes = Nodes::new(5, 1);
     let name = nodes.customers()[3].clone();
     let data = nodes.file.data_of(&name);
@@ -266,7 +267,7 @@ async fn a_node_whose_disk_is_full_ends_with_its_directory_named_and_catches_up_
         nodes.start(Role::Customer, &name);
     }
     let writers = Writers::start(&nodes.customer(), WRITERS);
-    writers.go_on(SOME).await;
+    writers.wait_for_progress(PROGRESS_WRITES).await;
     disk.fill(100 << 10);
     let ballast = disk.ballast();
     runs_out_of_space(&mut nodes, writers, &name, || std::fs::remove_file(ballast).unwrap()).await;

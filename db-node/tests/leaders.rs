@@ -1,4 +1,4 @@
-//! Real product nodes whose leader dies, is told to stop, or is paused, and one that loses its disk.
+//! Failover of real product nodes: a leader is killed, shut down or paused, or loses its disk.
 //!
 //! Failover latency is printed and bounded. A release build has the strict bounds:
 //! `cargo test --release -p agora-db-node leaders:: -- --nocapture --test-threads=1`.
@@ -15,17 +15,17 @@ use agora_proto::product;
 use futures::future::join_all;
 use tokio::task::JoinHandle;
 
-/// Set to how often it shall be measured.
+/// Sets the number of measurements.
 const ROUNDS: &str = "AGORA_ROUNDS";
-const ROUNDS_IF_NOT_SET: usize = if cfg!(debug_assertions) { 5 } else { 20 };
+const DEFAULT_ROUNDS: usize = if cfg!(debug_assertions) { 5 } else { 20 };
 const NODES: usize = 5;
-/// Reads that wait for a leader that is paused.
+/// Reads queued at a paused leader.
 const READS: usize = 16;
-/// In this time they have come to it.
+/// Time for them to reach its socket.
 const ARRIVE: Duration = Duration::from_millis(50);
 
 fn rounds() -> usize {
-    std::env::var(ROUNDS).map_or(ROUNDS_IF_NOT_SET, |text| text.parse().unwrap())
+    std::env::var(ROUNDS).map_or(DEFAULT_ROUNDS, |text| text.parse().unwrap())
 }
 
 fn start() -> Nodes {
@@ -40,7 +40,7 @@ fn start_with(store: LogStore) -> Nodes {
     nodes
 }
 
-/// How long writes may wait.
+/// Limits on write latency.
 struct Limits {
     median: Duration,
     longest: Duration,
@@ -48,7 +48,7 @@ struct Limits {
 
 const WHEN_KILLED: Limits =
     Limits { median: Duration::from_millis(100), longest: Duration::from_millis(500) };
-const WHEN_TOLD_TO_STOP: Limits =
+const WHEN_SHUT_DOWN: Limits =
     Limits { median: Duration::from_millis(30), longest: Duration::from_millis(30) };
 /// For debug builds, which share the CPU with other tests.
 const UNOPTIMIZED: Limits = Limits { median: Duration::from_secs(1), longest: Duration::from_secs(5) };
@@ -77,7 +77,7 @@ async fn leader(database: &Database<Product>) -> String {
         }
         if leaders.len() == NODES && leaders.iter().all(|leader| *leader == leaders[0]) {
             let (leader, group) = leaders.remove(0);
-            assert_ne!(group, 0, "clients tell foundings apart by it");
+            assert_ne!(group, 0, "clients distinguish bootstraps by the group id");
             return leader;
         }
         assert!(Instant::now() < until, "no leader that all follow: {leaders:?}");
@@ -116,9 +116,9 @@ impl Writer {
         let task = tokio::spawn(async move {
             let (mut longest, mut number) = (Duration::ZERO, 0);
             while !stopped.load(Ordering::Relaxed) {
-                let begun = Instant::now();
+                let started = Instant::now();
                 register_item(&database, &format!("{round} {number}")).await;
-                longest = longest.max(begun.elapsed());
+                longest = longest.max(started.elapsed());
                 number += 1;
             }
             longest
@@ -126,7 +126,7 @@ impl Writer {
         Writer { stop, task }
     }
 
-    /// Has it stop, and tells the longest that a write took.
+    /// Stops the writer and returns its maximum latency.
     async fn longest(self) -> Duration {
         self.stop.store(true, Ordering::Relaxed);
         self.task.await.unwrap()
@@ -140,62 +140,62 @@ async fn a_leader_that_dies_is_replaced() {
     let mut waits = Vec::new();
     for round in 0..rounds() {
         let leader = leader(&database).await;
-        // So that followers have more or less of the log.
+        // Concurrent writes leave the followers with logs of different lengths.
         let writer = Writer::start(&database, round);
         register_item(&database, &format!("before {round}")).await;
-        let begun = Instant::now();
+        let started = Instant::now();
         nodes.kill(&leader);
         register_item(&database, &format!("after {round}")).await;
-        waits.push(begun.elapsed().max(writer.longest().await));
+        waits.push(started.elapsed().max(writer.longest().await));
         nodes.start(Role::Product, &leader);
     }
     report("kill -9 of the leader until the next write is done", waits, &WHEN_KILLED);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_told_to_stop_hands_over_first() {
+async fn graceful_shutdown_transfers_leadership() {
     let mut nodes = start();
     let database = nodes.product();
-    let (mut waits, mut handed_over) = (Vec::new(), 0);
-    // An election would be nearly as quick, so it is the log that tells. On a busy machine a leader may give up waiting for its successor.
-    while waits.len() < rounds() || 2 * handed_over <= waits.len() {
+    let (mut waits, mut transfers) = (Vec::new(), 0);
+    // An election is nearly as fast, so check the log output. On a busy machine a transfer may time out.
+    while waits.len() < rounds() || 2 * transfers <= waits.len() {
         let round = waits.len();
-        assert!(round < rounds() + 8, "only {handed_over} of {round} leaders have handed over");
+        assert!(round < rounds() + 8, "only {transfers} of {round} leaders transferred leadership");
         let leader = leader(&database).await;
         let writer = Writer::start(&database, round);
         register_item(&database, &format!("before {round}")).await;
         let logged = nodes.log(&leader).len();
         nodes.signal(&leader, "-TERM");
         assert!(tokio::task::block_in_place(|| nodes.ended(&leader)).success());
-        handed_over += usize::from(nodes.log(&leader)[logged..].contains("handed_over=true"));
+        transfers += usize::from(nodes.log(&leader)[logged..].contains("handed_over=true"));
         register_item(&database, &format!("after {round}")).await;
         waits.push(writer.longest().await);
         nodes.start(Role::Product, &leader);
     }
-    println!("{handed_over} of {} leaders have handed over", waits.len());
-    report("the longest write while the leader was told to stop, and stopped", waits, &WHEN_TOLD_TO_STOP);
+    println!("{transfers} of {} leaders transferred leadership", waits.len());
+    report("the longest write during the leader's graceful shutdown", waits, &WHEN_SHUT_DOWN);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_was_paused_answers_nothing_old() {
+async fn a_paused_leader_serves_no_stale_read() {
     let nodes = start();
     let database = nodes.product();
     for round in 0..rounds() {
         let leader = leader(&database).await;
         let index = nodes.file.product.iter().position(|member| member.name == leader).unwrap();
         let before = register_item(&database, &format!("before {round}")).await;
-        // So that it is connected.
-        let only_it = only(&nodes, index);
-        assert_eq!(find(&only_it, &before).await.unwrap().len(), 1);
+        // Connect before the pause.
+        let pinned = only(&nodes, index);
+        assert_eq!(find(&pinned, &before).await.unwrap().len(), 1);
         nodes.signal(&leader, "-STOP");
         let item = register_item(&database, &format!("meanwhile {round}")).await;
-        // These have arrived when it goes on: it reads them before anybody can tell it that others have elected a new leader.
-        let reads = join_all((0..READS).map(|_| find(&only_it, &item)));
-        let go_on = async {
+        // These are queued when it resumes, so it reads them before it learns of the new leader.
+        let reads = join_all((0..READS).map(|_| find(&pinned, &item)));
+        let resume = async {
             tokio::time::sleep(ARRIVE).await;
             nodes.signal(&leader, "-CONT");
         };
-        for found in tokio::join!(reads, go_on).0 {
+        for found in tokio::join!(reads, resume).0 {
             assert_eq!(
                 found.unwrap().len(),
                 1,
@@ -206,7 +206,7 @@ async fn a_leader_that_was_paused_answers_nothing_old() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_data_is_deleted_is_taken_in_again() {
+async fn a_node_whose_data_is_deleted_rejoins() {
     let mut nodes = start();
     let database = nodes.product();
     let leader = leader(&database).await;
@@ -215,15 +215,15 @@ async fn a_node_whose_data_is_deleted_is_taken_in_again() {
     std::fs::remove_dir_all(nodes.file.data_of(&leader)).unwrap();
     nodes.start(Role::Product, &leader);
     register_item(&database, "second").await;
-    // All are ready, it is one of them, and it knows what it never saw.
+    // It becomes ready, and serves data that its new disk never had.
     self::leader(&database).await;
     let index = nodes.file.product.iter().position(|member| member.name == leader).unwrap();
     assert_eq!(find(&only(&nodes, index), &item).await.unwrap().len(), 1);
 }
 
-/// kill -9 leaves what the system has not written yet, so that no crash test would miss a sync.
+/// Counts syncs, because kill -9 spares the page cache and so cannot reveal a missing one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_write_by_itself_costs_the_leader_and_two_others_a_sync() {
+async fn each_sequential_write_is_synced_by_a_quorum() {
     for store in [LogStore::Files, LogStore::Sled] {
         count_syncs(store).await;
     }
@@ -250,7 +250,7 @@ async fn count_syncs(store: LogStore) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_changed_bit_in_the_last_entry_is_damage_and_no_torn_write() {
+async fn a_flipped_bit_in_the_last_entry_is_corruption_not_a_torn_write() {
     const LAST: &str = "what was acknowledged last";
     let mut nodes = start_with(LogStore::Files);
     let database = nodes.product();
@@ -259,13 +259,13 @@ async fn a_changed_bit_in_the_last_entry_is_damage_and_no_torn_write() {
     let path = nodes.file.data_of(&leader).join("log").join(format!("{:016x}.log", 1));
     let find = |bytes: &[u8], what: &[u8]| bytes.windows(what.len()).position(|window| window == what);
     let until = deadline();
-    // Until another frame is behind it, which the node writes when it has nothing to do.
+    // Wait for the sync marker, which the node writes when idle.
     let at = loop {
         let bytes = std::fs::read(&path).unwrap();
         if let Some(at) = find(&bytes, LAST.as_bytes()).filter(|at| find(&bytes[*at..], b"agl1").is_some()) {
             break at;
         }
-        assert!(Instant::now() < until, "nothing vouches for the last entry");
+        assert!(Instant::now() < until, "no sync marker follows the last entry");
         tokio::time::sleep(Duration::from_millis(20)).await;
     };
     nodes.kill(&leader);

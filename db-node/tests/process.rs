@@ -1,4 +1,4 @@
-//! Real node processes: they serve, survive kill -9 one by one and all at once, stop when told, and refuse to start wrongly.
+//! Real node processes: serving, kill -9 of one and of all, graceful shutdown, and startup errors.
 
 use std::net::TcpListener;
 use std::process::Output;
@@ -11,7 +11,7 @@ use agora_process::Role;
 use agora_storage::{Directory, Identity, LogBatch};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_acknowledged_survives_kill_9_of_one_and_of_all() {
+async fn acknowledged_writes_survive_kill_9_of_one_and_of_all() {
     let mut nodes = Nodes::new(3, 3);
     nodes.start_all();
     let (customers, products) = (nodes.customer(), nodes.product());
@@ -39,7 +39,7 @@ async fn what_was_acknowledged_survives_kill_9_of_one_and_of_all() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_tells_its_status_and_stops_when_told() {
+async fn a_node_reports_its_status_and_shuts_down_gracefully() {
     let mut nodes = Nodes::new(3, 3);
     nodes.start_all();
     let (customers, products) = (nodes.customer(), nodes.product());
@@ -76,48 +76,49 @@ async fn a_node_tells_its_status_and_stops_when_told() {
 #[test]
 fn a_node_that_can_not_start_says_why() {
     let nodes = Nodes::new(3, 3);
-    let wrong = |output: Output, code: i32, reason: &str| {
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert_eq!(output.status.code(), Some(code), "{said}");
-        assert!(said.contains(reason), "{said}");
+    let assert_fails = |output: Output, code: i32, reason: &str| {
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert_eq!(output.status.code(), Some(code), "{stderr}");
+        assert!(stderr.contains(reason), "{stderr}");
     };
-    wrong(nodes.run(Role::Buyer, "customer-1"), 2, "possible values: customer, product");
-    wrong(nodes.run(Role::Customer, "customer-9"), 1, "customer-1, customer-2, customer-3");
+    assert_fails(nodes.run(Role::Buyer, "customer-1"), 2, "possible values: customer, product");
+    assert_fails(nodes.run(Role::Customer, "customer-9"), 1, "customer-1, customer-2, customer-3");
 
     let data = nodes.file.data_of("customer-1");
     std::fs::create_dir_all(&data).unwrap();
     std::fs::write(data.join("letters"), "private").unwrap();
-    wrong(nodes.run(Role::Customer, "customer-1"), 1, &data.display().to_string());
+    assert_fails(nodes.run(Role::Customer, "customer-1"), 1, &data.display().to_string());
     assert!(data.join("letters").exists());
 
-    // After all that needs the port: a process that another test starts just now may keep it taken for a moment longer.
+    // This follows all cases that need the port, since a child forked by another test may briefly inherit the
+    // listener.
     let taken = TcpListener::bind(nodes.file.customer[0].address).unwrap();
-    wrong(nodes.run(Role::Customer, "customer-1"), 1, "can't listen on");
+    assert_fails(nodes.run(Role::Customer, "customer-1"), 1, "can't listen on");
     drop(taken);
 
     std::fs::write(nodes.config(), "cluster = 7").unwrap();
-    wrong(nodes.run(Role::Customer, "customer-1"), 1, "cluster.toml");
+    assert_fails(nodes.run(Role::Customer, "customer-1"), 1, "cluster.toml");
 }
 
 #[test]
-fn a_node_that_can_not_read_its_directory_names_it_and_the_ways_out() {
+fn an_unreadable_directory_is_reported_with_remedies() {
     let nodes = Nodes::new(1, 1);
     let data = nodes.file.data_of("product-1");
     std::fs::create_dir_all(data.join("identity")).unwrap();
     let output = nodes.run(Role::Product, "product-1");
-    let said = String::from_utf8_lossy(&output.stderr);
-    let told = said.lines().last().unwrap();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let message = stderr.lines().last().unwrap();
     assert!(
-        told.contains(&format!("can't read the identity file in data directory {}", data.display())),
-        "{told}"
+        message.contains(&format!("can't read the identity file in data directory {}", data.display())),
+        "{message}"
     );
-    assert_eq!((output.status.code(), told.matches("replace-node").count()), (Some(1), 1), "{told}");
+    assert_eq!((output.status.code(), message.matches("replace-node").count()), (Some(1), 1), "{message}");
 }
 
 #[test]
-fn a_node_whose_log_makes_no_sense_names_its_directory_and_the_ways_out() {
+fn invalid_log_metadata_is_reported_with_remedies() {
     let nodes = Nodes::new(3, 3);
-    // Both keep something under these names, but never a single byte like this one.
+    // Each protocol stores a value under this name, but never this single byte.
     for (role, name, kept) in
         [(Role::Customer, "customer-1", "incarnation"), (Role::Product, "product-1", "vote")]
     {
@@ -127,7 +128,7 @@ fn a_node_whose_log_makes_no_sense_names_its_directory_and_the_ways_out() {
         let log = Directory::open(&data, &identity).unwrap().log();
         log.write(LogBatch { meta: vec![(kept, Some(vec![0xff]))], ..LogBatch::default() }).unwrap();
         drop(log);
-        // A process that another test starts just now may hold the directory's lock, too, until it has become its own program.
+        // A child forked by another test may share the directory's lock until it execs.
         let until = deadline();
         let output = loop {
             let output = nodes.run(role, name);
@@ -136,10 +137,10 @@ fn a_node_whose_log_makes_no_sense_names_its_directory_and_the_ways_out() {
                 break output;
             }
         };
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(1), "{said}");
-        let told = said.lines().last().unwrap();
-        assert!(told.contains(&data.display().to_string()), "{told}");
-        assert_eq!(told.matches("replace-node").count(), 1, "{told}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{stderr}");
+        let message = stderr.lines().last().unwrap();
+        assert!(message.contains(&data.display().to_string()), "{message}");
+        assert_eq!(message.matches("replace-node").count(), 1, "{message}");
     }
 }

@@ -1,12 +1,12 @@
-//! What real product nodes survive: kill -9 of any two and of all, again and again while they write, two that stand still, two that
-//! are cut off, slow disks and a full one. Clients wait a little and see no error, what was acknowledged is there, and in the end all replicas hold
-//! the same.
+//! Faults of real product nodes: kill -9 of any two and of all, repeated kills under load, pauses,
+//! partitions, and slow or full disks. Clients see delays but no error, no acknowledged write is lost, and
+//! the replicas converge.
 //!
-//! `AGORA_KILLS` says how often nodes are killed while they write: `AGORA_KILLS=200 cargo test -p agora-db-node --test
-//! product_faults while_they_write -- --nocapture`.
+//! `AGORA_KILLS` sets the number of kills under load:
+//! `AGORA_KILLS=200 cargo test -p agora-db-node --test integration while_they_write -- --nocapture`.
 //!
-//! Every other node keeps its log in sled; with `AGORA_PRODUCT_LOG=sled` or `files` all keep it there. With `AGORA_WAIT_MAX=10`
-//! a test fails if a client has waited for longer than so many seconds.
+//! Nodes alternate between WAL backends, unless `AGORA_PRODUCT_LOG` is `sled` or `files`. `AGORA_WAIT_MAX=10`
+//! fails a test if a client waits over 10 seconds.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use crate::nodes::items::{UNITS, item, register_item, registration};
 use crate::nodes::links::{Cut, Links};
-use crate::nodes::{Nodes, PATIENCE, chosen_log, deadline, limits, seed};
+use crate::nodes::{Nodes, TIMEOUT, chosen_log, deadline, limits, seed};
 use agora_db_client::{Database, Options, Product};
 use agora_process::{Endpoint, LogStore, Role};
 use agora_proto::common::ItemId;
@@ -38,31 +38,31 @@ use tonic::transport::Channel;
 
 const NODES: usize = 5;
 const WRITERS: usize = 8;
-/// Acknowledged writes after which writes count as going on.
-const SOME: usize = 40;
+/// The number of acknowledged writes that counts as progress.
+const PROGRESS_WRITES: usize = 40;
 const KILLS: &str = "AGORA_KILLS";
-const KILLS_IF_NOT_SET: usize = 3;
-/// Nodes are killed within this time after writes were seen to go on: at any phase of a write.
-const WRITE: Duration = Duration::from_millis(20);
+const DEFAULT_KILLS: usize = 3;
+/// The maximum random delay before a kill, to hit every phase of a write.
+const KILL_DELAY_MAX: Duration = Duration::from_millis(20);
 /// A node that can answer a read does so within a few milliseconds.
-const READ: Duration = Duration::from_millis(200);
-/// A node looks what is wrong with its machine every 50 ms.
+const READ_TIMEOUT: Duration = Duration::from_millis(200);
+/// A node rereads its sabotage file every 50 ms.
 const NOTICED_WITHIN: Duration = Duration::from_millis(60);
 
-/// Seconds. An ordinary test run, beside others that take the processors, only prints how long clients wait.
+/// In seconds. By default the latency is only printed, since other tests compete for the CPU.
 const WAIT_MAX: &str = "AGORA_WAIT_MAX";
 
 fn names(nodes: &Nodes) -> Vec<String> {
     nodes.file.product.iter().map(|node| node.name.clone()).collect()
 }
 
-/// Clients that list items, read each of them when it was acknowledged, and remember it. One that gets an error fails the test.
+/// Clients that list items and read each one back. Any error fails the test.
 struct Writers {
     database: Arc<Database<Product>>,
     acknowledged: Arc<Mutex<Vec<ItemId>>>,
-    /// The longest that a write or a read took: to a frontend they are two requests, each with its own deadline.
+    /// The maximum latency of a write or a read. A frontend gives each its own deadline.
     longest: Arc<Mutex<Duration>>,
-    /// Held for reading by each write under way.
+    /// Read-locked by each write in flight.
     writing: Arc<RwLock<()>>,
     stop: Arc<AtomicBool>,
     tasks: Vec<JoinHandle<()>>,
@@ -82,14 +82,14 @@ impl Writers {
                     if stop.load(Ordering::Relaxed) {
                         return;
                     }
-                    let _under_way = writing.read().await;
-                    let begun = Instant::now();
+                    let _in_flight = writing.read().await;
+                    let started = Instant::now();
                     let id = register_item(&database, &format!("{writer} {number}")).await.id.unwrap();
                     let written = Instant::now();
                     assert!(item(&database, id).await.is_some(), "acknowledged, and then not found: {id:?}");
                     acknowledged.lock().push(id);
                     let mut longest = longest.lock();
-                    *longest = (written - begun).max(written.elapsed()).max(*longest);
+                    *longest = (written - started).max(written.elapsed()).max(*longest);
                 }
             })
         };
@@ -97,24 +97,23 @@ impl Writers {
         Writers { database, acknowledged, longest, writing, stop, tasks }
     }
 
-    /// Waits until writes have gone on for a while.
-    async fn go_on(&self) {
-        let (goal, until) = (self.acknowledged.lock().len() + SOME, deadline());
+    async fn wait_for_progress(&self) {
+        let (goal, until) = (self.acknowledged.lock().len() + PROGRESS_WRITES, deadline());
         while self.acknowledged.lock().len() < goal {
             assert!(self.tasks.iter().all(|task| !task.is_finished()), "a client got an error");
-            assert!(Instant::now() < until, "writes do not go on");
+            assert!(Instant::now() < until, "writes make no progress");
             sleep(Duration::from_millis(5)).await;
         }
     }
 
-    /// Waits until no write is under way, and has none begin for as long as the result lives.
-    async fn rest(&self) -> OwnedRwLockWriteGuard<()> {
+    /// Drains the writes in flight, and blocks new ones until the guard is dropped.
+    async fn pause(&self) -> OwnedRwLockWriteGuard<()> {
         Arc::clone(&self.writing).write_owned().await
     }
 
-    /// Checks that all that was acknowledged is there, at each node, and nothing else, and that they are equal.
+    /// Checks that all replicas hold exactly the acknowledged writes.
     async fn end_and_check(mut self) {
-        self.go_on().await;
+        self.wait_for_progress().await;
         self.stop.store(true, Ordering::Relaxed);
         for task in std::mem::take(&mut self.tasks) {
             task.await.unwrap();
@@ -130,7 +129,7 @@ impl Writers {
         let acknowledged = self.check(0).await;
         let query = product::Query { body: Some(product::query::Body::GetTotals(product::GetTotals {})) };
         match self.database.query(&query, deadline()).await.unwrap().body {
-            // However often a write was refused and sent again on its way. One that happened twice has added to its own item.
+            // Retries must not count: a duplicate would have added units to its item.
             Some(product::response::Body::Totals(totals)) => {
                 let items = acknowledged as u64;
                 assert_eq!((totals.items, totals.units_listed), (items, items * UNITS));
@@ -139,10 +138,11 @@ impl Writers {
         }
     }
 
-    /// Checks what was acknowledged, but for so many of the first, while nobody writes. Returns how many there are.
+    /// Checks the acknowledged writes after the first `checked`, and returns their total. The writers must be
+    /// idle.
     async fn check(&self, checked: usize) -> usize {
         let acknowledged = self.acknowledged.lock()[checked..].to_vec();
-        assert!(acknowledged.len() >= SOME);
+        assert!(acknowledged.len() >= PROGRESS_WRITES);
         for some in acknowledged.chunks(50) {
             let body = product::query::Body::GetItems(product::GetItems { ids: some.to_vec() });
             let query = product::Query { body: Some(body) };
@@ -156,42 +156,42 @@ impl Writers {
     }
 }
 
-/// Waits until all nodes are ready and at the same place, and checks that they hold the same there.
+/// Waits until all nodes are ready at the same position, and compares their checksums.
 async fn agree(database: &Database<Product>) {
     let until = deadline();
     loop {
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         for node in 0..NODES {
             if let Ok(status) = database.status(node, true).await
                 && status.ready
             {
-                told.push((status.applied, status.checksum));
+                reported.push((status.applied, status.checksum));
             }
         }
-        if told.len() == NODES && told.iter().all(|(applied, _)| *applied == told[0].0) {
-            assert!(told.iter().all(|(_, checksum)| *checksum == told[0].1), "{told:?}");
+        if reported.len() == NODES && reported.iter().all(|(applied, _)| *applied == reported[0].0) {
+            assert!(reported.iter().all(|(_, checksum)| *checksum == reported[0].1), "{reported:?}");
             return;
         }
-        assert!(Instant::now() < until, "not all nodes come to the same place: {told:?}");
+        assert!(Instant::now() < until, "the nodes do not converge: {reported:?}");
         sleep(Duration::from_millis(20)).await;
     }
 }
 
 fn start_all(nodes: &mut Nodes) {
     for (node, name) in names(nodes).iter().enumerate() {
-        nodes.keep_log_in(name, chosen_log().unwrap_or([LogStore::Files, LogStore::Sled][node % 2]));
+        nodes.set_log_store(name, chosen_log().unwrap_or([LogStore::Files, LogStore::Sled][node % 2]));
         nodes.start(Role::Product, name);
     }
 }
 
-async fn at_work() -> (Nodes, Writers) {
-    at_work_on(Nodes::new(1, NODES)).await
+async fn under_load() -> (Nodes, Writers) {
+    under_load_on(Nodes::new(1, NODES)).await
 }
 
-async fn at_work_on(mut nodes: Nodes) -> (Nodes, Writers) {
+async fn under_load_on(mut nodes: Nodes) -> (Nodes, Writers) {
     start_all(&mut nodes);
     let writers = Writers::start(&nodes);
-    writers.go_on().await;
+    writers.wait_for_progress().await;
     agree_on_readiness(&writers.database).await;
     (nodes, writers)
 }
@@ -234,10 +234,10 @@ async fn agree_on_readiness(database: &Database<Product>) -> String {
     }
 }
 
-/// Whether a node answers a read in time, by a client that asks no other one.
-async fn answers(only_it: &Database<Product>, within: Duration) -> bool {
+/// Whether the node of a single-node client answers a read in time.
+async fn answers(pinned: &Database<Product>, within: Duration) -> bool {
     let nothing = product::query::Body::GetItems(product::GetItems { ids: Vec::new() });
-    only_it.query(&product::Query { body: Some(nothing) }, Instant::now() + within).await.is_ok()
+    pinned.query(&product::Query { body: Some(nothing) }, Instant::now() + within).await.is_ok()
 }
 
 /// The names of all items of a seller.
@@ -258,15 +258,15 @@ async fn listed(database: &Database<Product>, seller_id: u64) -> BTreeSet<String
     }
 }
 
-/// What a node itself has said of commands, by the names of their items.
+/// One node's replies, by item name.
 #[derive(Default)]
-struct Told {
+struct Outcomes {
     acknowledged: BTreeSet<String>,
     refused: BTreeSet<String>,
 }
 
-/// Lists items at one node for ever, whatever it says, and sends none of them again, as a client would.
-async fn write_once_each(node: &Endpoint, told: &Mutex<Told>) {
+/// Lists items at one node forever. Unlike a real client, it never retries.
+async fn write_once_each(node: &Endpoint, reported: &Mutex<Outcomes>) {
     let name = |id: u64| format!("{} {id}", node.name);
     let channel = Channel::from_shared(format!("http://{}", node.address)).unwrap().connect().await.unwrap();
     let (calls, outgoing) = mpsc::channel(1);
@@ -282,19 +282,19 @@ async fn write_once_each(node: &Endpoint, told: &Mutex<Told>) {
     let listen = async {
         while let Some(Reply { id, body }) = replies.message().await.unwrap() {
             match body.unwrap() {
-                reply::Body::Response(_) => assert!(told.lock().acknowledged.insert(name(id))),
+                reply::Body::Response(_) => assert!(reported.lock().acknowledged.insert(name(id))),
                 reply::Body::Failure(failure) if failure.kind() == Kind::OutcomeUnknown => {}
-                reply::Body::Failure(_) => assert!(told.lock().refused.insert(name(id))),
+                reply::Body::Failure(_) => assert!(reported.lock().refused.insert(name(id))),
             }
         }
     };
     tokio::join!(send, listen);
 }
 
-/// Two followers go on taking commands while the other three nodes are dead. They refuse some, and carry out others once those
-/// are back.
+/// Two followers keep receiving commands while the other three nodes are down. They refuse some, and commit
+/// others once those are back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_refused_has_not_happened() {
+async fn a_refused_command_has_no_effect() {
     let mut nodes = Nodes::new(1, NODES);
     start_all(&mut nodes);
     let database = nodes.product();
@@ -302,37 +302,37 @@ async fn what_was_refused_has_not_happened() {
     let mut all = nodes.file.product.clone();
     all.sort_by_key(|node| node.name == leader);
     let victims: Vec<&str> = all[2..].iter().map(|node| node.name.as_str()).collect();
-    let told = [Mutex::<Told>::default(), Mutex::default()];
-    let both_tell_more = async |count: fn(&Told) -> usize| {
-        let (before, until) = (told.each_ref().map(|told| count(&told.lock())), deadline());
-        while told.iter().zip(before).any(|(told, before)| count(&told.lock()) < before + 10) {
-            assert!(Instant::now() < until, "they tell of too few");
+    let reported = [Mutex::<Outcomes>::default(), Mutex::default()];
+    let both_report_more = async |count: fn(&Outcomes) -> usize| {
+        let (before, until) = (reported.each_ref().map(|reported| count(&reported.lock())), deadline());
+        while reported.iter().zip(before).any(|(reported, before)| count(&reported.lock()) < before + 10) {
+            assert!(Instant::now() < until, "too few replies");
             sleep(Duration::from_millis(5)).await;
         }
     };
     let faults = async {
-        both_tell_more(|told| told.acknowledged.len()).await;
+        both_report_more(|reported| reported.acknowledged.len()).await;
         nodes.kill_all(&victims);
-        both_tell_more(|told| told.refused.len()).await;
+        both_report_more(|reported| reported.refused.len()).await;
         victims.iter().for_each(|name| nodes.start(Role::Product, name));
-        both_tell_more(|told| told.acknowledged.len()).await;
+        both_report_more(|reported| reported.acknowledged.len()).await;
     };
     tokio::select! {
-        _ = join_all(all.iter().zip(&told).map(|(node, told)| write_once_each(node, told))) => unreachable!(),
+        _ = join_all(all.iter().zip(&reported).map(|(node, reported)| write_once_each(node, reported))) => unreachable!(),
         () = faults => {}
     }
     agree(&database).await;
     let there = listed(&database, 1).await;
-    for Told { acknowledged, refused } in told.map(Mutex::into_inner) {
+    for Outcomes { acknowledged, refused } in reported.map(Mutex::into_inner) {
         println!("{} acknowledged, {} refused", acknowledged.len(), refused.len());
         assert_eq!(acknowledged.difference(&there).next(), None, "acknowledged, and lost");
-        assert_eq!(refused.intersection(&there).next(), None, "refused, and it has happened");
+        assert_eq!(refused.intersection(&there).next(), None, "refused, but applied");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn any_two_nodes_may_be_killed_at_once_and_then_all_five() {
-    let (mut nodes, writers) = at_work().await;
+    let (mut nodes, writers) = under_load().await;
     let mut random = StdRng::seed_from_u64(seed());
     let mut names = names(&nodes);
     for _ in 0..3 {
@@ -340,7 +340,7 @@ async fn any_two_nodes_may_be_killed_at_once_and_then_all_five() {
         let pair = [names[0].as_str(), names[1].as_str()];
         println!("killing {pair:?}");
         nodes.kill_all(&pair);
-        writers.go_on().await;
+        writers.wait_for_progress().await;
         pair.iter().for_each(|name| nodes.start(Role::Product, name));
         agree_on_readiness(&writers.database).await;
     }
@@ -350,26 +350,26 @@ async fn any_two_nodes_may_be_killed_at_once_and_then_all_five() {
     writers.end_and_check().await;
 }
 
-/// The leader, any other node and all at once, in turn: only the last shows whether each log has all that it was to have, since
-/// whoever lacks something gets it from the others.
+/// Kills the leader, a random node and all nodes in turn. Only the last tests each log's durability, since a
+/// single node recovers lost entries from its peers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_that_are_killed_while_they_write_find_their_logs_intact_each_time() {
-    let kills = std::env::var(KILLS).map_or(KILLS_IF_NOT_SET, |text| text.parse().unwrap());
-    let (mut nodes, writers) = at_work().await;
+    let kills = std::env::var(KILLS).map_or(DEFAULT_KILLS, |text| text.parse().unwrap());
+    let (mut nodes, writers) = under_load().await;
     let mut random = StdRng::seed_from_u64(seed());
     let (names, mut checked) = (names(&nodes), 0);
     for kill in 0..kills {
-        writers.go_on().await;
+        writers.wait_for_progress().await;
         let victims = match kill % 3 {
             0 => vec![leader(&writers.database).await],
             1 => vec![names[random.random_range(0..NODES)].clone()],
             _ => names.clone(),
         };
-        sleep(random.random_range(Duration::ZERO..WRITE)).await;
+        sleep(random.random_range(Duration::ZERO..KILL_DELAY_MAX)).await;
         nodes.kill_all(&victims.iter().map(String::as_str).collect::<Vec<_>>());
         victims.iter().for_each(|name| nodes.start(Role::Product, name));
-        writers.go_on().await;
-        let _nobody_writes = writers.rest().await;
+        writers.wait_for_progress().await;
+        let _paused = writers.pause().await;
         checked = writers.check(checked).await;
     }
     println!("{kills} kills, {checked} writes acknowledged: all were there each time, at all nodes");
@@ -377,8 +377,8 @@ async fn nodes_that_are_killed_while_they_write_find_their_logs_intact_each_time
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn any_two_nodes_may_stand_still_and_go_on_later() {
-    let (nodes, writers) = at_work().await;
+async fn any_two_nodes_may_be_paused_and_resumed() {
+    let (nodes, writers) = under_load().await;
     let mut random = StdRng::seed_from_u64(seed());
     let mut names = names(&nodes);
     for with_the_leader in [true, false] {
@@ -386,7 +386,7 @@ async fn any_two_nodes_may_stand_still_and_go_on_later() {
         names.shuffle(&mut random);
         names.sort_by_key(|name| (*name == leader) != with_the_leader);
         names[..2].iter().for_each(|name| nodes.signal(name, "-STOP"));
-        writers.go_on().await;
+        writers.wait_for_progress().await;
         names[..2].iter().for_each(|name| nodes.signal(name, "-CONT"));
         agree_on_readiness(&writers.database).await;
     }
@@ -397,47 +397,51 @@ async fn any_two_nodes_may_stand_still_and_go_on_later() {
 async fn a_follower_and_then_the_leader_too_may_be_cut_off_one_way_and_both_ways() {
     let nodes = Nodes::new(1, NODES);
     let links = Links::between(&nodes).await;
-    let (nodes, writers) = at_work_on(nodes).await;
+    let (nodes, writers) = under_load_on(nodes).await;
     let (names, mut random) = (names(&nodes), StdRng::seed_from_u64(seed()));
-    for cut in [Cut::Both, Cut::Deaf, Cut::Mute] {
+    for cut in [Cut::Both, Cut::Inbound, Cut::Outbound] {
         let leader = agree_on_readiness(&writers.database).await;
         let leader = names.iter().position(|name| *name == leader).unwrap();
         let follower = (leader + random.random_range(1..NODES)) % NODES;
         for node in [follower, leader] {
             println!("cutting off {}: {cut:?}", names[node]);
             let options = Options { only_node: Some(node), ..Options::default() };
-            let only_it = Database::connect(Nodes::addresses(&nodes.file.product), options);
-            assert!(answers(&only_it, PATIENCE).await);
+            let pinned = Database::connect(Nodes::addresses(&nodes.file.product), options);
+            assert!(answers(&pinned, TIMEOUT).await);
             links.cut_off(node, cut);
-            // Clients read from the nodes in turn: after so many writes and reads they have asked this one, too.
+            // Reads go round-robin, so this many also reach the partitioned node.
             for _ in 0..NODES {
-                writers.go_on().await;
+                writers.wait_for_progress().await;
             }
-            assert!(!answers(&only_it, READ).await, "{} answers without the others: {cut:?}", names[node]);
+            assert!(
+                !answers(&pinned, READ_TIMEOUT).await,
+                "{} answers without the others: {cut:?}",
+                names[node]
+            );
         }
-        links.mend();
+        links.heal();
     }
     writers.end_and_check().await;
 }
 
-/// The one that it still reaches agrees to no election while it hears the leader, and the others are no majority without that one.
+/// The follower that still hears the leader rejects pre-votes, and the others have no majority without it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_may_reach_only_one_follower_that_is_well_and_two_not_at_all() {
-    const STANDS_STILL: Duration = Duration::from_secs(4);
+async fn writes_continue_when_the_leader_reaches_only_one_healthy_follower() {
+    const STALL: Duration = Duration::from_secs(4);
     #[derive(Clone, Copy, Debug, PartialEq)]
     enum Fourth {
         Dead,
         Paused,
-        WritesNothing,
+        DiskStalled,
     }
     let nodes = Nodes::new(1, NODES);
     let links = Links::between(&nodes).await;
-    let (mut nodes, writers) = at_work_on(nodes).await;
+    let (mut nodes, writers) = under_load_on(nodes).await;
     let (names, mut random) = (names(&nodes), StdRng::seed_from_u64(seed()));
-    let mut cuts = [Cut::Both, Cut::Deaf, Cut::Mute];
+    let mut cuts = [Cut::Both, Cut::Inbound, Cut::Outbound];
     cuts.shuffle(&mut random);
-    for (cut, fourth) in cuts.into_iter().zip([Fourth::Dead, Fourth::Paused, Fourth::WritesNothing]) {
-        if fourth == Fourth::WritesNothing && !agora_sabotage::ARMED {
+    for (cut, fourth) in cuts.into_iter().zip([Fourth::Dead, Fourth::Paused, Fourth::DiskStalled]) {
+        if fourth == Fourth::DiskStalled && !agora_sabotage::ARMED {
             crate::skip::skip("a disk is slowed down only in builds with the feature `chaos/sabotage`");
             continue;
         }
@@ -445,55 +449,56 @@ async fn a_leader_may_reach_only_one_follower_that_is_well_and_two_not_at_all() 
         let leader = names.iter().position(|name| *name == leader).unwrap();
         let mut followers: Vec<_> = (0..NODES).filter(|node| *node != leader).collect();
         followers.shuffle(&mut random);
-        let (ill, away) = (&names[followers[0]], [followers[1], followers[2]]);
-        println!("{ill}: {fourth:?}; cutting {} off from {away:?}: {cut:?}", names[leader]);
+        let (faulty, away) = (&names[followers[0]], [followers[1], followers[2]]);
+        println!("{faulty}: {fourth:?}; cutting {} off from {away:?}: {cut:?}", names[leader]);
         match fourth {
-            Fourth::Dead => nodes.kill(ill),
-            Fourth::Paused => nodes.signal(ill, "-STOP"),
-            Fourth::WritesNothing => nodes.slow_down_disk(ill, STANDS_STILL),
+            Fourth::Dead => nodes.kill(faulty),
+            Fourth::Paused => nodes.signal(faulty, "-STOP"),
+            Fourth::DiskStalled => nodes.slow_down_disk(faulty, STALL),
         }
         sleep(NOTICED_WITHIN).await;
         links.cut_off_from(leader, away, cut);
         for _ in 0..NODES {
-            writers.go_on().await;
+            writers.wait_for_progress().await;
         }
-        links.mend();
+        links.heal();
         match fourth {
-            Fourth::Dead => nodes.start(Role::Product, ill),
-            Fourth::Paused => nodes.signal(ill, "-CONT"),
-            Fourth::WritesNothing => nodes.slow_down_disk(ill, Duration::ZERO),
+            Fourth::Dead => nodes.start(Role::Product, faulty),
+            Fourth::Paused => nodes.signal(faulty, "-CONT"),
+            Fourth::DiskStalled => nodes.slow_down_disk(faulty, Duration::ZERO),
         }
     }
     writers.end_and_check().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn disks_may_be_slow_or_stand_still() {
+async fn disks_may_be_slow_or_stall() {
     const SLOW: Duration = Duration::from_millis(40);
-    const STANDS_STILL: Duration = Duration::from_millis(1500);
+    const STALL: Duration = Duration::from_millis(1500);
     if !agora_sabotage::ARMED {
         crate::skip::skip("a disk is slowed down only in builds with the feature `chaos/sabotage`");
         return;
     }
-    let (nodes, writers) = at_work().await;
+    let (nodes, writers) = under_load().await;
     let (names, mut random) = (names(&nodes), StdRng::seed_from_u64(seed()));
     let mut others = names.clone();
-    for (count, by) in [(1, SLOW), (2, SLOW), (NODES, SLOW), (1, STANDS_STILL), (2, STANDS_STILL)] {
+    for (count, by) in [(1, SLOW), (2, SLOW), (NODES, SLOW), (1, STALL), (2, STALL)] {
         let leader = agree_on_readiness(&writers.database).await;
         others.shuffle(&mut random);
-        // The leader among them.
-        let lame = std::iter::once(&leader).chain(others.iter().filter(|name| **name != leader)).take(count);
-        let lame: Vec<_> = lame.collect();
-        println!("{by:?} more for each sync of {lame:?}");
-        lame.iter().for_each(|name| nodes.slow_down_disk(name, by));
+        // Always includes the leader.
+        let slowed =
+            std::iter::once(&leader).chain(others.iter().filter(|name| **name != leader)).take(count);
+        let slowed: Vec<_> = slowed.collect();
+        println!("{by:?} more for each sync of {slowed:?}");
+        slowed.iter().for_each(|name| nodes.slow_down_disk(name, by));
         sleep(NOTICED_WITHIN).await;
-        let begun = Instant::now();
+        let started = Instant::now();
         let id = register_item(&writers.database, &format!("{count} {by:?}")).await.id.unwrap();
         writers.acknowledged.lock().push(id);
-        assert!(count < NODES || begun.elapsed() >= by, "the disks are not slow, or nobody waits for them");
-        writers.go_on().await;
-        writers.go_on().await;
-        lame.iter().for_each(|name| nodes.slow_down_disk(name, Duration::ZERO));
+        assert!(count < NODES || started.elapsed() >= by, "the disks are not slow, or nobody waits for them");
+        writers.wait_for_progress().await;
+        writers.wait_for_progress().await;
+        slowed.iter().for_each(|name| nodes.slow_down_disk(name, Duration::ZERO));
     }
     writers.end_and_check().await;
 }
@@ -504,29 +509,29 @@ async fn disks_that_fill_under_the_leader_and_under_a_follower_cost_no_write() {
         crate::skip::skip("a disk is filled only in builds with the feature `chaos/sabotage`");
         return;
     }
-    let (mut nodes, writers) = at_work().await;
+    let (mut nodes, writers) = under_load().await;
     let leader = agree_on_readiness(&writers.database).await;
     let follower = names(&nodes).into_iter().find(|name| *name != leader).unwrap();
     for name in [&follower, &leader] {
-        nodes.spoil(name, "full=yes");
+        nodes.inject_faults(name, "full=yes");
         let status = tokio::task::block_in_place(|| nodes.ended(name));
         assert_eq!(status.code(), Some(1), "{status:?}: {}", nodes.log(name));
-        writers.go_on().await;
+        writers.wait_for_progress().await;
     }
     for name in [&follower, &leader] {
-        nodes.spoil(name, "");
+        nodes.inject_faults(name, "");
         nodes.start(Role::Product, name);
     }
     writers.end_and_check().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_may_not_write_more_ends_with_its_directory_named_and_catches_up_later() {
-    let (mut nodes, writers) = at_work().await;
+async fn a_node_at_its_file_size_limit_exits_and_catches_up_later() {
+    let (mut nodes, writers) = under_load().await;
     let name = names(&nodes).remove(2);
     nodes.signal(&name, "-TERM");
     nodes.ended(&name);
-    let limited = limits::without_room(&nodes, Role::Product, &name);
+    let limited = limits::with_file_size_limit(&nodes, Role::Product, &name);
     nodes.start_by(limited, &name);
     let status = tokio::task::block_in_place(|| nodes.ended(&name));
     let log = nodes.log(&name);
@@ -534,7 +539,7 @@ async fn a_node_that_may_not_write_more_ends_with_its_directory_named_and_catche
     let data = nodes.file.data_of(&name).display().to_string();
     let last = log.lines().rfind(|line| line.contains(" ERROR ")).unwrap_or_default();
     assert!(last.contains(&data), "the error names no directory: {log}");
-    writers.go_on().await;
+    writers.wait_for_progress().await;
     nodes.start(Role::Product, &name);
     writers.end_and_check().await;
 }

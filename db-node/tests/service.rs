@@ -73,7 +73,7 @@ async fn failures_keep_their_kind() {
 }
 
 #[tokio::test]
-async fn a_bad_call_gets_its_error_and_the_stream_goes_on() {
+async fn a_bad_call_fails_without_ending_the_stream() {
     let mut group = Scripted::start(100).await;
     let mut stream = Stream::open(&group).await;
     stream.calls.send(Call { id: 1, body: None }).await.unwrap();
@@ -88,7 +88,7 @@ async fn a_bad_call_gets_its_error_and_the_stream_goes_on() {
 }
 
 #[tokio::test]
-async fn a_stream_with_its_share_under_way_is_told_so_at_once_and_others_are_not() {
+async fn a_stream_at_its_limit_is_overloaded_and_others_are_not() {
     let mut group = Scripted::start(8).await;
     let (mut greedy, mut modest) = (Stream::open(&group).await, Stream::open(&group).await);
     for id in 1..=3 {
@@ -102,26 +102,26 @@ async fn a_stream_with_its_share_under_way_is_told_so_at_once_and_others_are_not
     first.answer.send(Ok("done".into())).unwrap();
     assert_eq!(greedy.reply().await, (1, Ok("done".into())));
     greedy.command(4, "z").await;
-    assert_eq!(&group.commands.recv().await.unwrap().command[..], b"z", "there is room again");
+    assert_eq!(&group.commands.recv().await.unwrap().command[..], b"z", "capacity was released");
 }
 
 #[tokio::test]
-async fn a_node_with_enough_under_way_is_overloaded_for_all() {
+async fn a_node_at_its_call_limit_is_overloaded_for_all_streams() {
     let mut group = Scripted::start(4).await;
-    let (mut streams, mut under_way) = (Vec::new(), Vec::new());
+    let (mut streams, mut in_flight) = (Vec::new(), Vec::new());
     for _ in 0..5 {
         let stream = Stream::open(&group).await;
         stream.command(1, "x").await;
         streams.push(stream);
         if streams.len() <= 4 {
-            under_way.push(group.commands.recv().await.unwrap());
+            in_flight.push(group.commands.recv().await.unwrap());
         }
     }
     assert_eq!(streams.last_mut().unwrap().reply().await, (1, Err(Kind::Overloaded)));
 }
 
 #[tokio::test]
-async fn a_node_whose_calls_take_enough_memory_is_overloaded_until_they_are_answered() {
+async fn a_node_at_its_byte_limit_is_overloaded_until_calls_finish() {
     let mut group = Scripted::bounded(100, 1_000).await;
     let mut stream = Stream::open(&group).await;
     stream.command(1, [b'x'; 600]).await;
@@ -131,26 +131,26 @@ async fn a_node_whose_calls_take_enough_memory_is_overloaded_until_they_are_answ
     assert_eq!(stream.reply().await, (1, Ok("x".repeat(600))));
     stream.command(3, [b'z'; 600]).await;
     group.answer_next("").await;
-    assert_eq!(stream.reply().await, (3, Ok("z".repeat(600))), "there is room again");
+    assert_eq!(stream.reply().await, (3, Ok("z".repeat(600))), "capacity was released");
 }
 
 #[tokio::test]
-async fn calls_under_way_are_answered_before_a_stopping_node_closes_its_streams() {
+async fn draining_answers_calls_in_flight_before_closing_streams() {
     let mut group = Scripted::start(100).await;
     let mut stream = Stream::open(&group).await;
     stream.command(1, "x").await;
-    let under_way = group.commands.recv().await.unwrap();
+    let in_flight = group.commands.recv().await.unwrap();
     let service = group.service.clone();
     let drain = tokio::spawn(async move { service.drain(Duration::from_secs(60)).await });
     while group.client().await.pipeline(tokio_stream::empty()).await.is_ok() {}
-    under_way.answer.send(Ok("done".into())).unwrap();
+    in_flight.answer.send(Ok("done".into())).unwrap();
     assert_eq!(stream.reply().await, (1, Ok("done".into())));
-    assert!(stream.replies.message().await.unwrap().is_none(), "and then it ends in good order");
+    assert!(stream.replies.message().await.unwrap().is_none(), "the stream ends cleanly");
     drain.await.unwrap();
 }
 
 #[tokio::test]
-async fn a_status_names_members_and_tells_the_checksum_if_asked() {
+async fn status_includes_the_checksum_on_request() {
     let group = Scripted::start(100).await;
     let mut client = group.client().await;
     let status = client.status(StatusRequest::default()).await.unwrap().into_inner();
@@ -161,7 +161,7 @@ async fn a_status_names_members_and_tells_the_checksum_if_asked() {
 }
 
 #[tokio::test]
-async fn garbage_on_the_port_harms_nobody_else() {
+async fn garbage_on_the_port_does_not_affect_other_streams() {
     let seed =
         std::env::var("AGORA_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random);
     println!("AGORA_SEED={seed}");
@@ -169,7 +169,7 @@ async fn garbage_on_the_port_harms_nobody_else() {
     let mut group = Scripted::start(100).await;
     let mut stream = Stream::open(&group).await;
     for (round, garbage) in (0..40).zip(Garbage::ALL.into_iter().cycle()) {
-        crate::garbage::Call::of(PIPELINE).go_wrong(garbage, group.address, &mut random).await;
+        crate::garbage::Call::of(PIPELINE).send_garbage(garbage, group.address, &mut random).await;
         stream.command(round, "x").await;
         group.answer_next("").await;
         assert_eq!(stream.reply().await, (round, Ok("x".into())));

@@ -1,4 +1,4 @@
-//! A product group of three members in this process, over loopback and real disks, and what fills it.
+//! A three-member product group in this process, over loopback and real disks.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -18,10 +18,8 @@ use tonic::transport::server::TcpIncoming;
 use crate::items::keyed;
 
 pub const MEMBERS: usize = 3;
-/// Items that are listed at the same time while the market is filled.
-const AT_ONCE: usize = 1024;
-/// For so long a write is repeated.
-const PATIENCE: Duration = Duration::from_secs(60);
+const IN_FLIGHT_MAX: usize = 1024;
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Member {
     pub handle: GroupHandle,
@@ -30,21 +28,21 @@ pub struct Member {
 }
 
 impl Member {
-    /// Has it end as if its process were killed, and let go of its directory.
+    /// Stops the member as kill -9 would, and releases its directory.
     pub async fn kill(self) {
         self.running.abandon().await;
         self.server.abort();
-        // Its end is of no interest, only that it has let go.
+        // Wait only for the task to release its resources.
         let _ = self.server.await;
     }
 }
 
-/// The command with an idempotency key of its own, as a group takes it.
+/// Encodes a command with a unique idempotency key.
 pub fn encoded(at: u64, body: command::Body) -> Bytes {
     keyed(at, body).encode_to_vec().into()
 }
 
-/// What the environment says, or the default.
+/// Reads a number from the environment.
 pub fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
 }
@@ -98,30 +96,30 @@ pub async fn leader(group: &[Member]) -> usize {
     }
 }
 
-/// Has it carried out. On a machine that is busy the leader may change: then it is repeated, under its key.
+/// Retries under the same key, since the leader may change on a busy machine.
 async fn execute(handle: &GroupHandle, command: Bytes) {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
         match handle.execute(command.clone()).await {
             Ok(answer) => return crate::items::check(Message::decode(answer).expect("a response")),
             Err(Failure::Malformed(why)) => panic!("{why}"),
-            Err(failure) => assert!(begun.elapsed() < PATIENCE, "{failure}"),
+            Err(failure) => assert!(started.elapsed() < RETRY_TIMEOUT, "{failure}"),
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
-/// Has all of them carried out, many at a time.
+/// Executes the commands concurrently.
 pub async fn fill(handle: &GroupHandle, commands: impl Iterator<Item = Bytes>) {
-    let mut under_way = JoinSet::new();
+    let mut in_flight = JoinSet::new();
     for command in commands {
-        if under_way.len() >= AT_ONCE {
-            under_way.join_next().await.expect("some are under way").expect("a write");
+        if in_flight.len() >= IN_FLIGHT_MAX {
+            in_flight.join_next().await.expect("a write in flight").expect("a write");
         }
         let handle = handle.clone();
-        under_way.spawn(async move { execute(&handle, command).await });
+        in_flight.spawn(async move { execute(&handle, command).await });
     }
-    while let Some(done) = under_way.join_next().await {
+    while let Some(done) = in_flight.join_next().await {
         done.expect("a write");
     }
 }

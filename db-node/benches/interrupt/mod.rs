@@ -1,8 +1,8 @@
-//! Ctrl-C: a benchmark that is dropped removes its gigabytes of data, and one that is killed does not.
+//! Handles Ctrl-C, so that destructors delete a benchmark's gigabytes of data.
 
 use std::process::ExitCode;
 
-/// As a shell tells of an end by SIGINT.
+/// The shell's exit code for SIGINT.
 const INTERRUPTED: u8 = 130;
 
 /// Runs a benchmark to its end, or drops it at Ctrl-C.

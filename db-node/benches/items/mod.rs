@@ -1,4 +1,4 @@
-//! Items of a large market, and changes of them.
+//! Generates listings and price changes.
 
 use agora_proto::common::{Idempotency, ItemId};
 use agora_proto::product::{self, ChangePrice, Condition, RegisterItem, command, response};
@@ -43,14 +43,14 @@ pub fn change(random: &mut StdRng, numbers: &[u64]) -> command::Body {
     })
 }
 
-/// The command with an idempotency key of its own.
+/// Gives a command a unique idempotency key.
 pub fn keyed(at: u64, body: command::Body) -> product::Command {
     let at = at.to_be_bytes();
     let idempotency = Some(Idempotency::new("bench", &at, &[&at]));
     product::Command { idempotency, body: Some(body) }
 }
 
-/// Stops unless this is what a listing or a change of a price is answered: a refusal is no write.
+/// Panics unless the listing or price change succeeded, so that refusals do not count as writes.
 pub fn check(response: product::Response) {
     let is_done = matches!(response.body, Some(response::Body::ItemRegistered(_) | response::Body::Item(_)));
     assert!(is_done, "{response:?}");

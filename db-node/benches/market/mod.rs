@@ -12,12 +12,11 @@ use rand::rngs::StdRng;
 use tokio::task::JoinSet;
 
 use crate::items::{CATEGORIES, change, check, keyed, register};
-use crate::nodes::{Nodes, PATIENCE, deadline};
+use crate::nodes::{Nodes, TIMEOUT, deadline};
 
 const MEMBERS: usize = 5;
-/// Commands that are under way at the same time.
-const AT_ONCE: usize = 256;
-const ASK_EVERY: Duration = Duration::from_millis(10);
+const IN_FLIGHT_MAX: usize = 256;
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub struct Market {
     pub nodes: Nodes,
@@ -26,7 +25,8 @@ pub struct Market {
 }
 
 impl Market {
-    /// Starts the nodes and fills them, as `AGORA_ITEMS` and `AGORA_SEED` say. With it come changes of prices, without end.
+    /// Starts the nodes and fills them according to `AGORA_ITEMS` and `AGORA_SEED`. Also returns an endless
+    /// series of price changes.
     pub async fn filled() -> (Market, impl Iterator<Item = Command> + Send + 'static) {
         let (items, seed) = (items(), setting("AGORA_SEED", 1));
         let mut nodes = Nodes::new(1, MEMBERS);
@@ -34,24 +34,24 @@ impl Market {
         names.iter().for_each(|name| nodes.start(Role::Product, name));
         let market = Market { database: nodes.product(), nodes, names };
         let (mut random, mut numbers) = (StdRng::seed_from_u64(seed), vec![0; CATEGORIES as usize]);
-        let begun = Instant::now();
+        let started = Instant::now();
         market.execute((0..items).map(|at| keyed(at, register(&mut random, &mut numbers)))).await;
-        println!("{items} items, seed {seed}, in {:.0?}", begun.elapsed());
+        println!("{items} items, seed {seed}, in {:.0?}", started.elapsed());
         (market, (items..).map(move |at| keyed(at, change(&mut random, &numbers))))
     }
 
-    /// Has all of them carried out, many at a time.
+    /// Executes the commands concurrently.
     pub async fn execute(&self, commands: impl Iterator<Item = Command>) {
-        let mut under_way = JoinSet::new();
+        let mut in_flight = JoinSet::new();
         for command in commands {
-            if under_way.len() >= AT_ONCE {
-                under_way.join_next().await.expect("some are under way").expect("a write");
+            if in_flight.len() >= IN_FLIGHT_MAX {
+                in_flight.join_next().await.expect("a write in flight").expect("a write");
             }
             let database = self.database.clone();
-            under_way
+            in_flight
                 .spawn(async move { check(database.execute(&command, deadline()).await.expect("a write")) });
         }
-        while let Some(done) = under_way.join_next().await {
+        while let Some(done) = in_flight.join_next().await {
             done.expect("a write");
         }
     }
@@ -62,25 +62,25 @@ impl Market {
         self.names.iter().find(|name| **name != group.leader).expect("a follower").clone()
     }
 
-    /// Waits until a node says what is wanted.
+    /// Polls a node's status until `is_wanted` accepts it.
     pub async fn status(
         &self,
         name: &str,
         checksum: bool,
         is_wanted: impl Fn(&StatusReply) -> bool,
     ) -> StatusReply {
-        let begun = Instant::now();
+        let started = Instant::now();
         loop {
             match self.nodes.status(name, checksum).await {
                 Some(status) if is_wanted(&status) => return status,
-                status => assert!(begun.elapsed() < PATIENCE, "{name} says {status:?}"),
+                status => assert!(started.elapsed() < TIMEOUT, "{name} says {status:?}"),
             }
-            tokio::time::sleep(ASK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
 
-/// How many items a market has.
+/// The configured number of items.
 pub fn items() -> u64 {
     setting("AGORA_ITEMS", 1_000_000)
 }

@@ -1,4 +1,4 @@
-//! What an armed process does wrong.
+//! Reads the faults that an armed process injects.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,18 +14,18 @@ static BREACH: LazyLock<String> = LazyLock::new(|| std::env::var("AGORA_SABOTAGE
 static FILES: LazyLock<Vec<PathBuf>> = LazyLock::new(files);
 static MACHINE: Mutex<Option<(Instant, Machine)>> = Mutex::new(None);
 
-/// What is wrong with the machine.
+/// The injected machine faults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Machine {
-    /// So much the clock is ahead.
+    /// The clock's offset.
     pub clock_ms: i64,
-    /// So long the disk takes to make something durable.
+    /// Extra latency of each sync.
     pub sync_ms: u64,
     /// Whether the disk is full.
     pub full: bool,
-    /// Whether the node turns every command away.
+    /// Whether the node rejects every command.
     pub refuse_writes: bool,
-    /// What the network does to messages.
+    /// Faults of outgoing messages.
     pub messages: Messages,
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn fakes_fsync() -> bool {
     *BREACH == "fake-fsync"
 }
 
-/// Where the file may be.
+/// The candidate paths of the fault file.
 fn files() -> Vec<PathBuf> {
     let arguments: Vec<String> = std::env::args().collect();
     let after = |flag: &str| {
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_wrong_is_read_line_by_line_and_nothing_is_wrong_otherwise() {
+    fn faults_are_parsed_per_line_and_default_to_none() {
         assert_eq!(parse(""), Machine::default());
         let machine = parse("clock_ms=-5000\nsync_ms=30\nfull=yes\nloss_percent=20\ndelay_ms=40\n");
         let messages = Messages { loss_percent: 20, duplication_percent: 0, delay_ms: 40 };

@@ -1,11 +1,11 @@
-//! Broken promises and bad machines on demand, for tests that show that chaos notices them.
+//! Injects bugs and machine faults, for tests that show that the chaos checkers detect them.
 //!
-//! Without the feature `armed` all of it is constants that do nothing, and the compiler removes whoever asks them. With it, a
-//! release build does not compile. So nothing that anyone deploys can be sabotaged, whatever its environment.
+//! Without the feature `armed` every function is a constant no-op that the compiler removes. With it, a
+//! release build does not compile. So no deployed program can be sabotaged, whatever its environment.
 //!
-//! An armed process reads the promise that it breaks from the variable `AGORA_SABOTAGE`, and what its machine does wrong from the
-//! file `sabotage/NAME` next to its cluster file, or one or two directories above, again and again: so a clock can jump while the
-//! process runs.
+//! An armed process reads the guarantee to violate from `AGORA_SABOTAGE`. It polls machine faults from the
+//! file `sabotage/NAME`, next to its cluster file or up to two directories above, so a clock can jump while
+//! the process runs.
 
 #[cfg(all(feature = "armed", not(debug_assertions)))]
 compile_error!("a release build must not be armed: leave out the feature `sabotage`");
@@ -18,25 +18,25 @@ use std::io;
 /// Whether processes of this build can be sabotaged.
 pub const ARMED: bool = cfg!(feature = "armed");
 
-/// A promise to break.
+/// A guarantee to violate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Promise {
-    /// Product nodes answer queries from the state that they happen to have: `stale-reads`.
+    /// Product nodes answer queries from possibly stale state: `stale-reads`.
     FreshReads,
-    /// The same of customer nodes: `stale-customer-reads`.
+    /// The same for customer nodes: `stale-customer-reads`.
     FreshCustomerReads,
-    /// Nothing is made durable before it is acknowledged: `no-fsync`.
+    /// Writes are acknowledged without an fsync: `no-fsync`.
     Durability,
     /// A repeated command takes effect again: `no-dedup`.
     OnceOnly,
-    /// Units of a purchase that fails are not given back: `no-release`.
+    /// A failed purchase does not release its units: `no-release`.
     UnitsComeBack,
-    /// A customer node claims a new epoch before it has all that the epoch begins with: `half-epochs`.
+    /// A customer node claims a new epoch before it has the epoch's initial log: `half-epochs`.
     WholeEpochs,
 }
 
 impl Promise {
-    /// How the environment calls its breach.
+    /// The value of `AGORA_SABOTAGE` that selects it.
     #[must_use]
     pub fn breach(self) -> &'static str {
         match self {
@@ -50,7 +50,7 @@ impl Promise {
     }
 }
 
-/// Whether this process is to break the promise.
+/// Whether this process should violate the guarantee.
 #[must_use]
 #[inline]
 pub fn breaks(promise: Promise) -> bool {
@@ -74,7 +74,7 @@ pub fn fakes_fsync() -> bool {
     false
 }
 
-/// Whether this node turns every command away while it looks healthy: `refuse_writes=yes` in its file.
+/// Whether this node rejects every command while it looks healthy: `refuse_writes=yes` in its file.
 #[must_use]
 #[inline]
 pub fn refuses_writes() -> bool {
@@ -84,7 +84,7 @@ pub fn refuses_writes() -> bool {
     false
 }
 
-/// The time of this machine's clock, given the true one: both in milliseconds since the Unix epoch.
+/// Applies the injected clock offset to a Unix time in milliseconds.
 #[must_use]
 #[inline]
 pub fn clock_ms(true_ms: u64) -> u64 {
@@ -94,10 +94,10 @@ pub fn clock_ms(true_ms: u64) -> u64 {
     true_ms
 }
 
-/// Whether the disk has room for something that is to be written.
+/// The failpoint before a write.
 ///
 /// # Errors
-/// It is full.
+/// A full disk is injected.
 #[inline]
 pub fn room() -> io::Result<()> {
     #[cfg(feature = "armed")]
@@ -106,10 +106,10 @@ pub fn room() -> io::Result<()> {
     Ok(())
 }
 
-/// What the disk does when something is to be made durable: it may take its time, or be full.
+/// The failpoint before a sync. Sleeps for the injected latency.
 ///
 /// # Errors
-/// It is full.
+/// A full disk is injected.
 #[inline]
 pub fn sync() -> io::Result<()> {
     #[cfg(feature = "armed")]
@@ -118,18 +118,18 @@ pub fn sync() -> io::Result<()> {
     Ok(())
 }
 
-/// What the network does to the messages that this process sends to its peers, where they are sent one by one.
+/// Faults of the individual messages that this process sends to its peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Messages {
-    /// So many of a hundred are lost.
+    /// The percentage dropped.
     pub loss_percent: u32,
-    /// So many of a hundred are sent twice.
+    /// The percentage sent twice.
     pub duplication_percent: u32,
-    /// Each comes up to so much later, so they overtake each other.
+    /// The maximum random delay, which reorders messages.
     pub delay_ms: u64,
 }
 
-/// What the network does to messages now.
+/// The current message faults.
 #[must_use]
 #[inline]
 pub fn messages() -> Messages {

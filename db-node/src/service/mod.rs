@@ -1,16 +1,16 @@
-//! The gRPC face of a node: pipelined calls, the status and changes of the members, in front of any group.
+//! A node's gRPC service, in front of any group: pipelined calls, status and membership changes.
 //!
-//! It bounds what is under way, per stream and per node, and answers at once when a bound is reached. It knows nothing of
-//! the marketplace, nor of how the group replicates.
+//! It limits the calls in flight per stream and per node, and rejects the excess immediately. It knows
+//! nothing of the marketplace or of how the group replicates.
 
 mod admin;
+mod admission;
 mod diagnostics;
 mod gate;
+mod membership;
 mod meter;
 mod pipeline;
 mod replies;
-mod room;
-mod seats;
 mod status;
 
 use std::collections::BTreeMap;
@@ -26,41 +26,41 @@ use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
 pub use admin::HOLD_MAX;
+use admission::Admission;
 use gate::Gate;
 use meter::Meter;
 use pipeline::Pipeline;
-use room::Room;
 
-/// What a gRPC message may have at most: somewhat more than a call may, so that a call that is too large gets its own
-/// error and does not end the stream that it shares with others.
+/// The gRPC message limit. It exceeds the call limit, so that an oversized call gets its own error instead of
+/// ending a shared stream.
 const MESSAGE_BYTES: usize = 1 << 20;
-/// One stream may have this share of what the node takes at a time.
+/// One stream may use 1/`STREAM_SHARE` of the node's call limit.
 const STREAM_SHARE: usize = 4;
 
-/// What a service must know of its node.
+/// The configuration of a [`Service`].
 pub struct ServiceOptions {
     /// The node's name.
     pub node: String,
     /// "customer" or "product".
     pub database: &'static str,
-    /// The names of the group's members in the cluster file, by index or seat.
+    /// The members' names in the cluster file, by member id.
     pub members: BTreeMap<usize, String>,
-    /// By which members are added and removed, if this group's can be.
+    /// The handle for membership changes, if the group supports them.
     pub roster: Option<Roster>,
-    /// Calls under way at a time, over all streams.
+    /// The limit on calls in flight, over all streams.
     pub calls_max: usize,
-    /// Bytes of calls under way at a time, over all streams.
+    /// The limit on their total size.
     pub call_bytes_max: usize,
-    /// Asked on a blocking thread.
+    /// Reports disk statistics. Called on a blocking thread.
     pub disk: Arc<dyn Fn() -> Disk + Send + Sync>,
 }
 
-/// What a node does to its disk.
+/// A node's disk statistics.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Disk {
-    /// What its data takes there.
+    /// The size of its data.
     pub bytes: u64,
-    /// How often it has waited for the disk since the start.
+    /// The number of fsyncs since startup.
     pub syncs: u64,
 }
 
@@ -73,7 +73,7 @@ pub struct Service {
 struct Shared {
     group: GroupHandle,
     options: ServiceOptions,
-    room: Arc<Room>,
+    admission: Arc<Admission>,
     gate: Gate,
     meter: Meter,
     stream_calls_max: usize,
@@ -85,7 +85,7 @@ impl Service {
     /// A service over this group.
     pub fn new(group: GroupHandle, options: ServiceOptions) -> Self {
         let shared = Shared {
-            room: Room::new(options.calls_max, options.call_bytes_max),
+            admission: Admission::new(options.calls_max, options.call_bytes_max),
             gate: Gate::default(),
             meter: Meter::new(),
             stream_calls_max: options.calls_max.div_ceil(STREAM_SHARE),
@@ -97,16 +97,16 @@ impl Service {
         Service { shared: Arc::new(shared) }
     }
 
-    /// As a tonic service to mount.
+    /// The tonic service to mount.
     pub fn server(&self) -> DatabaseServer<Service> {
         DatabaseServer::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES)
     }
 
-    /// Takes no more calls, and waits until those under way are answered, but not longer than this.
-    pub async fn drain(&self, patience: Duration) {
+    /// Rejects new calls, and waits up to `timeout` for those in flight.
+    pub async fn drain(&self, timeout: Duration) {
         self.shared.stop.cancel();
         self.shared.streams.close();
-        if tokio::time::timeout(patience, self.shared.streams.wait()).await.is_err() {
+        if tokio::time::timeout(timeout, self.shared.streams.wait()).await.is_err() {
             tracing::warn!(streams = self.shared.streams.len(), "dropping calls that are still in flight");
         }
     }
@@ -131,7 +131,7 @@ impl Database for Service {
         &self,
         request: Request<ChangeSeatRequest>,
     ) -> Result<Response<ChangeSeatReply>, Status> {
-        let changed = seats::change(self.shared.options.roster.as_ref(), request.into_inner()).await?;
+        let changed = membership::change(self.shared.options.roster.as_ref(), request.into_inner()).await?;
         Ok(Response::new(changed))
     }
 }

@@ -1,7 +1,7 @@
-//! One stream of calls, as the stream of their replies.
+//! Turns a stream of calls into the stream of their replies.
 //!
-//! All of it runs in the task that writes the replies, so that the replies that are ready together leave in one write, and a
-//! client that does not read its replies is not read from either.
+//! Everything runs in the task that writes the replies. So replies that are ready together share one write,
+//! and a client that stops reading gets backpressure.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -22,30 +22,31 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::{Status, Streaming};
 
 use super::Shared;
+use super::admission::Permit;
 use super::gate::Pass;
 use super::meter::Measurement;
 use super::replies::reply;
-use super::room::Place;
 
-/// Calls that are read before replies are looked after again.
-const READ_AT_ONCE: usize = 128;
+/// The most calls read before polling for replies again.
+const READ_BATCH: usize = 128;
 
-/// The replies to the calls of one stream. Ends when the calls have ended, or the node stops, and all are answered.
+/// The replies of one stream. Ends once the input has ended or the node is stopping, and every call is
+/// answered.
 pub struct Pipeline {
     shared: Arc<Shared>,
     incoming: Incoming,
-    under_way: FuturesUnordered<UnderWay>,
-    /// Replies that needed no waiting. At most as many as are read at once.
+    in_flight: FuturesUnordered<InFlight>,
+    /// Immediate rejections, at most `READ_BATCH`.
     ready: VecDeque<Reply>,
     stop: Pin<Box<WaitForCancellationFutureOwned>>,
-    /// The node stops: what comes now is refused, until all that was under way is answered.
-    stops: bool,
+    /// The node is stopping: new calls are rejected while those in flight finish.
+    is_draining: bool,
     _tracked: TaskTrackerToken,
 }
 
 enum Incoming {
     Open(Box<Streaming<Call>>),
-    /// No more calls; whatever is wrong is told once those under way are answered.
+    /// The input has ended. An error is reported after the calls in flight are answered.
     Ended(Result<(), Status>),
 }
 
@@ -53,34 +54,34 @@ impl Pipeline {
     pub(super) fn new(shared: Arc<Shared>, calls: Streaming<Call>) -> Self {
         Pipeline {
             incoming: Incoming::Open(Box::new(calls)),
-            under_way: FuturesUnordered::new(),
+            in_flight: FuturesUnordered::new(),
             ready: VecDeque::new(),
             stop: Box::pin(shared.stop.clone().cancelled_owned()),
-            stops: false,
+            is_draining: false,
             _tracked: shared.streams.token(),
             shared,
         }
     }
 
-    /// Reads the calls that have arrived, up to a bound. Ready: it read some, or the calls ended just now.
+    /// Reads a batch of calls. Ready if it made progress.
     fn poll_calls(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Incoming::Open(calls) = &mut self.incoming else { return Poll::Pending };
-        if !self.stops && self.stop.poll_unpin(cx).is_ready() {
-            self.stops = true;
+        if !self.is_draining && self.stop.poll_unpin(cx).is_ready() {
+            self.is_draining = true;
             return Poll::Ready(());
         }
-        for read in 0..READ_AT_ONCE {
+        for read in 0..READ_BATCH {
             let ended = match calls.poll_next_unpin(cx) {
-                Poll::Ready(Some(Ok(call))) if self.stops => {
+                Poll::Ready(Some(Ok(call))) if self.is_draining => {
                     let stopping = Failure::Unavailable("this node is stopping".into());
                     self.ready.push_back(reply(call.id, Err(stopping)));
                     continue;
                 }
                 Poll::Ready(Some(Ok(call))) => {
-                    let free = self.shared.stream_calls_max.saturating_sub(self.under_way.len());
+                    let free = self.shared.stream_calls_max.saturating_sub(self.in_flight.len());
                     let id = call.id;
-                    match take(&self.shared, call, free) {
-                        Ok(call) => self.under_way.push(call),
+                    match start_call(&self.shared, call, free) {
+                        Ok(call) => self.in_flight.push(call),
                         Err(failure) => self.ready.push_back(reply(id, Err(failure))),
                     }
                     continue;
@@ -109,18 +110,18 @@ impl Stream for Pipeline {
             if let Some(reply) = this.ready.pop_front() {
                 return Poll::Ready(Some(Ok(reply)));
             }
-            if let Poll::Ready(Some((id, measurement, outcome))) = this.under_way.poll_next_unpin(cx) {
+            if let Poll::Ready(Some((id, measurement, outcome))) = this.in_flight.poll_next_unpin(cx) {
                 this.shared.meter.record(&measurement, &outcome);
                 return Poll::Ready(Some(Ok(reply(id, outcome))));
             }
-            if this.stops && this.under_way.is_empty() {
+            if this.is_draining && this.in_flight.is_empty() {
                 return Poll::Ready(None);
             }
             if this.poll_calls(cx).is_ready() {
                 continue;
             }
             return match &mut this.incoming {
-                Incoming::Ended(how) if this.under_way.is_empty() => {
+                Incoming::Ended(how) if this.in_flight.is_empty() => {
                     Poll::Ready(std::mem::replace(how, Ok(())).err().map(Err))
                 }
                 _ => Poll::Pending,
@@ -129,17 +130,17 @@ impl Stream for Pipeline {
     }
 }
 
-/// A call that the group has been given.
-struct UnderWay {
+/// A call submitted to the group.
+struct InFlight {
     id: u64,
-    /// Right: a command that a hold delays.
+    /// `Right` is a command delayed by a hold.
     answer: Either<Answer, BoxFuture<'static, Result<Bytes, Failure>>>,
     measurement: Measurement,
     _pass: Option<Pass>,
-    _place: Place,
+    _permit: Permit,
 }
 
-impl Future for UnderWay {
+impl Future for InFlight {
     type Output = (u64, Measurement, Result<Bytes, Failure>);
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
@@ -147,8 +148,8 @@ impl Future for UnderWay {
     }
 }
 
-/// Starts a call; or tells why not, when it is malformed or a bound is reached.
-fn take(shared: &Arc<Shared>, call: Call, free: usize) -> Result<UnderWay, Failure> {
+/// Starts a call, unless it is malformed or exceeds a limit.
+fn start_call(shared: &Arc<Shared>, call: Call, free: usize) -> Result<InFlight, Failure> {
     let (is_command, mut bytes) = match call.body {
         Some(call::Body::Command(command)) => (true, command),
         Some(call::Body::Query(query)) => (false, query),
@@ -160,8 +161,8 @@ fn take(shared: &Arc<Shared>, call: Call, free: usize) -> Result<UnderWay, Failu
     if bytes.len() > COMMAND_BYTES {
         return Err(Failure::Malformed(format!("{} bytes, but the limit is {COMMAND_BYTES}", bytes.len())));
     }
-    let place = if free > 0 { shared.room.place(bytes.len()) } else { None };
-    let Some(place) = place else {
+    let permit = if free > 0 { shared.admission.try_admit(bytes.len()) } else { None };
+    let Some(permit) = permit else {
         shared.meter.record(&measurement, &Err(Failure::overloaded()));
         return Err(Failure::overloaded());
     };
@@ -172,7 +173,7 @@ fn take(shared: &Arc<Shared>, call: Call, free: usize) -> Result<UnderWay, Failu
     } else {
         (Either::Right(execute_after_hold(Arc::clone(shared), bytes).boxed()), None)
     };
-    Ok(UnderWay { id: call.id, answer, measurement, _pass: pass, _place: place })
+    Ok(InFlight { id: call.id, answer, measurement, _pass: pass, _permit: permit })
 }
 
 async fn execute_after_hold(shared: Arc<Shared>, command: Bytes) -> Result<Bytes, Failure> {

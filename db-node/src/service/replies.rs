@@ -1,4 +1,4 @@
-//! Replies, from what a group answers.
+//! Converts a group's results to protobuf replies.
 
 use std::time::Duration;
 
@@ -6,16 +6,15 @@ use agora_group::Failure;
 use agora_proto::database::{self, Reply, failure};
 use bytes::Bytes;
 
-/// The reply to a call whose outcome is this.
 pub(super) fn reply(id: u64, outcome: Result<Bytes, Failure>) -> Reply {
     let body = match outcome {
         Ok(response) => database::reply::Body::Response(response),
-        Err(failure) => database::reply::Body::Failure(on_the_wire(failure)),
+        Err(failure) => database::reply::Body::Failure(to_proto(failure)),
     };
     Reply { id, body: Some(body) }
 }
 
-fn on_the_wire(failure: Failure) -> database::Failure {
+fn to_proto(failure: Failure) -> database::Failure {
     let (kind, detail, retry_after) = match failure {
         Failure::Malformed(why) => (failure::Kind::Malformed, why, Duration::ZERO),
         Failure::Overloaded { retry_after } => (failure::Kind::Overloaded, String::new(), retry_after),

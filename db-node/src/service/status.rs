@@ -1,4 +1,4 @@
-//! What a node tells of itself: members by their names instead of their indexes.
+//! Builds a node's status reply, with names in permit of member ids.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub(super) async fn status(shared: &Shared, request: StatusRequest) -> Result<St
             Failure::Overloaded { .. } => Status::resource_exhausted("too many checksum requests in flight"),
             failure => Status::unavailable(failure.to_string()),
         })?;
-        // The two belong together: the checksum is that of the state at this position.
+        // Report the position at which the checksum was computed.
         reply.applied = applied;
         reply.checksum = format!("{checksum:08x}");
     }
@@ -51,7 +51,7 @@ fn describe_system(system: &Summary, names: &BTreeMap<usize, String>) -> SystemS
     }
 }
 
-/// Who was added since this node has read its cluster file is called as the group says.
+/// The names in the cluster file, plus the group's names for members added since it was read.
 pub(super) fn known_names(status: &GroupStatus, file: &BTreeMap<usize, String>) -> BTreeMap<usize, String> {
     let mut names = file.clone();
     if let Some(Protocol::Raft { members, .. }) = &status.protocol {

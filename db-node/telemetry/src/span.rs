@@ -45,14 +45,14 @@ impl Span {
         Span(Some(Box::new(parent.with_span(span))))
     }
 
-    /// What makes the callee's span a child of this one.
+    /// The header value that makes the callee's span a child of this one.
     pub fn traceparent(&self) -> Option<String> {
         let (context, mut headers) = (self.0.as_ref()?, HashMap::new());
         TraceContextPropagator::new().inject_context(context, &mut headers);
         headers.remove(TRACEPARENT)
     }
 
-    /// For log lines.
+    /// The trace's id, for log lines.
     pub fn trace_id(&self) -> Option<String> {
         Some(self.0.as_ref()?.span().span_context().trace_id().to_string())
     }

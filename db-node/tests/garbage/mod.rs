@@ -1,4 +1,4 @@
-//! Calls that no client makes, written to a port by hand.
+//! Malformed gRPC calls, written as raw HTTP/2.
 #![allow(dead_code, clippy::unwrap_used, reason = "each test uses a part of it, and may fail")]
 
 use std::net::SocketAddr;
@@ -11,27 +11,27 @@ use tokio::net::TcpStream;
 
 pub const PIPELINE: &str = "/agora.v1.database.Database/Pipeline";
 
-/// How long a call may take to end. One that is left hanging is ended by the node's pings after 30 s.
-const PATIENCE: Duration = Duration::from_secs(25);
+/// Below the 30 s after which the node's keepalive would end a hung call.
+const TIMEOUT: Duration = Duration::from_secs(25);
 
 /// What is wrong with a call.
 #[derive(Clone, Copy, Debug)]
 pub enum Garbage {
-    /// Noise instead of a call.
+    /// Random bytes instead of a call.
     Noise,
-    /// Noise after the call's beginning.
+    /// Random bytes after the headers.
     NoiseInside,
-    /// A message that ends too early.
-    CutOff,
+    /// A truncated message.
+    Truncated,
     /// A message that claims to be huge.
     Huge,
-    /// A message that is no protobuf.
+    /// A message that is not protobuf.
     NoProtobuf,
 }
 
 impl Garbage {
     pub const ALL: [Garbage; 5] =
-        [Garbage::Noise, Garbage::NoiseInside, Garbage::CutOff, Garbage::Huge, Garbage::NoProtobuf];
+        [Garbage::Noise, Garbage::NoiseInside, Garbage::Truncated, Garbage::Huge, Garbage::NoProtobuf];
 
     fn bytes(self, random: &mut StdRng) -> Vec<u8> {
         match self {
@@ -40,23 +40,23 @@ impl Garbage {
                 random.fill_bytes(&mut bytes);
                 bytes
             }
-            Garbage::CutOff => frame(DATA, END_STREAM, 1, &message(100, b"short")),
+            Garbage::Truncated => frame(DATA, END_STREAM, 1, &message(100, b"short")),
             Garbage::Huge => frame(DATA, 0, 1, &message(u32::MAX, b"long")),
             Garbage::NoProtobuf => frame(DATA, END_STREAM, 1, &message(4, &[0xff; 4])),
         }
     }
 
-    /// Whether it is part of a call, and so gets the answer to one.
+    /// Whether it is valid HTTP/2, and so gets a gRPC response.
     fn reaches_the_service(self) -> bool {
-        matches!(self, Garbage::CutOff | Garbage::Huge | Garbage::NoProtobuf)
+        matches!(self, Garbage::Truncated | Garbage::Huge | Garbage::NoProtobuf)
     }
 }
 
-/// Which call goes wrong.
+/// The call to corrupt.
 #[derive(Clone, Debug)]
 pub struct Call {
     pub path: &'static str,
-    /// The message before the one that is wrong.
+    /// A valid message to send first.
     pub first: Option<Vec<u8>>,
 }
 
@@ -65,13 +65,13 @@ impl Call {
         Call { path, first: None }
     }
 
-    /// Makes it on a connection of its own, and waits for the end of that.
-    pub async fn go_wrong(&self, garbage: Garbage, to: SocketAddr, random: &mut StdRng) {
+    /// Sends the call on a new connection, and waits until that closes.
+    pub async fn send_garbage(&self, garbage: Garbage, to: SocketAddr, random: &mut StdRng) {
         let beginning = if matches!(garbage, Garbage::Noise) { Vec::new() } else { self.beginning() };
         let bytes = [beginning, garbage.bytes(random)].concat();
         let mut connection = TcpStream::connect(to).await.unwrap();
         let mut answer = Vec::new();
-        let ended = tokio::time::timeout(PATIENCE, async {
+        let ended = tokio::time::timeout(TIMEOUT, async {
             // The node may close the connection while we still write or read.
             let _ = connection.write_all(&bytes).await;
             while garbage.reaches_the_service() && !was_answered(&answer) {
@@ -84,7 +84,7 @@ impl Call {
         assert!(ended.await.is_ok(), "{garbage:?} at {} is left hanging: {answer:?}", self.path);
     }
 
-    /// The beginning, as HTTP/2 wants it.
+    /// The preface, settings, headers and first message.
     fn beginning(&self) -> Vec<u8> {
         let mut headers = Vec::new();
         let mut literal = |name: &str, value: &str| {
@@ -120,7 +120,7 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     [length, &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
 
-/// A gRPC message that says that it has this length.
+/// A gRPC message that claims this length.
 fn message(length: u32, bytes: &[u8]) -> Vec<u8> {
     [&[0], &length.to_be_bytes()[..], bytes].concat()
 }

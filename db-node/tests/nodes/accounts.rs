@@ -1,4 +1,4 @@
-//! Writers that open accounts without a pause, and remember which were acknowledged: what a database must not lose.
+//! Writers that create accounts continuously, and check that no acknowledged one is lost.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 
 use super::deadline;
 
-/// Accounts that are looked for at a time: fewer than a node admits.
+/// Concurrent lookups: fewer than a node admits.
 const CHECKS: usize = 128;
 
 pub fn idempotency(key: &str) -> Option<Idempotency> {
@@ -45,7 +45,7 @@ pub async fn buyer(database: &Database<Customer>, username: &str) -> Option<u64>
     }
 }
 
-/// What was acknowledged, and when the call for it was made.
+/// An acknowledged write, with the time of its call.
 #[derive(Debug)]
 struct Acknowledged {
     username: String,
@@ -53,7 +53,7 @@ struct Acknowledged {
     called: Instant,
 }
 
-/// Writers at work. Each makes its next call once the last one was answered.
+/// Closed-loop writers.
 pub struct Writers {
     database: Database<Customer>,
     acknowledged: Arc<Mutex<Vec<Acknowledged>>>,
@@ -83,20 +83,20 @@ impl Writers {
         Writers { database: database.clone(), acknowledged, stop, writers }
     }
 
-    /// Waits until so many calls that were made after this moment are acknowledged.
-    pub async fn go_on(&self, count: usize) {
-        let (begun, until) = (Instant::now(), deadline());
+    /// Waits until `count` calls started from now on are acknowledged.
+    pub async fn wait_for_progress(&self, count: usize) {
+        let (started, until) = (Instant::now(), deadline());
         loop {
-            let acknowledged = self.acknowledged.lock().iter().filter(|it| it.called >= begun).count();
+            let acknowledged = self.acknowledged.lock().iter().filter(|it| it.called >= started).count();
             if acknowledged >= count {
                 return;
             }
-            assert!(Instant::now() < until, "writes do not go on: {acknowledged} of {count}");
+            assert!(Instant::now() < until, "writes make no progress: {acknowledged} of {count}");
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     }
 
-    /// Lets the calls under way end, and checks that all that was acknowledged is there, each once.
+    /// Stops the writers, and checks that every acknowledged account exists with a unique id.
     pub async fn end_and_check(self) -> usize {
         self.stop.store(true, Ordering::Relaxed);
         for writer in self.writers {

@@ -1,4 +1,4 @@
-//! Items to write, and to read again.
+//! Helpers that register and read items.
 
 use agora_db_client::{Database, Product};
 use agora_proto::common::ItemId;
@@ -7,7 +7,7 @@ use agora_proto::product;
 use super::accounts::idempotency;
 use super::deadline;
 
-/// So many of each item are registered.
+/// The quantity of each registered item.
 pub const UNITS: u64 = 2;
 
 pub fn registration(seller_id: u64, name: &str) -> product::Command {

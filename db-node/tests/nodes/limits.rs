@@ -1,4 +1,4 @@
-//! Disks that are too small.
+//! Simulates a full disk.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -7,10 +7,10 @@ use agora_process::Role;
 
 use super::Nodes;
 
-/// Starts a node that has no room for much more than it has: the limit on the size of a file stands for a full disk. It needs no
-/// rights, and a write beyond it fails as one there does.
-pub fn without_room(nodes: &Nodes, role: Role, name: &str) -> Command {
-    // Just above what the largest of its files has.
+/// The command for a node whose files can barely grow. A file size limit needs no privileges, and fails
+/// writes as a full disk does.
+pub fn with_file_size_limit(nodes: &Nodes, role: Role, name: &str) -> Command {
+    // Just above its largest file.
     let kib = largest_file(&nodes.file.data_of(name)) / 1024 + 64;
     let mut limited = Command::new("bash");
     let program = env!("CARGO_BIN_EXE_db-node");

@@ -1,5 +1,5 @@
-//! Links between product nodes that can be cut. Each node finds the others by a cluster file of its own, which leads through relays;
-//! clients go straight to the nodes.
+//! Network partitions between product nodes. Each node has its own cluster file, which routes its peers
+//! through relays. Clients connect directly.
 
 #[path = "../../group/tests/relay.rs"]
 mod relay;
@@ -8,15 +8,12 @@ use relay::{Network, Relay};
 
 use super::Nodes;
 
-/// In which directions a node is cut off from all others.
+/// The direction of a node's traffic that is blocked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cut {
-    /// It neither hears nor is heard.
     Both,
-    /// It is heard, but does not hear.
-    Deaf,
-    /// It hears, but is not heard.
-    Mute,
+    Inbound,
+    Outbound,
 }
 
 pub struct Links {
@@ -36,7 +33,7 @@ impl Links {
                 seen.product[to].address = relay.address;
                 network.relays.push(relay);
             }
-            nodes.give_file(&node.name, &seen);
+            nodes.set_cluster_file(&node.name, &seen);
         }
         Links { network, nodes: members.len() }
     }
@@ -49,17 +46,17 @@ impl Links {
     /// Cuts a node off from these others only.
     pub fn cut_off_from(&self, node: usize, others: impl IntoIterator<Item = usize>, cut: Cut) {
         for other in others {
-            if cut != Cut::Deaf {
+            if cut != Cut::Inbound {
                 self.network.cut(node, other);
             }
-            if cut != Cut::Mute {
+            if cut != Cut::Outbound {
                 self.network.cut(other, node);
             }
         }
     }
 
-    /// Lets everything through again, and what was held back first.
-    pub fn mend(&self) {
+    /// Restores all links. Buffered data is delivered first.
+    pub fn heal(&self) {
         self.network.mend();
     }
 }

@@ -1,4 +1,4 @@
-//! Real node processes on free ports, with real disks: started, killed, paused, asked, looked into.
+//! A harness for real node processes, on free ports and real disks.
 #![allow(dead_code, clippy::unwrap_used, clippy::panic, reason = "each test uses a part of it, and may fail")]
 
 use std::collections::BTreeMap;
@@ -22,15 +22,15 @@ pub mod items;
 pub mod limits;
 pub mod links;
 
-/// How long anything may take before the test is taken to hang. A customer node that was put out again and again, because its machine
-/// stands still now and then, stays out for half a minute each time.
-pub const PATIENCE: Duration = Duration::from_secs(180);
+/// The time after which a test counts as hung. Machine stalls can get a customer node excluded repeatedly,
+/// for 30 s each time.
+pub const TIMEOUT: Duration = Duration::from_secs(180);
 
 pub fn deadline() -> Instant {
-    Instant::now() + PATIENCE
+    Instant::now() + TIMEOUT
 }
 
-/// What the dice of a test are seeded with: printed, and replayed with `AGORA_SEED`.
+/// The test's random seed: printed, and replayed with `AGORA_SEED`.
 pub fn seed() -> u64 {
     let seed =
         std::env::var("AGORA_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random);
@@ -38,7 +38,7 @@ pub fn seed() -> u64 {
     seed
 }
 
-/// In what product nodes keep their logs, if `AGORA_PRODUCT_LOG` says so: `files` or `sled`.
+/// The product WAL's backend from `AGORA_PRODUCT_LOG`: `files` or `sled`.
 pub fn chosen_log() -> Option<LogStore> {
     std::env::var("AGORA_PRODUCT_LOG").ok().map(|name| clap::ValueEnum::from_str(&name, false).unwrap())
 }
@@ -80,15 +80,15 @@ impl Nodes {
         Some(self.own_config(name)).filter(|own| own.exists()).unwrap_or_else(|| self.config())
     }
 
-    /// Has a product node keep its log in this from its next start on.
-    pub fn keep_log_in(&self, name: &str, store: LogStore) {
+    /// Sets a product node's WAL backend for its next start.
+    pub fn set_log_store(&self, name: &str, store: LogStore) {
         let mut file = ClusterFile::read(&self.config_of(name)).unwrap();
         file.log.product = store;
-        self.give_file(name, &file);
+        self.set_cluster_file(name, &file);
     }
 
-    /// Gives a node a cluster file of its own, which it reads instead of the common one when it starts.
-    pub fn give_file(&self, name: &str, file: &ClusterFile) {
+    /// Overrides a node's cluster file for its next start.
+    pub fn set_cluster_file(&self, name: &str, file: &ClusterFile) {
         std::fs::write(self.own_config(name), file.to_toml().unwrap()).unwrap();
     }
 
@@ -96,7 +96,7 @@ impl Nodes {
         self.root.path().join(format!("{name}.log"))
     }
 
-    /// All that a node has logged, over all its starts.
+    /// A node's log output, across restarts.
     pub fn log(&self, name: &str) -> String {
         std::fs::read_to_string(self.log_path(name)).unwrap_or_default()
     }
@@ -122,7 +122,7 @@ impl Nodes {
         self.start_by(command, name);
     }
 
-    /// Starts a node by a command that ends up in it.
+    /// Starts a node through a command that is, or execs, the node.
     pub fn start_by(&mut self, mut command: Command, name: &str) {
         let log: File = OpenOptions::new().create(true).append(true).open(self.log_path(name)).unwrap();
         let child = command.stderr(log).spawn().unwrap();
@@ -155,7 +155,7 @@ impl Nodes {
         self.kill_all(&[name]);
     }
 
-    /// kill -9 of several: all are dead before any of their ends is waited for.
+    /// Kills all the nodes before waiting for any.
     pub fn kill_all(&mut self, names: &[&str]) {
         let mut dying: Vec<Child> = names.iter().map(|name| self.running.remove(*name).unwrap()).collect();
         dying.iter_mut().for_each(|child| child.kill().unwrap());
@@ -169,7 +169,7 @@ impl Nodes {
         assert!(Command::new("kill").args([signal, &pid]).status().unwrap().success());
     }
 
-    /// Deletes the data of a node, which may be at work.
+    /// Deletes the data of a node, which may be running.
     pub fn delete_data(&self, name: &str) {
         let (data, until) = (self.file.data_of(name), deadline());
         while data.exists() {
@@ -180,20 +180,19 @@ impl Nodes {
         }
     }
 
-    /// How long a node's disk takes to make something durable, besides what it takes anyway. Only builds that can be sabotaged
-    /// take note of it.
+    /// Adds latency to a node's syncs. Needs an armed build.
     pub fn slow_down_disk(&self, name: &str, by: Duration) {
-        self.spoil(name, &format!("sync_ms={}", by.as_millis()));
+        self.inject_faults(name, &format!("sync_ms={}", by.as_millis()));
     }
 
-    /// Says what is wrong with a node's machine from now on, and nothing else is: see `agora_sabotage`.
-    pub fn spoil(&self, name: &str, wrong: &str) {
+    /// Replaces a node's injected faults: see `agora_sabotage`.
+    pub fn inject_faults(&self, name: &str, faults: &str) {
         let directory = self.root.path().join("sabotage");
         std::fs::create_dir_all(&directory).unwrap();
-        std::fs::write(directory.join(name), wrong).unwrap();
+        std::fs::write(directory.join(name), faults).unwrap();
     }
 
-    /// Waits for a node that ends by itself, or was told to.
+    /// Waits for a node to exit.
     pub fn ended(&mut self, name: &str) -> ExitStatus {
         let mut child = self.running.remove(name).unwrap();
         let until = deadline();
@@ -210,7 +209,7 @@ impl Nodes {
         }
     }
 
-    /// Runs a node that is expected to end by itself, and returns what it said.
+    /// Runs a node that is expected to exit, and returns its output.
     pub fn run(&self, role: Role, name: &str) -> Output {
         self.command(role, name).output().unwrap()
     }
@@ -227,19 +226,19 @@ impl Nodes {
         Database::connect(Self::addresses(&self.file.product), Options::default()).patient()
     }
 
-    /// What a node says of itself, if it answers within a moment.
+    /// A node's status, if it answers in time.
     pub async fn status(&self, name: &str, checksum: bool) -> Option<StatusReply> {
         let (role, _) = self.members().into_iter().find(|(_, member)| member == name)?;
         let address = self.file.find(role, name).unwrap().1;
-        let asked = async {
+        let request = async {
             let endpoint = Address::from_shared(format!("http://{address}")).ok()?;
             let mut client = DatabaseClient::new(endpoint.connect().await.ok()?);
             Some(client.status(StatusRequest { checksum, checksum_at: 0 }).await.ok()?.into_inner())
         };
-        tokio::time::timeout(Duration::from_secs(5), asked).await.ok()?
+        tokio::time::timeout(Duration::from_secs(5), request).await.ok()?
     }
 
-    /// As a customer node sees its group, as soon as it answers.
+    /// Waits for a customer node's view of its group.
     pub async fn group(&self, name: &str) -> BroadcastStatus {
         let until = deadline();
         loop {
@@ -247,22 +246,22 @@ impl Nodes {
             if let Some(status_reply::Group::Broadcast(group)) = status.and_then(|status| status.group) {
                 return group;
             }
-            assert!(Instant::now() < until, "{name} does not tell how it sees its group");
+            assert!(Instant::now() < until, "{name} reports no group status");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
 
-    /// Waits until a customer node does not see another one take turns any more.
-    pub async fn until_put_out(&self, name: &str, seen_by: &str) {
+    /// Waits until `name` has left the roster of `seen_by`.
+    pub async fn until_excluded(&self, name: &str, seen_by: &str) {
         let until = deadline();
         while self.group(seen_by).await.roster.iter().any(|member| member == name) {
-            assert!(Instant::now() < until, "{name} is not put out");
+            assert!(Instant::now() < until, "{name} is not excluded");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
 
-    /// Waits until all these customer nodes take turns, as each of them sees it.
-    pub async fn until_all_take_turns(&self, names: &[String]) {
+    /// Waits until each of these customer nodes has all of them in its roster.
+    pub async fn until_all_in_roster(&self, names: &[String]) {
         let until = deadline();
         for name in names {
             loop {
@@ -270,33 +269,33 @@ impl Nodes {
                 if names.iter().all(|name| group.roster.contains(name)) {
                     break;
                 }
-                assert!(Instant::now() < until, "{name} does not see all take turns but {group:?}");
+                assert!(Instant::now() < until, "{name} has an incomplete roster: {group:?}");
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         }
     }
 
-    /// Waits until all customer nodes that run are at the same slot, and checks that they hold the same there.
+    /// Waits until all running customer nodes reach the same slot, and compares their checksums.
     pub async fn agree(&self) {
         let names: Vec<&String> = self.running.keys().filter(|name| name.starts_with("customer")).collect();
         let until = deadline();
         loop {
-            let mut told = Vec::new();
+            let mut states = Vec::new();
             for name in &names {
                 let status = self.status(name, true).await;
-                told.push((name.as_str(), status.map(|status| (status.applied, status.checksum))));
+                states.push((name.as_str(), status.map(|status| (status.applied, status.checksum))));
             }
-            let first = &told[0].1;
-            if first.is_some() && told.iter().all(|(_, other)| other == first) {
+            let first = &states[0].1;
+            if first.is_some() && states.iter().all(|(_, other)| other == first) {
                 return;
             }
-            for (name, one) in told.iter().filter_map(|(name, it)| Some((name, it.as_ref()?))) {
-                let other = told.iter().filter_map(|(name, it)| Some((name, it.as_ref()?)));
+            for (name, one) in states.iter().filter_map(|(name, it)| Some((name, it.as_ref()?))) {
+                let other = states.iter().filter_map(|(name, it)| Some((name, it.as_ref()?)));
                 for (other_name, other) in other.filter(|(_, other)| other.0 == one.0) {
                     assert_eq!(one.1, other.1, "{name} and {other_name} differ at {}", one.0);
                 }
             }
-            assert!(Instant::now() < until, "they do not come to the same slot: {told:?}");
+            assert!(Instant::now() < until, "the nodes do not converge: {states:?}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }

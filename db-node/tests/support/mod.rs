@@ -15,8 +15,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Channel, Endpoint, Server};
 
-/// A service in front of a scripted group. Commands that begin with "bad" are malformed; what becomes of the others is up to
-/// the test that reads `commands` and `queries`.
+/// A service in front of a scripted group. Commands that begin with "bad" are malformed. The test answers the
+/// others through `commands` and `queries`.
 pub struct Scripted {
     pub service: Service,
     pub address: SocketAddr,
@@ -66,14 +66,14 @@ impl Scripted {
         DatabaseClient::new(endpoint.connect().await.unwrap())
     }
 
-    /// Answers the next command with these bytes in front of it.
+    /// Echoes the next command with a prefix.
     pub async fn answer_next(&mut self, prefix: &str) {
         let Command { command, answer } = self.commands.recv().await.unwrap();
         let response = [prefix.as_bytes(), &command].concat();
         answer.send(Ok(Bytes::from(response))).unwrap();
     }
 
-    /// Lets the next command fail.
+    /// Fails the next command.
     pub async fn fail_next(&mut self, failure: Failure) {
         self.commands.recv().await.unwrap().answer.send(Err(failure)).unwrap();
     }

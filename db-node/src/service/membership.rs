@@ -1,4 +1,4 @@
-//! Wishes that a member be added or removed, on their way to the group.
+//! Forwards membership changes to the group.
 
 use agora_group::raft::{Changed, Roster, SeatChange};
 use agora_proto::database::change_seat_reply::Outcome;
