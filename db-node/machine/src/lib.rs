@@ -18,6 +18,7 @@ mod record;
 mod state_machine;
 mod system;
 mod table;
+mod time;
 
 pub use changes::{Change, Changes, WriteChange};
 pub use dedup::{ANSWER_OVERHEAD_BYTES, ANSWERS_BYTES_MAX, Answers, AnswersLoader, Remembered};
@@ -26,9 +27,10 @@ pub use dense_table::{Amendable, DenseTable};
 pub use hash_parts::{HashParts, Partitioned};
 pub use prefetch::prefetch;
 pub use record::{CorruptRecord, Record, TableId, decode, encode};
-pub use state_machine::{Malformed, StateMachine, Timestamp};
+pub use state_machine::{Malformed, StateMachine};
 pub use system::{
     CLUSTER_VERSION, Call, ClusterState, FIRST_CLUSTER_VERSION, Lookup, MemberReport, Summary, System,
     raise_id_floor, report_command,
 };
 pub use table::Table;
+pub use time::Timestamp;

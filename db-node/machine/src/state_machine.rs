@@ -5,10 +5,7 @@ use bytes::Bytes;
 use crate::changes::Changes;
 use crate::record::{CorruptRecord, Record};
 use crate::system::Summary;
-
-/// Log time in milliseconds. It starts as Unix time, follows elapsed time, and never goes back.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Timestamp(pub u64);
+use crate::time::Timestamp;
 
 /// The bytes are not a valid command or query of this state machine.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

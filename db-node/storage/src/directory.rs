@@ -1,15 +1,17 @@
 //! A node's data directory: created once, checked at each start, open in one process at a time.
 
-use std::fs::{self, File, TryLockError};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::error::StorageError;
-use crate::identity::{self, DiskId, Identity, IdentityFile, Phase};
+use crate::identity::{self, DiskId, Identity};
+use crate::identity_file::{self, IdentityFile, Phase};
+use crate::lock::DirectoryLock;
 use crate::log::{Log, Medium};
 use crate::state::{FIRST_GENERATION, StateStore};
+use crate::sync::sync_directory;
 
-pub(crate) const LOCK: &str = "lock";
 const LOG: &str = "log";
 const SCRATCH: &str = "scratch";
 
@@ -20,13 +22,6 @@ pub struct Directory {
     disk: DiskId,
     log: Log,
     state: StateStore,
-}
-
-/// The exclusive lock on a data directory, shared by its log and state store.
-#[derive(Debug)]
-pub(crate) struct DirectoryLock {
-    pub(crate) path: PathBuf,
-    _lock: File,
 }
 
 impl Directory {
@@ -51,7 +46,7 @@ impl Directory {
     ) -> Result<Directory, StorageError> {
         let path = path.as_ref();
         fs::create_dir_all(path).map_err(StorageError::io(path, "create the directory"))?;
-        let read_own = || match identity::read(path)? {
+        let read_own = || match identity_file::read(path)? {
             Some(found) if found.identity != *identity => Err(StorageError::Foreign {
                 directory: path.to_owned(),
                 found: Box::new(found.identity),
@@ -62,7 +57,7 @@ impl Directory {
         if read_own()?.is_none() {
             ensure_empty(path)?;
         }
-        let lock = Arc::new(lock(path)?);
+        let lock = Arc::new(DirectoryLock::acquire(path)?);
         // Read again: another process may have created it before we took the lock.
         match read_own()? {
             Some(found) if found.phase == Phase::Complete => Self::open_existing(lock, found, medium),
@@ -77,7 +72,7 @@ impl Directory {
     ) -> Result<Directory, StorageError> {
         let path = lock.path.clone();
         // The last writer of the identity file may have been killed before its rename was durable.
-        identity::sync_directory(&path)?;
+        sync_directory(&path)?;
         remove(&path, SCRATCH)?;
         if !path.join(LOG).is_dir() {
             return Err(StorageError::corrupt(&path, "its log is missing"));
@@ -98,7 +93,7 @@ impl Directory {
         let (identity, format) = (identity.clone(), identity::FORMAT);
         let mut found =
             IdentityFile { format, identity, disk, state: FIRST_GENERATION, phase: Phase::Creating };
-        identity::write(&path, &found)?;
+        identity_file::write(&path, &found)?;
         sync_ancestors(&path)?;
         StateStore::remove_all(&path)?;
         for name in [LOG, SCRATCH] {
@@ -107,7 +102,7 @@ impl Directory {
         found.phase = Phase::Complete;
         let state = StateStore::create(Arc::clone(&lock), found.clone())?;
         let log = Log::create(path.join(LOG), lock, medium)?;
-        identity::write(&path, &found)?;
+        identity_file::write(&path, &found)?;
         Ok(Directory { disk, log, state, path })
     }
 
@@ -154,28 +149,18 @@ impl Directory {
 fn sync_ancestors(path: &Path) -> Result<(), StorageError> {
     let whole = path.canonicalize().map_err(StorageError::io(path, "find the directory"))?;
     // Errors are ignored: an ancestor that cannot be read or synced was not just created for this node.
-    whole.ancestors().skip(1).for_each(|above| drop(identity::sync_directory(above)));
+    whole.ancestors().skip(1).for_each(|above| drop(sync_directory(above)));
     Ok(())
 }
 
 fn ensure_empty(path: &Path) -> Result<(), StorageError> {
     let failed = StorageError::io(path, "list the directory");
     for entry in fs::read_dir(path).map_err(&failed)? {
-        if !identity::may_precede_identity(&entry.map_err(&failed)?.file_name()) {
+        if !identity_file::may_precede_identity(&entry.map_err(&failed)?.file_name()) {
             return Err(StorageError::NotADataDirectory { directory: path.to_owned() });
         }
     }
     Ok(())
-}
-
-fn lock(path: &Path) -> Result<DirectoryLock, StorageError> {
-    let opened = File::options().create(true).truncate(false).write(true).open(path.join(LOCK));
-    let lock = opened.map_err(StorageError::io(path, "open the lock file"))?;
-    match lock.try_lock() {
-        Ok(()) => Ok(DirectoryLock { path: path.to_owned(), _lock: lock }),
-        Err(TryLockError::WouldBlock) => Err(StorageError::InUse { directory: path.to_owned() }),
-        Err(TryLockError::Error(error)) => Err(StorageError::io(path, "lock")(error)),
-    }
 }
 
 fn remove(path: &Path, name: &str) -> Result<(), StorageError> {

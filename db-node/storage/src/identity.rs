@@ -1,14 +1,14 @@
-//! The identity file: checksummed text that names a data directory's owner and current generation.
+//! What identifies a data directory: its owner, disk id and format.
 
 use std::fmt;
-use std::fs::{self, File};
-use std::io::Write;
-use std::path::Path;
 
 use uuid::Uuid;
 
-use crate::error::StorageError;
-use crate::sync::sync_all;
+/// The format that is written. It adds the system tables to format 10, whose builds would report them as
+/// corruption.
+pub(crate) const FORMAT: u32 = 11;
+/// The oldest readable format. Earlier ones were never released.
+pub(crate) const OLDEST_FORMAT: u32 = 10;
 
 /// The owner of a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ impl fmt::Display for Identity {
 /// A node that loses its directory gets a new id, so peers know that its earlier votes and acknowledgements
 /// are gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct DiskId(Uuid);
+pub struct DiskId(pub(crate) Uuid);
 
 impl DiskId {
     pub(crate) fn random() -> DiskId {
@@ -48,179 +48,5 @@ impl DiskId {
 impl fmt::Display for DiskId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct IdentityFile {
-    /// The format as read. Writes always use [`FORMAT`].
-    pub(crate) format: u32,
-    pub(crate) identity: Identity,
-    pub(crate) disk: DiskId,
-    /// The generation of the state.
-    pub(crate) state: u64,
-    pub(crate) phase: Phase,
-}
-
-/// The progress of a directory's creation. Nothing is acknowledged before it is complete.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Phase {
-    Creating,
-    Complete,
-}
-
-const NAME: &str = "identity";
-const NEW_NAME: &str = "identity.new";
-/// The format that is written. It adds the system tables to format 10, whose builds would report them as
-/// corruption.
-pub(crate) const FORMAT: u32 = 11;
-/// The oldest readable format. Earlier ones were never released.
-pub(crate) const OLDEST_FORMAT: u32 = 10;
-
-/// Whether a directory without an identity file may contain this name: a leftover of an interrupted first
-/// start, or part of a new file system.
-pub(crate) fn may_precede_identity(name: &std::ffi::OsStr) -> bool {
-    name == NEW_NAME || name == crate::directory::LOCK || name == "lost+found"
-}
-
-fn text(IdentityFile { identity, disk, state, phase, .. }: &IdentityFile) -> String {
-    let phase = match phase {
-        Phase::Creating => "creating",
-        Phase::Complete => "complete",
-    };
-    let Identity { cluster, node, database } = identity;
-    format!(
-        "# The data directory of a node. Don't edit.\n\
-         format = {FORMAT}\ncluster = {cluster:?}\nnode = {node:?}\ndatabase = {database:?}\ndisk = {disk}\n\
-         state = {state}\nphase = {phase}\n"
-    )
-}
-
-/// Replaces the file atomically and durably.
-pub(crate) fn write(directory: &Path, found: &IdentityFile) -> Result<(), StorageError> {
-    prepare(directory, found)?;
-    publish(directory)
-}
-
-/// The first half of [`write()`]. On failure the old file remains.
-pub(crate) fn prepare(directory: &Path, found: &IdentityFile) -> Result<(), StorageError> {
-    agora_sabotage::room().map_err(StorageError::io(directory, "write the identity file"))?;
-    let failed = StorageError::io(directory, "write the identity file");
-    let body = text(found);
-    let new = directory.join(NEW_NAME);
-    let mut file = File::create(&new).map_err(&failed)?;
-    writeln!(file, "{body}checksum = {:08x}", crc32fast::hash(body.as_bytes())).map_err(&failed)?;
-    sync_all(&file).map_err(&failed)
-}
-
-/// The second half of [`write()`]. On failure a restart may find either file.
-pub(crate) fn publish(directory: &Path) -> Result<(), StorageError> {
-    let renamed = fs::rename(directory.join(NEW_NAME), directory.join(NAME));
-    renamed.map_err(StorageError::io(directory, "write the identity file"))?;
-    sync_directory(directory)
-}
-
-pub(crate) fn sync_directory(directory: &Path) -> Result<(), StorageError> {
-    let synced = File::open(directory).and_then(|directory| sync_all(&directory));
-    synced.map_err(StorageError::io(directory, "sync the directory"))
-}
-
-/// `None` if there is no identity file.
-pub(crate) fn read(directory: &Path) -> Result<Option<IdentityFile>, StorageError> {
-    let bytes = match fs::read(directory.join(NAME)) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(StorageError::io(directory, "read the identity file")(error)),
-    };
-    let corrupt = |what: &str| StorageError::corrupt(directory, format!("its identity file {what}"));
-    let text = String::from_utf8(bytes).map_err(|_| corrupt("is not text"))?;
-    let (body, checksum) = text.rsplit_once("checksum = ").ok_or_else(|| corrupt("has no checksum"))?;
-    if checksum.trim_end() != format!("{:08x}", crc32fast::hash(body.as_bytes())) {
-        return Err(corrupt("does not match its checksum"));
-    }
-    parse(directory, body).map(Some)
-}
-
-fn parse(directory: &Path, body: &str) -> Result<IdentityFile, StorageError> {
-    let field = |name: &str| {
-        let line = body.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(" = "));
-        line.ok_or_else(|| StorageError::corrupt(directory, format!("its identity file has no {name}")))
-    };
-    let format = field("format")?.parse().unwrap_or(u32::MAX);
-    if !(OLDEST_FORMAT..=FORMAT).contains(&format) {
-        let directory = directory.to_owned();
-        return Err(StorageError::UnknownFormat { directory, found: format, known: FORMAT });
-    }
-    let name = |name: &str| field(name).map(unquoted);
-    let identity = Identity { cluster: name("cluster")?, node: name("node")?, database: name("database")? };
-    let phase = if field("phase")? == "complete" { Phase::Complete } else { Phase::Creating };
-    let state = field("state")?.parse();
-    let state = state.map_err(|_| StorageError::corrupt(directory, "its identity file names no state"))?;
-    let disk = field("disk")?.parse().map(DiskId);
-    let disk = disk.map_err(|_| StorageError::corrupt(directory, "its identity file names no disk"))?;
-    Ok(IdentityFile { format, identity, disk, state, phase })
-}
-
-/// Reverses the `{:?}` escaping of a name. An invalid escape yields a different name, which is then reported
-/// as foreign.
-fn unquoted(quoted: &str) -> String {
-    let inner = quoted.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(quoted);
-    let mut plain = String::with_capacity(inner.len());
-    let mut chars = inner.chars();
-    while let Some(char) = chars.next() {
-        if char != '\\' {
-            plain.push(char);
-            continue;
-        }
-        match chars.next() {
-            Some('n') => plain.push('\n'),
-            Some('t') => plain.push('\t'),
-            Some('r') => plain.push('\r'),
-            Some('0') => plain.push('\0'),
-            Some('u') => {
-                let code: String = chars.by_ref().skip(1).take_while(|char| *char != '}').collect();
-                plain.extend(u32::from_str_radix(&code, 16).ok().and_then(char::from_u32));
-            }
-            Some(other) => plain.push(other),
-            None => plain.push('\\'),
-        }
-    }
-    plain
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn odd_names_survive() {
-        let directory = tempfile::tempdir().unwrap();
-        for name in ["plain", "", "with \"quotes\" and \\", "Ἀγορά\n\u{7f}\u{200b}", "checksum = 1"] {
-            let identity = Identity { cluster: name.into(), node: "n".into(), database: name.into() };
-            let (disk, phase) = (DiskId::random(), Phase::Complete);
-            let found = IdentityFile { format: FORMAT, identity, disk, state: 7, phase };
-            write(directory.path(), &found).unwrap();
-            assert_eq!(read(directory.path()).unwrap(), Some(found));
-        }
-    }
-
-    #[test]
-    fn any_flipped_bit_is_detected() {
-        let directory = tempfile::tempdir().unwrap();
-        let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
-        let (disk, phase) = (DiskId::random(), Phase::Complete);
-        let found = IdentityFile { format: FORMAT, identity, disk, state: 7, phase };
-        write(directory.path(), &found).unwrap();
-        let path = directory.path().join(NAME);
-        let good = fs::read(&path).unwrap();
-        for at in 0..good.len() - 1 {
-            let mut bad = good.clone();
-            bad[at] ^= 1;
-            fs::write(&path, &bad).unwrap();
-            assert!(
-                matches!(read(directory.path()), Err(StorageError::Damaged { .. })),
-                "bit flipped in byte {at}"
-            );
-        }
     }
 }

@@ -2,8 +2,11 @@
 
 use std::fs::File;
 use std::io;
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
+
+use crate::error::StorageError;
 
 static SYNCS: AtomicU64 = AtomicU64::new(0);
 
@@ -20,6 +23,11 @@ pub(crate) fn sync_data(file: &File) -> io::Result<()> {
 /// fsync.
 pub(crate) fn sync_all(file: &File) -> io::Result<()> {
     measured(|| file.sync_all())
+}
+
+pub(crate) fn sync_directory(directory: &Path) -> Result<(), StorageError> {
+    let synced = File::open(directory).and_then(|directory| sync_all(&directory));
+    synced.map_err(StorageError::io(directory, "sync the directory"))
 }
 
 fn measured(sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {

@@ -19,7 +19,7 @@ use imbl::Vector;
 
 use crate::changes::{Change, Changes};
 use crate::record::{CorruptRecord, Record, TableId, decode, decode_key, encode, encode_key};
-use crate::state_machine::Timestamp;
+use crate::time::Timestamp;
 use index::{Index, Position};
 use run::{HEADER_BYTES, OpenRun, ROW_BYTES, Row};
 

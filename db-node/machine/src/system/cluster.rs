@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use agora_proto::system::Report;
 use serde::{Deserialize, Serialize};
 
-use crate::ANSWERS_BYTES_MAX;
+use crate::dedup::ANSWERS_BYTES_MAX;
 
 /// The version in force at the start of every log.
 pub const FIRST_CLUSTER_VERSION: u32 = 2;

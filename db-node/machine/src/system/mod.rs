@@ -23,9 +23,11 @@ pub use cluster::{CLUSTER_VERSION, ClusterState, FIRST_CLUSTER_VERSION, MemberRe
 use sessions::{SessionId, Sessions};
 use shares::HourlyUsage;
 
-use crate::{
-    ANSWER_OVERHEAD_BYTES, Answers, Changes, CorruptRecord, Record, Remembered, Table, TableId, Timestamp,
-};
+use crate::changes::Changes;
+use crate::dedup::{ANSWER_OVERHEAD_BYTES, Answers, Remembered};
+use crate::record::{CorruptRecord, Record, TableId};
+use crate::table::Table;
+use crate::time::Timestamp;
 
 /// Table ids are part of the format on disk. These sort after those of the databases.
 const CLUSTER: TableId = TableId(240);

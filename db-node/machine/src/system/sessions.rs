@@ -18,7 +18,9 @@ use serde::{Deserialize, Serialize};
 
 use super::call::{Call, Lookup};
 use super::shares::Shares;
-use crate::{Table, TableId, Timestamp};
+use crate::record::TableId;
+use crate::table::Table;
+use crate::time::Timestamp;
 
 /// Memory for all sessions.
 const BUDGET_BYTES: u64 = 256 << 20;

@@ -2,7 +2,9 @@
 
 use imbl::HashMap;
 
-use crate::{Table, TableId, Timestamp};
+use crate::record::TableId;
+use crate::table::Table;
+use crate::time::Timestamp;
 
 /// Under pressure an owner may hold this fraction of what is still free. Heavy owners are then refused,
 /// and it takes hundreds of them to crowd out a light one.

@@ -13,9 +13,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::segment::{Address, Contents, Medium, SEGMENT_BYTES, Segment, ignore_not_found};
 use crate::error::StorageError;
-use crate::identity::sync_directory;
 use crate::large_file::LargeFile;
-use crate::sync::sync_data;
+use crate::sync::{sync_data, sync_directory};
 
 /// The file grows by this much when less than half of it is left, so that regular syncs make the new length
 /// durable in time.

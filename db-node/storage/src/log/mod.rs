@@ -21,12 +21,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use agora_sabotage::Promise;
 
-use crate::directory::DirectoryLock;
 use crate::error::StorageError;
-use crate::identity::sync_directory;
+use crate::lock::DirectoryLock;
+use crate::sync::sync_directory;
+use file_segment::FileSegment;
 use index::Index;
 pub use segment::Medium;
 use segment::{Address, Segment};
+use sled_segment::SledSegment;
 
 const ENTRY_BYTES_MAX: usize = 256 << 20;
 /// A member that catches up may write all that its peers retained for it, up to 1 GiB, in one batch.
@@ -358,7 +360,11 @@ impl Log {
 
 /// Creates a segment with a durable first frame. Returns it and the offset of its next frame.
 fn begin_segment(address: Address, index: &Index) -> Result<(Arc<dyn Segment>, u64), StorageError> {
-    let segment = address.clone().create()?;
+    agora_sabotage::room().map_err(address.failed("create a log segment"))?;
+    let segment: Arc<dyn Segment> = match address.medium {
+        Medium::Files => Arc::new(FileSegment::create(address.clone())?),
+        Medium::Sled => Arc::new(SledSegment::create(address.clone())?),
+    };
     let mut first = frame::begin(1024);
     index.put_summary(&mut first);
     if address.medium == Medium::Files {

@@ -9,20 +9,25 @@ use std::sync::Arc;
 
 use agora_sabotage::Promise;
 
+use super::file_segment::FileSegment;
 use super::index::Index;
 use super::ops::{self, Op};
-use super::segment::{Address, Contents, Segment};
-use super::{Segments, end_segment, frame, sled_segment};
+use super::segment::{Address, Contents, Medium, Segment};
+use super::sled_segment::{self, SledSegment};
+use super::{Segments, end_segment, frame};
 use crate::error::StorageError;
-use crate::identity::sync_directory;
+use crate::sync::sync_directory;
 
 pub(super) fn recover(directory: &Path, data_dir: &Path) -> Result<Segments, StorageError> {
     let corrupt = |what: String| StorageError::corrupt(data_dir, what);
-    let (mut segments, mut leftovers) = (Vec::new(), Vec::new());
+    let (mut segments, mut leftovers) = (Vec::<Arc<dyn Segment>>::new(), Vec::new());
     for address in Address::list(directory, data_dir)? {
-        match address.clone().open()? {
-            Some(segment) => segments.push(segment),
-            None => leftovers.push(address),
+        match address.medium {
+            Medium::Files => segments.push(Arc::new(FileSegment::open(address)?)),
+            Medium::Sled => match SledSegment::open(address.clone())? {
+                Some(segment) => segments.push(Arc::new(segment)),
+                None => leftovers.push(address),
+            },
         }
     }
     let (index, mut found) = replay_all(segments, data_dir)?;

@@ -3,10 +3,7 @@
 use std::fmt::Debug;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use super::file_segment::FileSegment;
-use super::sled_segment::SledSegment;
 use crate::error::StorageError;
 
 /// A segment takes no more frames once it has this many bytes.
@@ -111,22 +108,6 @@ impl Address {
 
     pub(super) fn path(&self) -> PathBuf {
         self.directory.join(format!("{:016x}.{}", self.number, self.medium.extension()))
-    }
-
-    pub(super) fn create(self) -> Result<Arc<dyn Segment>, StorageError> {
-        agora_sabotage::room().map_err(self.failed("create a log segment"))?;
-        Ok(match self.medium {
-            Medium::Files => Arc::new(FileSegment::create(self)?),
-            Medium::Sled => Arc::new(SledSegment::create(self)?),
-        })
-    }
-
-    /// `None` if only the leftovers of an interrupted creation or deletion exist.
-    pub(super) fn open(self) -> Result<Option<Arc<dyn Segment>>, StorageError> {
-        Ok(match self.medium {
-            Medium::Files => Some(Arc::new(FileSegment::open(self)?)),
-            Medium::Sled => SledSegment::open(self)?.map(|segment| Arc::new(segment) as _),
-        })
     }
 
     pub(super) fn failed(&self, action: &'static str) -> impl Fn(std::io::Error) -> StorageError {

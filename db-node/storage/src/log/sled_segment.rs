@@ -13,8 +13,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use super::segment::{Address, Contents, Medium, SEGMENT_BYTES, Segment, ignore_not_found};
 use crate::database::{Database, LOG, PIECE_BYTES};
 use crate::error::StorageError;
-use crate::identity::sync_directory;
-use crate::sync::{sync_all, sync_data};
+use crate::sync::{sync_all, sync_data, sync_directory};
 use crate::sync_window::Write;
 
 const WATERMARK: &str = "durable";

@@ -13,7 +13,7 @@ use super::checkpoint::{Checkpoint, CheckpointWriter};
 use super::journal::Journal;
 use super::merge::merged;
 use crate::error::StorageError;
-use crate::identity::sync_directory;
+use crate::sync::sync_directory;
 
 const PREFIX: &str = "state-";
 

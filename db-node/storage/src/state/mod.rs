@@ -23,9 +23,10 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::directory::DirectoryLock;
 use crate::error::StorageError;
-use crate::identity::{self, IdentityFile};
+use crate::identity::FORMAT;
+use crate::identity_file::{self, IdentityFile};
+use crate::lock::DirectoryLock;
 use compaction::Mirror;
 use generation::Generation;
 use journal::Changes;
@@ -139,10 +140,10 @@ impl StateStore {
         all.set_position(position);
         let mut current = self.inner.current();
         current.check(&self.inner.lock.path)?;
-        if current.identity.format < identity::FORMAT {
+        if current.identity.format < FORMAT {
             // Not done on open: a node that refuses to start may need the previous release again.
-            identity::write(&self.inner.lock.path, &current.identity)?;
-            current.identity.format = identity::FORMAT;
+            identity_file::write(&self.inner.lock.path, &current.identity)?;
+            current.identity.format = FORMAT;
         }
         current.generation.journal.apply(&all)?;
         if let Some(mirror) = &mut current.mirror {

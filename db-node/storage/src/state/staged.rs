@@ -12,7 +12,8 @@ use super::generation::{self, Generation};
 use super::journal::{Changes, Journal};
 use super::{Current, StateStore};
 use crate::error::StorageError;
-use crate::identity;
+use crate::identity::FORMAT;
+use crate::identity_file;
 
 /// The batch size for records that arrive out of order.
 const OUT_OF_ORDER_BYTES: usize = 4 << 20;
@@ -106,11 +107,11 @@ impl StagedState {
         let directory = &self.store.inner.lock.path;
         current.check(directory)?;
         let mut identity = current.identity.clone();
-        (identity.state, identity.format) = (self.number, identity::FORMAT);
-        identity::prepare(directory, &identity)?;
+        (identity.state, identity.format) = (self.number, FORMAT);
+        identity_file::prepare(directory, &identity)?;
         self.reached(Step::Prepared)?;
         self.kept = true;
-        let published = identity::publish(directory).and_then(|()| self.reached(Step::Current));
+        let published = identity_file::publish(directory).and_then(|()| self.reached(Step::Current));
         // After a failure here, a restart may find either generation.
         current.undecided = published.is_err();
         published?;

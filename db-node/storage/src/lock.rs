@@ -1,0 +1,27 @@
+//! Keeps a data directory open in one process at a time.
+
+use std::fs::{File, TryLockError};
+use std::path::{Path, PathBuf};
+
+use crate::error::StorageError;
+
+pub(crate) const LOCK: &str = "lock";
+
+/// The exclusive lock on a data directory, shared by its log and state store.
+#[derive(Debug)]
+pub(crate) struct DirectoryLock {
+    pub(crate) path: PathBuf,
+    _lock: File,
+}
+
+impl DirectoryLock {
+    pub(crate) fn acquire(path: &Path) -> Result<DirectoryLock, StorageError> {
+        let opened = File::options().create(true).truncate(false).write(true).open(path.join(LOCK));
+        let lock = opened.map_err(StorageError::io(path, "open the lock file"))?;
+        match lock.try_lock() {
+            Ok(()) => Ok(DirectoryLock { path: path.to_owned(), _lock: lock }),
+            Err(TryLockError::WouldBlock) => Err(StorageError::InUse { directory: path.to_owned() }),
+            Err(TryLockError::Error(error)) => Err(StorageError::io(path, "lock")(error)),
+        }
+    }
+}
