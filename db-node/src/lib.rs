@@ -23,6 +23,7 @@ mod probes;
 pub mod recovery;
 pub mod restore;
 pub mod service;
+mod task;
 mod working_copy;
 
 use std::ffi::OsString;

@@ -16,6 +16,7 @@ use agora_storage::Directory;
 use tonic::service::RoutesBuilder;
 
 use crate::args::Kind;
+use crate::task;
 
 /// A running member of either group.
 pub(crate) enum Running {
@@ -46,21 +47,29 @@ pub(crate) async fn start(
             let moves = moves(file);
             let options =
                 BroadcastOptions { cluster, me, members, moves, directory, calls_max, faults, bounds };
-            let start = move || broadcast::start_with(MachineKind::of::<CustomerDb>(), options, peers);
+            let start = move || broadcast::start_with(machine(kind), options, peers);
             let (group, service, running) = tokio::task::spawn_blocking(start).await??;
             service.add_to(routes);
             (group, Running::Broadcast(running))
         }
         Kind::Product => {
             let options = RaftOptions { cluster, me, members, directory, calls_max };
-            let (group, service, running) =
-                raft::start_with(MachineKind::of::<ProductDb>(), options, peers).await?;
+            let (group, service, running) = raft::start_with(machine(kind), options, peers).await?;
             routes.add_service(service);
             (group, Running::Raft(Box::new(running)))
         }
     };
-    tokio::spawn(reporter.run(group.clone()));
+    task::spawn(reporter.run(group.clone()));
     Ok((group, running))
+}
+
+/// A database's state machine. Never inlined, or each crate that awaits a recovery would compile it again.
+#[inline(never)]
+pub(crate) fn machine(kind: Kind) -> MachineKind {
+    match kind {
+        Kind::Customer => MachineKind::of::<CustomerDb>(),
+        Kind::Product => MachineKind::of::<ProductDb>(),
+    }
 }
 
 /// The group's members in the cluster file, by member id. A customer node's id is its index.

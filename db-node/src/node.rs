@@ -9,6 +9,7 @@ use agora_process::{ClusterFile, LogStore};
 use agora_proto::{customer, product};
 use agora_storage::{Directory, Identity, Medium, StorageError};
 use anyhow::{Context, anyhow};
+use futures::FutureExt;
 use prost::Message;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -20,7 +21,7 @@ use crate::connections::{connections, secured};
 use crate::member::{self, Running};
 use crate::probes::Probes;
 use crate::service::{Disk, Service, ServiceOptions};
-use crate::{access, monitor};
+use crate::{access, monitor, task};
 
 /// How long a shutdown waits for calls in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -66,7 +67,7 @@ async fn start_and_serve(
     };
     let (server, probes) = (server?, Probes::new(stop.clone()));
     if let Some(listener) = server.metrics {
-        tokio::spawn(agora_telemetry::serve(listener, probes.http()));
+        task::spawn(agora_telemetry::serve(listener, probes.http()));
     }
     let directory = open(kind, name, file).await?;
     let mut routes = Routes::builder();
@@ -74,7 +75,7 @@ async fn start_and_serve(
     let dialer = Dialer::new(server.credentials.as_ref(), kind.role().into());
     let (group, running) = member::start(kind, file, me, directory, dialer, &mut routes).await?;
     probes.mount(group.clone(), &mut routes).await?;
-    tokio::spawn(stop.clone().run_until_cancelled_owned(monitor::run(group.clone(), disk.clone())));
+    task::spawn(stop.clone().run_until_cancelled_owned(monitor::run(group.clone(), disk.clone())).map(drop));
     let options = ServiceOptions {
         node: name.to_owned(),
         database: kind.name(),

@@ -12,6 +12,8 @@ use tonic::service::RoutesBuilder;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
+use crate::task;
+
 const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Exists before the group does, so that liveness probes pass while a large state loads.
@@ -54,7 +56,7 @@ impl Probes {
         self.group.get_or_init(|| group);
         let (reporter, health) = tonic_health::server::health_reporter();
         report(&reporter, ServingStatus::NotServing).await;
-        tokio::spawn(self.clone().follow(reporter));
+        task::spawn(self.clone().follow(reporter));
         let reflection = || {
             tonic_reflection::server::Builder::configure()
                 .register_encoded_file_descriptor_set(agora_proto::FILE_DESCRIPTOR_SET)

@@ -3,10 +3,8 @@
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use agora_customer::CustomerDb;
-use agora_group::{MachineKind, broadcast, raft};
+use agora_group::{broadcast, raft};
 use agora_process::ClusterFile;
-use agora_product::ProductDb;
 use agora_storage::Directory;
 use anyhow::{Context, anyhow, bail, ensure};
 
@@ -97,13 +95,10 @@ async fn fill(kind: Kind, file: &ClusterFile, name: &str, staging: &ClusterFile)
 async fn replay(kind: Kind, file: &ClusterFile, name: &str, staging: &ClusterFile) -> anyhow::Result<u64> {
     let survivor = node::open(kind, name, file).await?;
     let (members, directories) = (member::members(kind, file), create_all(kind, staging).await?);
-    let runtime = tokio::runtime::Handle::current();
+    let (machine, runtime) = (member::machine(kind), tokio::runtime::Handle::current());
     let filled = tokio::task::spawn_blocking(move || match kind {
-        Kind::Customer => broadcast::recover(MachineKind::of::<CustomerDb>(), &survivor, &directories),
-        Kind::Product => {
-            let kind = MachineKind::of::<ProductDb>();
-            runtime.block_on(raft::recover(kind, &survivor, &members, &directories))
-        }
+        Kind::Customer => broadcast::recover(machine, &survivor, &directories),
+        Kind::Product => runtime.block_on(raft::recover(machine, &survivor, &members, &directories)),
     });
     Ok(filled.await??)
 }

@@ -10,12 +10,14 @@ use agora_proto::admin::snapshot_part::Part;
 use agora_proto::admin::{BarrierRequest, Drained, HoldRequest, Position, SnapshotPart, Transfer};
 use agora_proto::snapshot::{Record, Records};
 use bytes::Bytes;
+use futures::FutureExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{Service, Shared};
+use crate::task;
 
 /// The longest hold that a node grants: well below the time for which a frontend waits by default.
 pub const HOLD_MAX: Duration = Duration::from_millis(1600);
@@ -80,7 +82,7 @@ impl Admin for AdminService {
         let (caller, stream) = mpsc::channel(1);
         let gate = self.shared.gate.clone();
         // In its own task, so that it expires whether or not the caller reads.
-        tokio::spawn(async move {
+        task::spawn(async move {
             tokio::select! {
                 () = gate.hold(duration, || drop(caller.try_send(Ok(Drained {})))) => {}
                 () = caller.closed() => {}
@@ -98,7 +100,7 @@ impl Admin for AdminService {
         let permit = Arc::clone(&self.snapshots).try_acquire_owned().map_err(busy)?;
         let (position, state) = self.pin().await?;
         let (parts, stream) = mpsc::channel(BATCHES_QUEUED);
-        tokio::spawn(serve(position, state, request.into_inner(), parts, permit));
+        task::spawn(serve(position, state, request.into_inner(), parts, permit).map(drop));
         Ok(Response::new(stream.into()))
     }
 }
