@@ -1,4 +1,4 @@
-//! The thread that has a replica's store compacted now and then, and written anew from memory when it finds it damaged.
+//! The thread that compacts the state store, and rewrites it from memory if it finds corruption.
 
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
@@ -10,21 +10,21 @@ use agora_storage::{Compaction, StorageError};
 use crate::replica::ReplicaError;
 use crate::state_disk::StateDisk;
 
-/// How often it is looked whether it is time.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How often it is counted whether the state has shrunk; but between two counts there is thirty times as long as one takes.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often live bytes are counted, to detect a shrunken state. The interval is at least `COUNT_SPACING`
+/// times the duration of the last count.
 const COUNT_EVERY: Duration = Duration::from_secs(60);
-const COUNT_RESTS: u32 = 30;
-/// After each piece it lets others have the disk and the processor for as long as the piece took, but no longer than this.
+const COUNT_SPACING: u32 = 30;
+/// After each step, the thread yields disk and CPU for as long as the step took, up to this limit.
 const PAUSE_MAX: Duration = Duration::from_millis(20);
-/// After a failure it is tried again so much later, after the next one twice as much later, and so on.
+/// Bounds of the exponential backoff after failures.
 const FIRST_RETRY: Duration = Duration::from_secs(10);
 const RETRY_MAX: Duration = Duration::from_secs(600);
 
-/// Replaces all that the store has by what is in memory.
-type WriteAnew = dyn Fn() -> Result<(), ReplicaError> + Send;
+/// Replaces the store's contents with the in-memory state.
+type Rewrite = dyn Fn() -> Result<(), ReplicaError> + Send;
 
-/// It ends, and lets the store go, when this is dropped.
+/// Dropping it joins the thread, which releases the store.
 #[derive(Debug)]
 pub(crate) struct Compactor {
     stop: Option<SyncSender<()>>,
@@ -32,14 +32,14 @@ pub(crate) struct Compactor {
 }
 
 impl Compactor {
-    pub(crate) fn spawn(store: Arc<dyn StateDisk>, write_anew: Box<WriteAnew>) -> Compactor {
+    pub(crate) fn spawn(store: Arc<dyn StateDisk>, rewrite: Box<Rewrite>) -> Compactor {
         let (stop, stopped) = mpsc::sync_channel(1);
         #[cfg(test)]
         if crate::simulation::executor::is_running() {
             return Compactor { stop: None, thread: None };
         }
-        let run = move || compact_when_due(&*store, &*write_anew, COUNT_EVERY, &stopped);
-        // If the system has no thread to give, the store goes on as it is.
+        let run = move || compact_when_due(&*store, &*rewrite, COUNT_EVERY, &stopped);
+        // Without the thread, the store still works but is not compacted.
         let thread = std::thread::Builder::new().name("state-compactor".into()).spawn(run).ok();
         Compactor { stop: Some(stop), thread }
     }
@@ -49,28 +49,23 @@ impl Drop for Compactor {
     fn drop(&mut self) {
         self.stop = None;
         if let Some(thread) = self.thread.take() {
-            // A panic in there has been reported by the panic hook already.
+            // The panic hook has reported any panic.
             let _ = thread.join();
         }
     }
 }
 
-fn compact_when_due(
-    store: &dyn StateDisk,
-    write_anew: &WriteAnew,
-    count_every: Duration,
-    stopped: &Receiver<()>,
-) {
-    let goes_on_after = |pause| stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout);
-    let (mut pause, mut failures, mut count_at) = (LOOK_EVERY, 0, Instant::now() + count_every);
-    while goes_on_after(pause) {
+fn compact_when_due(store: &dyn StateDisk, rewrite: &Rewrite, count_every: Duration, stopped: &Receiver<()>) {
+    let sleep_unless_stopped = |pause| stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout);
+    let (mut pause, mut failures, mut count_at) = (POLL_INTERVAL, 0, Instant::now() + count_every);
+    while sleep_unless_stopped(pause) {
         let begun = Instant::now();
         let counts = begun >= count_at;
-        let counted = if counts { store.count_live(&mut pausing(&goes_on_after)) } else { Ok(()) };
+        let counted = if counts { store.count_live(&mut throttle(&sleep_unless_stopped)) } else { Ok(()) };
         let count_took = begun.elapsed();
-        let outcome = match counted.and_then(|()| compact_if_worth(store, &goes_on_after)) {
-            // As it is, it would grow for ever, and the next start be refused.
-            Err(error @ StorageError::Damaged { .. }) => write_anew()
+        let outcome = match counted.and_then(|()| compact_if_needed(store, &sleep_unless_stopped)) {
+            // Otherwise the store would grow without bound, and the next start would fail.
+            Err(error @ StorageError::Damaged { .. }) => rewrite()
                 .inspect(|()| {
                     tracing::error!(
                         %error,
@@ -80,27 +75,27 @@ fn compact_when_due(
                 .inspect_err(|_| tracing::error!(%error, "the next start will be refused")),
             outcome => outcome.map_err(ReplicaError::from),
         };
-        // After a failure it is the next thing to do, so that the rests grow.
+        // After a failure the count stays due, so that the backoff grows.
         if counts && outcome.is_ok() {
-            count_at = Instant::now() + count_every.max(count_took * COUNT_RESTS);
+            count_at = Instant::now() + count_every.max(count_took * COUNT_SPACING);
         }
         failures = if outcome.is_err() { failures + 1 } else { 0 };
-        pause = rest(failures);
+        pause = backoff(failures);
         if let Err(error) = outcome {
             tracing::warn!(%error, again_after = ?pause, "can't compact the state");
         }
     }
 }
 
-fn compact_if_worth(
+fn compact_if_needed(
     store: &dyn StateDisk,
-    goes_on_after: &dyn Fn(Duration) -> bool,
+    sleep_unless_stopped: &dyn Fn(Duration) -> bool,
 ) -> Result<(), StorageError> {
     if !store.is_worth_compaction()? {
         return Ok(());
     }
     let begun = Instant::now();
-    match store.compact(&mut pausing(goes_on_after))? {
+    match store.compact(&mut throttle(sleep_unless_stopped))? {
         Compaction::Done { before, after, kept } => {
             let took = begun.elapsed();
             tracing::info!(
@@ -117,21 +112,21 @@ fn compact_if_worth(
     Ok(())
 }
 
-/// Pauses after each piece of some work, and says whether it is to go on.
-fn pausing(goes_on_after: &dyn Fn(Duration) -> bool) -> impl FnMut() -> bool {
+/// A callback that pauses between steps, and returns whether to continue.
+fn throttle(sleep_unless_stopped: &dyn Fn(Duration) -> bool) -> impl FnMut() -> bool {
     let mut begun = Instant::now();
     move || {
-        let goes_on = goes_on_after(begun.elapsed().min(PAUSE_MAX));
+        let proceed = sleep_unless_stopped(begun.elapsed().min(PAUSE_MAX));
         begun = Instant::now();
-        goes_on
+        proceed
     }
 }
 
-/// How long there is nothing to do after so many failures in a row. After a success there need be no rest: by the time that
-/// there is enough to do again, what changed has cost several times as much.
-fn rest(failures: u32) -> Duration {
+/// The delay after consecutive failures. Success needs no backoff: the writes that make the next compaction
+/// due cost several times more than it does.
+fn backoff(failures: u32) -> Duration {
     match failures.checked_sub(1) {
-        None => LOOK_EVERY,
+        None => POLL_INTERVAL,
         Some(before) => FIRST_RETRY.saturating_mul(2_u32.saturating_pow(before)).min(RETRY_MAX),
     }
 }
@@ -143,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_state_that_has_shrunk_is_compacted_though_nothing_is_written_any_more() {
+    fn a_shrunken_state_is_compacted_without_further_writes() {
         let root = tempfile::tempdir().unwrap();
         let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
         let store = Directory::open(root.path(), &identity).unwrap().state();
@@ -155,7 +150,7 @@ mod tests {
             std::thread::spawn(move || compact_when_due(&compacted, &|| Ok(()), Duration::ZERO, &stopped));
         let begun = Instant::now();
         while store.disk_bytes().unwrap() > 9 << 20 {
-            assert!(begun.elapsed() < Duration::from_secs(60), "it keeps its room");
+            assert!(begun.elapsed() < Duration::from_secs(60), "no space was reclaimed");
             std::thread::sleep(Duration::from_millis(20));
         }
         drop(stop);
@@ -163,9 +158,9 @@ mod tests {
     }
 
     #[test]
-    fn it_tries_again_later_and_later_but_never_gives_up() {
-        let waits: Vec<u64> = (0..=9).map(|failures| rest(failures).as_secs()).collect();
+    fn backoff_doubles_up_to_a_cap() {
+        let waits: Vec<u64> = (0..=9).map(|failures| backoff(failures).as_secs()).collect();
         assert_eq!(waits, [1, 10, 20, 40, 80, 160, 320, 600, 600, 600]);
-        assert_eq!(rest(u32::MAX), RETRY_MAX);
+        assert_eq!(backoff(u32::MAX), RETRY_MAX);
     }
 }

@@ -1,4 +1,4 @@
-//! What explains a node's status to an operator: its latest epochs or terms, and its broken links.
+//! Context for a node's status: its latest epochs or terms, and its broken links.
 //!
 //! It lives in memory only, and no protocol reads it.
 
@@ -27,7 +27,7 @@ pub struct Era {
     pub leader: usize,
     /// Why it began, if this node knows.
     pub reason: Option<String>,
-    /// Who took no part at its start, and why; the text is empty if this node does not know.
+    /// The members excluded at its start, each with a reason (empty if unknown).
     pub left_out: Vec<(usize, String)>,
     /// An epoch's sequencers, in the order of their turns.
     pub roster: Vec<usize>,

@@ -1,4 +1,4 @@
-//! The face of a group: what the gRPC service in front of it may ask.
+//! The interface of a group, as used by the gRPC service.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use crate::machine::FrozenState;
 use crate::runtime;
 use crate::status::GroupStatus;
 
-/// Checksums that may be asked for at a time. They are computed one after the other: each walks the whole state, on a
-/// thread that applying may need.
+/// Pending checksum requests. They run one at a time, because each scans the whole state on a blocking thread
+/// that applying may need.
 const CHECKSUMS: usize = 16;
 /// No protobuf message starts with 0, so every cluster version commits this entry and then refuses it. It
 /// spans several packets, to fail where an MTU is wrong.
@@ -25,55 +25,55 @@ static NO_OP: [u8; 4096] = [0; 4096];
 /// Why a group did not answer. A refusal by the state machine is an answer, not a failure.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// The bytes are no command or query. Nothing happened.
+    /// The command or query is malformed. It had no effect.
     #[error("{0}")]
     Malformed(String),
-    /// A bound was reached. Nothing happened; worth repeating after this time.
+    /// A queue is full. The call had no effect, and may be retried.
     #[error("too many requests in flight; retry after {} ms", retry_after.as_millis())]
     Overloaded {
-        /// When to come back.
+        /// The suggested delay before a retry.
         retry_after: Duration,
     },
-    /// This node can't serve now. Nothing happened; another node may.
+    /// This node can't serve now. The call had no effect, and may be retried on another node.
     #[error("unavailable: {0}")]
     Unavailable(String),
-    /// The command may have happened, or may yet. Repeat it with the same idempotency key.
+    /// The command may have been applied, or may still be. Retry it with the same idempotency key.
     #[error("the outcome is unknown: {0}")]
     OutcomeUnknown(String),
 }
 
 impl Failure {
-    /// A bound was reached; whoever comes back in a moment may have more luck.
+    /// [`Failure::Overloaded`] with the default delay.
     #[must_use]
     pub const fn overloaded() -> Failure {
         Failure::Overloaded { retry_after: Duration::from_millis(50) }
     }
 }
 
-/// A command on its way into a group, with the way back for its answer.
+/// A queued command and its response channel.
 #[derive(Debug)]
 pub struct Command {
-    /// What is to be applied; it has passed `StateMachine::check`.
+    /// The encoded command, which has passed `StateMachine::check`.
     pub command: Bytes,
-    /// Where the state machine's response goes.
+    /// Receives the state machine's response.
     pub answer: oneshot::Sender<Result<Bytes, Failure>>,
 }
 
-/// A linearizable query on its way into a group.
+/// A queued linearizable query and its response channel.
 #[derive(Debug)]
 pub struct Query {
-    /// What is asked.
+    /// The encoded query.
     pub query: Bytes,
-    /// Where the answer goes.
+    /// Receives the state machine's response.
     pub answer: oneshot::Sender<Result<Bytes, Failure>>,
 }
 
-/// The answer to a command or a query that is under way. Who drops it does without, and the call may not happen then.
+/// The future response to a command or query. Dropping it may cancel the call.
 #[derive(Debug)]
-#[must_use = "the call may not happen if nobody waits for it"]
+#[must_use = "dropping it may cancel the call"]
 pub struct Answer {
     answered: oneshot::Receiver<Result<Bytes, Failure>>,
-    /// What it means if the group ends without a word.
+    /// The failure to report if the group stops without responding.
     if_stopped: fn(String) -> Failure,
 }
 
@@ -86,7 +86,7 @@ impl Answer {
         if let Err(failure) = taken {
             let answer;
             (answer, answered) = oneshot::channel();
-            // Its receiver is right here.
+            // Cannot fail: the receiver is still in scope.
             let _ = answer.send(Err(failure));
         }
         Answer { answered, if_stopped }
@@ -114,18 +114,17 @@ pub struct GroupHandle {
     queries: mpsc::Sender<Query>,
     status: watch::Receiver<GroupStatus>,
     checksum: Arc<dyn Fn(u64) -> (u64, u32) + Send + Sync>,
-    /// A place for each checksum that is asked for.
-    checksum_places: Arc<Semaphore>,
-    /// Held while one is computed.
-    checksum_turn: Arc<Mutex<()>>,
+    checksum_permits: Arc<Semaphore>,
+    /// Held during a checksum computation.
+    checksum_lock: Arc<Mutex<()>>,
     diagnostics: watch::Receiver<Diagnostics>,
     clock: LogClock,
     snapshot: Option<TakeSnapshot>,
 }
 
 impl GroupHandle {
-    /// A handle over the queues that a group's driver reads. The queues' capacities are the bound on what waits.
-    /// `checksum` computes, on a blocking thread, what [`GroupHandle::checksum_at`] returns.
+    /// Creates a handle over a driver's queues, whose capacities bound the waiting calls. `checksum`
+    /// implements [`GroupHandle::checksum_at`], and runs on a blocking thread.
     pub fn new(
         check: fn(&[u8]) -> Result<(), Malformed>,
         commands: mpsc::Sender<Command>,
@@ -133,15 +132,15 @@ impl GroupHandle {
         status: watch::Receiver<GroupStatus>,
         checksum: Arc<dyn Fn(u64) -> (u64, u32) + Send + Sync>,
     ) -> Self {
-        let (checksum_places, checksum_turn) = (Arc::new(Semaphore::new(CHECKSUMS)), Arc::default());
+        let (checksum_permits, checksum_lock) = (Arc::new(Semaphore::new(CHECKSUMS)), Arc::default());
         GroupHandle {
             check,
             commands,
             queries,
             status,
             checksum,
-            checksum_places,
-            checksum_turn,
+            checksum_permits,
+            checksum_lock,
             diagnostics: watch::Sender::default().subscribe(),
             clock: LogClock::default(),
             snapshot: None,
@@ -195,8 +194,8 @@ impl GroupHandle {
         Answer::of(taken, answered, Failure::OutcomeUnknown)
     }
 
-    /// Replicates a command from now on. The answer is the state machine's response, once the command is durable at a majority and
-    /// applied here; or a [`Failure`], of which only `OutcomeUnknown` leaves open whether the command took effect.
+    /// Submits a command at once. The future yields the state machine's response when the command is durable
+    /// on a quorum and applied. Of the failures, only [`Failure::OutcomeUnknown`] may have taken effect.
     pub fn execute(&self, command: Bytes) -> Answer {
         match (self.check)(&command) {
             Ok(()) => self.execute_unchecked(command),
@@ -216,31 +215,31 @@ impl GroupHandle {
         Answer::of(taken, answered, Failure::Unavailable)
     }
 
-    /// What the node knows of its group just now.
+    /// The latest published status.
     pub fn status(&self) -> GroupStatus {
         self.status.borrow().clone()
     }
 
-    /// The last applied position and the checksum of the state at it. Takes time in proportion to the state, for each
-    /// who asks.
+    /// The last applied position and the state's checksum there. Each call scans the whole state.
     ///
     /// # Errors
-    /// Too many ask, or the computation was cut off because the node stops.
+    /// Too many checksums are pending, or the node is stopping.
     pub async fn checksum(&self) -> Result<(u64, u32), Failure> {
         self.checksum_at(0).await
     }
 
-    /// The same at this position, if this node gets there within a few seconds and is not beyond it; otherwise where it is.
+    /// As [`GroupHandle::checksum`], but at `position`. Falls back to the current position if the node has
+    /// passed it, or does not reach it within a few seconds.
     ///
     /// # Errors
     /// As [`GroupHandle::checksum`].
     pub async fn checksum_at(&self, position: u64) -> Result<(u64, u32), Failure> {
-        let _place = self.checksum_places.try_acquire().map_err(|_| Failure::overloaded())?;
-        let turn = Arc::clone(&self.checksum_turn).lock_owned().await;
+        let _permit = self.checksum_permits.try_acquire().map_err(|_| Failure::overloaded())?;
+        let guard = Arc::clone(&self.checksum_lock).lock_owned().await;
         let checksum = Arc::clone(&self.checksum);
         let computed = runtime::blocking(move || {
-            // It ends with the computation, which goes on if nobody waits for it any more.
-            let _turn = turn;
+            // The computation holds the lock, because it outlives a cancelled caller.
+            let _guard = guard;
             checksum(position)
         })
         .await;
@@ -265,14 +264,14 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn one_checksum_is_computed_at_a_time_and_not_many_may_wait() {
+    async fn checksums_run_one_at_a_time_from_a_bounded_queue() {
         let is_computed = AtomicBool::new(false);
-        let (all_have_asked, go_on) = std::sync::mpsc::channel::<()>();
-        let go_on = parking_lot::Mutex::new(go_on);
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        let released = parking_lot::Mutex::new(released);
         let checksum = move |_| {
             assert!(!is_computed.swap(true, Ordering::SeqCst), "two at a time");
             // Until the other end is dropped.
-            let _ = go_on.lock().recv();
+            let _ = released.lock().recv();
             std::thread::sleep(Duration::from_millis(1));
             is_computed.store(false, Ordering::SeqCst);
             (7, 9)
@@ -283,8 +282,8 @@ mod tests {
         let mut asked = join_all((0..CHECKSUMS).map(|_| group.checksum()));
         assert_eq!((&mut asked).now_or_never(), None);
         assert_eq!(group.checksum().await, Err(Failure::overloaded()));
-        drop(all_have_asked);
-        let told = asked.await;
-        assert!(told.iter().all(|told| *told == Ok((7, 9))), "{told:?}");
+        drop(release);
+        let results = asked.await;
+        assert!(results.iter().all(|results| *results == Ok((7, 9))), "{results:?}");
     }
 }

@@ -1,8 +1,8 @@
 //! A replicated state machine behind one handle.
 //!
-//! Two ways to replicate, one face: [`GroupHandle`] takes commands and queries as bytes and answers them linearizably, whether
-//! the rotating-sequencer broadcast (`broadcast`) or openraft (`raft`) is behind it. It drives any
-//! [`StateMachine`](agora_machine::StateMachine) and knows nothing of the marketplace, nor of who calls.
+//! [`GroupHandle`] executes encoded commands and queries linearizably, over either rotating-sequencer atomic
+//! broadcast ([`broadcast`]) or openraft ([`raft`]). The crate drives any
+//! [`StateMachine`](agora_machine::StateMachine), and knows nothing of the marketplace or its clients.
 //!
 //! Both protocols run on `peer`, `snapshot`, `wal`, `status` and `replica`, which know neither of them.
 
@@ -13,13 +13,13 @@ mod handle;
 mod id_floor;
 mod log_clock;
 mod machine;
+mod machine_version;
+mod member_order;
 mod peer;
-mod place;
 pub mod raft;
 mod recovery;
 mod replica;
 mod reporter;
-mod rules;
 mod runtime;
 #[cfg(test)]
 mod simulation;
@@ -31,11 +31,11 @@ mod wal;
 pub use diagnostics::{Diagnostics, Era};
 pub use handle::{Answer, Command, Failure, GroupHandle, Query};
 pub use machine::{FrozenState, MachineKind};
+pub use machine_version::Unapplied;
+pub use member_order::AnotherPlace;
 pub use peer::{PeerOptions, Timing};
-pub use place::AnotherPlace;
 pub use recovery::{RecoveryError, Seed};
 pub use replica::{Replica, ReplicaError};
 pub use reporter::Reporter;
-pub use rules::Unapplied;
 pub use runtime::wall_clock_ms;
 pub use status::{GroupStatus, MovedMember, Protocol, RaftMember};

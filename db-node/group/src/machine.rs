@@ -1,36 +1,36 @@
-//! State machines of any kind behind one type: what replicates them is then compiled once, and not anew for each kind.
+//! Type-erased state machines, so that the replication code is compiled only once.
 
 use std::sync::Arc;
 
 use agora_machine::{Changes, CorruptRecord, Malformed, Record, StateMachine, Summary, Timestamp};
 use bytes::Bytes;
 
-use crate::rules::Rules;
+use crate::machine_version::MachineVersion;
 
-/// Makes a state machine of its records.
+/// Builds a state machine from its records.
 type Load = fn(&mut dyn Iterator<Item = Record>) -> Result<Box<dyn AnyMachine>, CorruptRecord>;
 
-/// A kind of state machine: what has to be known of it before there is one.
+/// The version, command validator and constructor of a state machine type.
 #[derive(Clone, Copy, Debug)]
 pub struct MachineKind {
-    pub(crate) rules: Rules,
+    pub(crate) version: MachineVersion,
     pub(crate) check: fn(&[u8]) -> Result<(), Malformed>,
     pub(crate) load: Load,
 }
 
 impl MachineKind {
-    /// This kind.
+    /// The kind of `M`.
     #[must_use]
     pub fn of<M: StateMachine>() -> MachineKind {
         MachineKind {
-            rules: Rules { own: M::RULES, replays_from: M::REPLAYS_FROM },
+            version: MachineVersion { own: M::RULES, replays_from: M::REPLAYS_FROM },
             check: M::check,
             load: |records| Ok(Box::new(M::load(records)?)),
         }
     }
 }
 
-/// A [`StateMachine`], whatever its kind; the methods are those of that trait.
+/// The dyn-compatible part of [`StateMachine`].
 pub(crate) trait AnyMachine: Send + Sync {
     fn apply_all(&mut self, commands: &[(Timestamp, Bytes)]) -> Vec<Bytes>;
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed>;
@@ -38,7 +38,7 @@ pub(crate) trait AnyMachine: Send + Sync {
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes>;
     fn take_changes(&mut self) -> Changes;
     fn system(&self) -> Option<Summary>;
-    /// The state as it is, in constant time.
+    /// Takes a snapshot in constant time.
     fn frozen(&self) -> Arc<dyn FrozenState>;
 }
 
@@ -67,12 +67,12 @@ impl<M: StateMachine> AnyMachine for M {
     }
 }
 
-/// A state that no longer changes: what snapshots and checksums are made of.
+/// An immutable state, for snapshots and checksums.
 pub trait FrozenState: Send + Sync {
     /// All records, in a fixed order.
     fn records(&self) -> Box<dyn Iterator<Item = Record> + '_>;
 
-    /// What is part of the checksum besides them.
+    /// Derived index entries, which the checksum also covers.
     fn indexes(&self) -> Box<dyn Iterator<Item = Record> + '_> {
         Box::new(std::iter::empty())
     }
@@ -99,10 +99,9 @@ impl<M: StateMachine> FrozenState for M {
     }
 }
 
-/// The state without any records.
-pub(crate) struct Nothing;
+pub(crate) struct EmptyState;
 
-impl FrozenState for Nothing {
+impl FrozenState for EmptyState {
     fn records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
         Box::new(std::iter::empty())
     }
@@ -112,7 +111,7 @@ impl FrozenState for Nothing {
 mod tests {
     use super::*;
 
-    /// A state machine of which there is nothing but an index.
+    /// A state machine with one index entry and no records.
     #[derive(Clone, Default)]
     struct Indexed(&'static str);
 

@@ -10,28 +10,28 @@ use agora_machine::{StateMachine, Timestamp};
 use agora_storage::{Directory, LogBatch, StateStore, StorageError};
 
 use crate::broadcast::RestoreError;
-use crate::rules::{self, Rules};
+use crate::machine_version::{self, MachineVersion};
 use crate::{FrozenState, MachineKind, Replica, ReplicaError, Unapplied, id_floor};
 
-/// Why no group can begin from these data.
+/// Why a group can't be recovered or restored.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
-    /// The node was never a member, or no members are wanted.
+    /// The node never joined a group, or the new member list is empty.
     #[error("{0} holds no data of a group")]
     Nothing(PathBuf),
     /// A data directory failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// The state is not one.
+    /// The state can't be loaded or updated.
     #[error("the state can't be used: {0}")]
     State(#[from] ReplicaError),
-    /// The customer group's log is not one.
+    /// The broadcast log is invalid.
     #[error(transparent)]
     Restore(#[from] RestoreError),
-    /// What the log has beyond the state would be applied by other rules.
+    /// The log has commands that the previous state-machine version did not apply.
     #[error(transparent)]
     Unapplied(#[from] Unapplied),
-    /// The product group's log is not one.
+    /// The Raft log is invalid.
     #[error("the log can't be used: {0}")]
     Log(String),
 }
@@ -39,10 +39,10 @@ pub enum RecoveryError {
 /// The initial state of a new group, with its id floor raised.
 pub struct Seed {
     state: Arc<dyn FrozenState>,
-    rules: Rules,
+    version: MachineVersion,
     /// Where log time continues.
     pub(crate) time: Timestamp,
-    /// The slot or log index that the state stands for. Never 0, or a later member would replay the log onto an empty state.
+    /// The slot or log index of the state. Never 0, or a later member would replay the log onto an empty state.
     pub(crate) index: u64,
 }
 
@@ -51,7 +51,7 @@ impl Seed {
     pub fn new<M: StateMachine>(mut state: M) -> Seed {
         let time = state.log_time();
         state.apply(time, &id_floor::command(state.system()));
-        Seed { state: Arc::new(state), rules: MachineKind::of::<M>().rules, time, index: 1 }
+        Seed { state: Arc::new(state), version: MachineKind::of::<M>().version, time, index: 1 }
     }
 
     /// From a replica that has applied all of a survivor's log.
@@ -59,11 +59,13 @@ impl Seed {
         let system = replica.clock().system();
         let time = system.as_ref().map_or(time, |system| system.time.max(time));
         replica.apply(&[(time, id_floor::command(system))], replica.position().unwrap_or_default())?;
-        Ok(Seed { state: replica.snapshot().1, rules: replica.kind().rules, time, index: index.max(1) })
+        Ok(Seed { state: replica.snapshot().1, version: replica.kind().version, time, index: index.max(1) })
     }
 
     pub(crate) fn install(&self, directory: &Directory, position: &[u8]) -> Result<(), StorageError> {
-        directory.log().write(LogBatch { meta: vec![rules::kept(self.rules)], ..LogBatch::default() })?;
+        directory
+            .log()
+            .write(LogBatch { meta: vec![machine_version::meta(self.version)], ..LogBatch::default() })?;
         let mut staged = directory.state().stage()?;
         self.state.records().try_for_each(|record| staged.put(&record.key, &record.value))?;
         staged.install(position)
@@ -80,10 +82,14 @@ fn copy(from: &StateStore, to: &StateStore) -> Result<(), StorageError> {
     staged.install(&from.position().unwrap_or_default())
 }
 
-/// The state that is left, copied to where what the log has beyond it can be applied.
-pub(crate) fn copied(kind: MachineKind, left: &Directory, to: &Directory) -> Result<Replica, RecoveryError> {
-    if left.state().position().is_some() {
-        copy(&left.state(), &to.state())?;
+/// Opens a copy of the survivor's state, so that replaying its log leaves the original intact.
+pub(crate) fn open_copy(
+    kind: MachineKind,
+    survivor: &Directory,
+    to: &Directory,
+) -> Result<Replica, RecoveryError> {
+    if survivor.state().position().is_some() {
+        copy(&survivor.state(), &to.state())?;
     }
     Ok(Replica::open(kind, to.state())?)
 }

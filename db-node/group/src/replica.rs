@@ -1,9 +1,8 @@
-//! A state machine in memory, with its records in the state store behind it.
+//! An in-memory state machine with a write-behind state store.
 //!
-//! Commands are applied in memory, and what they changed is written to the store a little later, by a thread of its own,
-//! many commands at a time: a record that changed often need be written only once. The store lags behind memory by
-//! a bounded number of commands, always at a position between two of them; whoever replicates keeps its log until
-//! [`Replica::sync`] has said that the store has come far enough.
+//! A background thread saves the changes of many commands at once, so a hot record is written only once. The
+//! store lags by a bounded number of commands, and always holds the state between two batches. The protocol
+//! must retain log entries until [`Replica::sync`] reports them durable.
 
 use std::fmt;
 use std::sync::Arc;
@@ -22,16 +21,16 @@ use crate::log_clock::LogClock;
 use crate::machine::{AnyMachine, FrozenState, MachineKind};
 use crate::state_disk::StateDisk;
 
-/// Why a replica can't go on.
+/// An error of a replica.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ReplicaError {
     /// The state store failed, now or earlier.
     #[error(transparent)]
     Storage(Arc<StorageError>),
-    /// A record is not one that this state machine wrote.
+    /// The state machine can't decode a record.
     #[error(transparent)]
     Corrupt(#[from] CorruptRecord),
-    /// The state machine panicked while it applied commands: what it left is not saved.
+    /// The state machine panicked while applying commands. The partial state is not saved.
     #[error("the state machine panicked while applying commands")]
     Torn,
     /// The records to install could not be read.
@@ -45,26 +44,25 @@ impl From<StorageError> for ReplicaError {
     }
 }
 
-/// So many queries are answered together: what they need is fetched from memory at the same time. The state is let go after them, so
-/// that who applies waits for no more.
-pub(crate) const QUERIES_TOGETHER: usize = 16;
-/// How long changes gather before they are written: five writes a second.
-const GATHER: Duration = Duration::from_millis(200);
-/// How many commands the store may lag behind memory; whoever applies more helps to write.
+/// Queries per acquisition of the read lock. A chunk overlaps its cache misses, and bounds how long a writer
+/// waits.
+pub(crate) const QUERY_CHUNK: usize = 16;
+/// How long changes accumulate before they are saved.
+const SAVE_DELAY: Duration = Duration::from_millis(200);
+/// Backpressure: beyond this many unsaved commands, `apply` saves synchronously.
 const LAG_COMMANDS_MAX: usize = 16_384;
-/// How many blocks the thread that reads the store may be ahead of the one that loads the machine.
+/// Read-ahead while loading the state.
 const BLOCKS_AHEAD: usize = 32;
-/// How long a position is waited for, of which a checksum is wanted.
-const AWAITED_FOR: Duration = Duration::from_secs(3);
+/// How long a checksum waits for the requested position.
+const AWAIT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Tells the slot or log index that a position stands for.
+/// Decodes the slot or log index of a position.
 pub(crate) type IndexOf = fn(Option<&[u8]>) -> u64;
-/// What the state says to a query.
 pub(crate) type Response = Result<Bytes, Malformed>;
-/// A state that no longer changes, with its position.
+/// A position, and the immutable state at it.
 type Snapshot = (Option<Vec<u8>>, Arc<dyn FrozenState>);
 
-/// A replica of a state machine. Cheap to clone; all clones are the same replica. All methods block for a moment.
+/// A replica of a state machine. Clones share it. All methods may block.
 #[derive(Clone, Debug)]
 pub struct Replica {
     core: Arc<Core>,
@@ -76,13 +74,13 @@ pub struct Replica {
 struct Core {
     kind: MachineKind,
     state: RwLock<State>,
-    /// Held while changes are on their way from memory to the store, so that they arrive in order.
+    /// Held throughout a save, which keeps saves in order.
     store: Mutex<Store>,
     awaited: Mutex<Option<Awaited>>,
     clock: LogClock,
 }
 
-/// Somebody waits for the state as it will be at an index.
+/// A request for a snapshot at a future index.
 #[derive(Debug)]
 struct Awaited {
     index: u64,
@@ -95,14 +93,14 @@ struct State {
     position: Option<Vec<u8>>,
     unsaved_commands: usize,
     unsaved: bool,
-    /// Commands are being applied; still so when the lock is free: the state machine panicked, and the state is neither the one
-    /// before nor the one after.
-    torn: bool,
+    /// Poison flag, set while a batch is applied. If it outlasts the write lock, the state machine panicked
+    /// mid-batch.
+    poisoned: bool,
 }
 
 impl State {
     fn new(machine: Box<dyn AnyMachine>, position: Option<Vec<u8>>) -> Self {
-        State { machine, position, unsaved_commands: 0, unsaved: false, torn: false }
+        State { machine, position, unsaved_commands: 0, unsaved: false, poisoned: false }
     }
 
     fn snapshot(&self) -> Snapshot {
@@ -115,10 +113,10 @@ impl State {
     }
 }
 
-/// Gives the next queries their responses.
-pub(crate) fn tell(responses: Vec<Response>, queries: &mut impl Iterator<Item = Query>) {
+/// Sends each response to the next query's client.
+pub(crate) fn respond(responses: Vec<Response>, queries: &mut impl Iterator<Item = Query>) {
     for (response, query) in responses.into_iter().zip(queries) {
-        // Nobody waits any more when the client gave up.
+        // The client may have given up.
         let _ = query.answer.send(response.map_err(|malformed| Failure::Malformed(malformed.0)));
     }
 }
@@ -143,7 +141,7 @@ impl Store {
     }
 }
 
-/// The thread that saves. It ends, and lets the store go, when the last clone of the replica is dropped.
+/// The write-behind thread. It exits and releases the store with the last clone of the replica.
 #[derive(Debug)]
 struct Saver {
     wake: Option<SyncSender<()>>,
@@ -160,12 +158,12 @@ impl Saver {
         if crate::simulation::executor::is_running() {
             return Saver { wake: None, stop: None, thread: None };
         }
-        // If the system has no thread to give, changes are written by whoever makes them.
+        // Without the thread, `apply` saves synchronously.
         let thread = std::thread::Builder::new().name("state-saver".into()).spawn(run).ok();
         Saver { wake: Some(wake), stop: Some(stop), thread }
     }
 
-    /// Whether there is a thread that will save.
+    /// Returns whether the thread is running.
     fn wake(&self) -> bool {
         // A full channel means that it has been woken already.
         self.wake.as_ref().is_some_and(|wake| wake.try_send(()) != Err(TrySendError::Disconnected(())))
@@ -176,22 +174,22 @@ impl Drop for Saver {
     fn drop(&mut self) {
         (self.wake, self.stop) = (None, None);
         if let Some(thread) = self.thread.take() {
-            // A panic in there has been reported by the panic hook already.
+            // The panic hook has reported any panic.
             let _ = thread.join();
         }
     }
 }
 
 impl Replica {
-    /// The replica whose records are in this store.
+    /// Loads a replica from its store.
     ///
     /// # Errors
-    /// The store fails, or its records are not those of this state machine.
+    /// The store fails, or the state machine can't decode its records.
     pub fn open(kind: MachineKind, store: StateStore) -> Result<Self, ReplicaError> {
         Self::over(kind, Arc::new(store))
     }
 
-    /// The replica whose records are on this disk.
+    /// As [`Replica::open`], over a real or simulated disk.
     pub(crate) fn over(kind: MachineKind, store: Arc<dyn StateDisk>) -> Result<Self, ReplicaError> {
         let machine = load(kind, &*store)?;
         let position = store.position();
@@ -207,11 +205,10 @@ impl Replica {
         });
         let saver = Arc::new(Saver::spawn(Arc::clone(&core)));
         let in_memory = Arc::clone(&core);
-        let compactor = Arc::new(Compactor::spawn(store, Box::new(move || in_memory.write_anew())));
+        let compactor = Arc::new(Compactor::spawn(store, Box::new(move || in_memory.rewrite())));
         Ok(Replica { core, saver, _compactor: compactor })
     }
 
-    /// What kind of state machine it replicates.
     pub(crate) fn kind(&self) -> MachineKind {
         self.core.kind
     }
@@ -232,22 +229,22 @@ impl Replica {
 
     /// The position of the last applied batch, or of the installed state.
     pub fn position(&self) -> Option<Vec<u8>> {
-        self.core.whole().position.clone()
+        self.core.read().position.clone()
     }
 
-    /// Applies commands in their order; afterwards the replica is at `position`. Not to be called by two at a time. If the state
-    /// machine panics, so does this; the replica is of no use then.
+    /// Applies commands in order, and advances to `position`. Must not be called concurrently. A panic in the
+    /// state machine propagates, and poisons the replica.
     ///
     /// # Errors
-    /// The state store has failed, or the state machine has panicked earlier.
+    /// The state store has failed, or the replica is poisoned.
     pub fn apply(&self, batch: &[(Timestamp, Bytes)], position: Vec<u8>) -> Result<Vec<Bytes>, ReplicaError> {
         let mut state = self.core.state.write();
-        if state.torn {
+        if state.poisoned {
             return Err(ReplicaError::Torn);
         }
-        state.torn = true;
+        state.poisoned = true;
         let responses = state.machine.apply_all(batch);
-        state.torn = false;
+        state.poisoned = false;
         self.core.clock.observe(state.machine.system());
         state.position = Some(position);
         state.unsaved = true;
@@ -256,7 +253,7 @@ impl Replica {
         let is_reached =
             |awaited: &mut Awaited| (awaited.index_of)(state.position.as_deref()) >= awaited.index;
         if let Some(awaited) = self.core.awaited.lock().take_if(is_reached) {
-            // Who waited may have given up just now.
+            // The waiter may just have timed out.
             let _ = awaited.copy.try_send(state.snapshot());
         }
         drop(state);
@@ -267,20 +264,21 @@ impl Replica {
         Ok(responses)
     }
 
-    /// Whether commands can be applied now without waiting for the disk, or for who reads.
-    pub(crate) fn is_free(&self) -> bool {
-        let is_ready =
-            |state: RwLockWriteGuard<'_, State>| !state.torn && state.unsaved_commands < LAG_COMMANDS_MAX / 2;
+    /// Whether `apply` would block on neither the disk nor readers.
+    pub(crate) fn can_apply_inline(&self) -> bool {
+        let is_ready = |state: RwLockWriteGuard<'_, State>| {
+            !state.poisoned && state.unsaved_commands < LAG_COMMANDS_MAX / 2
+        };
         self.saver.thread.is_some() && self.core.state.try_write().is_some_and(is_ready)
     }
 
-    /// The responses to these few queries, as [`Replica::query`] gives them. None: they would have to wait.
+    /// Runs a chunk of queries, or returns `None` if that would block.
     pub(crate) fn try_query(&self, local_now: Timestamp, queries: &[Query]) -> Option<Vec<Response>> {
-        let state = self.core.state.try_read().filter(|state| !state.torn)?;
+        let state = self.core.state.try_read().filter(|state| !state.poisoned)?;
         Some(state.query_all(local_now, queries))
     }
 
-    /// Answers queries as [`Replica::query`] does, for as long as there is time and none would have to wait. It gives back the others.
+    /// Answers queries until `has_time` is false or it would block. Returns the rest.
     pub(crate) fn answer_now(
         &self,
         local_now: Timestamp,
@@ -288,38 +286,37 @@ impl Replica {
         mut has_time: impl FnMut() -> bool,
     ) -> Vec<Query> {
         let mut queries = queries.into_iter();
-        while let Some(together) = queries.as_slice().chunks(QUERIES_TOGETHER).next()
+        while let Some(chunk) = queries.as_slice().chunks(QUERY_CHUNK).next()
             && has_time()
-            && let Some(responses) = self.try_query(local_now, together)
+            && let Some(responses) = self.try_query(local_now, chunk)
         {
-            tell(responses, &mut queries);
+            respond(responses, &mut queries);
         }
         queries.collect()
     }
 
-    /// Answers queries as [`Replica::query`] does, however long that takes.
+    /// Answers all queries. Blocks.
     pub(crate) fn answer(&self, local_now: Timestamp, queries: Vec<Query>) {
-        // All are found before any is told: each by itself would wake a worker, and leave in a write of its own.
-        let responses = queries
-            .chunks(QUERIES_TOGETHER)
-            .flat_map(|together| self.core.whole().query_all(local_now, together));
-        tell(responses.collect(), &mut queries.into_iter());
+        // Respond only at the end, or each response would cost a wakeup and a socket write.
+        let responses =
+            queries.chunks(QUERY_CHUNK).flat_map(|chunk| self.core.read().query_all(local_now, chunk));
+        respond(responses.collect(), &mut queries.into_iter());
     }
 
-    /// Answers a query from the state as it is. It is this time on this node.
+    /// Runs a query on the local state, at this node's time `local_now`.
     ///
     /// # Errors
-    /// The bytes are no query.
+    /// The query is malformed.
     pub fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
-        self.core.whole().machine.query(local_now, query)
+        self.core.read().machine.query(local_now, query)
     }
 
-    /// The maintenance command that is worth replicating now, if one is.
+    /// The maintenance command that is due, if any.
     pub fn maintenance(&self, local_now: Timestamp) -> Option<Bytes> {
-        self.core.whole().machine.maintenance(local_now)
+        self.core.read().machine.maintenance(local_now)
     }
 
-    /// Makes all that was applied before this call durable, and returns the position that is durable then.
+    /// Makes all commands applied so far durable, and returns the durable position.
     ///
     /// # Errors
     /// The state store has failed.
@@ -333,13 +330,13 @@ impl Replica {
 
     /// A consistent copy of the state with its position, taken in constant time.
     pub fn snapshot(&self) -> Snapshot {
-        self.core.whole().snapshot()
+        self.core.read().snapshot()
     }
 
-    /// Replaces the state, in memory and in the store, durably and as a whole.
+    /// Replaces the state atomically and durably, in memory and in the store.
     ///
     /// # Errors
-    /// The records are not those of this state machine, or the store fails; the old state stays.
+    /// The state machine can't decode the records, or the store fails. The old state is kept.
     pub fn install(
         &self,
         records: impl Iterator<Item = Record>,
@@ -348,10 +345,10 @@ impl Replica {
         self.try_install(records.map(Ok::<_, String>), position)
     }
 
-    /// As [`Replica::install`], from records that may turn out to be unreadable on the way.
+    /// As [`Replica::install`], from a fallible source of records.
     ///
     /// # Errors
-    /// As for `install`, or a record is an error; the old state stays.
+    /// As [`Replica::install`], or the source fails. The old state is kept.
     pub fn try_install<E: ToString>(
         &self,
         mut records: impl Iterator<Item = Result<Record, E>>,
@@ -374,7 +371,7 @@ impl Replica {
             },
         });
         let loaded = (self.core.kind.load)(&mut readable);
-        // The machine may not like what was cut off there, but that is not the reason.
+        // Report the root cause, not the machine's complaint about truncated input.
         if let Some(failure) = failure {
             return Err(failure);
         }
@@ -402,68 +399,68 @@ impl Replica {
         (position, state.checksum())
     }
 
-    /// The checksum at this index, for which it waits a few seconds. If it is past, or does not come, that at another one: which, is
-    /// told with it. Not to be called by two at a time.
+    /// Waits up to [`AWAIT_TIMEOUT`] for `index`, and returns it with its checksum. Falls back to the current
+    /// index if that is later or the wait times out. Must not be called concurrently.
     pub(crate) fn checksum_at(&self, index: u64, index_of: IndexOf) -> (u64, u32) {
         let (copy, copied) = mpsc::sync_channel(1);
-        let state = self.core.whole();
+        let state = self.core.read();
         let is_ahead = index > index_of(state.position.as_deref());
         *self.core.awaited.lock() = Some(Awaited { index, index_of, copy }).filter(|_| is_ahead);
         let at_once = (!is_ahead).then(|| state.snapshot());
         drop(state);
-        let awaited = at_once.or_else(|| copied.recv_timeout(AWAITED_FOR).ok());
+        let awaited = at_once.or_else(|| copied.recv_timeout(AWAIT_TIMEOUT).ok());
         *self.core.awaited.lock() = None;
         let (position, state) = awaited.unwrap_or_else(|| self.snapshot());
         (index_of(position.as_deref()), state.checksum())
     }
 
-    /// The index that somebody waits for: who applies has a batch end there.
+    /// The index that a checksum waits for. Callers of `apply` must end a batch there.
     pub(crate) fn awaited(&self) -> Option<u64> {
         self.core.awaited.lock().as_ref().map(|awaited| awaited.index)
     }
 }
 
 impl Core {
-    /// The state, between two batches of commands.
+    /// Locks the state for reading.
     ///
     /// # Panics
-    /// The state machine has panicked before: nobody may see, store or give away what it left, as with a poisoned lock.
-    fn whole(&self) -> RwLockReadGuard<'_, State> {
+    /// If the replica is poisoned: a partial state must never be read, saved or sent.
+    fn read(&self) -> RwLockReadGuard<'_, State> {
         let state = self.state.read();
-        assert!(!state.torn, "the state machine panicked while applying commands");
+        assert!(!state.poisoned, "the state machine panicked while applying commands");
         state
     }
 
-    /// Puts the state that the store has now in the place of the one in memory.
+    /// Replaces the in-memory state with one that was just installed in the store.
     fn replace(&self, store: &mut Store, machine: Box<dyn AnyMachine>, position: Vec<u8>) {
         store.failed = None;
         self.clock.observe(machine.system());
-        // Freed when others may read again: it may be large.
+        // The old state may be large, so free it after releasing the lock.
         let _old = std::mem::replace(&mut *self.state.write(), State::new(machine, Some(position)));
     }
 
-    /// Replaces all that the store has by the state in memory. Meanwhile nothing is saved, so who applies much waits.
-    fn write_anew(&self) -> Result<(), ReplicaError> {
+    /// Rewrites the store from memory. Saves block meanwhile, so `apply` may too.
+    fn rewrite(&self) -> Result<(), ReplicaError> {
         let store = self.store.lock();
         store.store.make_sure_of_room_for_copy()?;
         let state = self.state.read();
-        if state.torn {
+        if state.poisoned {
             return Err(ReplicaError::Torn);
         }
         let (position, frozen) = state.snapshot();
         drop(state);
-        // What was not saved yet stays so: to write it once more does no harm.
+        // Unsaved changes stay marked, since saving them again is idempotent.
         position.map_or(Ok(()), |position| Ok(store.install(&*frozen, &position)?))
     }
 
-    /// Writes what has changed to the store.
+    /// Commits the unsaved changes to the store.
     fn save(&self) -> Result<(), ReplicaError> {
         let mut store = self.store.lock();
         if let Some(failed) = &store.failed {
             return Err(ReplicaError::Storage(Arc::clone(failed)));
         }
         let mut state = self.state.write();
-        if state.torn {
+        if state.poisoned {
             return Err(ReplicaError::Torn);
         }
         if !state.unsaved {
@@ -475,7 +472,7 @@ impl Core {
         state.unsaved_commands = 0;
         drop(state);
         if let Err(error) = store.store.commit(&changes, &position) {
-            // The changes are gone from memory's notes: nothing may be written after them.
+            // These changes are no longer tracked, so any later commit would leave a gap.
             let error = Arc::new(error);
             store.failed = Some(Arc::clone(&error));
             return Err(ReplicaError::Storage(error));
@@ -484,16 +481,16 @@ impl Core {
     }
 }
 
-/// Saves for as long as there is something to save and someone who holds the replica.
+/// Runs until the replica is dropped or a save fails.
 fn save_when_woken(core: &Core, woken: &Receiver<()>, stopped: &Receiver<()>) {
     while woken.recv().is_ok() {
-        if stopped.recv_timeout(GATHER) == Err(RecvTimeoutError::Disconnected) {
+        if stopped.recv_timeout(SAVE_DELAY) == Err(RecvTimeoutError::Disconnected) {
             return;
         }
-        // What is applied from here on wakes again.
+        // This save covers the pending wakeup.
         let _ = woken.try_recv();
         if let Err(error) = core.save() {
-            // Whoever applies or syncs next is told.
+            // The next `apply` or `sync` returns the error.
             tracing::error!(%error, "can't save the state");
             return;
         }
@@ -504,12 +501,12 @@ fn save_when_woken(core: &Core, woken: &Receiver<()>, stopped: &Receiver<()>) {
 fn load(kind: MachineKind, store: &dyn StateDisk) -> Result<Box<dyn AnyMachine>, ReplicaError> {
     let mut blocks = store.blocks();
     let (full, filled) = mpsc::sync_channel(BLOCKS_AHEAD);
-    // The receiver goes with the closure: who still sends when loading has ended would wait forever.
+    // The closure owns the receiver, so that an early return unblocks the sender.
     std::thread::scope(move |scope| {
         scope.spawn(move || {
             blocks.try_for_each(|block| {
-                let goes_on = block.is_ok();
-                (full.send(block).is_ok() && goes_on).then_some(())
+                let proceed = block.is_ok();
+                (full.send(block).is_ok() && proceed).then_some(())
             })
         });
         let mut failure = None;
@@ -538,7 +535,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checksum_is_of_the_index_that_is_asked_for_unless_that_is_past() {
+    fn a_checksum_waits_for_the_requested_index_unless_it_has_passed() {
         let root = tempfile::tempdir().unwrap();
         let replica = counters(root.path());
         let index_of: IndexOf = |position| position.map_or(0, |position| position[0].into());
@@ -559,10 +556,10 @@ mod tests {
     }
 
     #[test]
-    fn each_query_gets_its_own_response_also_when_time_runs_out_on_the_way() {
+    fn responses_match_their_queries_when_the_time_budget_runs_out() {
         let root = tempfile::tempdir().unwrap();
         let replica = counters(root.path());
-        let all = 0..4 * QUERIES_TOGETHER as u64 + 3;
+        let all = 0..4 * QUERY_CHUNK as u64 + 3;
         let commands: Vec<_> = all.clone().map(|n| (Timestamp(1), add(&format!("c{n}"), n))).collect();
         replica.apply(&commands, vec![1]).unwrap();
         let ask = |n| {
@@ -572,7 +569,7 @@ mod tests {
         let (queries, answered): (Vec<_>, Vec<_>) = all.clone().map(ask).unzip();
         let mut turns = 0..2;
         let left = replica.answer_now(Timestamp(1), queries, || turns.next().is_some());
-        assert_eq!(left.len(), 2 * QUERIES_TOGETHER + 3);
+        assert_eq!(left.len(), 2 * QUERY_CHUNK + 3);
         replica.answer(Timestamp(1), left);
         assert!(
             answered.into_iter().map(|mut answered| number(&answered.try_recv().unwrap().unwrap())).eq(all)

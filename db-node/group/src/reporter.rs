@@ -10,16 +10,16 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::log_clock::LogClock;
 use crate::{GroupHandle, GroupStatus, Protocol, runtime};
 
-/// How often the report is compared with the facts.
+/// How often the recorded report is checked for staleness.
 const PERIOD: Duration = Duration::from_millis(500);
-/// How often to look while waiting for the node to be ready, or for a report to be applied.
+/// The polling period while waiting for readiness, or for a report to be applied.
 const POLL: Duration = Duration::from_millis(20);
 /// A report that is applied here within this time synchronizes the log clock.
 const FRESH: Duration = Duration::from_secs(1);
 /// A clock offset that has moved less is not reported again.
 const OFFSET_STEP_MS: u64 = 500;
 
-/// What a member reports besides its clock.
+/// The fixed fields of a member's report.
 #[derive(Clone, Copy, Debug)]
 pub struct Reporter {
     /// Its member id.

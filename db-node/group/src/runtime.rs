@@ -1,7 +1,7 @@
-//! What the openraft group takes from its surroundings besides network and disk: tasks, threads, chance and the clock.
+//! The seam for deterministic simulation: tasks, threads, randomness and the wall clock.
 //!
-//! In the program these are tokio's and the system's. In this crate's tests a simulation may run on the thread that asks; then
-//! they are the simulation's, so that all depends on a seed and on nothing else (see `simulation`).
+//! Production uses tokio and the OS. In unit tests, a `simulation` on the calling thread takes over, so that
+//! a run depends only on its seed.
 
 use std::future::Future;
 #[cfg(not(test))]
@@ -26,7 +26,7 @@ pub(crate) use biased_select as select;
 #[cfg(not(test))]
 pub(crate) use openraft_rt_tokio::TokioRuntime as OpenraftRuntime;
 
-/// tokio's `select!`, without the dice that tokio throws to be fair.
+/// `tokio::select!` without its random branch order.
 #[cfg(test)]
 macro_rules! biased_select {
     ($($branches:tt)*) => { ::tokio::select! { biased; $($branches)* } };
@@ -34,19 +34,18 @@ macro_rules! biased_select {
 #[cfg(test)]
 pub(crate) use biased_select;
 
-/// Runs a task beside the others.
 pub(crate) fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
     #[cfg(test)]
     return crate::simulation::executor::spawn(task);
     #[cfg(not(test))]
     {
-        // In a box all tasks are of one type. Else what it takes to run a task would be compiled for each of them.
+        // Boxing avoids instantiating tokio's task machinery for each future type.
         let task: Pin<Box<dyn Future<Output = T> + Send>> = Box::pin(task);
         tokio::spawn(task)
     }
 }
 
-/// Runs what blocks on a thread for it, whether anybody waits for the outcome or not.
+/// Runs `work` on a blocking thread, even if the handle is dropped.
 pub(crate) fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
     #[cfg(test)]
     return crate::simulation::executor::blocking(work);
@@ -54,8 +53,8 @@ pub(crate) fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'sta
     tokio::task::spawn_blocking(work)
 }
 
-/// Runs, on a thread that may block, what makes items one after the other, for as long as it is told that more are wanted.
-/// It is so many items ahead at most.
+/// Runs a producer on a blocking thread, at most `ahead` items ahead. Its callback returns `false` once the
+/// receiver is dropped.
 pub(crate) fn produce<T: Send + 'static>(
     ahead: usize,
     make: impl FnOnce(&mut dyn FnMut(T) -> bool) + Send + 'static,
@@ -75,7 +74,7 @@ pub(crate) fn produce<T: Send + 'static>(
     made
 }
 
-/// A random time below this one, which is not zero.
+/// A random duration below `limit`, which must not be zero.
 pub(crate) fn random_below(limit: Duration) -> Duration {
     #[cfg(test)]
     if let Some(random) = crate::simulation::executor::random_below(limit) {

@@ -1,14 +1,13 @@
-//! What a replica's records lie on.
+//! The disk under a replica: real or simulated.
 
 use std::fmt::Debug;
 
 use agora_machine::Changes;
 use agora_storage::{Block, Compaction, StagedState, StateStore, StorageError};
 
-/// Records that are found again.
-pub(crate) type Found = Box<dyn Iterator<Item = Result<Block, StorageError>> + Send>;
+pub(crate) type Blocks = Box<dyn Iterator<Item = Result<Block, StorageError>> + Send>;
 
-/// A durable store of records, with the position that they lead to.
+/// A durable store of records and their log position.
 pub(crate) trait StateDisk: Debug + Send + Sync {
     /// See [`StateStore::commit_each`].
     fn commit(&self, changes: &Changes, position: &[u8]) -> Result<(), StorageError>;
@@ -17,17 +16,17 @@ pub(crate) trait StateDisk: Debug + Send + Sync {
     /// See [`StateStore::position`].
     fn position(&self) -> Option<Vec<u8>>;
     /// See [`StateStore::blocks`].
-    fn blocks(&self) -> Found;
+    fn blocks(&self) -> Blocks;
     /// See [`StateStore::stage`].
     fn stage(&self) -> Result<Box<dyn Staged>, StorageError>;
     /// See [`StateStore::count_live`].
-    fn count_live(&self, goes_on: &mut dyn FnMut() -> bool) -> Result<(), StorageError>;
+    fn count_live(&self, proceed: &mut dyn FnMut() -> bool) -> Result<(), StorageError>;
     /// See [`StateStore::is_worth_compaction`].
     fn is_worth_compaction(&self) -> Result<bool, StorageError>;
     /// See [`StateStore::make_sure_of_room_for_copy`].
     fn make_sure_of_room_for_copy(&self) -> Result<(), StorageError>;
     /// See [`StateStore::compact`].
-    fn compact(&self, goes_on: &mut dyn FnMut() -> bool) -> Result<Compaction, StorageError>;
+    fn compact(&self, proceed: &mut dyn FnMut() -> bool) -> Result<Compaction, StorageError>;
 }
 
 /// A new state that is not current yet.
@@ -51,7 +50,7 @@ impl StateDisk for StateStore {
         StateStore::position(self)
     }
 
-    fn blocks(&self) -> Found {
+    fn blocks(&self) -> Blocks {
         Box::new(StateStore::blocks(self))
     }
 
@@ -59,8 +58,8 @@ impl StateDisk for StateStore {
         Ok(Box::new(StateStore::stage(self)?))
     }
 
-    fn count_live(&self, goes_on: &mut dyn FnMut() -> bool) -> Result<(), StorageError> {
-        StateStore::count_live(self, goes_on)
+    fn count_live(&self, proceed: &mut dyn FnMut() -> bool) -> Result<(), StorageError> {
+        StateStore::count_live(self, proceed)
     }
 
     fn is_worth_compaction(&self) -> Result<bool, StorageError> {
@@ -71,8 +70,8 @@ impl StateDisk for StateStore {
         StateStore::make_sure_of_room_for_copy(self)
     }
 
-    fn compact(&self, goes_on: &mut dyn FnMut() -> bool) -> Result<Compaction, StorageError> {
-        StateStore::compact(self, goes_on)
+    fn compact(&self, proceed: &mut dyn FnMut() -> bool) -> Result<Compaction, StorageError> {
+        StateStore::compact(self, proceed)
     }
 }
 

@@ -7,10 +7,10 @@ use tokio::sync::watch;
 use crate::diagnostics::{Diagnostics, Era};
 use crate::peer::Links;
 
-/// What a node knows of its group; `applied`, `last` and `first` are slots or log indexes.
+/// A node's view of its group. Positions are slots or log indexes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupStatus {
-    /// None: it serves. Else why it does not, for people.
+    /// Why the node is not serving, for operators. `None` if it is.
     pub not_ready_because: Option<String>,
     /// Last position applied.
     pub applied: u64,
@@ -20,34 +20,34 @@ pub struct GroupStatus {
     pub first: u64,
     /// Last position known to be committed.
     pub committed: u64,
-    /// What only one protocol has.
+    /// Protocol-specific details.
     pub protocol: Option<Protocol>,
 }
 
-/// The part of a status that only one protocol has. Members are named by their index in the cluster file, or by their seat.
+/// The protocol-specific part of a status. Members are given by their ids.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Protocol {
     /// The broadcast group.
     Broadcast {
         /// Counter and coordinator of the accepted epoch.
         epoch: (u64, usize),
-        /// Who takes turns, in order.
+        /// The sequencers, in turn order.
         roster: Vec<usize>,
-        /// Who owns the next unassigned slot.
+        /// The owner of the next unassigned slot.
         next_owner: usize,
         /// This node's incarnation.
         incarnation: u64,
-        /// Why the epoch was begun; who has restarted since does not know.
+        /// Why the epoch began. Unknown after a restart.
         epoch_reason: Option<String>,
-        /// Why this node takes no turns; none if it does.
+        /// Why this node is not in the roster. `None` if it is.
         outside_because: Option<String>,
-        /// The disk that this node speaks from.
+        /// This node's disk id.
         disk: String,
-        /// Per member, the disk that counts in the group's decisions; none while the seat is vacant.
+        /// Each member's voting disk. `None` for a vacancy.
         seats: Vec<Option<String>>,
-        /// Members that speak from a disk without a seat, as far as this node hears.
+        /// Members known to run on a disk that is not a voter.
         learners: Vec<usize>,
-        /// Members that have moved, as far as this node has heard.
+        /// Members known to have moved.
         moved: Vec<MovedMember>,
     },
     /// The openraft group.
@@ -58,44 +58,44 @@ pub enum Protocol {
         leader: Option<usize>,
         /// This node's role: "leader", "follower", "candidate", "learner" or "shutdown".
         role: &'static str,
-        /// Who votes.
+        /// The voters.
         voters: Vec<usize>,
-        /// Who only learns.
+        /// The learners.
         learners: Vec<usize>,
-        /// All who have a seat.
+        /// All voters and learners.
         members: Vec<RaftMember>,
-        /// One more than the log position of these members, if that is applied; else 0.
+        /// The membership's log index plus one, or 0 until it is applied.
         members_since: u64,
-        /// What the group is called, which is different for each founding; 0 if that is not known.
+        /// The group id, unique to each bootstrap. 0 if unknown.
         group: u64,
     },
 }
 
-/// A member of the broadcast group that is not where the first cluster file had it.
+/// A broadcast member that has left its original address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MovedMember {
-    /// Its index.
+    /// The member id.
     pub member: usize,
-    /// Where it is.
+    /// The current address.
     pub address: SocketAddr,
-    /// How often it has moved: of two addresses the one with the higher number counts.
+    /// The move count. Of two addresses, the one with the higher count wins.
     pub moves: u32,
 }
 
-/// Who has a seat in an openraft group.
+/// A member of a Raft group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftMember {
-    /// The seat.
+    /// The member id.
     pub seat: usize,
-    /// The node's name; empty if that was not written down.
+    /// The node's name, or empty if none was recorded.
     pub name: String,
     /// The address of its services.
     pub address: String,
-    /// Whether the seat has a vote; if not, its node learns.
+    /// Whether it is a voter rather than a learner.
     pub votes: bool,
 }
 
-/// Whether a node's trouble is that it has no quorum.
+/// Whether a node lacks a quorum, and why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Quorum {
     /// It has one, or it needs none because it has left the group.
@@ -126,7 +126,7 @@ impl Publisher {
         self.diagnostics.subscribe()
     }
 
-    /// Call it before publishing the era's first status, so that whoever sees that status finds the record.
+    /// Call it before publishing the era's first status, so that observers of that status find the record.
     pub(crate) fn record(&self, era: Era) {
         self.diagnostics.send_modify(|diagnostics| diagnostics.record(era));
     }

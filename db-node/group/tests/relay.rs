@@ -1,7 +1,6 @@
-//! Links between members of a test that can be cut, in one direction or both.
+//! TCP proxies that cut or throttle the links between members.
 //!
-//! Each connection goes through a relay, which stops carrying bytes when its direction is cut, and goes on when it is
-//! mended: like a network that loses everything for a while, under connections that do not know.
+//! A cut direction stops forwarding until it heals. The connection stays open, as under total packet loss.
 #![allow(dead_code, clippy::unwrap_used, reason = "each test uses a part of it, and may fail")]
 
 use std::net::SocketAddr;
@@ -21,20 +20,20 @@ pub struct Network {
     pub relays: Vec<Relay>,
 }
 
-/// Where one member finds another.
+/// The proxy through which `from` dials `to`.
 pub struct Relay {
     pub address: SocketAddr,
     pub from: usize,
     pub to: usize,
-    there: watch::Sender<bool>,
-    back: watch::Sender<bool>,
-    /// There and back.
+    forward: watch::Sender<bool>,
+    reverse: watch::Sender<bool>,
+    /// Forward and reverse.
     bottlenecks: [Bottleneck; 2],
     carried: Arc<AtomicUsize>,
     accepting: JoinHandle<()>,
 }
 
-/// The connections through a relay take turns at it, packet by packet.
+/// Shared by a relay's connections, which take turns packet by packet.
 type Bottleneck = Arc<Mutex<Limits>>;
 
 #[derive(Default)]
@@ -53,7 +52,7 @@ impl Drop for Relay {
 }
 
 impl Network {
-    /// Nothing gets from one member to another any more, whoever of them made the connection.
+    /// Blocks traffic in one direction, on connections opened by either side.
     pub fn cut(&self, from: usize, to: usize) {
         self.set(from, to, true);
     }
@@ -91,18 +90,18 @@ impl Network {
 
     pub fn mend(&self) {
         for relay in &self.relays {
-            relay.there.send_replace(false);
-            relay.back.send_replace(false);
+            relay.forward.send_replace(false);
+            relay.reverse.send_replace(false);
         }
     }
 
     fn set(&self, from: usize, to: usize, cut: bool) {
         for relay in &self.relays {
             if (relay.from, relay.to) == (from, to) {
-                relay.there.send_replace(cut);
+                relay.forward.send_replace(cut);
             }
             if (relay.from, relay.to) == (to, from) {
-                relay.back.send_replace(cut);
+                relay.reverse.send_replace(cut);
             }
         }
     }
@@ -112,13 +111,13 @@ impl Relay {
     pub async fn start(from: usize, to: usize, target: SocketAddr) -> Relay {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let (there, back) = (watch::channel(false).0, watch::channel(false).0);
-        let (is_cut_there, is_cut_back) = (there.subscribe(), back.subscribe());
+        let (forward, reverse) = (watch::channel(false).0, watch::channel(false).0);
+        let (is_forward_cut, is_reverse_cut) = (forward.subscribe(), reverse.subscribe());
         let (bottlenecks, carried) = (<[Bottleneck; 2]>::default(), Arc::default());
         let (shared, count) = (bottlenecks.clone(), Arc::clone(&carried));
         let accepting = tokio::spawn(async move {
             while let Ok((near, _)) = listener.accept().await {
-                // A target that does not listen: the connection is closed, as it would be without a relay.
+                // If the target is down, close the connection.
                 let Ok(far) = TcpStream::connect(target).await else { continue };
                 near.set_nodelay(true).unwrap();
                 far.set_nodelay(true).unwrap();
@@ -126,20 +125,20 @@ impl Relay {
                 tokio::spawn(carry(
                     near_in,
                     far_out,
-                    is_cut_there.clone(),
+                    is_forward_cut.clone(),
                     Arc::clone(&shared[0]),
                     Arc::clone(&count),
                 ));
                 tokio::spawn(carry(
                     far_in,
                     near_out,
-                    is_cut_back.clone(),
+                    is_reverse_cut.clone(),
                     Arc::clone(&shared[1]),
                     Arc::clone(&count),
                 ));
             }
         });
-        Relay { address, from, to, there, back, bottlenecks, carried, accepting }
+        Relay { address, from, to, forward, reverse, bottlenecks, carried, accepting }
     }
 }
 

@@ -1,4 +1,4 @@
-//! A replica and its store: what is there after reopening, after an installation, and after a failed one.
+//! Durability of a replica across reopening, compaction and snapshot installs.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -44,7 +44,7 @@ fn a_reopened_replica_is_where_it_was_synced() {
 }
 
 #[test]
-fn what_is_saved_on_the_way_is_a_state_between_two_batches() {
+fn background_saves_fall_on_batch_boundaries() {
     let root = tempfile::tempdir().unwrap();
     let saved = state(root.path());
     let replica = Replica::open(MachineKind::of::<Counters>(), saved.clone()).unwrap();
@@ -64,7 +64,7 @@ fn what_is_saved_on_the_way_is_a_state_between_two_batches() {
 }
 
 #[test]
-fn an_installed_state_replaces_all_and_survives() {
+fn an_install_replaces_the_state_durably() {
     let root = tempfile::tempdir().unwrap();
     let mut other = <Counters>::default();
     for at in 0..5000 {
@@ -84,7 +84,7 @@ fn an_installed_state_replaces_all_and_survives() {
 }
 
 #[test]
-fn a_store_that_is_compacted_while_commands_are_applied_has_them_all() {
+fn concurrent_compaction_loses_no_command() {
     let root = tempfile::tempdir().unwrap();
     let checksum = {
         let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
@@ -110,7 +110,7 @@ fn a_store_that_is_compacted_while_commands_are_applied_has_them_all() {
                     replica.sync().unwrap();
                 }
                 if at > 200 {
-                    // With much more to do the store would compact itself, too.
+                    // Throttled, or the background compactor would run too.
                     std::thread::sleep(Duration::from_millis(1));
                 }
             }
@@ -124,7 +124,7 @@ fn a_store_that_is_compacted_while_commands_are_applied_has_them_all() {
 }
 
 #[test]
-fn a_store_that_is_damaged_while_it_is_in_use_is_written_anew_from_memory() {
+fn a_corrupt_store_is_rewritten_from_memory() {
     let root = tempfile::tempdir().unwrap();
     let checksum = {
         let replica = open(root.path());
@@ -132,7 +132,7 @@ fn a_store_that_is_damaged_while_it_is_in_use_is_written_anew_from_memory() {
         replica.install(replica.snapshot().1.records(), b"p".to_vec()).unwrap();
         let base = root.path().join("state-2/base-0");
         std::fs::write(&base, vec![0; std::fs::read(&base).unwrap().len()]).unwrap();
-        // So much that it is worth a compaction, which reads it.
+        // Enough garbage to trigger a compaction, which reads the corrupt file.
         let name = "n".repeat(1 << 20);
         for at in 0..50_u8 {
             replica.apply(&[(Timestamp(1), add(&name, 1))], vec![at]).unwrap();
@@ -145,7 +145,7 @@ fn a_store_that_is_damaged_while_it_is_in_use_is_written_anew_from_memory() {
             if !base.exists() {
                 break;
             }
-            assert!(at < 6000, "it is left as it is");
+            assert!(at < 6000, "the store was not rewritten");
             std::thread::sleep(Duration::from_millis(10));
         }
         replica.sync().unwrap();
@@ -174,7 +174,7 @@ fn a_failed_installation_leaves_the_old_state() {
 }
 
 #[test]
-fn a_record_that_cannot_be_loaded_is_told_also_when_many_come_after_it() {
+fn an_early_load_error_does_not_deadlock_the_reader() {
     let root = tempfile::tempdir().unwrap();
     let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
     let store = Directory::open(root.path(), &identity).unwrap().state();
@@ -190,7 +190,7 @@ fn a_record_that_cannot_be_loaded_is_told_also_when_many_come_after_it() {
 }
 
 #[test]
-fn a_snapshot_does_not_change_with_what_is_applied_later() {
+fn a_snapshot_is_isolated_from_later_commands() {
     let root = tempfile::tempdir().unwrap();
     let replica = open(root.path());
     replica.apply(&[(Timestamp(1), add("a", 1))], b"p1".to_vec()).unwrap();
@@ -202,7 +202,7 @@ fn a_snapshot_does_not_change_with_what_is_applied_later() {
 }
 
 #[test]
-fn what_a_state_machine_left_when_it_panicked_is_neither_seen_nor_saved() {
+fn a_poisoned_state_is_neither_read_nor_saved() {
     let root = tempfile::tempdir().unwrap();
     {
         let replica = open(root.path());

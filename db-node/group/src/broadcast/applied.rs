@@ -1,4 +1,4 @@
-//! How far the state is applied: read by anyone, waited for by the threads that answer queries.
+//! The last applied slot, on which reader threads can block.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use agora_broadcast::Slot;
 use parking_lot::{Condvar, Mutex};
 
-/// The applied slot, and whether it will still move. All clones are the same.
+/// Clones share the slot.
 #[derive(Clone)]
 pub(super) struct Applied {
     inner: Arc<Inner>,
@@ -14,26 +14,27 @@ pub(super) struct Applied {
 
 struct Inner {
     slot: AtomicU64,
-    over: Mutex<bool>,
-    moved: Condvar,
+    closed: Mutex<bool>,
+    advanced: Condvar,
 }
 
-/// The slot will never be applied here: the node is stopping.
-pub(super) struct Over;
+/// The node is stopping, so the slot will never be applied.
+pub(super) struct Closed;
 
-/// See [`Applied::ends_with_holder`].
-pub(super) struct End(Applied);
+/// Fails all current and future waits when dropped, even by a panic.
+pub(super) struct CloseGuard(Applied);
 
-impl Drop for End {
+impl Drop for CloseGuard {
     fn drop(&mut self) {
-        *self.0.inner.over.lock() = true;
-        self.0.inner.moved.notify_all();
+        *self.0.inner.closed.lock() = true;
+        self.0.inner.advanced.notify_all();
     }
 }
 
 impl Applied {
     pub(super) fn new(slot: Slot) -> Self {
-        let inner = Inner { slot: AtomicU64::new(slot.0), over: Mutex::new(false), moved: Condvar::new() };
+        let inner =
+            Inner { slot: AtomicU64::new(slot.0), closed: Mutex::new(false), advanced: Condvar::new() };
         Applied { inner: Arc::new(inner) }
     }
 
@@ -41,30 +42,28 @@ impl Applied {
         Slot(self.inner.slot.load(Ordering::Acquire))
     }
 
-    /// The state has come this far.
     pub(super) fn advance(&self, slot: Slot) {
         self.inner.slot.fetch_max(slot.0, Ordering::AcqRel);
-        // The lock keeps a waiter from falling asleep between its look at the slot and its wait.
-        drop(self.inner.over.lock());
-        self.inner.moved.notify_all();
+        // Taking the lock prevents a lost wakeup between a waiter's check and its wait.
+        drop(self.inner.closed.lock());
+        self.inner.advanced.notify_all();
     }
 
-    /// It will come no further once this is dropped, which happens however its holder ends.
-    pub(super) fn ends_with_holder(&self) -> End {
-        End(self.clone())
+    pub(super) fn close_guard(&self) -> CloseGuard {
+        CloseGuard(self.clone())
     }
 
-    /// Blocks until the state has come this far.
-    pub(super) fn wait(&self, slot: Slot) -> Result<(), Over> {
+    /// Blocks until `slot` is applied.
+    pub(super) fn wait(&self, slot: Slot) -> Result<(), Closed> {
         if self.slot() >= slot {
             return Ok(());
         }
-        let mut over = self.inner.over.lock();
+        let mut closed = self.inner.closed.lock();
         while self.slot() < slot {
-            if *over {
-                return Err(Over);
+            if *closed {
+                return Err(Closed);
             }
-            self.inner.moved.wait(&mut over);
+            self.inner.advanced.wait(&mut closed);
         }
         Ok(())
     }
@@ -75,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_waits_is_woken_by_the_slot_or_by_the_end() {
+    fn waiters_wake_when_the_slot_is_applied_or_on_close() {
         let applied = Applied::new(Slot(4));
         assert!(applied.wait(Slot(4)).is_ok());
         let (early, late) = (applied.clone(), applied.clone());
@@ -84,7 +83,7 @@ mod tests {
         applied.advance(Slot(5));
         applied.advance(Slot(7));
         assert!(reached.join().unwrap());
-        drop(applied.ends_with_holder());
+        drop(applied.close_guard());
         assert!(!ended.join().unwrap());
     }
 }

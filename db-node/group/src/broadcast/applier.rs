@@ -1,6 +1,4 @@
-//! The thread that applies committed slots: takes all that wait, one batch to the state machine and its store, then answers
-//! the clients whose commands these were. Snapshots are installed here, too. The driver applies little slots itself (`direct`):
-//! whoever changes the state holds the [`Turn`].
+//! The thread that applies committed slots in batches, responds to their clients, and installs snapshots.
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -13,43 +11,41 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::applied::Applied;
 use super::fatal::Fatal;
+use super::pending::{Responders, fail_all};
 use super::position;
-use super::waiting::{Answers, answer_all};
 use crate::replica::ReplicaError;
 use crate::snapshot::SnapshotFile;
 use crate::{Failure, Replica};
 
-/// Jobs that wait. When it is full the driver waits: a group commits no faster than it applies.
+/// A full queue blocks the driver, so the group commits no faster than it applies.
 const QUEUE: usize = 1024;
 /// A batch takes no more slots once it has this many commands.
 const BATCH_COMMANDS: usize = 4096;
 
-/// Whoever changes the state holds this meanwhile.
-pub(super) type Turn = Arc<Mutex<()>>;
+/// Serializes state changes between this thread and the driver's fast path (`inline`).
+pub(super) type ApplyLock = Arc<Mutex<()>>;
 
-/// For some of a delivery's requests, by their index in it, the clients that wait for answers to their commands.
-pub(super) type Answered = Vec<(usize, Answers)>;
+/// The responders of a delivery's local requests, by request index.
+pub(super) type SlotResponders = Vec<(usize, Responders)>;
 
-/// Something for the state.
 pub(super) enum Job {
     /// A committed slot.
-    Apply { delivery: Delivery, answers: Answered },
-    /// A state that covers all slots up to this one, assigned in this epoch, to be installed unless there is a later one already.
+    Apply { delivery: Delivery, responders: SlotResponders },
+    /// A snapshot up to `slot`, which was assigned in `epoch`.
     Install { slot: Slot, epoch: Epoch, file: SnapshotFile, done: oneshot::Sender<Result<(), String>> },
 }
 
-/// Starts the thread. It ends when the senders are dropped and all is applied, or when the store fails or the state machine
-/// panics, which is fatal.
+/// Starts the thread. It exits once the queue is closed and drained. A storage error or a panic is fatal.
 pub(super) fn start(
     replica: Replica,
     applied: Applied,
-    turn: Turn,
+    apply_lock: ApplyLock,
     fatal: Fatal,
 ) -> std::io::Result<(mpsc::Sender<Job>, JoinHandle<()>)> {
     let (queue, jobs) = mpsc::channel(QUEUE);
     let run = move || {
-        let _end = applied.ends_with_holder();
-        let applied = run(&replica, jobs, &applied, &turn);
+        let _close = applied.close_guard();
+        let applied = run(&replica, jobs, &applied, &apply_lock);
         applied.map_err(|error| format!("committed slots can't be applied: {error}"))
     };
     let thread = fatal.thread("applier", run)?;
@@ -60,21 +56,21 @@ fn run(
     replica: &Replica,
     mut jobs: mpsc::Receiver<Job>,
     applied: &Applied,
-    turn: &Turn,
+    apply_lock: &ApplyLock,
 ) -> Result<(), ReplicaError> {
     while let Some(first) = jobs.blocking_recv() {
-        let _turn = turn.lock();
+        let _guard = apply_lock.lock();
         let mut batch = Batch::after(applied.slot());
         let mut next = Some(first);
-        while let Some(Job::Apply { delivery, answers }) = next {
-            batch.add(&delivery, answers);
+        while let Some(Job::Apply { delivery, responders }) = next {
+            batch.add(&delivery, responders);
             let takes_more = batch.commands.len() < BATCH_COMMANDS && replica.awaited() != Some(batch.slot.0);
             next = if takes_more { jobs.try_recv().ok() } else { None };
         }
         batch.apply(replica, applied)?;
         if let Some(Job::Install { slot, epoch, file, done }) = next {
             let installed = install(replica, applied, (slot, epoch), &file)?;
-            // Who asked for it is gone only when the node stops.
+            // The receiver is dropped only at shutdown.
             let _ = done.send(installed);
         }
     }
@@ -84,29 +80,29 @@ fn run(
 /// Slots that are applied together.
 pub(super) struct Batch {
     slot: Slot,
-    /// The epoch in which the last of them was assigned.
+    /// The epoch that assigned the last slot.
     epoch: Option<Epoch>,
     commands: Vec<(Timestamp, Bytes)>,
-    /// Where the commands of a request begin, and who waits for them.
-    answers: Vec<(usize, Answers)>,
+    /// Each local request's offset in `commands`, and its responders.
+    responders: Vec<(usize, Responders)>,
 }
 
 impl Batch {
     pub(super) fn after(slot: Slot) -> Self {
-        Batch { slot, epoch: None, commands: Vec::new(), answers: Vec::new() }
+        Batch { slot, epoch: None, commands: Vec::new(), responders: Vec::new() }
     }
 
-    pub(super) fn add(&mut self, delivery: &Delivery, answers: Answered) {
+    pub(super) fn add(&mut self, delivery: &Delivery, responders: SlotResponders) {
         if delivery.slot <= self.slot {
-            // A snapshot has brought it already, and with it no answers.
+            // A snapshot covered this slot, so its responses are unknown.
             let unknown = Failure::OutcomeUnknown("this node caught up from a snapshot".into());
-            return answers.into_iter().for_each(|(_, answers)| answer_all(answers, &unknown));
+            return responders.into_iter().for_each(|(_, responders)| fail_all(responders, &unknown));
         }
-        let mut answers = answers.into_iter().peekable();
+        let mut responders = responders.into_iter().peekable();
         let time = Timestamp(delivery.time_ms);
         for (index, request) in delivery.requests.iter().enumerate() {
-            if let Some((_, answers)) = answers.next_if(|(of, _)| *of == index) {
-                self.answers.push((self.commands.len(), answers));
+            if let Some((_, responders)) = responders.next_if(|(of, _)| *of == index) {
+                self.responders.push((self.commands.len(), responders));
             }
             self.commands.extend(request.commands.iter().map(|command| (time, command.clone())));
         }
@@ -117,9 +113,9 @@ impl Batch {
         let Some(epoch) = self.epoch else { return Ok(()) };
         let responses = replica.apply(&self.commands, position::of(self.slot, epoch))?;
         applied.advance(self.slot);
-        for (start, answers) in self.answers {
-            for (answer, response) in answers.into_iter().zip(responses.iter().skip(start)) {
-                // Nobody waits any more when the client gave up.
+        for (start, responders) in self.responders {
+            for (answer, response) in responders.into_iter().zip(responses.iter().skip(start)) {
+                // The client may have given up.
                 let _ = answer.send(Ok(response.clone()));
             }
         }
@@ -127,8 +123,8 @@ impl Batch {
     }
 }
 
-/// Installs a snapshot, unless the state covers all that it does. A bad one, or one for which there is no room, is told
-/// to who took it; a store that fails is an error.
+/// Installs a snapshot unless the state already covers it. The inner error (invalid snapshot, full disk) goes
+/// to the fetcher; the outer one (storage failure) is fatal.
 fn install(
     replica: &Replica,
     applied: &Applied,

@@ -1,4 +1,4 @@
-//! The two clocks that the protocol is told of.
+//! The protocol's monotonic and wall clocks.
 
 use std::time::Instant;
 
@@ -6,7 +6,6 @@ use agora_broadcast::Now;
 
 use crate::runtime::wall_clock_ms;
 
-/// Tells the time since a start.
 #[derive(Clone, Copy)]
 pub(super) struct Clock {
     start: Instant,
@@ -21,7 +20,7 @@ impl Clock {
         Now { monotonic: self.start.elapsed(), wall_ms: wall_clock_ms() }
     }
 
-    /// The moment that the protocol calls this.
+    /// Converts the protocol's monotonic time to an `Instant`.
     pub(super) fn at(self, monotonic: std::time::Duration) -> tokio::time::Instant {
         (self.start + monotonic).into()
     }

@@ -51,7 +51,7 @@ impl Donor {
         if let Some(transfer) = current.as_mut().filter(|transfer| transfer.slot.0 == fetch.slot)
             && let Some(reply) = transfer.chunk(fetch.number).await
         {
-            // Renews the hold on the log after the snapshot.
+            // Renews the retention of the log after the snapshot.
             self.events.send(Event::GivesSnapshot { to, slot: transfer.slot }).await.map_err(|_| STOPPING)?;
             return Ok(reply);
         }
@@ -74,7 +74,7 @@ impl Donor {
         Ok(Transfer { slot, header, source: Source::new(slot.0, state), used_at: Instant::now() })
     }
 
-    /// Drops abandoned transfers: while a snapshot is kept, what changes takes memory twice.
+    /// Drops abandoned transfers, because a live snapshot doubles the memory of every changed record.
     pub(super) async fn expire(self: Arc<Self>) {
         loop {
             sleep(RESUME_WITHIN / 10).await;

@@ -1,7 +1,7 @@
-//! What a node can't go on after: a disk that fails, a state that can't be written.
+//! Fail-stop handling of disk errors and panics.
 //!
-//! A member that goes on without its disk would promise what it can't keep, so the first such failure ends the node. A thread
-//! that panics is one: what it was about to do is done by nobody, and whoever waits for it would wait for ever.
+//! A member without a working disk cannot keep its guarantees, and a panicked thread would leave its callers
+//! waiting forever. The first such failure therefore stops the node.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -9,49 +9,49 @@ use std::thread::JoinHandle;
 
 use tokio::sync::watch;
 
-/// Raises the alarm. All clones ring the same bell.
+/// Reports a fatal error. Clones share one channel.
 #[derive(Clone)]
 pub(super) struct Fatal {
-    bell: watch::Sender<Option<String>>,
+    error: watch::Sender<Option<String>>,
 }
 
 impl Fatal {
     pub(super) fn new() -> (Self, watch::Receiver<Option<String>>) {
-        let (bell, heard) = watch::channel(None);
-        (Fatal { bell }, heard)
+        let (error, errors) = watch::channel(None);
+        (Fatal { error }, errors)
     }
 
-    /// The first failure is the one that is told.
+    /// Only the first error is kept.
     pub(super) fn raise(&self, why: String) {
         tracing::error!(why, "fatal error: this node is stopping");
-        self.bell.send_if_modified(|told| {
-            let first = told.is_none();
-            told.get_or_insert(why);
+        self.error.send_if_modified(|current| {
+            let first = current.is_none();
+            current.get_or_insert(why);
             first
         });
     }
 
-    /// Waits until a failure was told.
+    /// Waits for the first error.
     pub(super) async fn raised(&self) {
-        // There is no error as long as there is a sender, which `self` has.
-        let _ = self.bell.subscribe().wait_for(Option::is_some).await;
+        // Cannot fail, because `self` holds a sender.
+        let _ = self.error.subscribe().wait_for(Option::is_some).await;
     }
 
-    /// Does something that no thread of its own does: if it panics, that is fatal.
+    /// Runs `body` on this thread, and treats a panic as fatal.
     pub(super) fn guard<T>(&self, what: &str, body: impl FnOnce() -> T) -> Option<T> {
-        // Nothing that it holds is used again after a panic.
+        // Unwind safety: nothing that `body` captures is used after a panic.
         let done = catch_unwind(AssertUnwindSafe(body));
         done.inspect_err(|panic| self.raise(format!("{what} panicked: {}", message(&**panic)))).ok()
     }
 
-    /// Starts a thread that the node can't do without: if it fails or panics, that is fatal.
+    /// Spawns a thread whose error or panic is fatal.
     pub(super) fn thread(
         &self,
         name: &'static str,
         body: impl FnOnce() -> Result<(), String> + Send + 'static,
     ) -> std::io::Result<JoinHandle<()>> {
         let fatal = self.clone();
-        // Nothing of what the body holds is used again after a panic but to be dropped.
+        // Unwind safety: after a panic, the captured values are only dropped.
         let run = move || match catch_unwind(AssertUnwindSafe(body)) {
             Ok(Ok(())) => {}
             Ok(Err(why)) => fatal.raise(why),
@@ -71,13 +71,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thread_that_fails_or_panics_is_told_and_one_that_ends_is_not() {
-        let (fatal, heard) = Fatal::new();
+    fn the_first_error_or_panic_is_reported_and_a_clean_exit_is_not() {
+        let (fatal, errors) = Fatal::new();
         fatal.thread("one", || Ok(())).unwrap().join().unwrap();
-        assert_eq!(*heard.borrow(), None);
+        assert_eq!(*errors.borrow(), None);
         fatal.thread("two", || panic!("number {}", 2)).unwrap().join().unwrap();
-        assert_eq!(heard.borrow().as_deref(), Some("its two thread panicked: number 2"));
+        assert_eq!(errors.borrow().as_deref(), Some("its two thread panicked: number 2"));
         fatal.thread("three", || Err("disk".into())).unwrap().join().unwrap();
-        assert!(heard.borrow().as_deref().unwrap().contains("two"), "the first one is told");
+        assert!(errors.borrow().as_deref().unwrap().contains("two"), "the first error is kept");
     }
 }

@@ -1,4 +1,4 @@
-//! Faults that a member inflicts on the messages that it sends, for experiments: loss, duplication, delay.
+//! Fault injection for outgoing messages: loss, duplication and delay.
 
 use std::time::Duration;
 
@@ -6,46 +6,45 @@ use agora_sabotage::Messages;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-/// What links do to messages. By default nothing.
+/// Faults to inject into outgoing messages. The default is none.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LinkFaults {
     /// The share of messages that are lost, 0 to 1.
     pub loss: f64,
     /// The share of messages that are sent twice, 0 to 1.
     pub duplication: f64,
-    /// Each message is held back for a random time up to this, so messages overtake each other.
+    /// Upper bound of each message's random delay, which also reorders messages.
     pub delay_max: Duration,
-    /// What the faults are drawn from.
+    /// Seed of the random number generator.
     pub seed: u64,
 }
 
 impl LinkFaults {
-    /// Whether there are none.
+    /// Whether all faults are disabled.
     pub fn are_none(&self) -> bool {
         self.loss <= 0.0 && self.duplication <= 0.0 && self.delay_max.is_zero()
     }
 }
 
-/// The fate of one link's messages, one after the other.
-pub(super) struct Fate {
+/// Draws the faults of one link.
+pub(super) struct Injector {
     faults: LinkFaults,
     random: StdRng,
 }
 
-impl Fate {
-    /// Each link draws its own numbers.
+impl Injector {
+    /// Each link has its own random sequence.
     pub(super) fn new(faults: LinkFaults, from: usize, to: usize) -> Self {
         let link = (from as u64) << 32 | to as u64;
         let random = StdRng::seed_from_u64(faults.seed ^ link.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        Fate { faults, random }
+        Injector { faults, random }
     }
 
-    /// Whether anything may happen to the next message.
-    pub(super) fn is_fickle(&self) -> bool {
+    pub(super) fn is_active(&self) -> bool {
         !self.faults_now().are_none()
     }
 
-    /// What there is all the time, and what a sabotaged process's network does besides.
+    /// The configured faults plus those set at run time through `agora_sabotage`.
     fn faults_now(&self) -> LinkFaults {
         let Messages { loss_percent, duplication_percent, delay_ms } = agora_sabotage::messages();
         LinkFaults {
@@ -56,7 +55,7 @@ impl Fate {
         }
     }
 
-    /// After which delays copies of the next message are sent; none if it is lost.
+    /// One delay for each copy of the next message; none if it is lost.
     pub(super) fn next(&mut self) -> impl Iterator<Item = Duration> + use<> {
         let faults = self.faults_now();
         let share = |share: f64| share.clamp(0.0, 1.0);
@@ -73,15 +72,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_are_lost_doubled_and_delayed_as_often_as_was_asked_for() {
+    fn faults_occur_at_the_configured_rates() {
         let faults =
             LinkFaults { loss: 0.2, duplication: 0.1, delay_max: Duration::from_millis(20), seed: 7 };
-        let mut fate = Fate::new(faults.clone(), 0, 1);
-        let fates: Vec<Vec<Duration>> = (0..10_000).map(|_| fate.next().collect()).collect();
-        let share = |copies: usize| fates.iter().filter(|f| f.len() == copies).count() as f64 / 10_000.0;
+        let mut injector = Injector::new(faults.clone(), 0, 1);
+        let draws: Vec<Vec<Duration>> = (0..10_000).map(|_| injector.next().collect()).collect();
+        let share = |copies: usize| draws.iter().filter(|f| f.len() == copies).count() as f64 / 10_000.0;
         assert!((share(0) - 0.2).abs() < 0.02 && (share(2) - 0.08).abs() < 0.02);
-        assert!(fates.iter().flatten().all(|delay| *delay <= faults.delay_max));
-        let mut again = Fate::new(faults, 0, 1);
-        assert!(fates.iter().all(|f| again.next().eq(f.iter().copied())), "the same seed, the same faults");
+        assert!(draws.iter().flatten().all(|delay| *delay <= faults.delay_max));
+        let mut again = Injector::new(faults, 0, 1);
+        assert!(draws.iter().all(|f| again.next().eq(f.iter().copied())), "the same seed, the same faults");
     }
 }

@@ -57,7 +57,7 @@ impl Fetcher {
 
     async fn fetch(&self, donor: NodeId, (mut slot, mut number): (u64, u64)) -> Result<Slot, String> {
         if self.sink.resume_at().is_none() {
-            // Before the donor keeps a state and its log for this member.
+            // Check before the donor pins a snapshot and retains its log.
             self.sink.check_space()?;
         }
         tracing::info!(peer = %donor, chunk = number, "fetching a snapshot");

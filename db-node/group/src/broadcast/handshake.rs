@@ -9,14 +9,14 @@ use bytes::Bytes;
 use prost::Message;
 use tokio::sync::mpsc;
 
+use super::address_book::{AddressBook, Location, from_pb, to_pb};
 use super::event::{Event, member_id};
-use super::whereabouts::{Place, Whereabouts, from_pb, to_pb};
 use crate::peer::{Hooks, NodeId};
 
 pub(super) struct Members {
     pub(super) me: usize,
     pub(super) names: Vec<String>,
-    pub(super) whereabouts: Whereabouts,
+    pub(super) address_book: AddressBook,
     pub(super) events: mpsc::Sender<Event>,
 }
 
@@ -28,8 +28,8 @@ impl Members {
 
 impl Hooks for Members {
     fn extension(&self) -> Bytes {
-        let address_book = Some(to_pb(&self.whereabouts.moved()));
-        pb::Handshake { name: self.name(self.me).into(), moves: self.whereabouts.own_moves(), address_book }
+        let address_book = Some(to_pb(&self.address_book.moved()));
+        pb::Handshake { name: self.name(self.me).into(), moves: self.address_book.own_moves(), address_book }
             .encode_to_vec()
             .into()
     }
@@ -37,25 +37,28 @@ impl Hooks for Members {
     fn admit(&self, peer: NodeId, extension: Bytes) -> Result<(), String> {
         let pb::Handshake { name, moves, address_book } =
             pb::Handshake::decode(extension).map_err(|error| error.to_string())?;
-        if self.names.get(peer.seat()) != Some(&name) {
+        if self.names.get(peer.member()) != Some(&name) {
             return Err(format!(
                 "{name:?} is not member {} of this group: the cluster files differ",
-                peer.seat()
+                peer.member()
             ));
         }
-        let told =
+        let gossip =
             from_pb(address_book.unwrap_or_default(), self.names.len()).map_err(|error| error.to_string())?;
-        for (member, Place { address, moves }) in self.whereabouts.learn(&told) {
+        for (member, Location { address, moves }) in self.address_book.merge(&gossip) {
             let address = Address(address);
             tracing::info!(member = self.name(member.0.into()), %address, moves, from = name, "a member has moved");
         }
-        let peer_moved = self.whereabouts.of(member_id(peer)).filter(|place| place.moves > moves);
-        let (name, place) = match (peer_moved, self.whereabouts.moved_away()) {
-            (Some(place), _) => (name.as_str(), place),
-            (None, Some(place)) => (self.name(self.me), place),
+        let peer_moved = self.address_book.of(member_id(peer)).filter(|location| location.moves > moves);
+        let (name, location) = match (peer_moved, self.address_book.moved_away()) {
+            (Some(location), _) => (name.as_str(), location),
+            (None, Some(location)) => (self.name(self.me), location),
             (None, None) => return Ok(()),
         };
-        Err(format!("{name} was moved to {}; its old instance is no longer a member", Address(place.address)))
+        Err(format!(
+            "{name} was moved to {}; its old instance is no longer a member",
+            Address(location.address)
+        ))
     }
 
     fn disconnected(&self, member: usize) {
@@ -70,14 +73,14 @@ impl Hooks for Members {
 mod tests {
     use super::*;
 
-    /// A member whose cluster file has moved member 0 so often.
+    /// A member whose cluster file gives member 0 this move count.
     fn member(me: usize, moves: u16) -> Members {
-        let place = |port, moves: u16| Place {
+        let location = |port, moves: u16| Location {
             address: ([127, 0, 0, 1], port + 10 * moves).into(),
             moves: moves.into(),
         };
-        let whereabouts = Whereabouts::new(me, vec![place(1, moves), place(2, 0)]).unwrap();
-        Members { me, names: vec!["one".into(), "two".into()], whereabouts, events: mpsc::channel(1).0 }
+        let address_book = AddressBook::new(me, vec![location(1, moves), location(2, 0)]).unwrap();
+        Members { me, names: vec!["one".into(), "two".into()], address_book, events: mpsc::channel(1).0 }
     }
 
     fn admit(host: &Members, guest: &Members) -> Result<(), String> {
@@ -91,7 +94,7 @@ mod tests {
         for refused in [admit(&other, &old), admit(&old, &other)] {
             assert!(refused.unwrap_err().contains("one was moved to 127.0.0.1:11"));
         }
-        assert!(old.whereabouts.moved_away().is_some());
+        assert!(old.address_book.moved_away().is_some());
     }
 
     #[test]

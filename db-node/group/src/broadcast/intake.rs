@@ -1,21 +1,20 @@
-//! Commands and queries that wait for the driver: it takes all that wait at once, within bounds.
+//! The driver's command and query queues, drained in bounded batches.
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use super::waiting::Answers;
+use super::pending::Responders;
 use crate::handle::{Command, Query};
 
-/// Commands that become one request: their number, and roughly their bytes.
+/// Bounds of one request. A single command may exceed the byte limit.
 const COMMANDS: usize = 1024;
 const COMMAND_BYTES: usize = 512 << 10;
 /// Queries that share one read.
 const QUERIES: usize = 4096;
 
-/// The queue of commands in front of the protocol.
 pub(super) struct Commands {
     queue: mpsc::Receiver<Command>,
-    /// The next one, already out of the queue.
+    /// Received from the queue, but not yet taken.
     next: Option<Command>,
 }
 
@@ -24,7 +23,7 @@ impl Commands {
         Commands { queue, next: None }
     }
 
-    /// Returns when one waits; never, when no more can come. Loses nothing when it is dropped.
+    /// Waits for a command, forever if the queue is closed. Cancel safe.
     pub(super) async fn wait(&mut self) {
         if self.next.is_none() {
             self.next = self.queue.recv().await;
@@ -34,9 +33,9 @@ impl Commands {
         }
     }
 
-    /// All that wait, up to the bounds, with the ways back to their clients. Those whose clients gave up are left out.
-    pub(super) fn take(&mut self) -> (Vec<Bytes>, Answers) {
-        let (mut commands, mut answers, mut bytes) = (Vec::new(), Vec::new(), 0);
+    /// Takes the next batch and its responders, skipping commands whose clients gave up.
+    pub(super) fn take(&mut self) -> (Vec<Bytes>, Responders) {
+        let (mut commands, mut responders, mut bytes) = (Vec::new(), Vec::new(), 0);
         while commands.len() < COMMANDS
             && let Some(Command { command, answer }) = self.next.take().or_else(|| self.queue.try_recv().ok())
         {
@@ -49,15 +48,15 @@ impl Commands {
             }
             bytes += command.len();
             commands.push(command);
-            answers.push(answer);
+            responders.push(answer);
         }
-        (commands, answers)
+        (commands, responders)
     }
 
-    /// All that wait, without a bound, and no more after that.
-    pub(super) fn close(&mut self) -> Answers {
+    /// Closes the queue and returns all remaining responders.
+    pub(super) fn close(&mut self) -> Responders {
         self.queue.close();
-        let mut left: Answers = self.next.take().map(|command| command.answer).into_iter().collect();
+        let mut left: Responders = self.next.take().map(|command| command.answer).into_iter().collect();
         while let Ok(command) = self.queue.try_recv() {
             left.push(command.answer);
         }
@@ -65,7 +64,6 @@ impl Commands {
     }
 }
 
-/// The queue of queries in front of the protocol.
 pub(super) struct Queries {
     queue: mpsc::Receiver<Query>,
     next: Option<Query>,
@@ -100,9 +98,9 @@ impl Queries {
     }
 
     /// As [`Commands::close`].
-    pub(super) fn close(&mut self) -> Answers {
+    pub(super) fn close(&mut self) -> Responders {
         self.queue.close();
-        let mut left: Answers = self.next.take().map(|query| query.answer).into_iter().collect();
+        let mut left: Responders = self.next.take().map(|query| query.answer).into_iter().collect();
         while let Ok(query) = self.queue.try_recv() {
             left.push(query.answer);
         }
@@ -124,7 +122,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn all_that_wait_are_taken_up_to_the_bounds_and_none_is_lost() {
+    async fn batches_are_bounded_and_lose_no_command() {
         let (sender, queue) = mpsc::channel(10);
         let mut commands = Commands::new(queue);
         let mut answered = Vec::new();

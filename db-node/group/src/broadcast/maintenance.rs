@@ -1,7 +1,7 @@
-//! Proposes the state machine's own maintenance when it is due.
+//! Proposes the state machine's maintenance commands when they are due.
 //!
-//! Any member may; to propose it once rather than five times, each waits until it has been due for as long as its
-//! index says. The first member acts at once, and the others then find nothing to do.
+//! Any member may propose them. To avoid duplicates, members wait in proportion to their id: the first acts
+//! at once, and the others then find nothing to do.
 
 use std::time::Duration;
 
@@ -11,41 +11,40 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{GroupHandle, Replica, wall_clock_ms};
 
-/// How often it is asked whether something is due.
 const PERIOD: Duration = Duration::from_secs(1);
-/// While there is more to do than one command takes, it is asked this often.
+/// The polling period while there is a backlog.
 const PERIOD_BUSY: Duration = Duration::from_millis(100);
-/// How much longer than its predecessor a member waits for others to act.
+/// Additional delay per member id.
 const STAGGER: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(replica: Replica, group: GroupHandle, me: usize, stop: CancellationToken) {
-    let patience = STAGGER * u32::try_from(me).unwrap_or(u32::MAX);
+    let delay = STAGGER * u32::try_from(me).unwrap_or(u32::MAX);
     let mut due_since: Option<Instant> = None;
     let mut period = PERIOD;
     while stop.run_until_cancelled(tokio::time::sleep(period)).await.is_some() {
         period = PERIOD;
-        let asked = replica.clone();
+        let state = replica.clone();
         let now = Timestamp(replica.clock().time_base().log_time_ms(wall_clock_ms()));
-        let due = tokio::task::spawn_blocking(move || asked.maintenance(now));
+        let due = tokio::task::spawn_blocking(move || state.maintenance(now));
         let Ok(Some(command)) = due.await else {
             due_since = None;
             continue;
         };
-        if due_since.get_or_insert_with(Instant::now).elapsed() < patience {
+        if due_since.get_or_insert_with(Instant::now).elapsed() < delay {
             continue;
         }
-        // A command that is queued just as the driver ends is never answered, and the node waits for this task.
+        // A command queued just as the driver exits is never answered, and shutdown joins this task.
         let Some(outcome) = stop.run_until_cancelled(group.execute(command)).await else { return };
         match outcome {
             Ok(_) => {
-                // By replicated time alone: for a clock that is ahead something is due at any time.
-                let asked = replica.clone();
-                let more = tokio::task::spawn_blocking(move || asked.maintenance(Timestamp(0)));
+                // Use log time only: by a clock that runs ahead, something is always due.
+                let state = replica.clone();
+                let more = tokio::task::spawn_blocking(move || state.maintenance(Timestamp(0)));
                 if matches!(more.await, Ok(Some(_))) {
                     period = PERIOD_BUSY;
                 }
             }
-            // It is still due then, and proposed again.
+            // It stays due, and is retried.
             Err(failure) => tracing::debug!(%failure, "maintenance was not replicated"),
         }
     }
@@ -64,12 +63,12 @@ mod tests {
     use crate::simulation::machine::{Counters, DUE_BY_CLOCK, add};
     use crate::{Command, GroupStatus, MachineKind};
 
-    /// How much maintenance so many members propose in ten seconds, who have this state at first.
+    /// Counts the commands that the members propose in ten seconds, after `state` is applied.
     async fn proposed(members: usize, state: Bytes) -> usize {
         let root = tempfile::tempdir().unwrap();
         let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
         let store = Directory::open(root.path(), &identity).unwrap().state();
-        // All members have the same state, and a command takes a while until it is applied there.
+        // The members share one replica, and each command takes a while to commit.
         let kind = MachineKind::of::<Counters>();
         let replica = Replica::open(kind, store).unwrap();
         let apply = |command| replica.apply(&[(Timestamp(0), command)], b"there".to_vec()).unwrap().remove(0);
@@ -96,12 +95,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_is_due_is_proposed_by_one_member_only() {
+    async fn only_one_member_proposes_maintenance() {
         assert_eq!(proposed(3, add("wants-maintenance", 2)).await, 2);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_is_due_only_by_a_clock_that_is_ahead_is_not_proposed_all_the_time() {
+    async fn a_clock_that_runs_ahead_causes_no_busy_loop() {
         let count = proposed(1, add(DUE_BY_CLOCK, 1)).await;
         assert!((2..=10).contains(&count), "{count}");
     }

@@ -1,25 +1,28 @@
-//! The broadcast group: a thin shell around the pure protocol of `agora_broadcast`.
+//! The broadcast group: the I/O shell around the pure protocol of `agora_broadcast`.
 //!
-//! One task owns the protocol (`driver`). Around it, each with a bounded queue:
-//! - `persist`, `records`: the protocol's writes in the WAL; `restore` reads them back;
-//! - `applier`, a thread: applies committed slots to the replica, and answers clients;
-//! - `reader`, threads: answer queries once their slot is applied;
-//! - `direct`: the little things of both, which the driver does itself;
-//! - `state_sync`, a thread: makes the state durable now and then, so that the log can be purged;
-//! - `inbox`, `outbox`, `wire`: messages over the links; `faults` are injected there;
-//! - `handshake`, `whereabouts`: the address book, with the members that have moved;
-//! - `donor`, `fetcher`: snapshots, for a member that is behind the log;
-//! - `recovery`: a new group from what one member of an old one has;
-//! - `intake` and `waiting`: commands on their way in, and the clients that wait for their answers;
-//! - `maintenance`: what the state machine itself finds worth replicating.
+//! One task, `driver`, owns the protocol. Bounded queues connect it to the rest.
 //!
-//! What holds: nothing is acknowledged to a client before a majority has it on disk and it is applied here; a disk that fails
-//! ends the node (`fatal`); a command whose fate is not known is answered as that and never as done or as refused.
+//! | module | job |
+//! |---|---|
+//! | `intake`, `pending` | queued calls; requests in flight |
+//! | `persist`, `records`, `restore` | writing, encoding and replaying the WAL |
+//! | `applier`, `reader`, `inline` | threads that apply slots and answer queries; the fast path past them |
+//! | `state_sync`, `maintenance` | periodic fsync of the state; maintenance commands |
+//! | `inbox`, `outbox`, `wire`, `faults` | messages, their encoding, and fault injection |
+//! | `handshake`, `address_book` | peer admission; addresses of moved members |
+//! | `donor`, `fetcher` | snapshots for a member that is behind the log |
+//! | `recovery` | a new group from one surviving member |
+//!
+//! Invariants:
+//!
+//! - A command is acknowledged only once it is durable on a quorum and applied locally.
+//! - A command with an unknown outcome is never reported as applied or rejected.
+//! - A disk failure stops the node (`fatal`).
 
+mod address_book;
 mod applied;
 mod applier;
 mod clock;
-mod direct;
 mod donor;
 mod driver;
 mod event;
@@ -28,10 +31,12 @@ mod faults;
 mod fetcher;
 mod handshake;
 mod inbox;
+mod inline;
 mod intake;
 mod maintenance;
 mod outbox;
 mod pacer;
+mod pending;
 mod persist;
 mod position;
 mod reader;
@@ -41,8 +46,6 @@ mod restore;
 mod running;
 mod state_sync;
 mod status_report;
-mod waiting;
-mod whereabouts;
 mod wire;
 
 use std::collections::BTreeMap;
@@ -63,50 +66,50 @@ pub use recovery::{bootstrap, recover};
 pub use restore::RestoreError;
 pub use running::Running;
 
+use address_book::{AddressBook, Location};
 use applied::Applied;
-use applier::Turn;
+use applier::ApplyLock;
 use clock::Clock;
-use direct::Direct;
 use donor::Donor;
-use driver::{Driver, Inputs, Outlets};
+use driver::{Driver, Inputs, Sinks};
 use fatal::Fatal;
 use fetcher::Fetcher;
 use handshake::Members;
 use inbox::Inbox;
+use inline::Inline;
 use intake::{Commands, Queries};
 use outbox::Outbox;
+use pending::Pending;
 use persist::Wal;
 use status_report::StatusReport;
-use waiting::Waiting;
-use whereabouts::{Place, Whereabouts};
 
+use crate::location::AnotherPlace;
 use crate::peer::{Handshake, Links, NodeId, Pacing, PeerOptions, Tcp};
-use crate::place::AnotherPlace;
 use crate::replica::ReplicaError;
 use crate::snapshot::Sink;
 use crate::status::Publisher;
 use crate::wal::Writer;
-use crate::{GroupHandle, MachineKind, Replica, Unapplied, rules};
+use crate::{GroupHandle, MachineKind, Replica, Unapplied, machine_version};
 
-/// Messages from peers that wait for the driver; when it is full, peers are held back.
+/// Capacity of the driver's event queue. A full queue applies backpressure to peers.
 const EVENTS: usize = 1024;
 
-/// What a member must know to start.
+/// Configuration of a broadcast member.
 #[derive(Clone, Debug)]
 pub struct BroadcastOptions {
     /// The cluster's name: peers of another cluster are refused.
     pub cluster: String,
-    /// Which of the members this one is.
+    /// This member's index in `members`.
     pub me: usize,
-    /// All members: their names, and where they are reached.
+    /// Name and address of every member.
     pub members: Vec<(String, SocketAddr)>,
-    /// How often members had moved when they came to where they are, by their indexes; those are left out that never did.
+    /// Move counts by member id. Members that never moved are omitted.
     pub moves: BTreeMap<usize, u32>,
-    /// Where this member keeps its log and its state.
+    /// The data directory.
     pub directory: Directory,
-    /// Commands, and as many queries, that wait in front of the group; beyond it: overloaded.
+    /// Capacity of the command queue, and of the query queue. Further calls fail as overloaded.
     pub calls_max: usize,
-    /// What this member does to the messages that it sends, for experiments.
+    /// Faults to inject into outgoing messages.
     pub faults: LinkFaults,
     /// The protocol's own bounds; all members must agree on those of requests and slots.
     pub bounds: Bounds,
@@ -115,7 +118,7 @@ pub struct BroadcastOptions {
 /// Why a member can't start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The list of members makes no group.
+    /// The member list is empty, too long, or lacks this member.
     #[error("a group must have 1 to {max} members, including this node", max = Config::MOST_MEMBERS)]
     Members,
     /// The log can't be restored.
@@ -123,7 +126,7 @@ pub enum StartError {
     Log {
         /// The data directory.
         directory: String,
-        /// Why not.
+        /// The cause.
         why: RestoreError,
     },
     /// The state can't be loaded.
@@ -131,25 +134,25 @@ pub enum StartError {
     State {
         /// The data directory.
         directory: String,
-        /// Why not.
+        /// The cause.
         why: ReplicaError,
     },
-    /// The group knows this node's disk in another seat.
+    /// This node's disk belongs to another member id.
     #[error(transparent)]
     Place(#[from] AnotherPlace),
-    /// The log holds what the earlier version has not applied.
+    /// The log has commands that the previous state-machine version did not apply.
     #[error(transparent)]
     Unapplied(#[from] Unapplied),
-    /// The system gives no thread.
+    /// A thread could not be spawned.
     #[error("can't start a thread: {0}")]
     Thread(#[from] std::io::Error),
 }
 
-/// Starts a member: restores it from its disk, and opens links to its peers. Blocks while it reads the disk, so call it where
-/// that does no harm, but within a tokio runtime. The peer service must be mounted at this member's address.
+/// Restores a member from its disk and connects it to its peers. The caller must serve the returned peer
+/// service at this member's address. Blocks on disk reads, and needs a tokio runtime.
 ///
 /// # Errors
-/// See [`StartError`]; nothing runs then.
+/// See [`StartError`]. Nothing is left running.
 pub fn start(
     kind: MachineKind,
     options: BroadcastOptions,
@@ -166,7 +169,7 @@ pub fn start_with(
     options: BroadcastOptions,
     peers: PeerOptions,
 ) -> Result<(GroupHandle, BroadcastPeerService, Running), StartError> {
-    let whereabouts = whereabouts(&options)?;
+    let address_book = address_book(&options)?;
     let (me, members) = (MemberId(number(options.me)?), number(options.members.len())?);
     let path = options.directory.path().display().to_string();
     let log_failed = |why| StartError::Log { directory: path.clone(), why };
@@ -174,19 +177,19 @@ pub fn start_with(
     let log = options.directory.log();
     let sink = Sink::new(options.directory.scratch().map_err(|error| state_failed(error.into()))?);
     let replica = Replica::open(kind, options.directory.state()).map_err(state_failed)?;
-    if rules::differ(kind.rules, &log) {
-        // What was applied is about to be dropped from the log.
+    if machine_version::is_incompatible(kind.version, &log) {
+        // The applied entries are about to be purged.
         replica.sync().map_err(state_failed)?;
     }
     let position = replica.position();
     let slot = position::slot(position.as_deref());
     let disk = DiskId(options.directory.disk().as_u128());
     let applied = position.as_deref().and_then(position::read);
-    let durable = restore::restore(&log, kind.rules, disk, members, applied).map_err(|why| match why {
+    let durable = restore::restore(&log, kind.version, disk, members, applied).map_err(|why| match why {
         RestoreError::Unapplied => Unapplied { directory: path.clone() }.into(),
         why => log_failed(why),
     })?;
-    AnotherPlace::check(&path, restore::seat_of_disk(&durable), options.me)?;
+    AnotherPlace::check(&path, restore::member_of_disk(&durable), options.me)?;
     tracing::info!(
         incarnation = durable.incarnation.0,
         %disk,
@@ -198,13 +201,13 @@ pub fn start_with(
     );
 
     let stop = CancellationToken::new();
-    let (fatal, alarm) = Fatal::new();
+    let (fatal, errors) = Fatal::new();
     let applied = Applied::new(slot);
     let writer = Arc::new(Writer::spawn(Arc::new(log))?);
     let log = Wal::new(Arc::clone(&writer), fatal.clone());
-    let turn = Turn::default();
+    let apply_lock = ApplyLock::default();
     let (applier, applier_thread) =
-        applier::start(replica.clone(), applied.clone(), turn.clone(), fatal.clone())?;
+        applier::start(replica.clone(), applied.clone(), apply_lock.clone(), fatal.clone())?;
     let (readers, mut threads) = reader::start(&replica, &applied, &fatal)?;
     let (state_sync, sync_thread) = state_sync::start(replica.clone(), applied.clone(), fatal.clone())?;
     threads.extend([applier_thread, sync_thread]);
@@ -216,13 +219,13 @@ pub fn start_with(
     let hooks = Members {
         me: options.me,
         names: names.clone(),
-        whereabouts: whereabouts.clone(),
+        address_book: address_book.clone(),
         events: events_in.clone(),
     };
     let handshake = Handshake {
         cluster: options.cluster,
         protocol: "broadcast",
-        rules: kind.rules.own,
+        version: kind.version.own,
         me: NodeId::new(options.me, disk.0),
         hooks: Box::new(hooks),
     };
@@ -230,14 +233,14 @@ pub fn start_with(
     let outbox = Outbox::new(links.clone(), options.me, members.into(), &options.faults);
     let (publisher, status_out) = Publisher::new(links.clone(), path);
     let diagnostics = publisher.diagnostics();
-    let status = StatusReport::new(names, whereabouts.clone(), publisher);
+    let status = StatusReport::new(names, address_book.clone(), publisher);
     let (snapshots, wanted) = mpsc::channel(1);
     let fetcher = Fetcher { links: links.clone(), sink, applier: applier.clone(), events: events_in.clone() };
     let donor = Donor::new(replica.clone(), events_in.clone(), members.into());
     let service =
         BroadcastPeerService::new(links.clone(), Inbox { events: events_in, donor: Arc::clone(&donor) });
     let clock = Clock::start();
-    let waiting = Waiting::new(me, durable.incarnation);
+    let pending = Pending::new(me, durable.incarnation);
     // The driver paces the read rounds.
     let bounds = Bounds { max_read_rounds: Pacing::WINDOW_MAX, ..options.bounds };
     let config = Config { seed: rand::random(), bounds, ..Config::new(me, members) };
@@ -246,9 +249,10 @@ pub fn start_with(
     let member = Member::new(config, durable, clock.now());
     let (queries, commands) = (Queries::new(queries), Commands::new(commands));
     let inputs = Inputs { events, commands, queries, state_durable: state_sync.durable.clone() };
-    let direct = Direct { replica: replica.clone(), applied: applied.clone(), turn, fatal: fatal.clone() };
-    let outlets = Outlets { log, applier, readers, direct: Some(direct), outbox, snapshots, status };
-    let driver = Driver::new(member, waiting, clock, applied, inputs, outlets);
+    let inline =
+        Inline { replica: replica.clone(), applied: applied.clone(), apply_lock, fatal: fatal.clone() };
+    let sinks = Sinks { log, applier, readers, inline: Some(inline), outbox, snapshots, status };
+    let driver = Driver::new(member, pending, clock, applied, inputs, sinks);
 
     let group = GroupHandle::new(kind.check, commands_in, queries_in, status_out, checksum(&replica));
     let group = replica.attach(group.with_diagnostics(diagnostics), |position| position::slot(position).0);
@@ -257,13 +261,13 @@ pub fn start_with(
         maintenance.boxed(),
         fetcher.run(wanted).boxed(),
         donor.expire().boxed(),
-        whereabouts.direct(links).boxed(),
+        address_book.update_links(links).boxed(),
     ];
-    let running = Running::start(driver, tasks, writer, state_sync, threads, (fatal, alarm), stop);
+    let running = Running::start(driver, tasks, writer, state_sync, threads, (fatal, errors), stop);
     Ok((group, service, running))
 }
 
-/// The rule that a sabotaged process does not keep.
+/// The safety rule that a sabotaged process violates.
 #[cfg(feature = "breakable")]
 fn broken_rule() -> Option<agora_broadcast::Rule> {
     use agora_broadcast::Rule;
@@ -271,18 +275,18 @@ fn broken_rule() -> Option<agora_broadcast::Rule> {
     agora_sabotage::breaks(Promise::WholeEpochs).then_some(Rule::NeverClaimWithLess)
 }
 
-fn whereabouts(options: &BroadcastOptions) -> Result<Whereabouts, StartError> {
+fn address_book(options: &BroadcastOptions) -> Result<AddressBook, StartError> {
     let count = number(options.members.len())?;
     if options.me >= options.members.len() || count > Config::MOST_MEMBERS {
         return Err(StartError::Members);
     }
     let moves = |index: &usize| options.moves.get(index).copied().unwrap_or_default();
-    let place = |(index, (_, address)): (usize, &(String, SocketAddr))| Place {
+    let location = |(index, (_, address)): (usize, &(String, SocketAddr))| Location {
         address: *address,
         moves: moves(&index),
     };
-    let places = options.members.iter().enumerate().map(place).collect();
-    Whereabouts::new(options.me, places).ok_or(StartError::Members)
+    let locations = options.members.iter().enumerate().map(location).collect();
+    AddressBook::new(options.me, locations).ok_or(StartError::Members)
 }
 
 fn number(index: usize) -> Result<u16, StartError> {

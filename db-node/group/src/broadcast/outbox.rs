@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use tokio::sync::Semaphore;
 
-use super::faults::{Fate, LinkFaults};
+use super::faults::{Injector, LinkFaults};
 use super::wire;
 use crate::peer::{Lane, Links};
 
@@ -27,7 +27,7 @@ enum Route {
 
 pub(super) struct Outbox {
     pub(super) links: Links,
-    peers: Vec<(Arc<Peer>, Fate)>,
+    peers: Vec<(Arc<Peer>, Injector)>,
     delayed: Arc<Semaphore>,
 }
 
@@ -43,7 +43,7 @@ impl Outbox {
         let peer = |member| {
             let window = Arc::new(Semaphore::new(RETRANSMIT_WINDOW_BYTES as usize));
             let peer = Peer { links: links.clone(), member, window, dropped: AtomicU64::new(0) };
-            (Arc::new(peer), Fate::new(faults.clone(), me, member))
+            (Arc::new(peer), Injector::new(faults.clone(), me, member))
         };
         Outbox {
             peers: (0..members).map(peer).collect(),
@@ -59,7 +59,7 @@ impl Outbox {
         self.send_frame(to.0.into(), route, &frame(message));
     }
 
-    /// Sends to all peers, and to this one first.
+    /// Sends to all peers, starting with `first`.
     pub(super) fn send_all(&mut self, message: &Message, first: MemberId) {
         let (frame, first) = (frame(message), usize::from(first.0));
         for member in (first..self.peers.len()).chain(0..first) {
@@ -73,11 +73,11 @@ impl Outbox {
     }
 
     fn send_frame(&mut self, member: usize, route: Route, frame: &Bytes) {
-        let Some((peer, fate)) = self.peers.get_mut(member) else { return };
-        if !fate.is_fickle() {
+        let Some((peer, injector)) = self.peers.get_mut(member) else { return };
+        if !injector.is_active() {
             return peer.send(route, frame.clone());
         }
-        for delay in fate.next() {
+        for delay in injector.next() {
             let Ok(permit) = Arc::clone(&self.delayed).try_acquire_owned() else { return };
             let (peer, frame) = (Arc::clone(peer), frame.clone());
             tokio::spawn(async move {

@@ -1,4 +1,4 @@
-//! When the driver may start its next batch of commands, or of queries.
+//! Pacing of the driver's batches: a window of batches in flight, with a minimum gap between them.
 
 use std::time::Duration;
 

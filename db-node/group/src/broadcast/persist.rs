@@ -11,7 +11,7 @@ use super::fatal::Fatal;
 use super::records;
 use crate::wal::{self, Batch, Outcome, Writer};
 
-/// Named values of the log.
+/// Keys of the WAL's metadata.
 pub(super) const INCARNATION: &str = "incarnation";
 pub(super) const PROMISED: &str = "promised";
 pub(super) const ACCEPTED: &str = "accepted";
@@ -21,34 +21,34 @@ pub(super) const BOUND: &str = "bound";
 /// Persists in flight. Beyond it, the driver waits for the disk.
 const IN_FLIGHT: usize = 4096;
 
-/// Writes that belong together.
+/// Writes that must be atomic.
 pub(super) struct Persist {
     pub(super) id: PersistId,
     pub(super) writes: Vec<Write>,
 }
 
-/// What is to be written, and waits for more as long as all of it may.
+/// Coalesces writes until the earliest of their deadlines.
 #[derive(Default)]
-pub(super) struct Unwritten {
-    together: Option<Persist>,
-    /// None if nothing waits.
-    pub(super) until: Option<Instant>,
+pub(super) struct WriteBuffer {
+    buffered: Option<Persist>,
+    /// `None` if the buffer is empty.
+    pub(super) deadline: Option<Instant>,
 }
 
-impl Unwritten {
-    /// The next persist, which may wait for so long.
-    pub(super) fn add(&mut self, Persist { id, writes }: Persist, patience: Duration, now: Instant) {
-        let together = self.together.get_or_insert_with(|| Persist { id, writes: Vec::new() });
-        together.id = id;
-        together.writes.extend(writes);
-        let until = now + patience;
-        self.until = Some(self.until.map_or(until, |other| other.min(until)));
+impl WriteBuffer {
+    /// Buffers writes for at most `delay_max`.
+    pub(super) fn add(&mut self, Persist { id, writes }: Persist, delay_max: Duration, now: Instant) {
+        let buffered = self.buffered.get_or_insert_with(|| Persist { id, writes: Vec::new() });
+        buffered.id = id;
+        buffered.writes.extend(writes);
+        let deadline = now + delay_max;
+        self.deadline = Some(self.deadline.map_or(deadline, |other| other.min(deadline)));
     }
 
-    /// All of it, once one part has waited long enough, or nothing is to wait.
+    /// Takes the buffered writes if the deadline has passed or they may not wait.
     pub(super) fn take_if(&mut self, now: Instant, may_wait: bool) -> Option<Persist> {
-        self.until.take_if(|until| !may_wait || *until <= now)?;
-        self.together.take()
+        self.deadline.take_if(|deadline| !may_wait || *deadline <= now)?;
+        self.buffered.take()
     }
 }
 
@@ -92,7 +92,7 @@ impl wal::Write for Submitted {
             match write {
                 Write::Promise(epoch) => batch.set(PROMISED, records::promised(*epoch)),
                 Write::Accept { epoch, roster } => batch.set(ACCEPTED, records::accepted(*epoch, roster)),
-                Write::Bind(founder) => batch.set(BOUND, records::bound(*founder)),
+                Write::Bind(initiator) => batch.set(BOUND, records::bound(*initiator)),
                 Write::Incarnation(incarnation) => batch.set(INCARNATION, records::incarnation(*incarnation)),
                 Write::Append(entries) => {
                     entries
@@ -121,28 +121,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_may_wait_is_written_in_time_or_with_what_may_not() {
-        const PATIENCE: Duration = Duration::from_millis(5);
+    fn buffered_writes_flush_at_the_earliest_deadline() {
+        const DELAY: Duration = Duration::from_millis(5);
         let now = Instant::now();
-        let mut unwritten = Unwritten::default();
-        let add = |unwritten: &mut Unwritten, id, patience, now| {
+        let mut write_buffer = WriteBuffer::default();
+        let add = |write_buffer: &mut WriteBuffer, id, delay_max, now| {
             let writes = vec![Write::Append(Vec::new())];
-            unwritten.add(Persist { id: PersistId(id), writes }, patience, now);
+            write_buffer.add(Persist { id: PersistId(id), writes }, delay_max, now);
         };
         let written = |persist: Option<Persist>| persist.map(|persist| (persist.id.0, persist.writes.len()));
-        assert_eq!(written(unwritten.take_if(now, false)), None);
+        assert_eq!(written(write_buffer.take_if(now, false)), None);
 
-        add(&mut unwritten, 1, PATIENCE, now);
-        add(&mut unwritten, 2, PATIENCE, now + PATIENCE / 2);
-        assert_eq!(written(unwritten.take_if(now + PATIENCE / 2, true)), None);
-        assert_eq!(written(unwritten.take_if(now + PATIENCE, true)), Some((2, 2)));
-        assert_eq!(unwritten.until, None);
+        add(&mut write_buffer, 1, DELAY, now);
+        add(&mut write_buffer, 2, DELAY, now + DELAY / 2);
+        assert_eq!(written(write_buffer.take_if(now + DELAY / 2, true)), None);
+        assert_eq!(written(write_buffer.take_if(now + DELAY, true)), Some((2, 2)));
+        assert_eq!(write_buffer.deadline, None);
 
-        add(&mut unwritten, 3, PATIENCE, now);
-        add(&mut unwritten, 4, Duration::ZERO, now);
-        assert_eq!(written(unwritten.take_if(now, true)), Some((4, 2)));
+        add(&mut write_buffer, 3, DELAY, now);
+        add(&mut write_buffer, 4, Duration::ZERO, now);
+        assert_eq!(written(write_buffer.take_if(now, true)), Some((4, 2)));
 
-        add(&mut unwritten, 5, PATIENCE, now);
-        assert_eq!(written(unwritten.take_if(now, false)), Some((5, 1)));
+        add(&mut write_buffer, 5, DELAY, now);
+        assert_eq!(written(write_buffer.take_if(now, false)), Some((5, 1)));
     }
 }

@@ -1,5 +1,5 @@
-//! The position of a replica in this group: the last applied slot, and the epoch in which it was assigned. The epoch tells after a
-//! restart whether the log agrees with what is applied.
+//! A replica's position: the last applied slot and the epoch that assigned it. After a restart, the epoch
+//! shows whether the log agrees with the state.
 
 use agora_broadcast::{Epoch, MemberId, Slot};
 
@@ -10,13 +10,12 @@ pub(super) fn of(slot: Slot, epoch: Epoch) -> Vec<u8> {
     bytes
 }
 
-/// The slot of a position. A replica without one is before the first slot, and so is one with bytes that are no position:
-/// then all of the log is applied again, or refused if the log does not reach back that far.
+/// A missing or malformed position counts as slot 0. The whole log is then replayed, or rejected if it was
+/// purged.
 pub(super) fn slot(position: Option<&[u8]>) -> Slot {
     position.and_then(read).map_or(Slot(0), |(slot, _)| slot)
 }
 
-/// Slot and epoch of a position.
 pub(super) fn read(position: &[u8]) -> Option<(Slot, Epoch)> {
     let (slot, rest) = position.split_first_chunk()?;
     let (counter, rest) = rest.split_first_chunk()?;
@@ -30,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_position_is_read_as_it_was_written_and_anything_else_is_none() {
+    fn positions_round_trip_and_malformed_ones_are_slot_zero() {
         let epoch = Epoch { counter: 7, coordinator: MemberId(3) };
         let bytes = of(Slot(42), epoch);
         assert_eq!(read(&bytes), Some((Slot(42), epoch)));

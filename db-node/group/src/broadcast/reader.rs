@@ -12,7 +12,7 @@ use super::applied::Applied;
 use super::fatal::Fatal;
 use crate::{Failure, Query, Replica};
 
-/// Groups of queries that wait for a thread; their number is also bounded by the rounds that may be under way.
+/// Queued jobs, which the window of read rounds also bounds.
 const QUEUE: usize = 64;
 /// More would only contend for the state.
 const THREADS_MAX: usize = 4;
@@ -20,7 +20,7 @@ const THREADS_MAX: usize = 4;
 /// Queries that share a read slot.
 pub(super) struct ReadJob {
     pub(super) slot: Slot,
-    /// The time when they began to wait for it, or later.
+    /// The log time, sampled after the queries arrived.
     pub(super) now: Timestamp,
     pub(super) queries: Vec<Query>,
 }
@@ -46,7 +46,7 @@ pub(super) fn start(
 
 fn run(replica: &Replica, applied: &Applied, jobs: &Mutex<mpsc::Receiver<ReadJob>>) {
     loop {
-        // One thread waits at the queue, the others at its lock: whoever gets a job lets the next one in.
+        // One thread blocks on the queue, the others on its lock.
         let job = jobs.lock().blocking_recv();
         let Some(ReadJob { slot, now, queries }) = job else { return };
         let reached = applied.wait(slot).is_ok();
@@ -55,7 +55,7 @@ fn run(replica: &Replica, applied: &Applied, jobs: &Mutex<mpsc::Receiver<ReadJob
                 true => replica.query(now, &query).map_err(|malformed| Failure::Malformed(malformed.0)),
                 false => Err(Failure::Unavailable("this node is stopping".into())),
             };
-            // Nobody waits any more when the client gave up.
+            // The client may have given up.
             let _ = answer.send(result);
         }
     }

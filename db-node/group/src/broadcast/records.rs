@@ -1,7 +1,7 @@
-//! How the protocol's durable things look on disk: a version byte, then protobuf.
+//! On-disk encoding of the protocol's durable state: a version byte, then protobuf.
 //!
-//! Protobuf, because a node of the next version must be able to read what this one wrote. The messages are written out here and
-//! not in a `.proto` file, since nobody but this module ever reads them.
+//! Protobuf lets later releases read these records. Only this module uses the messages, so they have no
+//! `.proto` file.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,19 +20,19 @@ const VERSION: u8 = 2;
 /// A record that can't be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadRecord {
-    /// It has nothing in it.
+    /// The record is empty.
     #[error("it is empty")]
     Empty,
-    /// Another version of the program wrote it.
+    /// The format version is not supported.
     #[error("it has version {0}, but this program reads version {VERSION}")]
     Version(u8),
-    /// It is not what that version writes.
+    /// The protobuf is malformed.
     #[error(transparent)]
     Malformed(#[from] prost::DecodeError),
-    /// It has no sense.
+    /// A field is missing or invalid.
     #[error("{0}")]
     Senseless(String),
-    /// A number is larger than it can be.
+    /// A member id is out of range.
     #[error("it names member {0}")]
     Member(u32),
 }
@@ -109,7 +109,7 @@ struct SequencedRecord {
     upto: u64,
 }
 
-/// An entry, as the log holds it at the position that is its slot.
+/// Encodes an entry. Its slot is not stored, since it equals the WAL position.
 pub(super) fn entry(entry: &Entry) -> Vec<u8> {
     let requests = entry.bodies.iter().map(|request| RequestRecord {
         sender: request.id.sender.0.into(),
@@ -119,13 +119,12 @@ pub(super) fn entry(entry: &Entry) -> Vec<u8> {
     });
     let Sequence { epoch, time_ms, change, .. } = entry.sequence;
     let change = change.map(wire::change_to);
-    seal(&EntryRecord { epoch: epoch_record(epoch), time_ms, requests: requests.collect(), change })
+    encode(&EntryRecord { epoch: epoch_record(epoch), time_ms, requests: requests.collect(), change })
 }
 
-/// The entry that [`entry`] made these bytes from, found at this position.
 pub(super) fn read_entry(position: u64, bytes: &[u8]) -> Result<Entry, BadRecord> {
     // Commands become slices of this one allocation.
-    let record: EntryRecord = open(Bytes::copy_from_slice(bytes))?;
+    let record: EntryRecord = decode(Bytes::copy_from_slice(bytes))?;
     let bodies = record.requests.into_iter().map(|request| {
         let id = RequestId {
             sender: member(request.sender)?,
@@ -140,46 +139,43 @@ pub(super) fn read_entry(position: u64, bytes: &[u8]) -> Result<Entry, BadRecord
         slot: Slot(position),
         requests: bodies.iter().map(|body| body.id).collect(),
         time_ms: record.time_ms,
-        change: record.change.map(wire::change).transpose().map_err(senseless)?,
+        change: record.change.map(wire::change).transpose().map_err(invalid)?,
     };
     Ok(Entry { sequence, bodies })
 }
 
-/// An epoch that was promised.
 pub(super) fn promised(epoch: Epoch) -> Vec<u8> {
-    seal(&epoch_record(epoch))
+    encode(&epoch_record(epoch))
 }
 
 pub(super) fn read_promised(bytes: &[u8]) -> Result<Epoch, BadRecord> {
-    read_epoch(&open(Bytes::copy_from_slice(bytes))?)
+    read_epoch(&decode(Bytes::copy_from_slice(bytes))?)
 }
 
-/// An epoch that was accepted, with its roster.
 pub(super) fn accepted(epoch: Epoch, roster: &[RosterEntry]) -> Vec<u8> {
     let roster = roster
         .iter()
-        .map(|place| RosterRecord { member: place.member.0.into(), incarnation: place.incarnation.0 });
-    seal(&AcceptedRecord { epoch: epoch_record(epoch), roster: roster.collect() })
+        .map(|entry| RosterRecord { member: entry.member.0.into(), incarnation: entry.incarnation.0 });
+    encode(&AcceptedRecord { epoch: epoch_record(epoch), roster: roster.collect() })
 }
 
 pub(super) fn read_accepted(bytes: &[u8]) -> Result<(Epoch, Vec<RosterEntry>), BadRecord> {
-    let record: AcceptedRecord = open(Bytes::copy_from_slice(bytes))?;
-    let place = |place: &RosterRecord| {
-        Ok(RosterEntry { member: member(place.member)?, incarnation: Incarnation(place.incarnation) })
+    let record: AcceptedRecord = decode(Bytes::copy_from_slice(bytes))?;
+    let entry = |entry: &RosterRecord| {
+        Ok(RosterEntry { member: member(entry.member)?, incarnation: Incarnation(entry.incarnation) })
     };
-    let roster = record.roster.iter().map(place).collect::<Result<_, BadRecord>>()?;
+    let roster = record.roster.iter().map(entry).collect::<Result<_, BadRecord>>()?;
     Ok((read_epoch(&record.epoch)?, roster))
 }
 
-/// A member's incarnation.
 pub(super) fn incarnation(incarnation: Incarnation) -> Vec<u8> {
     incarnation.0.to_be_bytes().to_vec()
 }
 
-/// The founder that was told last that this member knows of no group.
-pub(super) fn bound(founder: DiskId) -> Vec<u8> {
+/// Encodes the bootstrap initiator to which this member last declared itself empty.
+pub(super) fn bound(initiator: DiskId) -> Vec<u8> {
     let mut bytes = vec![VERSION];
-    bytes.extend(founder.0.to_be_bytes());
+    bytes.extend(initiator.0.to_be_bytes());
     bytes
 }
 
@@ -195,14 +191,14 @@ pub(super) fn read_bound(bytes: &[u8]) -> Result<DiskId, BadRecord> {
     }
 }
 
-/// What the log starts from.
+/// Encodes the protocol state before the first retained entry.
 pub(super) fn base(base: &Base) -> Vec<u8> {
     let sequenced = base.sequenced.iter().map(|((sender, incarnation), upto)| SequencedRecord {
         sender: sender.0.into(),
         incarnation: incarnation.0,
         upto: *upto,
     });
-    seal(&BaseRecord {
+    encode(&BaseRecord {
         slot: base.slot.0,
         epoch: epoch_record(base.epoch),
         time_ms: base.time_ms,
@@ -212,7 +208,7 @@ pub(super) fn base(base: &Base) -> Vec<u8> {
 }
 
 pub(super) fn read_base(bytes: &[u8]) -> Result<Base, BadRecord> {
-    let record: BaseRecord = open(Bytes::copy_from_slice(bytes))?;
+    let record: BaseRecord = decode(Bytes::copy_from_slice(bytes))?;
     let sequenced = record
         .sequenced
         .iter()
@@ -223,11 +219,11 @@ pub(super) fn read_base(bytes: &[u8]) -> Result<Base, BadRecord> {
         epoch: read_epoch(&record.epoch)?,
         time_ms: record.time_ms,
         sequenced,
-        members: wire::members(record.members).map_err(senseless)?,
+        members: wire::members(record.members).map_err(invalid)?,
     })
 }
 
-fn senseless(malformed: wire::Malformed) -> BadRecord {
+fn invalid(malformed: wire::Malformed) -> BadRecord {
     BadRecord::Senseless(malformed.to_string())
 }
 
@@ -243,14 +239,14 @@ fn member(number: u32) -> Result<MemberId, BadRecord> {
     u16::try_from(number).map(MemberId).map_err(|_| BadRecord::Member(number))
 }
 
-fn seal(message: &impl Message) -> Vec<u8> {
+fn encode(message: &impl Message) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(1 + message.encoded_len());
     bytes.push(VERSION);
     message.encode_raw(&mut bytes);
     bytes
 }
 
-fn open<T: Message + Default>(mut bytes: Bytes) -> Result<T, BadRecord> {
+fn decode<T: Message + Default>(mut bytes: Bytes) -> Result<T, BadRecord> {
     match bytes.first() {
         None => Err(BadRecord::Empty),
         Some(&VERSION) => Ok(T::decode(bytes.split_off(1))?),
@@ -268,7 +264,7 @@ mod tests {
         Epoch { counter: 7, coordinator: MemberId(4) }
     }
 
-    /// One seat taken twice, one vacant.
+    /// One voter on its second disk, and one vacancy.
     fn list() -> MemberList {
         let seats = vec![Seat { disk: Some(DiskId(9)), generation: 2 }, Seat { disk: None, generation: 0 }];
         MemberList { group: DiskId(1 << 127), seats, changed: Slot(80) }
@@ -289,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn records_round_trip() {
         let entry = sample();
         assert_eq!(read_entry(12, &super::entry(&entry)).unwrap(), entry);
         assert_eq!(read_promised(&promised(epoch())).unwrap(), epoch());
@@ -307,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_records_are_refused() {
+    fn corrupt_records_are_rejected() {
         let good = super::entry(&sample());
         assert_eq!(read_entry(1, &[]), Err(BadRecord::Empty));
         assert_eq!(read_entry(1, &[9, 1, 2]), Err(BadRecord::Version(9)));

@@ -1,4 +1,4 @@
-//! Founds the group anew from what one member has. See [`crate::recovery`].
+//! Bootstraps a broadcast group from a surviving member or a backup. See [`crate::recovery`].
 
 use agora_broadcast::{Base, DiskId, Durable, Entry, Epoch, Incarnation, MemberId, Slot};
 use agora_machine::Timestamp;
@@ -6,65 +6,66 @@ use agora_storage::{Directory, LogBatch};
 
 use super::persist::{ACCEPTED, BASE, INCARNATION, PROMISED};
 use super::{position, records, restore};
-use crate::recovery::{RecoveryError, Seed, copied};
-use crate::{MachineKind, Unapplied, rules};
+use crate::recovery::{RecoveryError, Seed, open_copy};
+use crate::{MachineKind, Unapplied, machine_version};
 
-/// Fills the empty data directories of all members, in their order, with what is left of a group of as many members; tells the slot
-/// that they stand at. Blocks.
+/// Bootstraps a group of the same size from a survivor's data, and returns its initial slot. `members` are
+/// empty data directories, in member id order. Blocks.
 ///
 /// # Errors
-/// The data that are left can't be used, or a disk fails. The directories are of no use then.
-pub fn recover(kind: MachineKind, left: &Directory, members: &[Directory]) -> Result<u64, RecoveryError> {
-    let nothing = || RecoveryError::Nothing(left.path().to_owned());
+/// The survivor's data is unusable, or a disk fails. The new directories must then be discarded.
+pub fn recover(kind: MachineKind, survivor: &Directory, members: &[Directory]) -> Result<u64, RecoveryError> {
+    let nothing = || RecoveryError::Nothing(survivor.path().to_owned());
     let (first, count) = (members.first().ok_or_else(nothing)?, u16::try_from(members.len()));
-    let (log, disk) = (left.log(), DiskId(left.disk().as_u128()));
+    let (log, disk) = (survivor.log(), DiskId(survivor.disk().as_u128()));
     if log.meta(INCARNATION).is_none() {
         return Err(nothing());
     }
-    let applied = left.state().position().as_deref().and_then(position::read);
-    let found = restore::read_all(&log, disk, Incarnation(0), count.map_err(|_| nothing())?, applied)?;
-    // A new member that died when it had just installed a snapshot belongs to no epoch yet.
-    if found.accepted.counter == 0 && found.applied == Slot(0) {
+    let applied = survivor.state().position().as_deref().and_then(position::read);
+    let durable = restore::read_all(&log, disk, Incarnation(0), count.map_err(|_| nothing())?, applied)?;
+    // A learner that crashed right after installing a snapshot has a state, but no epoch yet.
+    if durable.accepted.counter == 0 && durable.applied == Slot(0) {
         return Err(nothing());
     }
-    let replica = copied(kind, left, first)?;
-    let (mut slot, mut time_ms) = (found.base.slot, found.base.time_ms);
-    // If the state came with a snapshot just before the end, the log may be another one than led to it.
-    let disagrees =
-        |entry: &Entry| entry.sequence.slot == found.applied && entry.sequence.epoch != found.applied_epoch;
-    let entries = if found.entries.iter().any(disagrees) { &[] } else { &found.entries[..] };
-    let is_unapplied = |entry: &Entry| entry.sequence.slot > found.applied && !entry.bodies.is_empty();
-    if rules::differ(kind.rules, &log) && entries.iter().any(is_unapplied) {
-        return Err(Unapplied { directory: left.path().display().to_string() }.into());
+    let replica = open_copy(kind, survivor, first)?;
+    let (mut slot, mut time_ms) = (durable.base.slot, durable.base.time_ms);
+    // After such a crash, the log may also diverge from the state.
+    let disagrees = |entry: &Entry| {
+        entry.sequence.slot == durable.applied && entry.sequence.epoch != durable.applied_epoch
+    };
+    let entries = if durable.entries.iter().any(disagrees) { &[] } else { &durable.entries[..] };
+    let is_unapplied = |entry: &Entry| entry.sequence.slot > durable.applied && !entry.bodies.is_empty();
+    if machine_version::is_incompatible(kind.version, &log) && entries.iter().any(is_unapplied) {
+        return Err(Unapplied { directory: survivor.path().display().to_string() }.into());
     }
     for entry in entries {
         (slot, time_ms) = (entry.sequence.slot, entry.sequence.time_ms);
-        if slot > found.applied {
+        if slot > durable.applied {
             let commands = entry.bodies.iter().flat_map(|request| &request.commands);
             let commands: Vec<_> = commands.map(|command| (Timestamp(time_ms), command.clone())).collect();
             replica.apply(&commands, position::of(slot, entry.sequence.epoch))?;
         }
     }
-    let seed = Seed::recovered(replica, slot.max(found.applied).0, Timestamp(time_ms))?;
+    let seed = Seed::recovered(replica, slot.max(durable.applied).0, Timestamp(time_ms))?;
     bootstrap(&seed, members)?;
     Ok(seed.index)
 }
 
-/// Makes the new data directories of all members, in their order, a group that starts with `seed`. Blocks.
+/// Bootstraps a group from `seed`. `members` are empty data directories, in member id order. Blocks.
 ///
 /// # Errors
-/// A disk fails. The directories are of no use then.
+/// A disk fails. The directories must then be discarded.
 pub fn bootstrap(seed: &Seed, members: &[Directory]) -> Result<(), RecoveryError> {
     let (slot, time_ms) = (Slot(seed.index), seed.time.0);
     let disks: Vec<DiskId> = members.iter().map(|member| DiskId(member.disk().as_u128())).collect();
     for (me, member) in (0..).map(MemberId).zip(members) {
         seed.install(member, &position::of(slot, Epoch::FOUNDING))?;
-        let founded = Durable::founded(me, &disks);
-        let base = Base { slot, time_ms, ..founded.base };
+        let initial = Durable::founded(me, &disks);
+        let base = Base { slot, time_ms, ..initial.base };
         let meta = vec![
-            (INCARNATION, Some(records::incarnation(founded.incarnation))),
-            (PROMISED, Some(records::promised(founded.promised))),
-            (ACCEPTED, Some(records::accepted(founded.accepted, &founded.roster))),
+            (INCARNATION, Some(records::incarnation(initial.incarnation))),
+            (PROMISED, Some(records::promised(initial.promised))),
+            (ACCEPTED, Some(records::accepted(initial.accepted, &initial.roster))),
             (BASE, Some(records::base(&base))),
         ];
         member.log().write(LogBatch { meta, purge_upto: Some(slot.0), ..LogBatch::default() })?;

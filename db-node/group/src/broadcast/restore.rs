@@ -1,11 +1,11 @@
-//! What a member finds on its disk when it starts.
+//! Restores the protocol's durable state from the WAL at startup.
 
 use agora_broadcast::{Base, BrokenLog, DiskId, Durable, Entry, Epoch, Incarnation, ListChange, Slot};
 use agora_storage::{Log, LogBatch, StorageError};
 
 use super::persist::{ACCEPTED, BASE, BOUND, INCARNATION, PROMISED};
 use super::records::{self, BadRecord};
-use crate::rules;
+use crate::machine_version::{self, MachineVersion};
 
 /// How much of the log is read at a time.
 const READ_BYTES: usize = 8 << 20;
@@ -13,41 +13,41 @@ const READ_BYTES: usize = 8 << 20;
 /// Why a member can't start from its disk.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// The disk, or the database on it.
+    /// The storage layer failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// A record that was read but makes no sense.
+    /// A record can't be decoded.
     #[error("the log's {what} can't be read: {error}")]
     Record {
-        /// Which one.
+        /// The record's name.
         what: String,
-        /// What is wrong with it.
+        /// The cause.
         error: BadRecord,
     },
-    /// What was read does not fit together.
+    /// The records contradict each other.
     #[error("the log is inconsistent: {0}")]
     Broken(#[from] BrokenLog),
-    /// The log holds commands that other rules are for.
+    /// The log has commands that the previous state-machine version did not apply.
     #[error("it has entries that the previous version did not apply")]
     Unapplied,
-    /// Something that must be there is not.
+    /// A required record is missing.
     #[error("the log has no {0}, although this node was started before; its disk has lost data")]
     Missing(&'static str),
-    /// The state was applied from another log.
+    /// There is a gap between the state and the log.
     #[error("the state is at slot {applied}, but the log starts after {base}; its disk has lost data")]
     StateBehindLog {
-        /// The slot that the state stands at.
+        /// The last applied slot.
         applied: u64,
-        /// The slot that the log starts after.
+        /// The last purged slot.
         base: u64,
     },
 }
 
-/// Restores what is durable, under a new incarnation that is itself durable when this returns, for a member that applies commands by
-/// these [rules]. `applied`: the last slot that is applied to the state, and its epoch, if any was applied. Blocks.
+/// Loads the durable state and persists a new incarnation. If the [`machine_version`] has changed, it also
+/// purges the applied entries. `applied` is the replica's position. Blocks.
 pub(super) fn restore(
     log: &Log,
-    rules: rules::Rules,
+    version: MachineVersion,
     disk: DiskId,
     members: u16,
     applied: Option<(Slot, Epoch)>,
@@ -63,15 +63,15 @@ pub(super) fn restore(
             (PROMISED, Some(records::promised(durable.promised))),
             (ACCEPTED, Some(accepted)),
             (BASE, Some(records::base(&durable.base))),
-            rules::kept(rules),
+            machine_version::meta(version),
         ];
         log.write(LogBatch { meta, ..LogBatch::default() })?;
         log.sync()?;
         return Ok(durable);
     }
     let mut durable = read_all(log, disk, incarnation, members, applied)?;
-    let mut batch = LogBatch { meta: vec![raised, rules::kept(rules)], ..LogBatch::default() };
-    if rules::differ(rules, log) {
+    let mut batch = LogBatch { meta: vec![raised, machine_version::meta(version)], ..LogBatch::default() };
+    if machine_version::is_incompatible(version, log) {
         let before = durable.base.slot;
         durable.purge_applied(members);
         if durable.entries.iter().any(|entry| !entry.bodies.is_empty()) {
@@ -81,7 +81,7 @@ pub(super) fn restore(
         batch.meta.push((BASE, Some(records::base(base))));
         batch.purge_upto = Some(base.slot.0).filter(|upto| *upto > before.0);
         tracing::info!(
-            version = rules.own,
+            version = version.own,
             first = base.slot.0 + 1,
             "the state-machine version changed since the last start"
         );
@@ -91,7 +91,7 @@ pub(super) fn restore(
     Ok(durable)
 }
 
-/// What is durable of a member that was started before, and that is of this incarnation now. Only reads. Blocks.
+/// Loads the durable state of a member that has run before, without writing. Blocks.
 pub(super) fn read_all(
     log: &Log,
     disk: DiskId,
@@ -125,19 +125,19 @@ pub(super) fn read_all(
     Ok(durable)
 }
 
-/// The seat that this member's log gives its disk, if it gives it one.
-pub(super) fn seat_of_disk(durable: &Durable) -> Option<usize> {
-    let mut seats: Vec<Option<DiskId>> = durable.base.members.seats.iter().map(|seat| seat.disk).collect();
+/// The member id under which the log lists this disk as a voter.
+pub(super) fn member_of_disk(durable: &Durable) -> Option<usize> {
+    let mut voters: Vec<Option<DiskId>> = durable.base.members.seats.iter().map(|voter| voter.disk).collect();
     for change in durable.entries.iter().filter_map(|entry| entry.sequence.change) {
         let (member, disk) = match change {
             ListChange::Remove { member, .. } => (member, None),
             ListChange::Add { member, disk } => (member, Some(disk)),
         };
-        if let Some(seat) = seats.get_mut(usize::from(member.0)) {
-            *seat = disk;
+        if let Some(voter) = voters.get_mut(usize::from(member.0)) {
+            *voter = disk;
         }
     }
-    seats.iter().position(|disk| *disk == Some(durable.disk))
+    voters.iter().position(|disk| *disk == Some(durable.disk))
 }
 
 fn read<T>(
@@ -203,8 +203,8 @@ mod tests {
     const DISK: DiskId = DiskId(1);
     const DISKS: [DiskId; 3] = [DISK, DiskId(2), DiskId(3)];
 
-    /// What a founder writes.
-    fn founded() -> LogBatch {
+    /// The writes of a bootstrap.
+    fn bootstrap_writes() -> LogBatch {
         let Durable { accepted, roster, base, .. } = Durable::founded(MemberId(0), &DISKS);
         let accepted = (ACCEPTED, Some(records::accepted(accepted, &roster)));
         LogBatch { meta: vec![accepted, (BASE, Some(records::base(&base)))], ..LogBatch::default() }
@@ -214,17 +214,17 @@ mod tests {
         log.write(LogBatch { append: entries.map(entry).collect(), ..LogBatch::default() }).unwrap();
     }
 
-    fn only(own: u32) -> rules::Rules {
-        rules::Rules { own, replays_from: own }
+    fn only(own: u32) -> MachineVersion {
+        MachineVersion { own, replays_from: own }
     }
 
     #[test]
-    fn a_first_start_finds_nothing_and_each_later_one_is_a_new_incarnation() {
+    fn the_first_start_is_empty_and_each_restart_increments_the_incarnation() {
         let root = tempfile::tempdir().unwrap();
         let log = log(&root);
         let first = restore(&log, only(1), DISK, 3, None).unwrap();
         assert_eq!(first, Durable::empty(DISK, Incarnation(1)));
-        log.write(founded()).unwrap();
+        log.write(bootstrap_writes()).unwrap();
         append(&log, 1..=5);
         let second = restore(&log, only(1), DISK, 3, applied(2)).unwrap();
         assert_eq!((second.incarnation, second.applied), (Incarnation(2), Slot(2)));
@@ -233,11 +233,11 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_were_applied_by_other_rules_go() {
+    fn a_new_machine_version_purges_the_applied_entries() {
         let root = tempfile::tempdir().unwrap();
         let log = log(&root);
         restore(&log, only(1), DISK, 3, None).unwrap();
-        log.write(founded()).unwrap();
+        log.write(bootstrap_writes()).unwrap();
         append(&log, 1..=5);
         let slots = |found: &Durable| found.entries.iter().map(|e| e.sequence.slot.0).collect::<Vec<_>>();
         let same = restore(&log, only(1), DISK, 3, applied(3)).unwrap();
@@ -247,7 +247,7 @@ mod tests {
             found.purge_applied(3);
             found.entries.len()
         });
-        assert_eq!(unlike.unwrap(), 5, "the state is not of this log");
+        assert_eq!(unlike.unwrap(), 5, "the state diverges from the log");
         assert!(matches!(restore(&log, only(2), DISK, 3, applied(3)), Err(RestoreError::Unapplied)));
         assert_eq!(
             restore(&log, only(1), DISK, 3, applied(3)).unwrap(),
@@ -262,14 +262,14 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_lacks_something_or_makes_no_sense_is_refused() {
+    fn an_incomplete_or_corrupt_log_is_rejected() {
         let root = tempfile::tempdir().unwrap();
         let log = log(&root);
         restore(&log, only(1), DISK, 3, None).unwrap();
-        log.write(founded()).unwrap();
+        log.write(bootstrap_writes()).unwrap();
         assert!(
             matches!(restore(&log, only(1), DISK, 2, None), Err(RestoreError::Broken(_))),
-            "a roster of others"
+            "the roster has an unknown member"
         );
         append(&log, 1..=3);
         let sequenced = BTreeMap::from([((MemberId(0), Incarnation(1)), 2)]);

@@ -1,4 +1,4 @@
-//! A member that runs: how to see that it failed, and how to stop it.
+//! Supervision and graceful shutdown of a member.
 
 use std::sync::Arc;
 use std::thread;
@@ -15,13 +15,13 @@ use super::fatal::Fatal;
 use super::state_sync::StateSync;
 use crate::wal::Writer;
 
-/// How long a thread that has ended may take to tell why.
-const TELLS_WITHIN: Duration = Duration::from_secs(1);
+/// How long an exiting thread may take to report its error.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A member that runs. Dropping it stops the member too, but does not sync its state.
+/// A running member. Dropping it stops the member without syncing its state.
 pub struct Running {
     stop: DropGuard,
-    alarm: watch::Receiver<Option<String>>,
+    errors: watch::Receiver<Option<String>>,
     tasks: Vec<JoinHandle<()>>,
     wal: Arc<Writer>,
     state_sync: StateSync,
@@ -35,31 +35,31 @@ impl Running {
         wal: Arc<Writer>,
         state_sync: StateSync,
         threads: Vec<thread::JoinHandle<()>>,
-        (fatal, alarm): (Fatal, watch::Receiver<Option<String>>),
+        (fatal, errors): (Fatal, watch::Receiver<Option<String>>),
         stop: CancellationToken,
     ) -> Self {
-        let (mut heard, token) = (alarm.clone(), stop.clone());
+        let (mut raised, token) = (errors.clone(), stop.clone());
         tokio::spawn(async move {
-            if heard.wait_for(Option::is_some).await.is_ok() {
+            if raised.wait_for(Option::is_some).await.is_ok() {
                 token.cancel();
             }
         });
-        let driver = tokio::spawn(watch_over(tokio::spawn(driver.run(stop.clone())), fatal, stop.clone()));
+        let driver = tokio::spawn(supervise(tokio::spawn(driver.run(stop.clone())), fatal, stop.clone()));
         let spawn = |task| tokio::spawn(stop.clone().run_until_cancelled_owned(task).map(drop));
         let tasks = tasks.into_iter().map(spawn).chain([driver]).collect();
-        Running { stop: stop.drop_guard(), alarm, tasks, wal, state_sync, threads }
+        Running { stop: stop.drop_guard(), errors, tasks, wal, state_sync, threads }
     }
 
-    /// Returns, with the reason, when the member can't go on. As long as it can, it does not return.
+    /// Waits for a fatal error, and returns its description.
     pub async fn failed(&self) -> String {
-        let mut alarm = self.alarm.clone();
-        match alarm.wait_for(Option::is_some).await.map(|why| why.clone()) {
+        let mut errors = self.errors.clone();
+        match errors.wait_for(Option::is_some).await.map(|why| why.clone()) {
             Ok(Some(why)) => why,
             _ => std::future::pending().await,
         }
     }
 
-    /// Stops the member: answers who still waits, ends the links, and makes the state durable.
+    /// Shuts down gracefully: fails pending calls, closes the links and syncs the state.
     pub async fn stop(self) {
         let Running { stop, tasks, wal, state_sync, threads, .. } = self;
         stop.disarm().cancel();
@@ -68,7 +68,7 @@ impl Running {
                 tracing::error!(%error, "a task of the group died");
             }
         }
-        // Only now is all applied that ever will be.
+        // The final sync comes after the driver has exited, so that no more slots are delivered.
         let join = move || {
             drop((wal, state_sync));
             threads.into_iter().filter_map(|thread| thread.join().err()).count()
@@ -81,12 +81,12 @@ impl Running {
     }
 }
 
-/// A driver that ends without being told to has met a broken invariant, or a thread that it needs did.
-async fn watch_over(driver: JoinHandle<()>, fatal: Fatal, stop: CancellationToken) {
+/// Raises a fatal error if the driver panics or exits without being stopped.
+async fn supervise(driver: JoinHandle<()>, fatal: Fatal, stop: CancellationToken) {
     match driver.await {
         Err(error) => fatal.raise(format!("the protocol failed: {error}")),
-        // The thread has let go of what the driver needs, and tells why in a moment.
-        Ok(()) if !stop.is_cancelled() && timeout(TELLS_WITHIN, fatal.raised()).await.is_err() => {
+        // A worker has closed its channel, and should be about to report the cause.
+        Ok(()) if !stop.is_cancelled() && timeout(REPORT_TIMEOUT, fatal.raised()).await.is_err() => {
             fatal.raise("a thread of the group ended".into());
         }
         Ok(()) => {}

@@ -1,4 +1,4 @@
-//! The thread that makes the applied state durable now and then, so that the log below it can be purged.
+//! The thread that periodically syncs the applied state, so that the log can be purged.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
@@ -12,10 +12,10 @@ use super::fatal::Fatal;
 use super::position;
 use crate::Replica;
 
-/// How often the state is made durable while it changes. What it lacks after a crash is applied from the log again.
+/// After a crash, changes since the last sync are replayed from the log.
 const PERIOD: Duration = Duration::from_secs(2);
 
-/// Keeps the thread alive; it makes the state durable a last time when this is dropped.
+/// Dropping it makes the thread sync once more and exit.
 pub(super) struct StateSync {
     _alive: Sender<()>,
     /// The slot up to which the state is durable.
@@ -28,7 +28,7 @@ pub(super) fn start(
     fatal: Fatal,
 ) -> std::io::Result<(StateSync, JoinHandle<()>)> {
     let (alive, ended) = channel();
-    // Nothing is known to be durable before the first sync, whatever was found on the disk.
+    // The state that was loaded at startup may not have been synced yet.
     let (report, durable) = watch::channel(Slot(0));
     let run = move || run(&replica, &applied, &ended, &report);
     let thread = fatal.thread("state-sync", run)?;

@@ -1,7 +1,7 @@
-//! What the driver tells the outside of its group, now and then, and which changes it logs.
+//! Publishes the member's status, and logs its changes.
 //!
-//! Each epoch is one line in the log of each member that is in it, with the reason and what it changes: of its coordinator that it
-//! began it, of the others that they joined it. A member that was started again knows no reason for the epoch in which it was.
+//! Each member logs one line per epoch, with the reason and the roster changes. The reason does not survive a
+//! restart.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,20 +12,19 @@ use agora_broadcast::{
 };
 use agora_net::Address;
 
-use super::whereabouts::Whereabouts;
+use super::address_book::AddressBook;
 use crate::diagnostics::Era;
 use crate::status::{GroupStatus, MovedMember, Protocol, Publisher, Quorum};
 
 /// A status is at most this old while the group works.
 const PERIOD: Duration = Duration::from_millis(20);
 
-/// Tells the status.
 pub(super) struct StatusReport {
     /// The members' names, by their ids.
     names: Vec<String>,
-    whereabouts: Whereabouts,
+    address_book: AddressBook,
     publisher: Publisher,
-    told: Option<Instant>,
+    published_at: Option<Instant>,
     prepared: Option<Epoch>,
     epoch: Option<Epoch>,
     roster: Vec<MemberId>,
@@ -35,12 +34,12 @@ pub(super) struct StatusReport {
 }
 
 impl StatusReport {
-    pub(super) fn new(names: Vec<String>, whereabouts: Whereabouts, publisher: Publisher) -> Self {
+    pub(super) fn new(names: Vec<String>, address_book: AddressBook, publisher: Publisher) -> Self {
         StatusReport {
             names,
-            whereabouts,
+            address_book,
             publisher,
-            told: None,
+            published_at: None,
             prepared: None,
             epoch: None,
             roster: Vec::new(),
@@ -50,15 +49,15 @@ impl StatusReport {
         }
     }
 
-    /// Called every turn: tells what is new, if there is another epoch or the last time was long enough ago. The protocol's
-    /// heartbeat makes sure that there is a turn soon after the last change.
-    pub(super) fn tell(&mut self, member: &Member, applied: Slot, dropped: u64) {
+    /// Publishes on an epoch change, and otherwise once per [`PERIOD`]. The driver calls it in every
+    /// iteration, and heartbeats ensure that one follows soon after any change.
+    pub(super) fn update(&mut self, member: &Member, applied: Slot, dropped: u64) {
         self.log_preparation(member);
         let is_same_epoch = self.epoch == Some(member.epoch());
-        if is_same_epoch && self.told.is_some_and(|told| told.elapsed() < PERIOD) {
+        if is_same_epoch && self.published_at.is_some_and(|published_at| published_at.elapsed() < PERIOD) {
             return;
         }
-        self.told = Some(Instant::now());
+        self.published_at = Some(Instant::now());
         let status = member.status();
         if !is_same_epoch && status.epoch.counter > 0 {
             self.publisher.record(self.era(member, &status));
@@ -66,7 +65,7 @@ impl StatusReport {
         self.log_epoch(&status);
         self.log_changes(&status, dropped);
         let quorum = match status.standing {
-            _ if self.whereabouts.moved_away().is_some() => Quorum::NotMissing,
+            _ if self.address_book.moved_away().is_some() => Quorum::NotMissing,
             Standing::CutOff if member.has_lost_quorum() => Quorum::Lost,
             Standing::CutOff | Standing::Empty => Quorum::Unreachable,
             _ => Quorum::NotMissing,
@@ -111,7 +110,7 @@ impl StatusReport {
         if self.epoch.replace(status.epoch) == Some(status.epoch) {
             return;
         }
-        let roster: Vec<MemberId> = status.roster.iter().map(|seat| seat.member).collect();
+        let roster: Vec<MemberId> = status.roster.iter().map(|entry| entry.member).collect();
         let before = std::mem::replace(&mut self.roster, roster.clone());
         let without = |all: &[MemberId], others: &[MemberId]| {
             let left: Vec<_> = all.iter().copied().filter(|member| !others.contains(member)).collect();
@@ -128,14 +127,14 @@ impl StatusReport {
 
     fn log_changes(&mut self, status: &Status, dropped: u64) {
         if self.members.as_ref() != Some(&status.members) {
-            let seats: Vec<_> = status.members.seats.iter().map(|seat| seat.disk).collect();
+            let seats: Vec<_> = status.members.seats.iter().map(|voter| voter.disk).collect();
             tracing::info!(?seats, changed = status.members.changed.0, "current membership");
             self.members = Some(Arc::clone(&status.members));
         }
         if self.standing.replace(status.standing) != Some(status.standing) {
             let wants = status.wants_change.map(|reason| self.reason(&reason));
             let (standing, silent) = (status.standing, self.list(&status.silent));
-            let outside = status.outside.map(because);
+            let outside = status.outside.map(describe_outside);
             tracing::info!(
                 ?standing,
                 outside,
@@ -163,7 +162,7 @@ impl StatusReport {
         status.why.map(|why| self.reason(&why))
     }
 
-    /// Why there should be another epoch, for people.
+    /// Describes the reason for an epoch change to operators.
     fn reason(&self, reason: &Reason) -> String {
         match reason {
             Reason::IncarnationGone { member, .. } => format!("{} restarted", self.name(*member)),
@@ -180,20 +179,20 @@ impl StatusReport {
     }
 
     fn moved(&self) -> Vec<MovedMember> {
-        let moved = self.whereabouts.moved().into_iter();
+        let moved = self.address_book.moved().into_iter();
         moved
-            .map(|(member, place)| MovedMember {
+            .map(|(member, location)| MovedMember {
                 member: member.0.into(),
-                address: place.address,
-                moves: place.moves,
+                address: location.address,
+                moves: location.moves,
             })
             .collect()
     }
 
     fn group_status(&self, status: &Status, applied: Slot) -> GroupStatus {
-        let outside_because = status.outside.map(because);
-        let moved_away = self.whereabouts.moved_away().map(|place| {
-            format!("it was moved to {}: this old instance is no longer a member", Address(place.address))
+        let outside_because = status.outside.map(describe_outside);
+        let moved_away = self.address_book.moved_away().map(|location| {
+            format!("it was moved to {}: this old instance is no longer a member", Address(location.address))
         });
         let not_ready_because = match (status.standing, &outside_because) {
             _ if moved_away.is_some() => moved_away,
@@ -209,7 +208,7 @@ impl StatusReport {
             committed: status.committed.0,
             protocol: Some(Protocol::Broadcast {
                 epoch: (status.epoch.counter, status.epoch.coordinator.0.into()),
-                roster: status.roster.iter().map(|seat| seat.member.0.into()).collect(),
+                roster: status.roster.iter().map(|entry| entry.member.0.into()).collect(),
                 next_owner: status.next_owner.0.into(),
                 incarnation: status.incarnation.0,
                 epoch_reason: self.epoch_reason(status),
@@ -219,7 +218,7 @@ impl StatusReport {
                     .members
                     .seats
                     .iter()
-                    .map(|seat| seat.disk.map(|disk| disk.to_string()))
+                    .map(|voter| voter.disk.map(|disk| disk.to_string()))
                     .collect(),
                 learners: status.learners.iter().map(|learner| learner.0.into()).collect(),
                 moved: self.moved(),
@@ -246,8 +245,8 @@ fn left_out(cause: LeftOut, epoch_reason: Option<Reason>) -> &'static str {
     }
 }
 
-/// Why a member takes no turns, for people.
-fn because(outside: Outside) -> String {
+/// Describes to operators why a member is not in the roster.
+fn describe_outside(outside: Outside) -> String {
     match outside {
         Outside::Empty => {
             "it has no group yet: it will join its peers' group, or bootstrap one if all peers are empty"

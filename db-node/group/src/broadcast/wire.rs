@@ -1,7 +1,7 @@
-//! The protocol's messages on the wire: to and from `proto/agora/broadcast.proto`.
+//! Converts the protocol's messages to and from `proto/agora/broadcast.proto`.
 //!
-//! Decoding never panics, and what it lets through is well-formed: numbers are in range, lists are bounded, nothing that a
-//! message can't do without is missing. Whether it makes sense is the protocol's business.
+//! Decoding never panics. It checks ranges, list lengths and required fields, and leaves semantic checks to
+//! the protocol.
 
 use std::sync::Arc;
 
@@ -11,24 +11,20 @@ use agora_broadcast::{
 };
 use agora_proto::broadcast as pb;
 
-/// Counters, slots, incarnations and the like stay below this: so nobody's arithmetic overflows.
-const MOST: u64 = 1 << 62;
-/// Requests that a slot may list. A run of them takes no more bytes than one, but each has its place in memory.
-const MOST_REQUESTS: usize = 1 << 12;
+/// Exclusive bound of counters, slots and incarnations, which keeps arithmetic from overflowing.
+const NUMBER_LIMIT: u64 = 1 << 62;
+/// Requests per slot. They are run-length encoded, so the frame size does not bound their memory.
+const SLOT_REQUESTS_MAX: usize = 1 << 12;
 
-/// A frame that no member sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Malformed {
-    /// Something that every such message has is not there.
     #[error("{0} is missing")]
     Missing(&'static str),
-    /// A number is larger than it can be.
     #[error("{0} is out of range")]
     OutOfRange(&'static str),
-    /// Another version's, or nobody's.
+    /// An enum value that this release does not know.
     #[error("{0} is unknown")]
     Unknown(&'static str),
-    /// A log's shape that no log has.
     #[error("an epoch history is not increasing")]
     History,
 }
@@ -118,7 +114,7 @@ fn body_to(body: &Body) -> pb::frame::Body {
             why: why.map(|why| pb::AskChange { reason: Some(reason_to(why)), ..pb::AskChange::default() }),
             members: Some(members_to(members)),
             epoch: Some(epoch_to(*epoch)),
-            roster: roster.iter().map(seat_to).collect(),
+            roster: roster.iter().map(roster_entry_to).collect(),
             history: Some(history_to(history)),
         }),
         Body::AskEpoch => To::AskEpoch(pb::AskEpoch {}),
@@ -186,7 +182,7 @@ fn body(body: pb::frame::Body) -> Result<Body> {
         },
         From::StartEpoch(it) => Body::StartEpoch {
             epoch: epoch(it.epoch, "an epoch")?,
-            roster: it.roster.iter().map(seat).collect::<Result<_>>()?,
+            roster: it.roster.iter().map(roster_entry).collect::<Result<_>>()?,
             history: history(it.history)?,
             members: members(it.members)?,
             // A later version may know of more reasons.
@@ -203,7 +199,7 @@ fn body(body: pb::frame::Body) -> Result<Body> {
 }
 
 fn number(value: u64, what: &'static str) -> Result<u64> {
-    if value < MOST { Ok(value) } else { Err(Malformed::OutOfRange(what)) }
+    if value < NUMBER_LIMIT { Ok(value) } else { Err(Malformed::OutOfRange(what)) }
 }
 
 fn slot(value: u64) -> Result<Slot> {
@@ -290,12 +286,12 @@ pub(super) fn change(change: pb::ListChange) -> Result<ListChange> {
     }
 }
 
-fn seat_to(seat: &RosterEntry) -> pb::RosterEntry {
-    pb::RosterEntry { member: seat.member.0.into(), incarnation: seat.incarnation.0 }
+fn roster_entry_to(entry: &RosterEntry) -> pb::RosterEntry {
+    pb::RosterEntry { member: entry.member.0.into(), incarnation: entry.incarnation.0 }
 }
 
-fn seat(seat: &pb::RosterEntry) -> Result<RosterEntry> {
-    Ok(RosterEntry { member: member(seat.member)?, incarnation: incarnation(seat.incarnation)? })
+fn roster_entry(entry: &pb::RosterEntry) -> Result<RosterEntry> {
+    Ok(RosterEntry { member: member(entry.member)?, incarnation: incarnation(entry.incarnation)? })
 }
 
 fn history_to(history: &History) -> pb::History {
@@ -432,7 +428,7 @@ fn sequence_to(sequence: &Sequence) -> pb::Sequence {
 
 fn sequence(sequence: pb::Sequence) -> Result<Sequence> {
     let count = sequence.requests.iter().map(|run| run.count as usize).fold(0, usize::saturating_add);
-    if count > MOST_REQUESTS {
+    if count > SLOT_REQUESTS_MAX {
         return Err(Malformed::OutOfRange("a sequence's length"));
     }
     let mut requests = Vec::with_capacity(count);

@@ -1,4 +1,4 @@
-//! Whatever a member says arrives as it was said; whatever else arrives is refused or well-formed, and harms nobody.
+//! Property tests: messages round-trip, and other bytes are either rejected or well-formed.
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -8,11 +8,12 @@ use prost::Message as _;
 use super::*;
 
 fn any_epoch() -> impl Strategy<Value = Epoch> {
-    (0..MOST, any::<u16>()).prop_map(|(counter, member)| Epoch { counter, coordinator: MemberId(member) })
+    (0..NUMBER_LIMIT, any::<u16>())
+        .prop_map(|(counter, member)| Epoch { counter, coordinator: MemberId(member) })
 }
 
 fn any_id() -> impl Strategy<Value = RequestId> {
-    (any::<u16>(), 0..MOST, 0..MOST).prop_map(|(sender, incarnation, local_seq)| RequestId {
+    (any::<u16>(), 0..NUMBER_LIMIT, 0..NUMBER_LIMIT).prop_map(|(sender, incarnation, local_seq)| RequestId {
         sender: MemberId(sender),
         incarnation: Incarnation(incarnation),
         local_seq,
@@ -40,19 +41,19 @@ fn any_change() -> impl Strategy<Value = ListChange> {
 fn any_members() -> impl Strategy<Value = Arc<MemberList>> {
     let seat = (proptest::option::of(any_disk()), any::<u32>());
     let seat = seat.prop_map(|(disk, generation)| Seat { disk, generation });
-    (any_disk(), vec(seat, 0..6), 0..MOST)
+    (any_disk(), vec(seat, 0..6), 0..NUMBER_LIMIT)
         .prop_map(|(group, seats, changed)| Arc::new(MemberList { group, seats, changed: Slot(changed) }))
 }
 
-/// Ids in runs and out of them.
+/// Mixes consecutive and unrelated request ids.
 fn any_sequence() -> impl Strategy<Value = Sequence> {
     let run = (any_id(), 1..5u64).prop_map(|(first, count)| {
         (0..count)
-            .map(move |offset| RequestId { local_seq: (first.local_seq + offset) % MOST, ..first })
+            .map(move |offset| RequestId { local_seq: (first.local_seq + offset) % NUMBER_LIMIT, ..first })
             .collect::<Vec<_>>()
     });
     let change = proptest::option::of(any_change());
-    (any_epoch(), 0..MOST, vec(run, 0..5), 0..MOST, change).prop_map(
+    (any_epoch(), 0..NUMBER_LIMIT, vec(run, 0..5), 0..NUMBER_LIMIT, change).prop_map(
         |(epoch, slot, runs, time_ms, change)| Sequence {
             change,
             epoch,
@@ -72,7 +73,7 @@ fn any_entry() -> impl Strategy<Value = Entry> {
 
 fn any_history() -> impl Strategy<Value = History> {
     let steps = vec((1..1000u64, any::<u16>(), 1..1000u64), 0..5);
-    (any_epoch(), 0..MOST / 2, steps).prop_map(|(base, base_slot, steps)| {
+    (any_epoch(), 0..NUMBER_LIMIT / 2, steps).prop_map(|(base, base_slot, steps)| {
         let (mut counter, mut slot) = (base.counter / 2, base_slot);
         let base = (Epoch { counter, ..base }, Slot(base_slot));
         let runs = steps.into_iter().map(|(epochs, coordinator, slots)| {
@@ -90,11 +91,12 @@ fn any_health() -> impl Strategy<Value = Health> {
 fn any_reason() -> impl Strategy<Value = Reason> {
     let member = || any::<u16>().prop_map(MemberId);
     prop_oneof![
-        (member(), 0..MOST)
+        (member(), 0..NUMBER_LIMIT)
             .prop_map(|(member, it)| Reason::IncarnationGone { member, incarnation: Incarnation(it) }),
         member().prop_map(|member| Reason::DiskLost { member }),
         member().prop_map(|member| Reason::Silent { member }),
-        (member(), 0..MOST).prop_map(|(member, slot)| Reason::HoldsUpSlot { member, slot: Slot(slot) }),
+        (member(), 0..NUMBER_LIMIT)
+            .prop_map(|(member, slot)| Reason::HoldsUpSlot { member, slot: Slot(slot) }),
         member().prop_map(|member| Reason::Slow { member }),
         member().prop_map(|member| Reason::Unhealthy { member }),
         any_epoch().prop_map(|promised| Reason::NeverBegan { promised }),
@@ -103,7 +105,7 @@ fn any_reason() -> impl Strategy<Value = Reason> {
 }
 
 fn any_roster() -> impl Strategy<Value = Vec<RosterEntry>> {
-    let seat = (any::<u16>(), 0..MOST).prop_map(|(member, incarnation)| RosterEntry {
+    let seat = (any::<u16>(), 0..NUMBER_LIMIT).prop_map(|(member, incarnation)| RosterEntry {
         member: MemberId(member),
         incarnation: Incarnation(incarnation),
     });
@@ -111,12 +113,12 @@ fn any_roster() -> impl Strategy<Value = Vec<RosterEntry>> {
 }
 
 fn any_body() -> impl Strategy<Value = Body> {
-    let slot = || (0..MOST).prop_map(Slot);
-    let incarnation = || (0..MOST).prop_map(Incarnation);
+    let slot = || (0..NUMBER_LIMIT).prop_map(Slot);
+    let incarnation = || (0..NUMBER_LIMIT).prop_map(Incarnation);
     let data =
         prop_oneof![
             Just(Body::Ack),
-            (0..MOST, any_health(), slot()).prop_map(|(wall_ms, health, settled)| Body::Heartbeat {
+            (0..NUMBER_LIMIT, any_health(), slot()).prop_map(|(wall_ms, health, settled)| Body::Heartbeat {
                 wall_ms,
                 health,
                 settled
@@ -124,11 +126,8 @@ fn any_body() -> impl Strategy<Value = Body> {
             vec(any_request(), 0..4).prop_map(Body::Requests),
             (any_sequence(), vec(any_request(), 0..4))
                 .prop_map(|(sequence, requests)| Body::Sequence { sequence: Arc::new(sequence), requests }),
-            (incarnation(), 0..MOST, 0..MOST).prop_map(|(incarnation, from, upto)| Body::AskRequests {
-                incarnation,
-                from,
-                upto
-            }),
+            (incarnation(), 0..NUMBER_LIMIT, 0..NUMBER_LIMIT)
+                .prop_map(|(incarnation, from, upto)| Body::AskRequests { incarnation, from, upto }),
             (any_epoch(), slot(), slot()).prop_map(|(history, from, upto)| Body::AskEntries {
                 history,
                 from,
@@ -136,57 +135,54 @@ fn any_body() -> impl Strategy<Value = Body> {
             }),
             (any_epoch(), slot(), vec(any_entry(), 0..3))
                 .prop_map(|(history, base, entries)| Body::Entries { history, base, entries }),
-            (0..MOST).prop_map(|round| Body::ReadQuery { round }),
-            (incarnation(), 0..MOST, slot()).prop_map(|(reader, round, slot)| Body::ReadAnswer {
+            (0..NUMBER_LIMIT).prop_map(|round| Body::ReadQuery { round }),
+            (incarnation(), 0..NUMBER_LIMIT, slot()).prop_map(|(reader, round, slot)| Body::ReadAnswer {
                 reader,
                 round,
                 slot
             }),
         ];
     let opinion = prop_oneof![Just(Opinion::Agree), Just(Opinion::Disagree)];
-    let change = prop_oneof![
-        (0..MOST, any_reason(), slot()).prop_map(|(question, reason, last)| Body::AskChange {
-            question,
-            reason,
-            last
-        }),
-        (incarnation(), 0..MOST, opinion).prop_map(|(asker, question, opinion)| Body::AnswerChange {
-            asker,
-            question,
-            opinion
-        }),
-        any_epoch().prop_map(|epoch| Body::Prepare { epoch }),
-        (any_epoch(), any_epoch(), any_history(), any_members(), any_health()).prop_map(
-            |(epoch, accepted, history, members, health)| Body::Promise {
-                epoch,
-                accepted,
-                history,
-                members,
-                health
-            }
-        ),
-        (any_epoch(), any_roster(), any_history(), any_members(), prop::option::of(any_reason())).prop_map(
-            |(epoch, roster, history, members, why)| Body::StartEpoch {
-                epoch,
-                roster,
-                history,
-                members,
-                why
-            }
-        ),
-        (0..MOST).prop_map(|round| Body::AskEmpty { round }),
-        (any_disk(), incarnation(), 0..MOST).prop_map(|(founder, asker, round)| Body::Empty {
-            founder,
-            asker,
-            round
-        }),
-        Just(Body::AskEpoch),
-    ];
+    let change =
+        prop_oneof![
+            (0..NUMBER_LIMIT, any_reason(), slot()).prop_map(|(question, reason, last)| Body::AskChange {
+                question,
+                reason,
+                last
+            }),
+            (incarnation(), 0..NUMBER_LIMIT, opinion)
+                .prop_map(|(asker, question, opinion)| Body::AnswerChange { asker, question, opinion }),
+            any_epoch().prop_map(|epoch| Body::Prepare { epoch }),
+            (any_epoch(), any_epoch(), any_history(), any_members(), any_health()).prop_map(
+                |(epoch, accepted, history, members, health)| Body::Promise {
+                    epoch,
+                    accepted,
+                    history,
+                    members,
+                    health
+                }
+            ),
+            (any_epoch(), any_roster(), any_history(), any_members(), prop::option::of(any_reason()))
+                .prop_map(|(epoch, roster, history, members, why)| Body::StartEpoch {
+                    epoch,
+                    roster,
+                    history,
+                    members,
+                    why
+                }),
+            (0..NUMBER_LIMIT).prop_map(|round| Body::AskEmpty { round }),
+            (any_disk(), incarnation(), 0..NUMBER_LIMIT).prop_map(|(founder, asker, round)| Body::Empty {
+                founder,
+                asker,
+                round
+            }),
+            Just(Body::AskEpoch),
+        ];
     prop_oneof![data, change]
 }
 
 fn any_message() -> impl Strategy<Value = Message> {
-    let envelope = (0..MOST, any_epoch(), any_epoch(), 0..MOST, 0..MOST);
+    let envelope = (0..NUMBER_LIMIT, any_epoch(), any_epoch(), 0..NUMBER_LIMIT, 0..NUMBER_LIMIT);
     let disks = (any_disk(), any_disk());
     (disks, envelope, any_body()).prop_map(
         |((group, disk), (incarnation, epoch, promised, acknowledged, sent), body)| Message {
@@ -204,9 +200,9 @@ fn any_message() -> impl Strategy<Value = Message> {
     )
 }
 
-/// Members of earlier versions give no reason, and those of later ones may have reasons that this one does not know.
+/// Older releases send no reason, and newer ones may send an unknown one.
 #[test]
-fn an_epoch_begins_also_if_its_reason_is_not_given_or_not_known() {
+fn start_epoch_tolerates_a_missing_or_unknown_reason() {
     let epoch = Epoch { counter: 3, coordinator: MemberId(1) };
     let start = |why| Message {
         envelope: Envelope {
@@ -237,7 +233,7 @@ fn an_epoch_begins_also_if_its_reason_is_not_given_or_not_known() {
 
 proptest! {
     #[test]
-    fn what_is_said_arrives(message in any_message()) {
+    fn messages_round_trip(message in any_message()) {
         let bytes = encode(&message).encode_to_vec();
         let frame = pb::Frame::decode(Bytes::from(bytes)).unwrap();
         prop_assert_eq!(decode(frame), Ok(message));
@@ -271,8 +267,8 @@ proptest! {
 }
 
 #[test]
-fn a_sequence_may_list_all_that_a_slot_takes() {
-    assert!(agora_broadcast::Bounds::default().max_slot_requests <= MOST_REQUESTS);
+fn the_decoder_accepts_a_full_slot() {
+    assert!(agora_broadcast::Bounds::default().max_slot_requests <= SLOT_REQUESTS_MAX);
 }
 
 #[test]

@@ -17,9 +17,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::RoutesBuilder;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::complaints::Complaints;
 use super::framing::{ECHO, FRAGMENT_BYTES, PAYLOAD_BYTES_MAX, PROGRESS, Reassembler, Splitter, VERSION};
 use super::links::Links;
+use super::log_throttle::LogThrottle;
 use super::node_id::NodeId;
 use crate::runtime;
 
@@ -30,7 +30,7 @@ const QUEUED_REPLIES: usize = 256;
 type Packets = BoxStream<'static, Result<Packet, Status>>;
 type ReplyQueue = mpsc::Sender<Result<Packet, Status>>;
 
-/// What a protocol does with its peers' payloads.
+/// A protocol's handler of incoming payloads.
 pub(crate) trait Handler: Send + Sync {
     /// Requests run concurrently, but are first polled in order.
     fn request(&self, from: NodeId, payload: Bytes) -> BoxFuture<'_, Result<Bytes, String>>;
@@ -68,7 +68,7 @@ impl PeerService {
         PeerService { links, handler: Arc::new(handler) }
     }
 
-    /// Mounts it.
+    /// Adds this service to a server's routes.
     pub fn add_to(&self, routes: &mut RoutesBuilder) {
         routes.add_service(self.server());
     }
@@ -114,13 +114,13 @@ impl PeerService {
         if !self.admits(hello, replies).await {
             return Ok(());
         }
-        let _incoming = self.links.incoming(from.seat());
+        let _incoming = self.links.incoming(from.member());
         let in_flight = Arc::new(Semaphore::new(IN_FLIGHT));
         let caller = Arc::new(Caller {
             from,
             handler: Arc::clone(&self.handler),
             replies: replies.clone(),
-            complaints: Mutex::default(),
+            log_throttle: Mutex::default(),
         });
         let wants_progress = splitter.negotiate(version);
         let (mut reassembler, mut unacknowledged) = (Reassembler::default(), 0);
@@ -175,14 +175,14 @@ struct Caller {
     from: NodeId,
     handler: Arc<dyn Handler>,
     replies: ReplyQueue,
-    complaints: Mutex<Complaints>,
+    log_throttle: Mutex<LogThrottle>,
 }
 
 impl Caller {
     async fn respond(self: Arc<Self>, id: u64, payload: Bytes) {
         let handled = self.handler.request(self.from, payload).await;
         if let Err(why) = &handled
-            && self.complaints.lock().is_news(why)
+            && self.log_throttle.lock().allows(why)
         {
             tracing::warn!(peer = %self.from, why, "a peer's request failed");
         }

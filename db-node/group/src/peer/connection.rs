@@ -27,7 +27,7 @@ pub(crate) enum LinkError {
     /// There is no connection, or its queue is full: the request was not sent.
     #[error("there is no connection to the peer")]
     Down,
-    /// The connection broke: the request may have been carried out.
+    /// The connection broke: the request may have been executed.
     #[error("the connection to the peer broke")]
     Broken,
     /// The peer could not handle the request, or replied with something else.
@@ -64,9 +64,9 @@ impl SendQueue {
 
     fn push(&self, id: u64, payload: Bytes) -> Result<(), LinkError> {
         let bytes = u32::try_from(payload.len()).map_err(|_| LinkError::Down)?;
-        let room = Arc::clone(&self.bytes).try_acquire_many_owned(bytes).map_err(|_| LinkError::Down)?;
+        let permit = Arc::clone(&self.bytes).try_acquire_many_owned(bytes).map_err(|_| LinkError::Down)?;
         self.packets
-            .try_send((Packet { id, body: Some(Body::Payload(payload)) }, Instant::now(), room))
+            .try_send((Packet { id, body: Some(Body::Payload(payload)) }, Instant::now(), permit))
             .map_err(|_| LinkError::Down)
     }
 }

@@ -1,14 +1,14 @@
-//! Who is admitted to a link. A wrong address in a cluster file must not let two groups mix.
+//! Admission of peers. A wrong address in a cluster file must not let two groups mix.
 
 use agora_proto::peer::{Hello, HelloReply};
 use bytes::Bytes;
 
 use super::node_id::NodeId;
-use crate::{rules, runtime};
+use crate::{machine_version, runtime};
 
 const EXTENSION_BYTES_MAX: usize = 32 << 10;
 
-/// A protocol's part in its links.
+/// A protocol's extension of the handshake.
 pub(crate) trait Hooks: Send + Sync {
     /// Sent in both directions with the handshake and with each keepalive.
     fn extension(&self) -> Bytes;
@@ -22,7 +22,8 @@ pub(crate) trait Hooks: Send + Sync {
 pub(crate) struct Handshake {
     pub(crate) cluster: String,
     pub(crate) protocol: &'static str,
-    pub(crate) rules: u32,
+    /// The state-machine version.
+    pub(crate) version: u32,
     pub(crate) me: NodeId,
     pub(crate) hooks: Box<dyn Hooks>,
 }
@@ -32,7 +33,7 @@ impl Handshake {
         Hello {
             cluster: self.cluster.clone(),
             protocol: self.protocol.into(),
-            rules: self.rules,
+            rules: self.version,
             from: self.me.to_bits(),
             to: to as u64,
             extension: self.hooks.extension(),
@@ -48,11 +49,11 @@ impl Handshake {
         HelloReply { refused_because, node: self.me.to_bits(), extension, clock_ms: runtime::wall_clock_ms() }
     }
 
-    /// Who has replied, if both sides admit each other.
+    /// Returns the peer's id if both sides admit each other.
     pub(super) fn finish(&self, to: usize, reply: HelloReply) -> Result<NodeId, String> {
         let peer = NodeId::from(reply.node);
         let admitted = match reply.extension {
-            Some(extension) if peer.seat() == to => self.admit(peer, extension),
+            Some(extension) if peer.member() == to => self.admit(peer, extension),
             _ => Err(format!("{peer} answered in place of member {to}")),
         };
         if reply.refused_because.is_empty() { admitted.map(|()| peer) } else { Err(reply.refused_because) }
@@ -66,7 +67,7 @@ impl Handshake {
     }
 
     fn check(&self, hello: &Hello) -> Result<(), String> {
-        let me = self.me.seat();
+        let me = self.me.member();
         if hello.cluster != self.cluster {
             Err(format!("this node belongs to cluster {:?}, not {:?}", self.cluster, hello.cluster))
         } else if hello.protocol != self.protocol {
@@ -74,11 +75,11 @@ impl Handshake {
                 "this node runs {:?}, not {:?}: the cluster files differ",
                 self.protocol, hello.protocol
             ))
-        } else if hello.rules != self.rules {
-            Err(rules::refusal(self.rules, hello.rules))
+        } else if hello.rules != self.version {
+            Err(machine_version::refusal(self.version, hello.rules))
         } else if hello.to != me as u64 {
             Err(format!("this node is member {me}, not {}: the cluster files differ", hello.to))
-        } else if NodeId::from(hello.from).seat() == me {
+        } else if NodeId::from(hello.from).member() == me {
             Err(format!("this node has member id {me} itself: the cluster files differ"))
         } else {
             Ok(())
@@ -106,7 +107,7 @@ mod tests {
         Handshake {
             cluster: "ἀγορά".into(),
             protocol: "raft",
-            rules: 7,
+            version: 7,
             me: NodeId::new(id, 9),
             hooks: Box::new(Anyone),
         }
@@ -119,7 +120,7 @@ mod tests {
         for (dialer, to, why) in [
             (Handshake { cluster: "other".into(), ..member(0) }, 1, "cluster \"ἀγορά\", not \"other\""),
             (Handshake { protocol: "broadcast", ..member(0) }, 1, "runs \"raft\""),
-            (Handshake { rules: 8, ..member(0) }, 1, "version 7, but its caller has version 8"),
+            (Handshake { version: 8, ..member(0) }, 1, "version 7, but its caller has version 8"),
             (member(0), 2, "is member 1, not 2"),
             (member(1), 1, "has member id 1 itself"),
         ] {

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::clock::Heard;
+use super::clock::ClockSample;
 use super::connection::{Connection, LinkError, SendQueue};
 use super::dial::{Dial, Lane};
 use super::framing::ECHO;
@@ -36,7 +36,7 @@ const BACKOFF_MAX: Duration = Duration::from_millis(300);
 pub(super) const NO_ANSWER: &str = "the peer does not answer";
 const BLACK_HOLE: &str = "small packets pass, but large ones do not: check the path's MTU";
 
-/// What all links of a node share.
+/// Shared by all links of a node.
 pub(super) struct Local {
     pub(super) handshake: Handshake,
     pub(super) dial: Arc<dyn Dial>,
@@ -58,7 +58,7 @@ pub(super) struct LinkState {
     pub(super) last_reply: Option<Instant>,
     /// When the last connection ended, or the link was made.
     pub(super) down_since: Option<Instant>,
-    pub(super) clock: Option<Heard>,
+    pub(super) clock: Option<ClockSample>,
     pub(super) timers: Option<Timers>,
     /// Why the last attempt failed, until one succeeds.
     pub(super) closed: Option<Closed>,
@@ -98,7 +98,7 @@ impl Link {
         Link { local, member, address, state: Mutex::new(state) }
     }
 
-    /// Who is connected, if anyone.
+    /// The connected node, if any.
     pub(super) fn peer(&self) -> Option<NodeId> {
         self.state.lock().connection.as_ref().map(|connection| connection.peer)
     }
@@ -159,7 +159,7 @@ impl Link {
     }
 
     fn admit(&self, lane: Lane, reply: HelloReply) -> Result<NodeId, Closed> {
-        let clock = Heard { clock_ms: reply.clock_ms, at: Instant::now() };
+        let clock = ClockSample { clock_ms: reply.clock_ms, at: Instant::now() };
         let peer = self.local.handshake.finish(self.member, reply).map_err(Closed::Refused)?;
         if lane == Lane::Control {
             self.state.lock().clock = Some(clock);

@@ -1,4 +1,4 @@
-//! All links of a node, and what they tell about its peers.
+//! All links of a node, and the failure detector over them.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -59,11 +59,12 @@ impl Links {
         Links(Arc::new(Shared { local, by_member: RwLock::default(), incoming: Mutex::default(), stop }))
     }
 
-    /// From now on there are links to these members at these addresses, and no others.
+    /// Opens links to these members, and closes all others.
     pub(crate) fn keep(&self, members: &BTreeMap<usize, SocketAddr>) {
         let mut links = self.0.by_member.write();
         links.retain(|member, (link, _)| members.get(member) == Some(&link.address));
-        for (member, address) in members.iter().filter(|(member, _)| **member != self.handshake().me.seat()) {
+        for (member, address) in members.iter().filter(|(member, _)| **member != self.handshake().me.member())
+        {
             links.entry(*member).or_insert_with(|| {
                 let (link, stop) = (Arc::new(self.link(*member, *address)), self.0.stop.child_token());
                 runtime::spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&link).run()));
@@ -109,7 +110,7 @@ impl Links {
         lane: Lane,
         payload: Bytes,
     ) -> Result<impl Future<Output = Result<Bytes, LinkError>> + use<>, LinkError> {
-        let called = self.of(node.seat(), |link| {
+        let called = self.of(node.member(), |link| {
             Some(link.connection.as_ref().filter(|connection| connection.peer == node)?.call(lane, payload))
         });
         called.unwrap_or(Err(LinkError::Down))
@@ -120,8 +121,8 @@ impl Links {
         self.0.local.changes.subscribe()
     }
 
-    /// Asks who is at an address, over a connection of its own.
-    pub(crate) async fn who_is_at(&self, member: usize, address: SocketAddr) -> Result<NodeId, String> {
+    /// Identifies the node at an address, over a temporary connection.
+    pub(crate) async fn identify(&self, member: usize, address: SocketAddr) -> Result<NodeId, String> {
         let opened = timeout(CONNECT_OVERDUE, self.link(member, address).open(Lane::Control)).await;
         opened.map_err(|_| NO_ANSWER)?.map(|opened| opened.peer).map_err(|closed| closed.to_string())
     }
@@ -142,7 +143,7 @@ impl Links {
     }
 
     pub(crate) fn is_up(&self, node: NodeId) -> bool {
-        self.node(node.seat()) == Some(node)
+        self.node(node.member()) == Some(node)
     }
 
     pub(crate) async fn until_up(&self, node: NodeId) {
@@ -152,18 +153,18 @@ impl Links {
 
     /// Whether a node's process has ended: its connections broke in both directions, or another node took its place.
     pub(crate) fn is_dead(&self, node: NodeId) -> bool {
-        match self.node(node.seat()) {
+        match self.node(node.member()) {
             Some(peer) => peer != node,
             None => {
-                self.of(node.seat(), |link| link.last_peer) == Some(node)
-                    && !self.0.incoming.lock().contains_key(&node.seat())
+                self.of(node.member(), |link| link.last_peer) == Some(node)
+                    && !self.0.incoming.lock().contains_key(&node.member())
             }
         }
     }
 
-    /// For how long this node has had no connection to that one.
+    /// How long the link to `node` has been down.
     pub(crate) fn down_for(&self, node: NodeId) -> Duration {
-        self.of(node.seat(), |link| link.down_since).map_or(Duration::ZERO, |since| since.elapsed())
+        self.of(node.member(), |link| link.down_since).map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// The members whose links are down, and why.
@@ -175,12 +176,12 @@ impl Links {
 
     /// The time since a node last replied to a request.
     pub(crate) fn silence(&self, node: NodeId) -> Duration {
-        self.of(node.seat(), |link| link.last_reply).map_or(Duration::MAX, |at| at.elapsed())
+        self.of(node.member(), |link| link.last_reply).map_or(Duration::MAX, |at| at.elapsed())
     }
 
     /// The silence after which this node is suspected.
     pub(crate) fn failure_timeout(&self, node: NodeId) -> Duration {
-        self.of(node.seat(), |link| link.timers).unwrap_or_else(|| self.timers()).failure_timeout
+        self.of(node.member(), |link| link.timers).unwrap_or_else(|| self.timers()).failure_timeout
     }
 
     /// The timers of the farthest peer that a quorum needs, so that one slow peer does not slow the group.
@@ -200,7 +201,7 @@ impl Links {
         refusals.into_iter().next()
     }
 
-    /// What the clocks of these members say now.
+    /// Estimates of these members' wall clocks.
     pub(crate) fn clocks_ms(&self, members: &[usize]) -> impl Iterator<Item = u64> {
         members.iter().filter_map(|member| self.of(*member, |link| link.clock?.now_ms()))
     }

@@ -15,13 +15,13 @@
 
 mod accept;
 pub(crate) mod clock;
-mod complaints;
 mod connection;
 mod dial;
 pub(crate) mod framing;
 mod handshake;
 mod link;
 mod links;
+mod log_throttle;
 mod node_id;
 mod stream;
 mod timing;
@@ -29,13 +29,13 @@ mod watchdog;
 
 pub(crate) use accept::Handler;
 pub use accept::PeerService;
-pub(crate) use complaints::Complaints;
 pub(crate) use connection::LinkError;
 pub(crate) use dial::{Dial, Lane, Tcp};
 #[cfg(test)]
 pub(crate) use dial::{Packets, Replies};
 pub(crate) use handshake::{Handshake, Hooks};
 pub(crate) use links::Links;
+pub(crate) use log_throttle::LogThrottle;
 pub use node_id::NodeId;
 pub use timing::Timing;
 pub(crate) use timing::{Pacing, Timers};

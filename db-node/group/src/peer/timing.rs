@@ -14,7 +14,7 @@ const SAMPLE_MAX: Duration = Duration::from_millis(500);
 const PACED_FROM: Duration = Duration::from_millis(4);
 const BATCHES_PER_ROUND_TRIP: u32 = 8;
 
-/// Overrides of the timers. What is `None` is measured or derived.
+/// Overrides of the timers. A field that is `None` is measured or derived.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Timing {
     /// The round-trip time between members.

@@ -18,7 +18,7 @@ const BOTH_SILENT: u32 = 4;
 const DECAY: f64 = 0.98;
 const KEEPALIVE: Duration = Duration::from_millis(500);
 
-/// What happened on a lane since the last tick.
+/// A lane's activity since the last tick.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Activity {
     pub(super) sent: bool,

@@ -37,7 +37,7 @@ pub(crate) fn openraft(cluster: &str, timers: Timers) -> Config {
         allow_log_reversion: Some(true),
         max_payload_entries: APPEND_ENTRIES,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
-        // `upkeep` purges the log.
+        // `maintenance` purges the log.
         max_in_snapshot_log_to_keep: u64::MAX,
         ..Config::default()
     }

@@ -5,14 +5,14 @@
 //! | module | job |
 //! |---|---|
 //! | `start`, `recovery` | starting and stopping a member; a new group from old data |
-//! | `service`, `status`, `upkeep` | incoming RPCs; readiness; log compaction and maintenance |
+//! | `service`, `status`, `maintenance` | incoming RPCs; readiness; log compaction and maintenance |
 //! | `membership` | bootstrap, learners, adding and removing members |
 //! | `election` | the election timer and leadership transfer |
 //! | `requests` | batching and pipelining of writes and reads |
 //! | `network`, `snapshot` | outgoing RPCs; installing a snapshot |
-//! | `view`, `validate` | who leads; checks of what peers send |
+//! | `view`, `validate` | the current leader; validation of peer messages |
 //! | `state_machine`, `log`, `rpc` | storage; typed requests over the links |
-//! | `wire`, `quorum`, `config`, `types`, `group_name` | encodings and definitions |
+//! | `wire`, `quorum`, `config`, `types`, `group_id` | encodings and definitions |
 //!
 //! Invariants:
 //!
@@ -23,8 +23,9 @@
 
 mod config;
 mod election;
-mod group_name;
+mod group_id;
 mod log;
+mod maintenance;
 mod membership;
 mod network;
 mod quorum;
@@ -40,7 +41,6 @@ mod status;
 mod suite_tests;
 mod terms;
 mod types;
-mod upkeep;
 mod validate;
 mod view;
 mod wire;

@@ -1,4 +1,4 @@
-//! Founds the group anew from what one member has. See [`crate::recovery`].
+//! Bootstraps a Raft group from a surviving member or a backup. See [`crate::recovery`].
 
 use std::collections::BTreeMap;
 
@@ -11,31 +11,31 @@ use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use prost::Message;
 use tokio::sync::watch;
 
-use super::group_name;
+use super::group_id;
 use super::log::store::{LogStore, READ_BYTES};
 use super::membership::address_book::Seats;
 use super::state_machine::StateMachineStore;
 use super::types::{LeaderId, LogId, Member, Membership, NodeId, StoredMembership, Vote};
 use super::wire;
-use crate::recovery::{RecoveryError, Seed, copied};
-use crate::{MachineKind, Unapplied, rules};
+use crate::recovery::{RecoveryError, Seed, open_copy};
+use crate::{MachineKind, Unapplied, machine_version};
 
-/// Fills the empty data directories of these members, in the order of their seats, with what is left of a group; tells the log index
-/// that they stand at. Blocks now and then.
+/// Bootstraps a group from a survivor's data, and returns its initial log index. `directories` are empty, and
+/// in member id order. Blocks.
 ///
 /// # Errors
-/// The data that are left can't be used, or a disk fails. The directories are of no use then.
+/// The survivor's data is unusable, or a disk fails. The new directories must then be discarded.
 pub async fn recover(
     kind: MachineKind,
-    left: &Directory,
+    survivor: &Directory,
     members: &Seats,
     directories: &[Directory],
 ) -> Result<u64, RecoveryError> {
-    let nothing = || RecoveryError::Nothing(left.path().to_owned());
+    let nothing = || RecoveryError::Nothing(survivor.path().to_owned());
     let first = directories.first().ok_or_else(nothing)?;
-    let has_other_rules = rules::differ(kind.rules, &left.log());
-    let log = LogStore::open(left.log()).map_err(RecoveryError::Log)?;
-    let replica = copied(kind, left, first)?;
+    let is_incompatible = machine_version::is_incompatible(kind.version, &survivor.log());
+    let log = LogStore::open(survivor.log()).map_err(RecoveryError::Log)?;
+    let replica = open_copy(kind, survivor, first)?;
     let machine = StateMachineStore::new(replica.clone(), log.clone(), watch::channel(0).0);
     let mut machine = machine.map_err(RecoveryError::Log)?;
     let (applied, _) = machine.applied_state().await.map_err(log_failed)?;
@@ -45,8 +45,8 @@ pub async fn recover(
         let Some(last) = entries.last() else { break };
         next = last.log_id.index + 1;
         let has_commands = entries.iter().any(|entry| matches!(entry.payload, EntryPayload::Normal(_)));
-        if has_other_rules && has_commands {
-            return Err(Unapplied { directory: left.path().display().to_string() }.into());
+        if is_incompatible && has_commands {
+            return Err(Unapplied { directory: survivor.path().display().to_string() }.into());
         }
         let entries =
             futures::stream::iter(entries.into_iter().map(|entry| Ok((entry, None))).collect::<Vec<_>>());
@@ -60,10 +60,10 @@ pub async fn recover(
     Ok(seed.index)
 }
 
-/// Makes the new data directories of these members, in the order of their ids, a group that starts with `seed`. Blocks.
+/// Bootstraps a group from `seed`. `directories` are empty, and in member id order. Blocks.
 ///
 /// # Errors
-/// A disk fails. The directories are of no use then.
+/// A disk fails. The directories must then be discarded.
 pub async fn bootstrap(seed: &Seed, members: &Seats, directories: &[Directory]) -> Result<(), RecoveryError> {
     bootstrap_in_term(1, seed, members, directories).await
 }
@@ -75,25 +75,25 @@ async fn bootstrap_in_term(
     directories: &[Directory],
 ) -> Result<(), RecoveryError> {
     let ids = members.keys().zip(directories);
-    let ids = ids.map(|(seat, directory)| NodeId::new(*seat, directory.disk().as_u128()));
-    let about = members
+    let ids = ids.map(|(id, directory)| NodeId::new(*id, directory.disk().as_u128()));
+    let info = members
         .values()
         .map(|(name, address)| Member { name: name.clone(), address: Address(*address).to_string() });
-    let nodes: BTreeMap<NodeId, Member> = ids.zip(about).collect();
-    let Some(founder) = nodes.keys().next().copied() else { return Ok(()) };
-    let upto = LogId::new(LeaderId { term, node_id: founder }, seed.index);
-    let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes).map_err(log_failed)?;
+    let nodes: BTreeMap<NodeId, Member> = ids.zip(info).collect();
+    let Some(initiator) = nodes.keys().next().open_copy() else { return Ok(()) };
+    let upto = LogId::new(LeaderId { term, node_id: initiator }, seed.index);
+    let membership = Membership::new(vec![nodes.keys().open_copy().collect()], nodes).map_err(log_failed)?;
     let position = AppliedPosition {
         log_id: Some(wire::log_id_to_pb(upto)),
         membership: Some(wire::stored_membership_to_pb(&StoredMembership::new(Some(upto), membership))),
         time_ms: seed.time.0,
-        group: group_name::recovered_by(founder),
+        group: group_id::recovered_by(initiator),
     };
     for directory in directories {
         seed.install(directory, &position.encode_to_vec())?;
         let mut log = LogStore::open(directory.log()).map_err(RecoveryError::Log)?;
-        // The first term of the new group comes after those of the entries that it begins with.
-        log.save_vote(&Vote::new(term, founder)).await.map_err(log_failed)?;
+        // Makes the first election use a higher term than the seed's.
+        log.save_vote(&Vote::new(term, initiator)).await.map_err(log_failed)?;
         log.purge(upto).await.map_err(log_failed)?;
         directory.log().sync()?;
     }

@@ -23,7 +23,7 @@ pub(crate) trait Rpc {
     /// Sends a request, and waits for its reply without a timeout.
     async fn request(&self, node: NodeId, request: Request) -> Result<Reply, LinkError>;
     /// Whether openraft on this node answers within a round trip and this time.
-    async fn answers(&self, node: NodeId, within: Duration) -> bool;
+    async fn responds(&self, node: NodeId, within: Duration) -> bool;
 }
 
 impl Rpc for Links {
@@ -36,7 +36,7 @@ impl Rpc for Links {
         decode(self.call(node, lane, encode(request))?.await?)
     }
 
-    async fn answers(&self, node: NodeId, within: Duration) -> bool {
+    async fn responds(&self, node: NodeId, within: Duration) -> bool {
         let probe = self.request(node, Request::Probe(pb::Probe {}));
         matches!(timeout(within + self.timers().rtt, probe).await, Ok(Ok(Reply::Probe(_))))
     }

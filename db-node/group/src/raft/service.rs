@@ -23,10 +23,10 @@ use super::view::View;
 use super::{validate, wire};
 use crate::peer::{Handler, NodeId, PeerService};
 
-/// The service that peers' links end at, to be mounted beside a node's other services.
+/// The gRPC service for peers, to be mounted beside a node's other services.
 pub type RaftPeerService = PeerServer<PeerService>;
 
-/// More than any peer forwards at a time: what enters the log has to fit into a message to each follower.
+/// Above any forwarded batch. It ensures that an entry fits into an append message.
 const FORWARD_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) struct Service {
@@ -88,7 +88,7 @@ impl Service {
                 self.transfer_leader(from, request).await.map(Reply::TransferLeader)
             }
             Request::ChangeSeat(request) => {
-                let changed = self.roster.lead_for_peer(&change::from_request(request)?).await;
+                let changed = self.roster.handle_forwarded(&change::from_request(request)?).await;
                 Ok(Reply::ChangeSeat(change::reply(changed)))
             }
             Request::Probe(_) => {
@@ -107,8 +107,8 @@ impl Service {
         validate::leads(from, request.vote)?;
         let known = validate::known_to(request.vote, &self.log, self.view.metrics().local_committed);
         validate::append(&mut request, known)?;
-        let listening = self.view.listen(request.vote);
-        if let (Some(_), Some(committed)) = (&listening, committed) {
+        let contact = self.view.leader_contact(request.vote);
+        if let (Some(_), Some(committed)) = (&contact, committed) {
             self.view.note_committed(committed.index);
             self.election.note_committed(committed);
         }
@@ -143,11 +143,11 @@ impl Service {
         if forward.commands.iter().map(Bytes::len).sum::<usize>() > FORWARD_BYTES_MAX {
             return Err(format!("commands of more than {FORWARD_BYTES_MAX} bytes at a time"));
         }
-        // Empty ones take room, too.
+        // Empty commands take memory too.
         if forward.commands.len() > BATCH_COMMANDS {
             return Err(format!("more than {BATCH_COMMANDS} commands at a time"));
         }
-        // Whoever has sent them waits no longer.
+        // The sender has timed out by then.
         let proposed = timeout(DEADLINE, self.proposer.propose(forward.commands)).await;
         let (outcome, responses) = match proposed {
             Ok(Proposed::Applied(responses)) => (Outcome::Applied, responses),

@@ -29,7 +29,7 @@ impl SnapshotReceiver {
         vote: Vote,
         request: pb::SnapshotChunk,
     ) -> Result<Option<Vote>, String> {
-        let _listening = self.view.listen(vote);
+        let _contact = self.view.leader_contact(vote);
         // A deposed leader must not replace its successor's transfer.
         if let Some(higher) = self.log.vote().filter(|own| *own > vote) {
             return Ok(Some(higher));
@@ -38,7 +38,7 @@ impl SnapshotReceiver {
             return Ok(None);
         };
         let last = request.last.ok_or("a snapshot without metadata")?;
-        // It goes on if the leader stops waiting.
+        // Spawned, so that it completes even if the leader stops waiting.
         runtime::spawn(self.clone().install(vote, last, file))
             .await
             .map_err(|error| error.to_string())?
@@ -53,7 +53,7 @@ impl SnapshotReceiver {
         state_machine::check(&meta, &last.position)?;
         let known = validate::known_to(vote, &self.log, self.view.metrics().local_committed);
         validate::snapshot(vote, &meta, known)?;
-        let _one_at_a_time = self.installing.lock().await;
+        let _guard = self.installing.lock().await;
         tracing::info!(snapshot = %meta, "installing a snapshot");
         let machine =
             runtime::blocking(move || file.load(self.kind)).await.map_err(|error| error.to_string())??;

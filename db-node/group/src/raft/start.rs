@@ -18,9 +18,10 @@ use tokio_util::task::TaskTracker;
 use super::config;
 use super::election::timer::ElectionTimer;
 use super::election::transfer::transfer_leadership;
-use super::group_name::SameGroup;
+use super::group_id::SameGroup;
 use super::log::change::{PURGED, position};
 use super::log::store::{LogStore, read_from_disk};
+use super::maintenance::Maintenance;
 use super::membership::address_book;
 use super::membership::address_book::Seats;
 use super::membership::bootstrap;
@@ -37,32 +38,32 @@ use super::state_machine::{Raft, StateMachineStore, applied_index};
 use super::status::StatusReport;
 use super::terms::Terms;
 use super::types::NodeId;
-use super::upkeep::Upkeep;
 use super::view::View;
 use crate::handle::{Command, Failure, GroupHandle, Query};
 use crate::machine::MachineKind;
+use crate::machine_version::{self, MachineVersion, Unapplied};
+use crate::member_order::AnotherPlace;
 use crate::peer::{Dial, Handshake, Links, PeerOptions, PeerService, Tcp, Timing};
-use crate::place::AnotherPlace;
 use crate::replica::{Replica, ReplicaError};
+use crate::runtime;
 use crate::snapshot::Sink;
 use crate::status::{GroupStatus, Protocol, Publisher};
-use crate::{Unapplied, rules, runtime};
 
-/// How long a stopping node waits for what is under way.
+/// How long each step of a graceful shutdown waits for calls in flight.
 const GRACE: Duration = Duration::from_millis(500);
 
-/// What a member needs to know.
+/// Configuration of a Raft member.
 #[derive(Clone, Debug)]
 pub struct RaftOptions {
     /// The cluster's name.
     pub cluster: String,
-    /// This member's seat.
+    /// This member's id.
     pub me: usize,
-    /// The members of the cluster file. Those of the group are others once it has been changed.
+    /// The members in the cluster file. The group's membership may have changed since.
     pub members: Seats,
-    /// This member's data.
+    /// The data directory.
     pub directory: Directory,
-    /// Commands, and queries, that may wait in front of the group; more are refused as overload.
+    /// Capacity of the command queue, and of the query queue. Further calls fail as overloaded.
     pub calls_max: usize,
 }
 
@@ -72,9 +73,9 @@ pub enum StartError {
     /// The list of members does not have this member.
     #[error("member id {me} is not among the {members} members")]
     NoSuchMember {
-        /// The seat asked for.
+        /// The requested member id.
         me: usize,
-        /// How many members there are.
+        /// The number of members.
         members: usize,
     },
     /// The state can't be loaded.
@@ -82,24 +83,24 @@ pub enum StartError {
     State {
         /// The data directory.
         directory: String,
-        /// Why not.
+        /// The cause.
         why: ReplicaError,
     },
-    /// The log can't be loaded, or openraft refuses what it finds in it.
+    /// The log can't be loaded, or openraft rejects it.
     #[error("the log in {directory} can't be used: {why}{}", DirectoryError::ways_out(why))]
     Log {
         /// The data directory.
         directory: String,
-        /// Why not.
+        /// The cause.
         why: String,
     },
-    /// The group knows this node's disk in another seat.
+    /// This node's disk belongs to another member id.
     #[error(transparent)]
     Place(#[from] AnotherPlace),
-    /// The log holds what the earlier version has not applied.
+    /// The log has commands that the previous state-machine version did not apply.
     #[error(transparent)]
     Unapplied(#[from] Unapplied),
-    /// The start was cut off.
+    /// Loading was cancelled or panicked.
     #[error("startup was interrupted: {0}")]
     CutOff(String),
 }
@@ -108,9 +109,9 @@ pub enum StartError {
 pub struct Running {
     raft: Raft,
     status: watch::Receiver<GroupStatus>,
-    /// The data directory, for whoever has to look at it.
+    /// The data directory, for error messages.
     data: String,
-    leaving: Leaving,
+    transfer: Transfer,
     roster: Roster,
     closing: CancellationToken,
     stop: CancellationToken,
@@ -120,8 +121,8 @@ pub struct Running {
     sync: Box<dyn FnOnce() -> Result<(), ReplicaError> + Send + Sync>,
 }
 
-/// What it takes to hand over.
-struct Leaving {
+/// The arguments of a leadership transfer.
+struct Transfer {
     view: View,
     proposer: Proposer,
 }
@@ -133,37 +134,38 @@ impl std::fmt::Debug for Running {
 }
 
 impl Running {
-    /// By which members are added and taken away.
+    /// The handle for membership changes.
     pub fn roster(&self) -> Roster {
         self.roster.clone()
     }
 
-    /// Returns, with the reason, when the member can't go on: openraft has shut itself down.
+    /// Waits until openraft stops on a fatal error, and returns its description.
     pub async fn failed(&self) -> String {
         let mut status = self.status.clone();
         let has_ended =
             |now: &GroupStatus| matches!(now.protocol, Some(Protocol::Raft { role: "shutdown", .. }));
-        // An error means that nobody publishes any more, which comes to the same.
+        // A closed channel also means that the member has stopped.
         let _ = status.wait_for(has_ended).await;
         let why = status.borrow().not_ready_because.clone();
         let why = why.as_deref().unwrap_or("reason unknown");
-        // The error that came first may be an internal one: what people have to look at is named in any case.
+        // The error may be an internal one that names no path.
         format!("openraft has shut down: {why} (its data directory is {})", self.data)
     }
 
-    /// Lets another member lead, if this one does: what is asked of it meanwhile waits a few milliseconds.
+    /// Transfers leadership if this node leads. Commands pause for a few milliseconds.
     pub async fn hand_over(&self) {
-        let Leaving { view, proposer } = &self.leaving;
-        let handed_over = transfer_leadership(view, proposer);
-        if timeout(GRACE, handed_over).await.is_err() {
+        let Transfer { view, proposer } = &self.transfer;
+        let transferred = transfer_leadership(view, proposer);
+        if timeout(GRACE, transferred).await.is_err() {
             tracing::warn!("can't transfer leadership: requests in flight did not finish");
         }
     }
 
-    /// Stops gracefully: hands over, takes nothing new, finishes what is under way, makes the state durable.
+    /// Shuts down gracefully: transfers leadership, rejects new calls, drains those in flight and syncs the
+    /// state.
     ///
     /// # Errors
-    /// The state could not be made durable. Nothing acknowledged is lost by that: the log has it.
+    /// The state could not be synced. The log still holds every acknowledged write.
     pub async fn stop(self) -> Result<(), ReplicaError> {
         self.hand_over().await;
         self.closing.cancel();
@@ -171,21 +173,21 @@ impl Running {
         if timeout(GRACE, self.callers.wait()).await.is_err() {
             tracing::warn!("stopping with commands or queries in flight");
         }
-        let Running { raft, leaving, roster, stop, tasks, sync, .. } = self;
-        drop((leaving, roster));
+        let Running { raft, transfer, roster, stop, tasks, sync, .. } = self;
+        drop((transfer, roster));
         shut_down(&raft, &stop, &tasks).await;
         runtime::blocking(sync).await.unwrap_or(Ok(()))
     }
 
-    /// Builds a snapshot now, and shortens the log to what came after it; without this, both happen as the log grows.
+    /// Takes a snapshot and purges the log up to it. This also happens automatically as the log grows.
     ///
     /// # Errors
     /// The member is stopping.
     pub fn compact(&self) -> impl Future<Output = Result<(), Failure>> + Send + use<> {
-        let (raft, one_at_a_time) = (self.raft.clone(), Arc::clone(&self.compacting));
+        let (raft, lock) = (self.raft.clone(), Arc::clone(&self.compacting));
         async move {
             let stopping = || Failure::Unavailable("this node is stopping".into());
-            let _one_at_a_time = one_at_a_time.lock().await;
+            let _guard = lock.lock().await;
             let mut metrics = raft.metrics();
             let target = metrics.borrow_watched().last_applied;
             loop {
@@ -194,7 +196,8 @@ impl Running {
                     break;
                 }
                 raft.trigger().snapshot().await.map_err(|_| stopping())?;
-                // One that was being built already may end before the target, and openraft builds no other meanwhile.
+                // A snapshot in progress may end before the target, and openraft ignores the trigger
+                // meanwhile.
                 let built = metrics
                     .wait_until(|metrics| metrics.snapshot > before || metrics.running_state.is_err())
                     .await;
@@ -207,7 +210,7 @@ impl Running {
         }
     }
 
-    /// Stops at once, as if the process had died: what is under way is cut off, nothing more is made durable.
+    /// Stops as in a crash: drops the calls in flight, and does not sync the state.
     pub async fn abandon(self) {
         shut_down(&self.raft, &self.stop, &self.tasks).await;
     }
@@ -222,19 +225,18 @@ async fn shut_down(raft: &Raft, stop: &CancellationToken, tasks: &TaskTracker) {
     tasks.wait().await;
 }
 
-/// What a member has on its disk, loaded.
+/// A member's opened storage.
 pub(crate) struct Loaded {
-    /// What to call the disk when it has to be complained of.
+    /// The data directory, for error messages.
     pub(crate) path: String,
-    /// Its random id.
+    /// The disk id.
     pub(crate) disk: u128,
     pub(crate) log: LogStore,
     pub(crate) replica: Replica,
-    /// Where snapshots are collected that arrive.
+    /// The spool directory for incoming snapshots.
     pub(crate) scratch: PathBuf,
 }
 
-/// Loads what is on disk, on a thread that may block.
 async fn load(kind: MachineKind, directory: Directory) -> Result<Loaded, StartError> {
     let loaded = tokio::task::spawn_blocking(move || {
         let path = directory.path().display().to_string();
@@ -243,10 +245,12 @@ async fn load(kind: MachineKind, directory: Directory) -> Result<Loaded, StartEr
         let replica = Replica::open(kind, directory.state()).map_err(state_failed)?;
         let log = directory.log();
         let applied = applied_index(replica.position().as_deref());
-        if rules::differ(kind.rules, &log) && has_unapplied(&log, applied).map_err(log_failed)? {
+        if machine_version::is_incompatible(kind.version, &log)
+            && has_unapplied(&log, applied).map_err(log_failed)?
+        {
             return Err(Unapplied { directory: path }.into());
         }
-        follow_rules(kind.rules, &log, &replica).map_err(log_failed)?;
+        record_version(kind.version, &log, &replica).map_err(log_failed)?;
         let log = LogStore::open(log).map_err(log_failed)?;
         let scratch = directory.scratch().map_err(|error| state_failed(error.into()))?;
         Ok(Loaded { disk: directory.disk().as_u128(), log, replica, scratch, path })
@@ -254,10 +258,10 @@ async fn load(kind: MachineKind, directory: Directory) -> Result<Loaded, StartEr
     loaded.await.map_err(|error| StartError::CutOff(error.to_string()))?
 }
 
-/// Purges the log of what was applied, if that was by other rules. See [`crate::rules`]. Blocks.
-fn follow_rules(rules: rules::Rules, log: &Log, replica: &Replica) -> Result<(), String> {
-    let mut batch = LogBatch { meta: vec![rules::kept(rules)], ..LogBatch::default() };
-    if rules::differ(rules, log) {
+/// Records the [`machine_version`], and purges the applied entries if it has changed. Blocks.
+fn record_version(version: MachineVersion, log: &Log, replica: &Replica) -> Result<(), String> {
+    let mut batch = LogBatch { meta: vec![machine_version::meta(version)], ..LogBatch::default() };
+    if machine_version::is_incompatible(version, log) {
         let state = replica.sync().map_err(|error| error.to_string())?;
         let state = state.and_then(|bytes| pb::AppliedPosition::decode(&*bytes).ok());
         let applied = state.and_then(|state| state.log_id);
@@ -268,7 +272,7 @@ fn follow_rules(rules: rules::Rules, log: &Log, replica: &Replica) -> Result<(),
         // A new disk has no recorded version, which reads as the first one, but it has applied nothing.
         if applied.is_some() {
             tracing::info!(
-                version = rules.own,
+                version = version.own,
                 ?applied,
                 "the state-machine version changed since the last start"
             );
@@ -277,14 +281,15 @@ fn follow_rules(rules: rules::Rules, log: &Log, replica: &Replica) -> Result<(),
     log.write(batch).and_then(|()| log.sync()).map_err(|error| error.to_string())
 }
 
-/// Whether the log holds commands beyond what was applied. Blocks.
+/// Whether the log has commands after `applied`. Blocks.
 fn has_unapplied(log: &Log, applied: u64) -> Result<bool, String> {
     let entries = read_from_disk(log, applied + 1, u64::MAX - 1, usize::MAX)?;
     Ok(entries.iter().any(|entry| matches!(entry.payload, EntryPayload::Normal(_))))
 }
 
-/// A member that died when a snapshot had just taken the place of its state may have a log that ends before that. openraft purges such a
-/// log, but for one that ends with an entry of a later term, which was never committed: what comes next would leave a gap, at each start.
+/// Purges a log that ends before the state, as after a crash during a snapshot install. openraft does so too,
+/// unless the log ends with an uncommitted entry of a later term. The next append would then leave a gap,
+/// after every restart.
 pub(super) async fn close_gap(mut log: LogStore, machine: &mut StateMachineStore) -> std::io::Result<()> {
     let (applied, _) = machine.applied_state().await?;
     let last = log.get_log_state().await?.last_log_id;
@@ -294,11 +299,11 @@ pub(super) async fn close_gap(mut log: LogStore, machine: &mut StateMachineStore
     }
 }
 
-/// Starts a member: loads its data, and takes part in the group from then on. The service has to be mounted at the
-/// member's address; a group of which all members are new is founded as soon as all run.
+/// Loads a member's data and joins the group. The caller must serve the returned service at the member's
+/// address. A new group bootstraps once all its members run.
 ///
 /// # Errors
-/// The data can't be used, or the options don't fit together.
+/// The data is unusable, or the options are inconsistent.
 pub async fn start(
     kind: MachineKind,
     options: RaftOptions,
@@ -326,10 +331,10 @@ pub async fn start_with(
     Ok((handle, service.server(), running))
 }
 
-/// Starts a member in its seat with what is loaded, on a network of any kind.
+/// Starts a member on opened storage, over a real or simulated network.
 pub(crate) async fn start_loaded(
     cluster: String,
-    (seat, members): (usize, Seats),
+    (member, members): (usize, Seats),
     loaded: Loaded,
     dial: Arc<dyn Dial>,
     timing: Timing,
@@ -340,12 +345,12 @@ pub(crate) async fn start_loaded(
     let (publish_applied, applied) = watch::channel(0);
     let mut machine =
         StateMachineStore::new(replica.clone(), log.clone(), publish_applied).map_err(log_failed)?;
-    let me = NodeId::new(seat, disk);
-    AnotherPlace::check(&path, machine.seat_of_disk(me), seat)?;
-    let rules = replica.kind().rules.own;
+    let me = NodeId::new(member, disk);
+    AnotherPlace::check(&path, machine.member_of_disk(me), member)?;
+    let version = replica.kind().version.own;
     let background = Background { stop: CancellationToken::new(), tasks: TaskTracker::new() };
     let (group, hooks) = (machine.group(), Box::new(SameGroup(machine.group())));
-    let handshake = Handshake { cluster: cluster.clone(), protocol: "raft", rules, me, hooks };
+    let handshake = Handshake { cluster: cluster.clone(), protocol: "raft", version, me, hooks };
     let links = Links::new(handshake, dial, timing, background.stop.clone());
     let config = config::openraft(&cluster, links.timers())
         .validate()
@@ -384,7 +389,7 @@ pub(crate) async fn start_loaded(
         publisher,
     };
     report.publish();
-    links.keep(&members.iter().map(|(seat, (_, address))| (*seat, *address)).collect());
+    links.keep(&members.iter().map(|(member, (_, address))| (*member, *address)).collect());
     let roster = Roster::new(view.clone(), proposer.clone(), read_index.clone());
     background.spawn(follow);
     background.spawn(propose);
@@ -396,7 +401,7 @@ pub(crate) async fn start_loaded(
     let (kind, sink) = (replica.kind(), Sink::new(scratch));
     let snapshots =
         SnapshotReceiver { view: view.clone(), log: log.clone(), kind, sink, installing: Arc::default() };
-    let upkeep = Upkeep {
+    let maintenance = Maintenance {
         view: view.clone(),
         log: log.clone(),
         replica: replica.clone(),
@@ -404,8 +409,8 @@ pub(crate) async fn start_loaded(
         followers,
         snapshots: snapshots.sink.clone(),
     };
-    background.spawn(upkeep.run());
-    let leaving = Leaving { view: view.clone(), proposer: proposer.clone() };
+    background.spawn(maintenance.run());
+    let transfer = Transfer { view: view.clone(), proposer: proposer.clone() };
     let callers = TaskTracker::new();
     let reads = Reads::new(view.clone(), read_index.clone(), applied, replica.clone());
     let serve_commands = commands::run(view.clone(), proposer.clone(), commands, closing.clone());
@@ -431,7 +436,7 @@ pub(crate) async fn start_loaded(
             raft,
             status,
             data: path,
-            leaving,
+            transfer,
             roster,
             closing,
             stop,

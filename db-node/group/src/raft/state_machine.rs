@@ -1,10 +1,10 @@
-//! openraft's state machine over a [`Replica`]: batches are applied to it, snapshots are consistent copies of it.
+//! openraft's state machine over a [`Replica`].
 //!
-//! The replica's store is not synced at each apply: after a crash it is somewhat behind, and the log, which is purged only
-//! below a snapshot, brings it forward again. Building a snapshot therefore means: sync the store.
+//! Applying does not sync the state store. After a crash the log, which is purged only below a snapshot,
+//! replays the difference. Building a snapshot therefore only syncs the store.
 //!
-//! No copy of the state is kept for it: each change would have to copy what it shares with that. Who needs a snapshot gets the state
-//! as it is then.
+//! No copy of the state is retained, since it would make every later change copy on write. A follower that
+//! needs a snapshot gets the current state.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -20,32 +20,32 @@ use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use prost::Message;
 use tokio::sync::watch;
 
-use super::group_name;
+use super::group_id;
 use super::log::store::LogStore;
 use super::types::{
     LogId, NodeId, Responses, Snapshot, SnapshotData, SnapshotMeta, SnapshotState, StoredMembership,
     TypeConfig,
 };
 use super::wire;
-use crate::machine::Nothing;
+use crate::machine::EmptyState;
 use crate::replica::{Replica, ReplicaError};
 use crate::runtime;
 
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachineStore>;
 
-/// So many commands are applied on the worker that has them; changes of prices take it less than a millisecond. Queries would wait for
-/// them anyway, and on another thread, to which all their memory has to move, they cost a node a sixth more.
-const AT_ONCE: usize = 256;
-/// Unless they have more bytes than this: what is long, as a reservation of many lines, takes long.
-const AT_ONCE_BYTES: usize = 32 << 10;
+/// Batches up to this size are applied on the async worker, in under a millisecond for price changes. Queries
+/// would wait for them anyway, and the cache misses of another thread cost a sixth more CPU.
+const INLINE_COMMANDS_MAX: usize = 256;
+/// Large commands, such as reservations with many lines, are too slow to apply inline.
+const INLINE_BYTES_MAX: usize = 32 << 10;
 
-/// How far a state machine has come; kept, encoded, as the replica's position.
+/// The decoded position of the replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Progress {
     applied: Option<LogId>,
     membership: StoredMembership,
     time_ms: u64,
-    /// See `group_name`.
+    /// See [`group_id`].
     group: u64,
 }
 
@@ -70,7 +70,7 @@ impl Progress {
         })
     }
 
-    /// That of a snapshot, which must be the one that it claims to be of.
+    /// Decodes a snapshot's position, which must match its metadata.
     fn of(meta: &SnapshotMeta, position: &[u8]) -> Result<Progress, String> {
         let progress = Progress::decode(position)?;
         match progress.applied == meta.last_log_id && progress.membership == meta.last_membership {
@@ -80,26 +80,24 @@ impl Progress {
     }
 }
 
-/// The log index that a replica's position stands for; 0 if nothing was applied.
+/// The log index of a replica's position, or 0 if nothing was applied.
 pub(crate) fn applied_index(position: Option<&[u8]>) -> u64 {
     let position = position.and_then(|bytes| pb::AppliedPosition::decode(bytes).ok());
     position.and_then(|position| position.log_id).map_or(0, |id| id.index)
 }
 
-/// openraft's state machine.
 #[derive(Debug)]
 pub(crate) struct StateMachineStore {
     replica: Replica,
     log: LogStore,
     progress: Progress,
     applied: watch::Sender<u64>,
-    /// The group of the state, for those who talk to other nodes.
+    /// The group id, shared with the handshake and the status.
     group: Arc<AtomicU64>,
     /// Whether a snapshot has been built or installed since the start.
     has_snapshot: Arc<AtomicBool>,
 }
 
-/// Runs what blocks on a thread for it.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ReplicaError> + Send + 'static,
 ) -> io::Result<T> {
@@ -107,10 +105,10 @@ async fn blocking<T: Send + 'static>(
 }
 
 impl StateMachineStore {
-    /// The state machine of a replica. The last applied index is published in `applied`.
+    /// Wraps a replica, and publishes its last applied index in `applied`.
     ///
     /// # Errors
-    /// The replica's position was not written by this program, or the log does not go on from it.
+    /// The replica's position is malformed, or there is a gap between it and the log.
     pub(crate) fn new(replica: Replica, log: LogStore, applied: watch::Sender<u64>) -> Result<Self, String> {
         let progress = replica.position().map(|bytes| Progress::decode(&bytes)).transpose();
         let progress =
@@ -128,24 +126,22 @@ impl StateMachineStore {
         Ok(store)
     }
 
-    /// What the group is called that the state is of, now and later.
     pub(crate) fn group(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.group)
     }
 
-    /// The seat in which the group knows the disk of this node, if it does.
-    pub(crate) fn seat_of_disk(&self, node: NodeId) -> Option<usize> {
+    /// The member id under which the membership lists this node's disk.
+    pub(crate) fn member_of_disk(&self, node: NodeId) -> Option<usize> {
         let mut known = self.progress.membership.membership().nodes();
-        known.find(|(other, _)| other.shares_disk_with(node)).map(|(other, _)| other.seat())
+        known.find(|(other, _)| other.shares_disk_with(node)).map(|(other, _)| other.member())
     }
 
-    /// Of a snapshot of the state as it is.
     fn meta(&self) -> SnapshotMeta {
         SnapshotMeta { last_log_id: self.progress.applied, last_membership: self.progress.membership.clone() }
     }
 
     /// Applies entries as one batch, and responds once readers can see it.
-    async fn apply_together(&mut self, entries: Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
+    async fn apply_batch(&mut self, entries: Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
         let mut commands: Vec<(Timestamp, Bytes)> = Vec::new();
         let mut counts = Vec::new();
         for (entry, responder) in entries {
@@ -154,17 +150,17 @@ impl StateMachineStore {
             match entry.payload {
                 EntryPayload::Blank => {}
                 EntryPayload::Normal(batch) => {
-                    // Leaders' clocks differ; replicated time never goes back.
+                    // Leaders' clocks differ, but log time never decreases.
                     self.progress.time_ms = self.progress.time_ms.max(batch.time_ms);
                     let now = Timestamp(self.progress.time_ms);
                     commands.extend(batch.commands.iter().map(|command| (now, command.clone())));
                 }
                 EntryPayload::Membership(membership) => {
-                    // The first entry is the founder's, which has the lowest seat.
+                    // The member with the lowest id wrote the first entry.
                     if entry.log_id.index == 0 {
-                        let founder = membership.nodes().next();
+                        let initiator = membership.nodes().next();
                         self.progress.group =
-                            founder.map_or(group_name::NONE, |(node, _)| group_name::founded_by(*node));
+                            initiator.map_or(group_id::NONE, |(node, _)| group_id::bootstrapped_by(*node));
                     }
                     self.progress.membership = StoredMembership::new(Some(entry.log_id), membership);
                 }
@@ -173,8 +169,11 @@ impl StateMachineStore {
         }
         let (replica, position) = (self.replica.clone(), self.progress.encode());
         let bytes: usize = commands.iter().map(|(_, command)| command.len()).sum();
-        let responses = if commands.len() <= AT_ONCE && bytes <= AT_ONCE_BYTES && replica.is_free() {
-            // As on a thread for it, nothing of the replica is used again after a panic.
+        let responses = if commands.len() <= INLINE_COMMANDS_MAX
+            && bytes <= INLINE_BYTES_MAX
+            && replica.can_apply_inline()
+        {
+            // Unwind safety: a panic poisons the replica.
             let applied = catch_unwind(AssertUnwindSafe(|| replica.apply(&commands, position)));
             applied
                 .map_err(|_| io::Error::other("the state machine has panicked"))?
@@ -194,8 +193,9 @@ impl StateMachineStore {
     }
 
     fn publish(&self) {
-        let name = self.progress.applied.map_or(group_name::NONE, |_| group_name::told(self.progress.group));
-        self.group.store(name, Ordering::Relaxed);
+        let group =
+            self.progress.applied.map_or(group_id::NONE, |_| group_id::advertised(self.progress.group));
+        self.group.store(group, Ordering::Relaxed);
         self.applied.send_replace(self.progress.applied.map_or(0, |id| id.index));
     }
 }
@@ -215,10 +215,10 @@ impl RaftStateMachine<TypeConfig> for StateMachineStore {
         let mut entries: Vec<_> = entries.try_collect().await?;
         let awaited = self.replica.awaited();
         if let Some(at) = entries.iter().position(|(entry, _)| Some(entry.log_id.index) == awaited) {
-            self.apply_together(entries.drain(..=at).collect()).await?;
+            self.apply_batch(entries.drain(..=at).collect()).await?;
         }
         if !entries.is_empty() {
-            self.apply_together(entries).await?;
+            self.apply_batch(entries).await?;
         }
         Ok(())
     }
@@ -242,7 +242,7 @@ impl RaftStateMachine<TypeConfig> for StateMachineStore {
         Ok(())
     }
 
-    /// The state as it is, which may be newer than what openraft knows to be a snapshot. It allows for that.
+    /// Returns the current state. openraft allows it to be newer than the last snapshot built.
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         if !self.has_snapshot.load(Ordering::Relaxed) {
             return Ok(None);
@@ -254,8 +254,7 @@ impl RaftStateMachine<TypeConfig> for StateMachineStore {
     }
 }
 
-/// Makes sure that a position that came from a peer is that of its snapshot. Once openraft has begun to install one, an error ends
-/// this node.
+/// Checks a peer's snapshot position before openraft installs it, when an error would stop the node.
 pub(crate) fn check(meta: &SnapshotMeta, position: &[u8]) -> Result<(), String> {
     Progress::of(meta, position).map(drop)
 }
@@ -267,7 +266,7 @@ fn install(replica: &Replica, SnapshotData { position, state }: SnapshotData) ->
     }
 }
 
-/// Sees to it that the state can be had without the log up to here.
+/// Makes the state durable, so that the log can be purged.
 pub(crate) struct SnapshotBuilder {
     replica: Replica,
     meta: SnapshotMeta,
@@ -277,13 +276,12 @@ pub(crate) struct SnapshotBuilder {
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
-    /// It has no records: openraft wants to know of it, and asks for the current one when it sends one.
+    /// Returns no records: openraft uses only the metadata, and sends what `get_current_snapshot` returns.
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let replica = self.replica.clone();
-        // The log below the snapshot may be purged once it is there: then the store must not need it any more.
         blocking(move || replica.sync()).await?;
         self.has_snapshot.store(true, Ordering::Relaxed);
-        let state = SnapshotState::Own(Arc::new(Nothing));
+        let state = SnapshotState::Own(Arc::new(EmptyState));
         let data = SnapshotData { position: Vec::new(), state };
         Ok(Snapshot { meta: self.meta.clone(), snapshot: data })
     }

@@ -1,4 +1,4 @@
-//! Publishes what a node knows of its group: at once when the leader changes, otherwise now and then.
+//! Publishes the member's status periodically, and at once when the leader changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::group_name;
+use super::group_id;
 use super::log::store::LogStore;
 use super::quorum::is_majority;
 use super::terms::Terms;
@@ -18,10 +18,10 @@ use super::types::{Member, Membership, Metrics, NodeId};
 use super::view::View;
 use crate::status::{GroupStatus, Protocol, Publisher, Quorum, RaftMember};
 
-/// How long positions may be out of date.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// How many log entries behind the group a node may be that serves: a second's work if they are little, several if they are full.
+/// A node that lags by more entries is not ready. That is a second of work for small entries, and several for
+/// full ones.
 const LAG_MAX: u64 = 1_000;
 
 pub(crate) struct StatusReport {
@@ -34,7 +34,7 @@ pub(crate) struct StatusReport {
 }
 
 impl StatusReport {
-    /// Publishes until openraft stops, and then that it has.
+    /// Publishes until openraft stops, and then a final status.
     pub(crate) async fn run(self) {
         let mut changes = self.view.leader_changes();
         loop {
@@ -56,7 +56,7 @@ impl StatusReport {
             tracing::error!(%error, "fatal error: this node is stopping");
         }
         let mut last = self.current();
-        // openraft does not say so itself if it has panicked.
+        // openraft's metrics do not show a panic.
         last.not_ready_because.get_or_insert_with(|| "this member has stopped".into());
         if let Some(Protocol::Raft { role, .. }) = &mut last.protocol {
             *role = "shutdown";
@@ -122,8 +122,8 @@ fn why_not_ready(view: &View, metrics: &Metrics) -> Option<String> {
         Some(leader) if leader != view.me && !view.links.is_up(leader) => {
             Some("the leader can't be reached".into())
         }
-        Some(leader) if leader == view.me => why_not_in_its_seat(view, metrics),
-        Some(_) => why_not_in_its_seat(view, metrics).or_else(|| why_behind(view, metrics)),
+        Some(leader) if leader == view.me => why_not_a_voter(view, metrics),
+        Some(_) => why_not_a_voter(view, metrics).or_else(|| why_behind(view, metrics)),
     }
 }
 
@@ -133,7 +133,8 @@ fn has_lost_quorum(view: &View, metrics: &Metrics) -> bool {
         return false;
     }
     let (present, membership) = (view.links.present(), metrics.membership_config.membership());
-    let is_wiped = |voter: &NodeId| present.keys().any(|node| node.seat() == voter.seat() && node != voter);
+    let is_wiped =
+        |voter: &NodeId| present.keys().any(|node| node.member() == voter.member() && node != voter);
     !is_majority(membership, &membership.voter_ids().filter(|voter| !is_wiped(voter)).collect())
 }
 
@@ -152,8 +153,9 @@ fn why_not_leading(view: &View, log: &LogStore, metrics: &Metrics) -> Option<&'s
     (needs_others && unacknowledged >= lease).then_some("no majority follows this leader")
 }
 
-/// Until a new node has its seat for certain, another disk that gets lost may be one too many.
-fn why_not_in_its_seat(view: &View, metrics: &Metrics) -> Option<String> {
+/// A new node is not ready until its promotion commits, because until then the group may not survive another
+/// lost disk.
+fn why_not_a_voter(view: &View, metrics: &Metrics) -> Option<String> {
     let (me, membership) = (view.me, &metrics.membership_config);
     if membership.membership().get_node(&me).is_none() && view.hears_no_leader() {
         return Some("the group does not know this node: it was removed, or has to be added first".into());
@@ -161,12 +163,12 @@ fn why_not_in_its_seat(view: &View, metrics: &Metrics) -> Option<String> {
     if membership.voter_ids().all(|voter| voter != me) {
         return Some("this node is new in the group and catching up".into());
     }
-    let has_predecessor = membership.voter_ids().any(|voter| voter != me && voter.seat() == me.seat());
+    let has_predecessor = membership.voter_ids().any(|voter| voter != me && voter.member() == me.member());
     (has_predecessor || metrics.last_applied < *membership.log_id())
         .then(|| "a membership change is in progress".into())
 }
 
-/// Whoever reads at a follower waits until that has all that is committed.
+/// Reads on a lagging follower would block until it catches up.
 fn why_behind(view: &View, metrics: &Metrics) -> Option<String> {
     match view.committed() {
         0 => Some("the leader has not reported its commit index yet".into()),
@@ -181,14 +183,14 @@ fn protocol(group: u64, metrics: &Metrics) -> Protocol {
     let stored = &metrics.membership_config;
     let applied = *stored.log_id() <= metrics.last_applied;
     let members_since = stored.log_id().filter(|_| applied).map_or(0, |id| id.index + 1);
-    // While a node takes its predecessor's place both are there, in one seat.
-    let seats = |nodes: &mut dyn Iterator<Item = NodeId>| {
-        nodes.map(NodeId::seat).collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>()
+    // During a disk replacement, two nodes share a member id.
+    let ids = |nodes: &mut dyn Iterator<Item = NodeId>| {
+        nodes.map(NodeId::member).collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>()
     };
     let membership = metrics.membership_config.membership();
     Protocol::Raft {
         term: metrics.current_term,
-        leader: metrics.current_leader.map(NodeId::seat),
+        leader: metrics.current_leader.map(NodeId::member),
         role: match metrics.state {
             ServerState::Leader => "leader",
             ServerState::Follower => "follower",
@@ -196,20 +198,20 @@ fn protocol(group: u64, metrics: &Metrics) -> Protocol {
             ServerState::Learner => "learner",
             ServerState::Shutdown => "shutdown",
         },
-        voters: seats(&mut membership.voter_ids()),
-        learners: seats(&mut membership.non_write_voter_ids()),
+        voters: ids(&mut membership.voter_ids()),
+        learners: ids(&mut membership.non_write_voter_ids()),
         members: members(membership),
         members_since,
-        group: group_name::known(group),
+        group: group_id::known(group),
     }
 }
 
 fn members(membership: &Membership) -> Vec<RaftMember> {
-    let voters: BTreeSet<usize> = membership.voter_ids().map(NodeId::seat).collect();
-    let of_seat = |(node, about): (&NodeId, &Member)| {
-        let seat = node.seat();
-        let Member { name, address } = about.clone();
+    let voters: BTreeSet<usize> = membership.voter_ids().map(NodeId::member).collect();
+    let entry = |(node, info): (&NodeId, &Member)| {
+        let seat = node.member();
+        let Member { name, address } = info.clone();
         (seat, RaftMember { seat, name, address, votes: voters.contains(&seat) })
     };
-    membership.nodes().map(of_seat).collect::<BTreeMap<_, _>>().into_values().collect()
+    membership.nodes().map(entry).collect::<BTreeMap<_, _>>().into_values().collect()
 }

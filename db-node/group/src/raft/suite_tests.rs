@@ -15,7 +15,7 @@ use super::types::{Entry, LeaderId, LogId, TypeConfig};
 use crate::machine::MachineKind;
 use crate::replica::Replica;
 
-/// The suite cares for positions and memberships, not for what is applied.
+/// The suite checks only positions and memberships.
 #[derive(Clone, Debug, Default)]
 struct Nothing;
 
@@ -77,7 +77,7 @@ fn entry(index: u64) -> Entry {
 
 /// openraft's suite truncates all or nothing.
 #[tokio::test]
-async fn what_comes_before_a_truncation_stays_and_goes_on() {
+async fn a_truncation_keeps_the_prefix_and_allows_appends() {
     let (_root, mut log, _machine) = Builder(Medium::default()).build().await.unwrap();
     log.blocking_append((0..10).map(entry)).await.unwrap();
     log.truncate_after(Some(entry(6).log_id)).await.unwrap();
@@ -87,7 +87,7 @@ async fn what_comes_before_a_truncation_stays_and_goes_on() {
 }
 
 #[tokio::test]
-async fn a_state_from_which_the_log_does_not_go_on_is_refused() {
+async fn a_gap_between_state_and_log_is_rejected() {
     let (_root, mut log, _machine) = Builder(Medium::default()).build().await.unwrap();
     log.blocking_append((0..10).map(entry)).await.unwrap();
     log.purge(entry(2).log_id).await.unwrap();
@@ -100,7 +100,7 @@ async fn a_state_from_which_the_log_does_not_go_on_is_refused() {
 }
 
 #[tokio::test]
-async fn a_log_that_ends_before_the_state_goes_on_behind_it() {
+async fn a_log_that_ends_before_the_state_resumes_after_it() {
     let (_root, mut log, mut machine) = Builder(Medium::default()).build().await.unwrap();
     let later =
         |index| Entry { log_id: LogId::new(LeaderId { term: 7, node_id: 1.into() }, index), ..entry(index) };

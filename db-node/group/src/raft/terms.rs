@@ -4,7 +4,7 @@ use super::types::NodeId;
 use crate::diagnostics::Era;
 use crate::status::RaftMember;
 
-/// What made this node campaign against a leader.
+/// Why this node campaigned against a leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
     Disconnected,
@@ -27,12 +27,12 @@ pub(crate) struct Terms {
 
 impl Terms {
     pub(crate) fn new(me: NodeId, term_at_start: u64) -> Terms {
-        Terms { me: me.seat(), term_at_start, last: None, cause: None }
+        Terms { me: me.member(), term_at_start, last: None, cause: None }
     }
 
     /// The latest cause counts.
     pub(crate) fn note(&mut self, leader: NodeId, cause: Cause) {
-        self.cause = Some((leader.seat(), cause));
+        self.cause = Some((leader.member(), cause));
     }
 
     /// The record of a term, when it is first seen with a leader. `down` lists the members whose links are down.

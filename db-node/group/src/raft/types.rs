@@ -1,4 +1,4 @@
-//! What openraft is told about this group: its node ids, log payloads, responses and snapshots.
+//! openraft's type configuration: node ids, log payloads, responses and snapshots.
 
 use std::fmt;
 use std::sync::Arc;
@@ -32,19 +32,19 @@ openraft::declare_raft_types!(
         AsyncRuntime = crate::runtime::OpenraftRuntime,
 );
 
-/// What the membership says of a node besides who it is: what its seat is called, and where it is.
+/// A node's metadata in the membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
-    /// The node's name in the cluster file; empty in what was written before names were.
+    /// The node's name in the cluster file, or empty if none was recorded.
     pub name: String,
     /// The address of its services.
     pub address: String,
 }
 
-/// The payload of a log entry: commands that waited together. Cheap to clone, because openraft clones entries often.
+/// The payload of a log entry. Cheap to clone, because openraft clones entries often.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Batch {
-    /// The leader's clock; applied at this time, or at the time of the batch before if that is later.
+    /// The leader's timestamp. Applying raises it to that of the previous batch if necessary.
     pub time_ms: u64,
     /// The commands, in the order in which they are applied.
     pub commands: Arc<[Bytes]>,
@@ -62,7 +62,7 @@ impl fmt::Display for Batch {
     }
 }
 
-/// The responses to a batch, one for each command; none for entries that are no batch.
+/// One response per command of a batch. Empty for other entries.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Responses(pub Vec<Bytes>);
 
@@ -79,11 +79,10 @@ pub struct SnapshotData {
     pub(crate) state: SnapshotState,
 }
 
-/// The state of a snapshot.
 pub(crate) enum SnapshotState {
-    /// A consistent copy of this member's state machine, which shares its structure with the living one.
+    /// A copy-on-write snapshot of the local state machine.
     Own(Arc<dyn FrozenState>),
-    /// What a peer has sent, loaded and ready to take the place of this member's.
+    /// A peer's snapshot, loaded and ready to install.
     Received(Box<dyn AnyMachine>),
 }
 

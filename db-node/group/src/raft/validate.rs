@@ -1,8 +1,8 @@
-//! What openraft takes for granted of all that peers say, checked before it hears them.
+//! Checks openraft's assumptions about peer messages before it sees them.
 //!
-//! It compares log ids by their leaders first, and then goes by their indexes alone. Ids that contradict each other, or what this member
-//! knows to be committed, make it panic or leave a log from which it can't start. No peer that works says such things. One that
-//! lies and does not contradict itself is believed: Raft knows no defence against it.
+//! openraft orders log ids by leader first, but then uses their indexes alone. Ids that contradict each other
+//! or the committed log make it panic, or leave a log from which it can't restart. No correct peer sends
+//! them. A peer that lies consistently is believed: Raft is not Byzantine fault tolerant.
 
 use parking_lot::Mutex;
 
@@ -12,14 +12,14 @@ use super::types::{AppendRequest, LogId, NodeId, SnapshotMeta, Vote, VoteRequest
 /// Entries that a leader's log must have: the last committed one, by the log store and by the metrics. Either may lag.
 pub(crate) type Known = [Option<LogId>; 2];
 
-/// Nothing if this member has heard of a later leader, who may have replaced what this one had.
+/// Empty if this member knows a later leader, which may have replaced this leader's entries.
 pub(crate) fn known_to(leader: Vote, log: &LogStore, by_metrics: Option<LogId>) -> Known {
-    // Before the vote is looked at, or it may be what a later leader has committed since.
+    // Read before the vote, or a later leader's commit could slip in.
     let known = [log.committed(), by_metrics];
     if log.vote() <= Some(leader) { known } else { Known::default() }
 }
 
-/// A peer leads by its own vote, and only once a majority has granted it.
+/// A leader's vote must be its own, and granted by a quorum.
 pub(crate) fn leads(from: NodeId, vote: Vote) -> Result<(), String> {
     match vote.committed && vote.leader_id.node_id == from {
         true => Ok(()),
@@ -36,8 +36,8 @@ pub(crate) fn campaigns(from: NodeId, request: &VoteRequest) -> Result<(), Strin
     }
 }
 
-/// All that an append names is in one log, which has what is `known` as well. It then commits no more than it shows the follower
-/// to have, as the Raft paper has it in figure 2: openraft would add what earlier appends have shown.
+/// Checks that the append's ids and the `known` ones fit into one log. Caps its commit index at its last
+/// entry, as in figure 2 of the Raft paper; openraft would also count earlier appends.
 pub(crate) fn append(request: &mut AppendRequest, known: Known) -> Result<(), String> {
     let mut last = None;
     for id in request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id)) {
@@ -46,24 +46,24 @@ pub(crate) fn append(request: &mut AppendRequest, known: Known) -> Result<(), St
     }
     for id in [last, request.leader_commit].into_iter().flatten() {
         in_one_log(id, known)?;
-        written_by_now(id, request.vote)?;
+        not_from_later_leader(id, request.vote)?;
     }
     request.leader_commit = request.leader_commit.min(last);
     Ok(())
 }
 
-/// Has an append commit nothing if it names an earlier entry that this member has by another id. From a leader that works it then does
-/// not follow this log either, and is answered with a conflict.
+/// Drops the commit index if it names an earlier entry that has another id locally. From a correct leader,
+/// such an append gets a conflict anyway.
 pub(crate) async fn commit(request: &mut AppendRequest, log: &LogStore) -> Result<(), String> {
-    let is_news = |id: &LogId| log.committed() < Some(*id) && Some(*id) < request.prev_log_id;
-    if let Some(id) = request.leader_commit.filter(is_news) {
+    let is_unverified = |id: &LogId| log.committed() < Some(*id) && Some(*id) < request.prev_log_id;
+    if let Some(id) = request.leader_commit.filter(is_unverified) {
         let own = log.read(id.index, id.index + 1, 0).await.map_err(|error| error.to_string())?;
         request.leader_commit.take_if(|_| own.iter().any(|entry| entry.log_id != id));
     }
     Ok(())
 }
 
-/// What leaders have said so far, with their votes. openraft remembers both.
+/// Earlier claims of leaders, with their votes. openraft remembers both kinds.
 #[derive(Default)]
 pub(crate) struct History {
     /// The last entry accepted. Its leader never takes it back (Leader Append-Only).
@@ -101,19 +101,19 @@ impl History {
     }
 }
 
-/// A snapshot is of a log that has what is `known`, and its members were named within it.
+/// Checks that a snapshot agrees with the `known` entries, and covers its own membership entry.
 pub(crate) fn snapshot(vote: Vote, meta: &SnapshotMeta, known: Known) -> Result<(), String> {
     let last = meta.last_log_id.ok_or("a snapshot without a last log id")?;
     let members = *meta.last_membership.log_id();
     in_one_log(last, known.into_iter().chain([members]))?;
-    written_by_now(last, vote)?;
+    not_from_later_leader(last, vote)?;
     match members {
         Some(members) if members <= last => in_one_log(members, known),
         _ => Err(format!("a snapshot up to {last} without a membership at or before that entry")),
     }
 }
 
-/// In one log the later entry is of the same leader or a later one, and each index is there once.
+/// Within one log, ids and indexes have the same order.
 fn in_one_log(id: LogId, others: impl IntoIterator<Item = Option<LogId>>) -> Result<(), String> {
     match others.into_iter().flatten().find(|other| id.cmp(other) != id.index.cmp(&other.index)) {
         Some(other) => Err(format!("no log has both {id} and {other}")),
@@ -121,7 +121,7 @@ fn in_one_log(id: LogId, others: impl IntoIterator<Item = Option<LogId>>) -> Res
     }
 }
 
-fn written_by_now(id: LogId, vote: Vote) -> Result<(), String> {
+fn not_from_later_leader(id: LogId, vote: Vote) -> Result<(), String> {
     match id.leader_id <= vote.leader_id {
         true => Ok(()),
         false => Err(format!("{id} is from a later leader than {vote}")),

@@ -1,4 +1,4 @@
-//! What this node sees of its group at the moment: who leads, and whether the leader shows signs of life.
+//! This node's view of the current leader and its liveness.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,7 +16,7 @@ use super::types::{Metrics, NodeId, TypeConfig, Vote};
 use crate::log_clock::LogClock;
 use crate::peer::{Links, clock};
 
-/// Why a node that knows it refuses calls.
+/// The error for calls to a removed node.
 pub(crate) const REMOVED: &str = "this node was removed from the group";
 
 /// A view of the group. Cheap to clone.
@@ -28,34 +28,32 @@ pub(crate) struct View {
     clock: LogClock,
     metrics: WatchReceiverOf<TypeConfig, Metrics>,
     leader: watch::Receiver<Leader>,
-    heard: Arc<Mutex<Heard>>,
+    contact: Arc<Mutex<Contact>>,
     leader_changed: Arc<Mutex<Instant>>,
     removed: Arc<AtomicBool>,
     committed: Arc<AtomicU64>,
 }
 
-/// When the leader was heard from.
 #[derive(Debug)]
-struct Heard {
+struct Contact {
     last: Instant,
-    /// How many of its words are being listened to at the moment.
-    listening: usize,
+    /// Requests from the leader that are being handled.
+    in_progress: usize,
 }
 
-/// What the leader said is being dealt with: on a slow disk that takes long, and does not make the leader a silent one.
-pub(crate) struct Listening {
-    heard: Arc<Mutex<Heard>>,
+/// The leader counts as live while this guard exists, so a slow local disk does not make it seem silent.
+pub(crate) struct ContactGuard {
+    contact: Arc<Mutex<Contact>>,
 }
 
-impl Drop for Listening {
+impl Drop for ContactGuard {
     fn drop(&mut self) {
-        let mut heard = self.heard.lock();
-        heard.listening -= 1;
-        heard.last = Instant::now();
+        let mut contact = self.contact.lock();
+        contact.in_progress -= 1;
+        contact.last = Instant::now();
     }
 }
 
-/// Who leads, in which term.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Leader {
     pub(crate) term: u64,
@@ -95,26 +93,29 @@ impl View {
                 }
             }
         };
-        let heard = Arc::new(Mutex::new(Heard { last: Instant::now(), listening: 0 }));
+        let contact = Arc::new(Mutex::new(Contact { last: Instant::now(), in_progress: 0 }));
         let committed = Arc::default();
-        (View { me, raft, links, clock, metrics, leader, heard, leader_changed, removed, committed }, follow)
+        (
+            View { me, raft, links, clock, metrics, leader, contact, leader_changed, removed, committed },
+            follow,
+        )
     }
 
     pub(crate) fn metrics(&self) -> watch::Ref<'_, Metrics> {
         self.metrics.borrow_watched()
     }
 
-    /// Whether this node has heard that it is no member any more, and from no leader since.
+    /// Whether a peer has reported this node's removal, and no leader has contacted it since.
     pub(crate) fn is_removed(&self) -> bool {
         self.removed.load(Ordering::Relaxed)
     }
 
-    /// Who leads, as [`leader_changes`](Self::leader_changes) has told: whoever waits for one there finds it here.
+    /// The leader, consistent with [`leader_changes`](Self::leader_changes).
     pub(crate) fn leader(&self) -> Option<NodeId> {
         self.leader.borrow().node
     }
 
-    /// Tells when leader or term change, and of nothing else.
+    /// Signals only changes of leader or term.
     pub(crate) fn leader_changes(&self) -> watch::Receiver<Leader> {
         self.leader.clone()
     }
@@ -129,44 +130,44 @@ impl View {
         (metrics.state == ServerState::Leader).then_some(metrics.current_term)
     }
 
-    /// Listens to a peer, if it is the leader by this vote, for as long as the result lives.
-    pub(crate) fn listen(&self, vote: Vote) -> Option<Listening> {
+    /// Records contact with the leader, if `vote` is a current leader's.
+    pub(crate) fn leader_contact(&self, vote: Vote) -> Option<ContactGuard> {
         let is_leader = vote.committed && vote >= self.metrics().vote;
         is_leader.then(|| {
-            // Leaders speak to members only.
+            // Leaders replicate only to members.
             self.removed.store(false, Ordering::Relaxed);
-            self.heard.lock().listening += 1;
-            Listening { heard: Arc::clone(&self.heard) }
+            self.contact.lock().in_progress += 1;
+            ContactGuard { contact: Arc::clone(&self.contact) }
         })
     }
 
-    /// The leader has said that the log is committed up to this index.
     pub(crate) fn note_committed(&self, index: u64) {
         self.committed.store(index, Ordering::Relaxed);
     }
 
-    /// Up to where the log is committed, as a leader has last told this node; 0 if none has since it started.
+    /// The commit index that a leader last announced, or 0 if none has since startup.
     pub(crate) fn committed(&self) -> u64 {
         self.committed.load(Ordering::Relaxed)
     }
 
     /// For how long the leader has been silent.
     pub(crate) fn silence(&self) -> Duration {
-        let heard = self.heard.lock();
-        if heard.listening > 0 { Duration::ZERO } else { heard.last.elapsed() }
+        let contact = self.contact.lock();
+        if contact.in_progress > 0 { Duration::ZERO } else { contact.last.elapsed() }
     }
 
     /// The log time to propose, by this node's clock unless that is far from what the group's clocks agree on.
     pub(crate) fn now_ms(&self) -> u64 {
-        let mut voters: Vec<usize> = self.metrics().membership_config.voter_ids().map(NodeId::seat).collect();
-        // While a node takes its predecessor's place both are there.
+        let mut voters: Vec<usize> =
+            self.metrics().membership_config.voter_ids().map(NodeId::member).collect();
+        // During a disk replacement, two nodes share a member id.
         voters.dedup();
         let wall_ms =
             clock::agreed_ms(crate::runtime::wall_clock_ms(), self.links.clocks_ms(&voters), voters.len());
         self.clock.time_base().log_time_ms(wall_ms)
     }
 
-    /// For how long leader and term have been what they are.
+    /// The time since the leader or term changed.
     pub(crate) fn since_leader_change(&self) -> Duration {
         self.leader_changed.lock().elapsed()
     }

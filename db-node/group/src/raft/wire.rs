@@ -1,4 +1,4 @@
-//! Between openraft's types and their protobuf messages. Whatever bytes arrive, decoding never panics.
+//! Converts openraft's types to and from protobuf. Decoding never panics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,9 +14,8 @@ use super::types::{
     Vote, VoteRequest, VoteResponse,
 };
 
-/// Largest index that is believed to be one.
+/// Bounds that keep openraft's arithmetic on indexes and terms from overflowing.
 const INDEX_MAX: u64 = 1 << 62;
-/// Terms beyond are no group's: what begins the next one could not be counted.
 const TERM_MAX: u64 = 1 << 62;
 
 fn missing(what: &str) -> Malformed {
@@ -31,7 +30,7 @@ pub(crate) fn log_id(id: pb::LogId) -> LogId {
     LogId::new(LeaderId { term: id.term, node_id: NodeId::from(id.node) }, id.index)
 }
 
-/// A log id that a peer names. openraft calculates with indexes, so those that no log can have are refused here.
+/// Decodes and range-checks a log id from a peer.
 pub(crate) fn peers_log_id(id: Option<pb::LogId>) -> Result<Option<LogId>, Malformed> {
     match id {
         Some(id) if id.index > INDEX_MAX => Err(Malformed(format!("log index {} is out of range", id.index))),
@@ -61,10 +60,10 @@ pub(crate) fn peers_vote(given: Option<pb::Vote>) -> Result<Vote, Malformed> {
 fn membership_to_pb(membership: &Membership) -> pb::Membership {
     let voters =
         |config: &BTreeSet<NodeId>| pb::Voters { nodes: config.iter().map(|node| node.to_bits()).collect() };
-    let member = |(node, about): (&NodeId, &Member)| pb::Member {
+    let member = |(node, info): (&NodeId, &Member)| pb::Member {
         node: node.to_bits(),
-        address: about.address.clone(),
-        name: about.name.clone(),
+        address: info.address.clone(),
+        name: info.name.clone(),
     };
     pb::Membership {
         configs: membership.get_joint_config().iter().map(voters).collect(),
@@ -127,7 +126,7 @@ fn entry(entry: pb::Entry) -> Result<Entry, Malformed> {
     Ok(Entry { log_id: peers_log_id(entry.log_id)?.ok_or_else(|| missing("log id of an entry"))?, payload })
 }
 
-/// An entry as it lies in the log.
+/// Encodes an entry for the WAL.
 pub(crate) fn encode_entry(entry: &Entry) -> Vec<u8> {
     entry_to_pb(entry).encode_to_vec()
 }
@@ -148,7 +147,7 @@ pub(crate) fn append_to_pb(request: &AppendRequest) -> pb::AppendEntries {
     }
 }
 
-/// An append request. openraft trusts that entries follow each other, so that is checked here.
+/// Decodes an append, and checks that its entries are consecutive, which openraft assumes.
 pub(crate) fn append(request: pb::AppendEntries) -> Result<AppendRequest, Malformed> {
     let prev_log_id = peers_log_id(request.prev)?;
     let entries = request.entries.into_iter().map(entry).collect::<Result<Vec<_>, _>>()?;
@@ -245,8 +244,8 @@ mod tests {
     }
 
     fn entries() -> Vec<Entry> {
-        let about = |node| Member { name: format!("product-{node}"), address: format!("10.0.0.{node}:1") };
-        let nodes: BTreeMap<_, _> = (0..4_u64).map(|node| (node.into(), about(node))).collect();
+        let info = |node| Member { name: format!("product-{node}"), address: format!("10.0.0.{node}:1") };
+        let nodes: BTreeMap<_, _> = (0..4_u64).map(|node| (node.into(), info(node))).collect();
         let voters = |nodes: &[u64]| nodes.iter().copied().map(NodeId::from).collect::<BTreeSet<_>>();
         let voters = vec![voters(&[0, 1, 2]), voters(&[1, 2])];
         let batch =
@@ -262,14 +261,14 @@ mod tests {
     }
 
     #[test]
-    fn entries_come_back_as_they_were() {
+    fn entries_round_trip() {
         for entry in entries() {
             assert_eq!(decode_entry(encode_entry(&entry)).unwrap(), entry);
         }
     }
 
     #[test]
-    fn append_requests_come_back_as_they_were() {
+    fn append_requests_round_trip() {
         let request = AppendRequest {
             vote: Vote::new_committed(2, NodeId::from(1)),
             prev_log_id: None,
@@ -285,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn replies_come_back_as_they_were() {
+    fn replies_round_trip() {
         let (prev, last) = (id(1, 3), Some(id(2, 5)));
         let replies: [AppendResult; 3] = [
             Ok(last),
@@ -298,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_do_not_follow_each_other_are_refused() {
+    fn non_consecutive_entries_are_rejected() {
         let mut message = append_to_pb(&AppendRequest {
             vote: Vote::new_committed(2, NodeId::from(1)),
             prev_log_id: None,
@@ -310,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn an_index_that_no_log_can_have_is_refused() {
+    fn an_out_of_range_index_is_rejected() {
         let vote = Some(vote_to_pb(Vote::new(1, NodeId::from(1))));
         let prev = Some(pb::LogId { term: 1, node: 1, index: u64::MAX });
         assert!(append(pb::AppendEntries { vote, prev, leader_commit: None, entries: vec![] }).is_err());
@@ -324,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn cut_off_or_altered_entries_never_panic() {
+    fn truncated_or_corrupt_entries_never_panic() {
         for entry in entries() {
             let good = encode_entry(&entry);
             for cut in 0..good.len() {

@@ -1,5 +1,7 @@
-//! Disks in memory that know what was synced: a crash takes what was not, or a part of it. They may stand still for a while, and
-//! fail: then they refuse all until their member starts again, and nobody knows what they have of what came last.
+//! In-memory disks on which a crash loses some or all unsynced writes.
+//!
+//! A disk can also stall, or fail. A failed disk rejects all writes until its member restarts, and its last
+//! write may or may not have survived.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,29 +16,28 @@ use rand::Rng;
 use tokio::time::Instant;
 
 use super::executor;
-use crate::state_disk::{Found, Staged, StateDisk};
+use crate::state_disk::{Blocks, Staged, StateDisk};
 use crate::wal::LogDisk;
 
-/// What becomes of what disks are asked to make durable.
+/// The behaviour of `sync`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Disks {
-    /// It is durable.
+    /// It makes writes durable.
     #[default]
     Honest,
-    /// They say so, and it is not.
-    Pretending,
+    /// It reports success and does nothing.
+    SkipsSync,
 }
 
-/// Whether a disk can be relied on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Health {
     Works,
     /// The next write fails, or the sync after it.
-    IsToFail,
+    Armed,
     Failed,
 }
 
-/// An image with the changes on top of it that are not synced.
+/// A durable image, and the unsynced changes on top of it.
 #[derive(Debug)]
 struct Disk<I, C> {
     synced: I,
@@ -44,13 +45,11 @@ struct Disk<I, C> {
     unsynced: Vec<C>,
     kind: Disks,
     health: Health,
-    /// It stands still until then.
-    still_until: Option<Instant>,
-    /// How long each sync takes at least.
-    sync_takes: Duration,
+    stalled_until: Option<Instant>,
+    sync_latency: Duration,
 }
 
-/// What a disk holds.
+/// The contents of a disk.
 trait Image<C>: Clone {
     fn apply(&mut self, change: C);
 }
@@ -63,8 +62,8 @@ impl<I: Image<C> + Default, C: Clone> Default for Disk<I, C> {
             unsynced: Vec::new(),
             kind: Disks::Honest,
             health: Health::Works,
-            still_until: None,
-            sync_takes: Duration::ZERO,
+            stalled_until: None,
+            sync_latency: Duration::ZERO,
         }
     }
 }
@@ -75,8 +74,8 @@ impl<I: Image<C>, C: Clone> Disk<I, C> {
             return Err(self.fail());
         }
         self.unsynced.push(change.clone());
-        if self.health == Health::IsToFail && executor::draw(|random| random.random()).unwrap_or(true) {
-            // It may have got there all the same.
+        if self.health == Health::Armed && executor::draw(|random| random.random()).unwrap_or(true) {
+            // The failed write may still reach the disk.
             return Err(self.fail());
         }
         self.current.apply(change);
@@ -87,7 +86,7 @@ impl<I: Image<C>, C: Clone> Disk<I, C> {
         if self.health != Health::Works {
             return Err(self.fail());
         }
-        if self.kind != Disks::Pretending {
+        if self.kind != Disks::SkipsSync {
             self.unsynced.clear();
             self.synced = self.current.clone();
         }
@@ -100,20 +99,20 @@ impl<I: Image<C>, C: Clone> Disk<I, C> {
 
     fn fail(&mut self) -> StorageError {
         self.health = Health::Failed;
-        let source = std::io::Error::other("it was to fail");
+        let source = std::io::Error::other("injected failure");
         StorageError::Io { directory: "of a simulated member".into(), action: "write to the disk", source }
     }
 
-    /// Has the next write fail, or not; what has failed already stays so.
-    fn set_to_fail(&mut self, is_to_fail: bool) {
+    /// Arms or disarms a failure of the next write. A failed disk stays failed.
+    fn arm_failure(&mut self, armed: bool) {
         if self.health != Health::Failed {
-            self.health = if is_to_fail { Health::IsToFail } else { Health::Works };
+            self.health = if armed { Health::Armed } else { Health::Works };
         }
     }
 
-    /// Writes reach the disk in their order, so that a first part of them survives. Whoever starts again finds a disk that works.
+    /// Keeps a random prefix of the unsynced writes, and clears failures and stalls.
     fn crash(&mut self) {
-        (self.health, self.still_until) = (Health::Works, None);
+        (self.health, self.stalled_until) = (Health::Works, None);
         let survive = executor::draw(|random| random.random_range(0..=self.unsynced.len())).unwrap_or(0);
         for change in self.unsynced.drain(..).take(survive) {
             self.synced.apply(change);
@@ -158,7 +157,7 @@ impl Image<LogBatch> for LogImage {
 pub(super) struct MemoryLog(Arc<Mutex<Disk<LogImage, LogBatch>>>);
 
 impl MemoryLog {
-    /// Another disk with what is durable on this one.
+    /// An independent copy of the durable contents.
     pub(super) fn copy(&self) -> MemoryLog {
         MemoryLog(Arc::new(Mutex::new(self.0.lock().copy())))
     }
@@ -171,18 +170,17 @@ impl MemoryLog {
         self.0.lock().crash();
     }
 
-    /// Has nothing written to it for so long.
-    pub(super) fn stand_still(&self, time: Duration) {
-        self.0.lock().still_until = Some(Instant::now() + time);
+    pub(super) fn stall_disk(&self, time: Duration) {
+        self.0.lock().stalled_until = Some(Instant::now() + time);
     }
 
-    /// Has each sync take at least so long, also after a crash.
-    pub(super) fn slow_down(&self, sync_takes: Duration) {
-        self.0.lock().sync_takes = sync_takes;
+    /// Sets the minimum sync latency, which outlasts crashes.
+    pub(super) fn slow_down(&self, sync_latency: Duration) {
+        self.0.lock().sync_latency = sync_latency;
     }
 
-    pub(super) fn set_to_fail(&self, is_to_fail: bool) {
-        self.0.lock().set_to_fail(is_to_fail);
+    pub(super) fn arm_failure(&self, armed: bool) {
+        self.0.lock().arm_failure(armed);
     }
 
     pub(super) fn has_failed(&self) -> bool {
@@ -191,12 +189,12 @@ impl MemoryLog {
 }
 
 impl LogDisk for MemoryLog {
-    fn sync_takes(&self) -> Duration {
-        self.0.lock().sync_takes
+    fn sync_latency(&self) -> Duration {
+        self.0.lock().sync_latency
     }
 
-    fn stands_still(&self) -> bool {
-        self.0.lock().still_until.is_some_and(|until| Instant::now() < until)
+    fn is_stalled(&self) -> bool {
+        self.0.lock().stalled_until.is_some_and(|until| Instant::now() < until)
     }
 
     fn write(&self, batch: LogBatch) -> Result<(), StorageError> {
@@ -262,7 +260,7 @@ impl Image<Commit> for StateImage {
 pub(super) struct MemoryState(Arc<Mutex<Disk<StateImage, Commit>>>);
 
 impl MemoryState {
-    /// Another disk with what is durable on this one.
+    /// An independent copy of the durable contents.
     pub(super) fn copy(&self) -> MemoryState {
         MemoryState(Arc::new(Mutex::new(self.0.lock().copy())))
     }
@@ -271,8 +269,8 @@ impl MemoryState {
         self.0.lock().crash();
     }
 
-    pub(super) fn set_to_fail(&self, is_to_fail: bool) {
-        self.0.lock().set_to_fail(is_to_fail);
+    pub(super) fn arm_failure(&self, armed: bool) {
+        self.0.lock().arm_failure(armed);
     }
 
     pub(super) fn has_failed(&self) -> bool {
@@ -293,7 +291,7 @@ impl StateDisk for MemoryState {
         self.0.lock().current.position.clone()
     }
 
-    fn blocks(&self) -> Found {
+    fn blocks(&self) -> Blocks {
         let mut block = Block::default();
         self.0.lock().current.records.iter().for_each(|(key, value)| block.put(key, value));
         Box::new(std::iter::once(Ok(block)))

@@ -1,9 +1,8 @@
-//! Runs all tasks of a simulation on one thread, in an order that a seed decides, in virtual time.
+//! A deterministic single-threaded executor with virtual time.
 //!
-//! A step polls one of the tasks that are ready, drawn by lot. Who woke whom first makes no difference, because the lot
-//! is drawn over the tasks' numbers. When none is ready, tokio's paused clock goes on to the next timer. A task belongs to
-//! the node of the task that began it; a node's tasks can be kept from running, or be dropped all at once, as a
-//! process is by a signal.
+//! Each step polls a ready task, chosen by the seeded generator from the sorted task ids, so wake order does
+//! not matter. When no task is ready, tokio's paused clock jumps to the next timer. A task inherits the
+//! simulated process of its parent, and a process can be paused or killed.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,16 +22,16 @@ use rand::{Rng, SeedableRng};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-/// Steps without any time passing after which a simulation is taken to be stuck.
+/// This many steps at one instant count as a livelock.
 const STEPS_MAX: u64 = 2_000_000;
-/// A simulation that is not over by then never ends.
+/// A simulation that exceeds this virtual time counts as hung.
 const TIME_MAX: Duration = Duration::from_secs(1200);
-/// When simulations begin.
+/// The wall clock at the start.
 const EPOCH_MS: u64 = 1_700_000_000_000;
-/// How long work on a thread of its own takes at most.
+/// The maximum simulated duration of a blocking task.
 const WORK_MAX: Duration = Duration::from_millis(3);
 
-/// A process of the simulation; none for what is outside of all.
+/// A simulated process, or `None` for the test itself and the network.
 pub(crate) type Process = Option<usize>;
 
 struct Task {
@@ -96,7 +95,7 @@ pub(crate) fn seed() -> Option<u64> {
     running().map(|executor| executor.seed)
 }
 
-/// Runs a simulation to its end. Returns what it returned, and a hash of all that happened on the way.
+/// Runs a simulation. Returns its result and a hash of its schedule.
 pub(crate) fn run<T: 'static>(seed: u64, main: impl Future<Output = T> + 'static) -> (T, u64) {
     let tokio = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     tokio.unwrap().block_on(async move {
@@ -116,7 +115,7 @@ pub(crate) fn run<T: 'static>(seed: u64, main: impl Future<Output = T> + 'static
     })
 }
 
-/// Drops all tasks and lets the thread go, also when a simulation panics.
+/// Drops all tasks and uninstalls the executor, even on a panic.
 struct End;
 
 impl Drop for End {
@@ -165,7 +164,7 @@ impl Executor {
     fn draw(&self) -> Option<u64> {
         let (tasks, paused) = (self.tasks.borrow(), self.paused.borrow());
         let mut ready = self.ready.lock();
-        // Whoever was woken after its end is of no interest.
+        // Ignore wakeups of finished tasks.
         ready.tasks.retain(|number| tasks.contains_key(number));
         let may_run = |number: &&u64| {
             tasks.get(number).is_some_and(|task| task.process.is_none_or(|at| !paused.contains(&at)))
@@ -198,14 +197,14 @@ impl Executor {
     }
 }
 
-/// Runs a task in the process of the one that begins it.
+/// Spawns a task in the caller's process.
 pub(crate) fn spawn<T: OptionalSend + 'static>(
     task: impl Future<Output = T> + OptionalSend + 'static,
 ) -> JoinHandle<T> {
     spawn_boxed(Box::pin(task))
 }
 
-/// Not generic over the task: there are many of them, and all that it takes to run one would be compiled for each.
+/// Boxed, to avoid one instantiation per future type.
 fn spawn_boxed<T: OptionalSend + 'static>(task: Pin<Box<dyn Future<Output = T> + Send>>) -> JoinHandle<T> {
     match running() {
         Some(executor) => spawn_on(executor.current.get(), task),
@@ -221,7 +220,7 @@ pub(crate) fn spawn_on<T: 'static>(
     let (give, result) = oneshot::channel();
     if let Some(executor) = running() {
         let task = async move {
-            // Whoever does not wait for it needs no result.
+            // The task may be detached.
             let _ = give.send(task.await);
         };
         executor.begin(process, Box::pin(task));
@@ -229,7 +228,7 @@ pub(crate) fn spawn_on<T: 'static>(
     JoinHandle::Simulated(result)
 }
 
-/// Does what would block a thread, a little later.
+/// Runs blocking work inline, after a random delay.
 pub(crate) fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
     match random_below(WORK_MAX) {
         Some(takes) => spawn(async move {
@@ -242,7 +241,7 @@ pub(crate) fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'sta
     }
 }
 
-/// Ends a process at once: its tasks are dropped wherever they are. Not to be called from within.
+/// Drops all tasks of a process. Must be called from outside that process.
 pub(crate) fn kill(process: usize) {
     let Some(executor) = running() else { return };
     resume(process);
@@ -256,33 +255,30 @@ pub(crate) fn kill(process: usize) {
     }
 }
 
-/// Keeps a process from running, until it is resumed.
 pub(crate) fn pause(process: usize) {
     if let Some(executor) = running() {
         executor.paused.borrow_mut().insert(process);
     }
 }
 
-/// Lets a paused process run again.
 pub(crate) fn resume(process: usize) {
     if let Some(executor) = running() {
         executor.paused.borrow_mut().remove(&process);
     }
 }
 
-/// Whether a process is paused.
 pub(crate) fn is_paused(process: usize) -> bool {
     running().is_some_and(|executor| executor.paused.borrow().contains(&process))
 }
 
-/// Sets a process's clock ahead of the right time, or back.
+/// Sets a process's clock skew.
 pub(crate) fn set_clock_ahead(process: usize, ms: i64) {
     if let Some(executor) = running() {
         executor.clocks_ahead_ms.borrow_mut().insert(process, ms);
     }
 }
 
-/// The clock of the process that asks.
+/// The calling process's wall clock.
 pub(crate) fn clock_ms() -> u64 {
     let Some(executor) = running() else {
         let now = std::time::UNIX_EPOCH.elapsed().unwrap_or(Duration::ZERO);
@@ -298,18 +294,16 @@ pub(crate) fn draw<T>(draw: impl FnOnce(&mut StdRng) -> T) -> Option<T> {
     running().map(|executor| draw(&mut executor.random.borrow_mut()))
 }
 
-/// A random time below this one, if a simulation runs.
+/// A random duration below `limit`, if a simulation runs.
 pub(crate) fn random_below(limit: Duration) -> Option<Duration> {
     draw(|random| random.random_range(Duration::ZERO..limit))
 }
 
-/// The outcome of a task to come.
 pub enum JoinHandle<T> {
     Tokio(tokio::task::JoinHandle<T>),
     Simulated(oneshot::Receiver<T>),
 }
 
-/// Why a task has no outcome.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     #[error(transparent)]

@@ -1,4 +1,4 @@
-//! What happens to a simulated group: drawn by lot, one after the other, and undone at the end.
+//! The nemesis: injects a random sequence of faults, then heals them.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,11 +10,9 @@ use super::executor;
 use super::network::DELAYS_MAX;
 use super::world::World;
 
-/// How much time passes between two of them at most.
+/// The longest interval between two faults.
 const PAUSE_MAX: Duration = Duration::from_millis(2500);
-/// How long a disk stands still at most.
-const STILL_MAX: Duration = Duration::from_secs(5);
-/// How far a clock is set wrong at most.
+const STALL_MAX: Duration = Duration::from_secs(5);
 const CLOCK_MS_MAX: i64 = 7_200_000;
 
 #[derive(Clone, Copy, Debug)]
@@ -25,26 +23,26 @@ enum Fault {
     Start(usize),
     LoseDisk(usize),
     FailDisk(usize),
-    StandStill(usize, Duration),
+    StallDisk(usize, Duration),
     Pause(usize),
     Resume(usize),
-    /// Nothing gets from the one to the other.
+    /// Cuts one direction of a link.
     Cut(usize, usize),
-    /// Nothing gets to a member, or from it, or both.
+    /// Cuts a member's incoming links, its outgoing links, or both.
     Isolate {
         at: usize,
         to_it: bool,
         from_it: bool,
     },
-    Mend,
+    Heal,
     Compact(usize),
-    Weather(usize),
+    Jitter(usize),
     Clock(usize, i64),
     Add,
     Remove(usize),
 }
 
-fn drawn(count: usize) -> Fault {
+fn random_fault(count: usize) -> Fault {
     executor::draw(|random| {
         let (at, other) = (random.random_range(0..count), random.random_range(1..count));
         match random.random_range(0..36) {
@@ -61,38 +59,37 @@ fn drawn(count: usize) -> Fault {
                     [(true, true), (true, false), (false, true)][random.random_range(0..3)];
                 Fault::Isolate { at, to_it, from_it }
             }
-            17..=19 => Fault::Mend,
+            17..=19 => Fault::Heal,
             20..=25 => Fault::Compact(at),
-            26 => Fault::Weather(random.random_range(0..DELAYS_MAX.len())),
+            26 => Fault::Jitter(random.random_range(0..DELAYS_MAX.len())),
             27 => Fault::Clock(at, random.random_range(-CLOCK_MS_MAX..CLOCK_MS_MAX)),
             28..=29 => Fault::Add,
             30..=31 => Fault::Remove(at),
             32..=33 => Fault::FailDisk(at),
-            _ => Fault::StandStill(at, random.random_range(Duration::ZERO..STILL_MAX)),
+            _ => Fault::StallDisk(at, random.random_range(Duration::ZERO..STALL_MAX)),
         }
     })
-    .unwrap_or(Fault::Mend)
+    .unwrap_or(Fault::Heal)
 }
 
-/// Has so many faults happen, and undoes them.
-pub(super) async fn happen(world: &Rc<World>, faults: usize) {
+pub(super) async fn inject_and_heal(world: &Rc<World>, faults: usize) {
     for _ in 0..faults {
         sleep(executor::random_below(PAUSE_MAX).unwrap_or(PAUSE_MAX)).await;
-        let fault = drawn(world.count());
-        tracing::info!(?fault, "what happens");
-        inflict(world, fault).await;
-        world.end_failed().await;
+        let fault = random_fault(world.count());
+        tracing::info!(?fault, "injecting a fault");
+        inject(world, fault).await;
+        world.stop_failed().await;
         world.compare_states().await;
     }
-    world.network.mend();
-    world.network.set_day(0);
+    world.network.heal();
+    world.network.set_jitter(0);
     for at in 0..world.count() {
         executor::resume(at);
         executor::set_clock_ahead(at, 0);
-        world.stand_still(at, Duration::ZERO);
-        world.set_to_fail(at, false);
+        world.stall_disk(at, Duration::ZERO);
+        world.arm_failure(at, false);
     }
-    world.until_failed_have_ended().await;
+    world.until_failed_have_exited().await;
     for at in 0..world.count() {
         if !world.is_up(at) {
             world.start(at).await;
@@ -100,7 +97,7 @@ pub(super) async fn happen(world: &Rc<World>, faults: usize) {
     }
 }
 
-async fn inflict(world: &Rc<World>, fault: Fault) {
+async fn inject(world: &Rc<World>, fault: Fault) {
     let others = |at: usize| (0..world.count()).filter(move |other| *other != at);
     match fault {
         Fault::Kill(at) => world.kill(at),
@@ -109,12 +106,12 @@ async fn inflict(world: &Rc<World>, fault: Fault) {
         Fault::Stop(at) => world.stop(at).await,
         Fault::Start(at) if world.is_up(at) => {}
         Fault::Start(at) => world.start(at).await,
-        // The promise is for one at a time: all others have their disks, and their seats for certain.
+        // The guarantee covers one lost disk at a time, while all other members are voters.
         Fault::LoseDisk(at) if world.is_member(at) && world.all_serve() => world.lose_disk(at),
         Fault::LoseDisk(_) => {}
         Fault::FailDisk(at) if !world.is_up(at) => {}
-        Fault::FailDisk(at) => world.set_to_fail(at, true),
-        Fault::StandStill(at, time) => world.stand_still(at, time),
+        Fault::FailDisk(at) => world.arm_failure(at, true),
+        Fault::StallDisk(at, time) => world.stall_disk(at, time),
         Fault::Pause(at) if !world.is_up(at) => {}
         Fault::Pause(at) => executor::pause(at),
         Fault::Resume(at) => executor::resume(at),
@@ -123,9 +120,9 @@ async fn inflict(world: &Rc<World>, fault: Fault) {
             others(at).filter(|_| to_it).for_each(|other| world.network.cut(other, at));
             others(at).filter(|_| from_it).for_each(|other| world.network.cut(at, other));
         }
-        Fault::Mend => world.network.mend(),
+        Fault::Heal => world.network.heal(),
         Fault::Compact(at) => world.compact(at),
-        Fault::Weather(day) => world.network.set_day(day),
+        Fault::Jitter(jitter) => world.network.set_jitter(jitter),
         Fault::Clock(at, ms) => executor::set_clock_ahead(at, ms),
         Fault::Add => world.add().await,
         Fault::Remove(at) => world.remove(at),

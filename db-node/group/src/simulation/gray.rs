@@ -44,7 +44,7 @@ fn a_leader_behind_a_black_hole_is_replaced() {
             followers.iter().filter(|_| incoming).for_each(|at| world.network.black_hole(*at, leader));
             let gap = longest_gap(&world, &followers).await;
             assert!(gap < GAP_MAX, "{gap:?}, outgoing: {outgoing}, incoming: {incoming}");
-            world.network.mend();
+            world.network.heal();
             world.settle().await;
         });
     }
@@ -68,7 +68,7 @@ fn a_slow_link_that_makes_progress_is_not_reconnected() {
     executor::run(QUIET, async {
         let (world, leader) = with_a_leader(3).await;
         let (slow, dials, begun) = ((leader + 1) % 3, world.network.dials(), Instant::now());
-        world.network.narrow(slow, 8000);
+        world.network.throttle(slow, 8000);
         world.handle(leader).unwrap().execute(add(&"x".repeat(60_000), 1)).await.unwrap();
         while world.handle(slow).unwrap().query("a".into()).await.is_err() {
             assert!(begun.elapsed() < 4 * GAP_MAX);
@@ -97,7 +97,7 @@ fn a_connected_majority_writes_whatever_the_other_links_do() {
             }
             let gap = longest_gap(&world, &members).await;
             assert!(gap < GAP_MAX, "{gap:?} with seed {seed}: {:?}", world.statuses());
-            world.network.mend();
+            world.network.heal();
             world.settle().await;
         });
     }

@@ -1,28 +1,26 @@
-//! What clients did to one counter, and whether one counter could have answered so.
+//! A linearizability checker for one counter.
 //!
-//! Each addition adds one and answers the new value, so the value that an addition answered is its place in the order of
-//! all of them. Places without an answer must be those of additions whose outcome is unknown. Then it is enough to give each
-//! addition the earliest time that it can have: if that is too late for it, or for a read that saw it, there is no order.
+//! An increment returns the new value, which fixes its place in the linearization. Missing values must belong
+//! to increments with an unknown outcome. The checker gives each increment its earliest possible time: if
+//! that is after it returned, or after a read that saw it, no linearization exists.
 
 use std::collections::BTreeMap;
 
-/// What was asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Call {
     Add,
     Read,
 }
 
-/// What came of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Answered(u64),
-    /// It certainly did not happen.
+    /// The call had no effect.
     Refused,
     Unknown,
 }
 
-/// A call, with the times when it began and ended: no two times of a history are equal.
+/// A call with its invocation and return times, which are unique within a history.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Operation {
     pub(super) call: Call,
@@ -31,7 +29,7 @@ pub(super) struct Operation {
     pub(super) ended: u64,
 }
 
-/// When something can have happened: after the first, before the second.
+/// Bounds of a linearization point.
 #[derive(Clone, Copy, Debug)]
 struct Span {
     after: u64,
@@ -74,7 +72,7 @@ pub(super) fn violation(history: &[Operation]) -> Option<String> {
         match added.get(&value) {
             Some(addition) => span.narrow(addition.begun, addition.ended),
             None if value == 0 => {}
-            // The one that began first leaves the most to those after it.
+            // Taking the earliest one constrains later values least.
             None => match unknown.next() {
                 Some(addition) => span.narrow(addition.begun, u64::MAX),
                 None => return Some(format!("no addition can have made it {value}")),
@@ -120,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn one_after_the_other_and_at_the_same_time_are_fine() {
+    fn sequential_and_concurrent_histories_pass() {
         assert_eq!(violation(&[added(1, (1, 2)), read(1, (3, 4)), added(2, (5, 6)), read(2, (7, 8))]), None);
         assert_eq!(violation(&[added(2, (1, 5)), added(1, (2, 6)), read(0, (3, 7)), read(2, (4, 8))]), None);
     }

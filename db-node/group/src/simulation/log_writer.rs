@@ -1,4 +1,4 @@
-//! The log's writer as a task: it writes and syncs as the thread does, and takes simulated time for it.
+//! The WAL writer as a task, with simulated disk latency.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::executor;
 use super::tests::QUIET;
 use crate::wal::{Batch, DiskHealth, LogDisk, Queue, Write};
 
-/// How long a write, and a sync, takes at most; now and then the disk is slower.
+/// The maximum latency of a write or sync: normally, and during a spike.
 const FAST: Duration = Duration::from_millis(3);
 const SLOW: Duration = Duration::from_millis(400);
 const SLOW_ONE_IN: u32 = 200;
@@ -39,7 +39,7 @@ async fn write(log: &dyn LogDisk, health: &DiskHealth, batch: LogBatch) -> Resul
     health.begin_write()?;
     take_time(log).await;
     log.write(batch)?;
-    let slow = log.sync_takes();
+    let slow = log.sync_latency();
     if !slow.is_zero() {
         sleep(slow).await;
     }
@@ -55,7 +55,7 @@ async fn take_time(log: &dyn LogDisk) {
     {
         sleep(time).await;
     }
-    while log.stands_still() {
+    while log.is_stalled() {
         sleep(FAST).await;
     }
 }

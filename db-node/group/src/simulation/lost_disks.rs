@@ -25,7 +25,7 @@ fn bootstrap_survives_the_first_leader_losing_its_disk_right_after_the_vote() {
             sleep(Duration::from_millis(seed * 2)).await;
             world.lose_disk(0);
             sleep(Duration::from_millis(10)).await;
-            world.network.mend();
+            world.network.heal();
             world.start(0).await;
             world.settle().await;
         });
@@ -33,7 +33,7 @@ fn bootstrap_survives_the_first_leader_losing_its_disk_right_after_the_vote() {
 }
 
 #[test]
-fn the_survivor_of_a_lost_majority_names_the_way_out() {
+fn the_survivor_of_a_lost_majority_points_to_recovery() {
     for behind_leader in 0..3 {
         executor::run(QUIET, async move {
             let (world, leader) = with_a_leader(3).await;

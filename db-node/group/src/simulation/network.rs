@@ -1,7 +1,7 @@
-//! A network between simulated members: ordered streams that take their time, and that can be cut.
+//! A simulated network of ordered streams, with latency and partitions.
 //!
-//! A cut stream holds what is sent until it is mended, as TCP does, or is given up after a while, as both ends do when no
-//! ping comes back. The streams of a process that was killed end; whoever is at the other end sees it a little later.
+//! Like TCP with keepalives, a cut stream buffers its data until it heals or times out. Killing a process
+//! closes its streams, which peers notice after a delay.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -21,17 +21,17 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
+use super::ack_checker::{AckChecker, Tap};
 use super::executor;
-use super::receipts::{Receipts, Tap};
 use crate::peer::framing::ECHO;
 use crate::peer::{Dial, Lane, Packets, PeerService, Replies};
 
-/// How long a message takes at most, on a good day and on a bad one.
+/// The maximum message delay at each jitter level.
 pub(super) const DELAYS_MAX: [Duration; 3] =
     [Duration::from_millis(2), Duration::from_millis(20), Duration::from_millis(150)];
-/// How often it is looked whether a cut stream is mended.
-const LOOK_AGAIN: Duration = Duration::from_millis(7);
-/// After so long a cut stream is given up.
+/// How often a cut stream checks whether it has healed.
+const POLL_INTERVAL: Duration = Duration::from_millis(7);
+/// A cut stream times out after this long.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
 const SILENCE_TICK: Duration = Duration::from_millis(200);
 const QUEUE: usize = 256;
@@ -48,25 +48,25 @@ pub(super) struct Network(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     services: BTreeMap<usize, PeerService>,
-    /// From whom to whom nothing gets.
+    /// Cut links, as `(from, to)`.
     cut: BTreeSet<(usize, usize)>,
-    /// Whose requests get nowhere, though their replies do.
-    muzzled: BTreeSet<usize>,
-    /// From whom to whom requests on the bulk lane are lost.
+    /// Members whose requests are dropped, but not their replies.
+    muted: BTreeSet<usize>,
+    /// Links that drop requests on the bulk lane.
     withheld: BTreeSet<(usize, usize)>,
-    /// From whom to whom a stream stalls for good at its first packet above the MTU.
+    /// Links whose streams stall permanently at the first packet above the MTU.
     black_holes: BTreeSet<(usize, usize)>,
-    /// Streams that this member had opened to that one by then are stalled for good.
+    /// Streams opened on this link and lane up to this instant are stalled permanently.
     stalled: Vec<(usize, usize, Lane, Instant)>,
     /// How many streams were opened.
     dials: usize,
-    day: usize,
-    /// What each message takes besides.
-    distance: Duration,
-    /// What each byte of a request to a member takes besides.
-    narrow: BTreeMap<usize, Duration>,
-    receipts: Receipts,
-    /// What becomes of the replies of a member, if anything.
+    jitter: usize,
+    /// Added to every message's delay.
+    latency: Duration,
+    /// The delay per request byte, by recipient.
+    throttle: BTreeMap<usize, Duration>,
+    ack_checker: AckChecker,
+    /// Rewrites of replies, by sender.
     forged: BTreeMap<usize, PacketForgery>,
 }
 
@@ -85,13 +85,13 @@ impl Network {
         self.0.lock().services.get(&at).cloned()
     }
 
-    /// The first time, since this was last asked, that a follower lacked what it had acknowledged.
-    pub(super) fn broken_receipt(&self) -> Option<String> {
-        self.0.lock().receipts.broken.take()
+    /// Takes the first loss of an acknowledged entry since the last call.
+    pub(super) fn take_lost_ack(&self) -> Option<String> {
+        self.0.lock().ack_checker.broken.take()
     }
 
-    pub(super) fn hang_up(&self, at: usize) {
-        // Dropped when the lock is free again: it may have streams to end.
+    pub(super) fn unlisten(&self, at: usize) {
+        // Drop it outside the lock, since that may close streams.
         let service = self.0.lock().services.remove(&at);
         drop(service);
     }
@@ -100,12 +100,12 @@ impl Network {
         self.0.lock().cut.insert((from, to));
     }
 
-    /// From now on a member can be called, but can call nobody.
-    pub(super) fn muzzle(&self, at: usize) {
-        self.0.lock().muzzled.insert(at);
+    /// Drops a member's outgoing requests. It can still reply.
+    pub(super) fn mute(&self, at: usize) {
+        self.0.lock().muted.insert(at);
     }
 
-    /// Until the network is mended, one member's entries do not reach another, though its heartbeats do.
+    /// Drops entries on a link, but not heartbeats, until the network heals.
     pub(super) fn withhold_entries(&self, from: usize, to: usize) {
         self.0.lock().withheld.insert((from, to));
     }
@@ -123,13 +123,13 @@ impl Network {
         self.0.lock().dials
     }
 
-    pub(super) fn mend(&self) {
+    pub(super) fn heal(&self) {
         self.0.lock().black_holes.clear();
         self.0.lock().withheld.clear();
         self.0.lock().cut.clear();
     }
 
-    /// From now on the replies of a member are changed so, or no more.
+    /// Sets or clears the rewrite of a member's replies.
     pub(super) fn forge(&self, at: usize, forgery: Option<Forgery>) {
         self.forge_packets(at, move |body| {
             if let (Some(forge), Body::Payload(payload)) = (&forgery, body) {
@@ -144,19 +144,18 @@ impl Network {
         self.0.lock().forged.insert(at, Box::new(forgery));
     }
 
-    /// From now on messages take as long as on this kind of day.
-    pub(super) fn set_day(&self, day: usize) {
-        self.0.lock().day = day;
+    /// Selects an element of [`DELAYS_MAX`].
+    pub(super) fn set_jitter(&self, jitter: usize) {
+        self.0.lock().jitter = jitter;
     }
 
-    /// From now on each message takes so much longer.
-    pub(super) fn set_distance(&self, distance: Duration) {
-        self.0.lock().distance = distance;
+    pub(super) fn set_latency(&self, latency: Duration) {
+        self.0.lock().latency = latency;
     }
 
-    /// From now on only so many bytes of requests a second get to a member on each stream.
-    pub(super) fn narrow(&self, to: usize, bytes_a_second: u32) {
-        self.0.lock().narrow.insert(to, Duration::from_secs(1) / bytes_a_second);
+    /// Limits the request bandwidth of each stream to a member.
+    pub(super) fn throttle(&self, to: usize, bytes_a_second: u32) {
+        self.0.lock().throttle.insert(to, Duration::from_secs(1) / bytes_a_second);
     }
 
     fn is_cut(&self, from: usize, to: usize) -> bool {
@@ -172,9 +171,9 @@ impl Network {
 
     /// When a message that is sent now arrives, unless it is held up.
     fn arrival(&self) -> Instant {
-        let longest = DELAYS_MAX[self.0.lock().day % DELAYS_MAX.len()];
-        let distance = self.0.lock().distance;
-        Instant::now() + distance + executor::random_below(longest).unwrap_or(longest)
+        let longest = DELAYS_MAX[self.0.lock().jitter % DELAYS_MAX.len()];
+        let latency = self.0.lock().latency;
+        Instant::now() + latency + executor::random_below(longest).unwrap_or(longest)
     }
 
     async fn travel(&self, from: usize, to: usize) {
@@ -184,19 +183,19 @@ impl Network {
 
     async fn until_connected(&self, from: usize, to: usize) {
         while self.is_cut(from, to) {
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
 
-/// A member's way into the network.
+/// A member's attachment to the network.
 #[derive(Debug)]
-pub(super) struct From {
+pub(super) struct Endpoint {
     pub(super) network: Network,
     pub(super) at: usize,
 }
 
-impl Dial for From {
+impl Dial for Endpoint {
     fn dial(
         &self,
         to: usize,
@@ -209,7 +208,7 @@ impl Dial for From {
             network.0.lock().dials += 1;
             network.travel(from, to).await;
             network.travel(to, from).await;
-            let service = network.service(to).ok_or_else(|| "nobody listens".to_string())?;
+            let service = network.service(to).ok_or_else(|| "connection refused".to_string())?;
             let broken = CancellationToken::new();
             let (to_service, arriving) = mpsc::channel(QUEUE);
             let (to_link, replies) = mpsc::channel(QUEUE);
@@ -217,7 +216,7 @@ impl Dial for From {
             let tap = Arc::new(Mutex::new(Tap::default()));
             let (asking, state) = (Arc::clone(&tap), Arc::clone(&network.0));
             let carried = move |request| {
-                asking.lock().request(&request, &state.lock().receipts);
+                asking.lock().request(&request, &state.lock().ack_checker);
                 Ok::<_, Status>(request)
             };
             executor::spawn_on(None, there.carry(requests, to_service, carried, Message::encoded_len));
@@ -231,7 +230,7 @@ impl Dial for From {
                     let carried = |reply: Result<Packet, Status>| {
                         let mut reply = reply.map_err(|status| status.to_string())?;
                         let mut state = state.lock();
-                        tap.lock().reply(&reply, &mut state.receipts);
+                        tap.lock().reply(&reply, &mut state.ack_checker);
                         if let (Some(forge), Some(body)) = (state.forged.get(&to), &mut reply.body)
                             && reply.id != ECHO
                         {
@@ -245,7 +244,7 @@ impl Dial for From {
                     .await;
                 }
             });
-            executor::spawn_on(None, give_up(network, (from, to), broken));
+            executor::spawn_on(None, time_out(network, (from, to), broken));
             Ok(ReceiverStream::new(replies).boxed())
         })
     }
@@ -256,7 +255,7 @@ struct Pipe {
     network: Network,
     from: usize,
     to: usize,
-    /// It carries the requests of this lane.
+    /// The lane whose requests it carries, or `None` for replies.
     asks: Option<Lane>,
     broken: CancellationToken,
 }
@@ -265,7 +264,7 @@ impl Pipe {
     fn loses(&self) -> bool {
         let state = self.network.0.lock();
         let is_withheld = |lane| lane == Lane::Bulk && state.withheld.contains(&(self.from, self.to));
-        self.asks.is_some_and(|lane| state.muzzled.contains(&self.from) || is_withheld(lane))
+        self.asks.is_some_and(|lane| state.muted.contains(&self.from) || is_withheld(lane))
     }
 
     fn stalls(&self, opened: Instant, bytes: usize) -> bool {
@@ -289,7 +288,7 @@ impl Pipe {
             () = broken.cancelled() => {},
             () = self.carry_on(from, to, carried, bytes) => {},
         }
-        // Where one direction has ended the other one is of no use.
+        // Closing one direction closes both.
         broken.cancel();
     }
 
@@ -300,7 +299,7 @@ impl Pipe {
         carried: impl Fn(A) -> B,
         bytes: fn(&A) -> usize,
     ) {
-        // Messages travel at the same time, and arrive in order.
+        // Delays overlap, but order is preserved.
         let (sent, opened) = (from.enumerate(), Instant::now());
         // The handshake always passes, with its two probes on the bulk lane.
         let handshake = if self.asks == Some(Lane::Bulk) { 3 } else { 1 };
@@ -313,7 +312,7 @@ impl Pipe {
             if self.stalls(opened, bytes(&one)) {
                 return to.closed().await;
             }
-            let each_byte = self.asks.and(self.network.0.lock().narrow.get(&self.to).copied());
+            let each_byte = self.asks.and(self.network.0.lock().throttle.get(&self.to).copied());
             if let Some(each_byte) = each_byte {
                 sleep(each_byte * u32::try_from(bytes(&one)).unwrap()).await;
             }
@@ -321,13 +320,13 @@ impl Pipe {
                 return;
             }
         }
-        // That it has ended has to travel, too.
+        // The close is delayed like a message.
         self.network.travel(self.from, self.to).await;
     }
 }
 
-/// Breaks a stream on which nothing has got through for long.
-async fn give_up(network: Network, (from, to): (usize, usize), broken: CancellationToken) {
+/// Closes a stream after [`SILENCE_MAX`] without connectivity.
+async fn time_out(network: Network, (from, to): (usize, usize), broken: CancellationToken) {
     let mut silent = Duration::ZERO;
     let mut ticks = interval(SILENCE_TICK);
     while !broken.is_cancelled() && silent < SILENCE_MAX {

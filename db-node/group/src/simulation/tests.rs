@@ -1,4 +1,4 @@
-//! Simulations, by their seeds.
+//! The randomized simulation, and scripted scenarios.
 
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -16,25 +16,26 @@ use super::disks::Disks;
 use super::history::{Call, Outcome};
 use super::workload::Workload;
 use super::world::{Summary, World};
-use super::{executor, faults, warnings};
+use super::{executor, faults, logs};
 use crate::handle::Failure;
 use crate::status::Protocol;
 
-/// So many seeds are tried if the environment does not say.
+/// The default of `AGORA_SEEDS`.
 const SEEDS: u64 = 24;
 const CLIENTS: usize = 4;
 const FAULTS: usize = 14;
-/// Bad luck with disks and elections takes seconds of simulated time, which cost nothing. What takes this long never comes.
-pub(super) const PATIENCE: Duration = Duration::from_secs(50);
-/// A simulation takes a few seconds. One that takes this long turns in a circle in which it sees no time pass.
-const TAKES_MAX: Duration = Duration::from_secs(180);
+/// Generous, because unlucky disks and elections take seconds, and virtual time is free.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(50);
+/// A run takes a few real seconds. One that takes this long is spinning without advancing virtual time.
+const REAL_TIME_MAX: Duration = Duration::from_secs(180);
 
-/// Runs the simulation of a seed. Returns what it has seen, and a hash of all that happened.
+/// Runs one seed. Returns its statistics and a hash of its schedule.
 fn simulate(seed: u64, disks: Disks) -> (Summary, u64) {
     let (over, is_over) = channel::<()>();
     std::thread::spawn(move || {
-        if is_over.recv_timeout(TAKES_MAX) == Err(RecvTimeoutError::Timeout) {
-            // Nothing ends the thread that runs it but the end of the process, and then nobody prints what tests have said.
+        if is_over.recv_timeout(REAL_TIME_MAX) == Err(RecvTimeoutError::Timeout) {
+            // Only an abort stops the spinning thread. That loses captured output, so write to stderr
+            // directly.
             let _ = writeln!(std::io::stderr(), "AGORA_SEED={seed} replays a simulation that never ends");
             std::process::abort();
         }
@@ -52,7 +53,7 @@ fn simulate_to_its_end(seed: u64, disks: Disks) -> (Summary, u64) {
         for _ in 0..CLIENTS {
             world.spawn_client();
         }
-        faults::happen(&world, FAULTS).await;
+        faults::inject_and_heal(&world, FAULTS).await;
         world.settle().await
     })
 }
@@ -61,7 +62,7 @@ pub(super) fn number_from_environment(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap())
 }
 
-/// That of the environment, or any.
+/// `AGORA_SEED`, or a random seed.
 fn seed() -> u64 {
     let seed = number_from_environment("AGORA_SEED").unwrap_or_else(|| rand::rng().random_range(0..1 << 40));
     println!("AGORA_SEED={seed}");
@@ -69,13 +70,13 @@ fn seed() -> u64 {
 }
 
 pub(super) fn show_logs() {
-    // AGORA_LOG=info shows what a group does; all that goes wrong on purpose is of no interest otherwise.
+    // Off unless `AGORA_LOG` is set, because injected faults log many errors.
     let filter = EnvFilter::try_from_env("AGORA_LOG").unwrap_or_else(|_| EnvFilter::new("off"));
     let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
 }
 
 #[test]
-fn groups_keep_their_promises_whatever_happens_to_them() {
+fn groups_keep_their_guarantees_under_random_faults() {
     show_logs();
     let seeds = match number_from_environment("AGORA_SEED") {
         Some(seed) => seed..seed + 1,
@@ -88,7 +89,7 @@ fn groups_keep_their_promises_whatever_happens_to_them() {
     let outcomes = seeds.into_par_iter().map(|seed| {
         let outcome = catch_unwind(AssertUnwindSafe(|| simulate(seed, Disks::Honest)));
         outcome.map(|(seen, _)| seen).unwrap_or_else(|panic| {
-            println!("AGORA_SEED={seed} replays what went wrong");
+            println!("AGORA_SEED={seed} replays the failure");
             resume_unwind(panic);
         })
     });
@@ -101,16 +102,16 @@ fn groups_keep_their_promises_whatever_happens_to_them() {
         removed += seen.removed;
         failed += seen.failed;
     }
-    println!("{answered} of {operations} calls answered, states compared at {states} places");
+    println!("{answered} of {operations} calls answered, states compared at {states} indexes");
     println!(
-        "{added} members were to be added, {removed} were removed or refused, {failed} ended by their disks"
+        "{added} members were to be added, {removed} were removed or refused, {failed} exited on disk failures"
     );
     assert!(states > 0, "no states were compared");
     assert!(answered * 4 > operations, "the group hardly ever answered");
 }
 
 #[test]
-fn a_seed_decides_everything() {
+fn a_run_is_determined_by_its_seed() {
     let seed = seed();
     let first = simulate(seed, Disks::Honest);
     let again = std::thread::spawn(move || simulate(seed, Disks::Honest)).join().unwrap();
@@ -119,12 +120,12 @@ fn a_seed_decides_everything() {
 }
 
 #[test]
-fn reads_under_way_are_refused_when_a_member_stops() {
+fn reads_in_flight_fail_when_a_member_stops() {
     let seed = seed();
     executor::run(seed, async {
         let world = World::new(3, Disks::Honest).await;
         world.settle().await;
-        // The one that is left has nobody who could confirm that it reads the latest.
+        // The survivor has no quorum for ReadIndex.
         world.kill(1);
         world.kill(2);
         let left = world.handle(0).unwrap();
@@ -145,9 +146,9 @@ pub(super) async fn with_a_leader(count: usize) -> (Rc<World>, usize) {
 /// The seed with which disks have no latency spikes, for tests that measure time.
 pub(super) const QUIET: u64 = 1;
 
-/// It asks for elections all the time, until it hears the leader again.
+/// It repeats its pre-vote until it hears the leader again.
 #[test]
-fn a_follower_that_was_cut_off_disturbs_nobody_when_it_is_back() {
+fn a_partitioned_follower_rejoins_without_an_election() {
     executor::run(QUIET, async {
         let (world, leader) = with_a_leader(3).await;
         let (away, term) = ((leader + 1) % 3, world.term(leader));
@@ -157,15 +158,15 @@ fn a_follower_that_was_cut_off_disturbs_nobody_when_it_is_back() {
         }
         sleep(Duration::from_secs(10)).await;
         assert!(world.handle(away).unwrap().status().not_ready_because.is_some());
-        world.network.mend();
+        world.network.heal();
         world.settle().await;
         sleep(Duration::from_secs(2)).await;
-        assert_eq!((world.leads(leader), world.term(leader)), (true, term), "somebody was elected");
+        assert_eq!((world.leads(leader), world.term(leader)), (true, term), "the leader changed");
     });
 }
 
-/// Writes at a member until that succeeds, which it has to within this time.
-pub(super) async fn is_written(world: &World, at: usize, within: Duration) {
+/// Retries a write on a member, and asserts that it succeeds in time.
+pub(super) async fn write_within(world: &World, at: usize, within: Duration) {
     let (handle, begun) = (world.handle(at).unwrap(), Instant::now());
     while !matches!(world.call(&handle, "a", Call::Add).await, Outcome::Answered(_)) {
         assert!(begun.elapsed() < within, "nothing is written: {:?}", world.statuses());
@@ -173,9 +174,9 @@ pub(super) async fn is_written(world: &World, at: usize, within: Duration) {
     }
 }
 
-/// Three of five hear each other, but one of them hears the leader as well, which hears no other.
+/// Three of five are connected. One of them also reaches the leader, which reaches no other member.
 #[test]
-fn a_leader_without_a_majority_makes_way_for_those_that_are_one() {
+fn check_quorum_lets_a_connected_majority_elect_a_leader() {
     // With any other seed disks may be slow.
     for (seed, within) in [(QUIET, Duration::from_millis(2500)), (seed(), Duration::from_secs(15))] {
         executor::run(seed, async move {
@@ -188,44 +189,44 @@ fn a_leader_without_a_majority_makes_way_for_those_that_are_one() {
             }
             let begun = Instant::now();
             for at in [loyal, one, other] {
-                is_written(&world, at, within).await;
+                write_within(&world, at, within).await;
             }
             assert!(begun.elapsed() < within, "it took {:?}", begun.elapsed());
-            world.network.mend();
+            world.network.heal();
             world.start(dead).await;
             world.settle().await;
         });
     }
 }
 
-/// The leader is followed by three of five, but one of them writes nothing.
+/// The leader reaches a bare quorum, in which one disk is stalled.
 #[test]
-fn a_leader_that_commits_nothing_makes_way_for_those_that_can() {
-    for seats in [[1, 2, 3, 4], [2, 3, 4, 1], [3, 4, 1, 2], [4, 1, 2, 3], [4, 2, 3, 1], [1, 3, 4, 2]] {
+fn check_quorum_does_not_count_a_stalled_disk() {
+    for offsets in [[1, 2, 3, 4], [2, 3, 4, 1], [3, 4, 1, 2], [4, 1, 2, 3], [4, 2, 3, 1], [1, 3, 4, 2]] {
         executor::run(QUIET, async move {
             let (world, leader) = with_a_leader(5).await;
-            let [loyal, one, other, lame] = seats.map(|next| (leader + next) % 5);
-            // It may have this one on its disk, and hear that it is committed only with the next one.
-            is_written(&world, leader, PATIENCE).await;
-            world.stand_still(lame, Duration::from_secs(5));
+            let [loyal, one, other, stalled] = offsets.map(|next| (leader + next) % 5);
+            // The follower may store this entry, and learn of its commit only with the next.
+            write_within(&world, leader, TIMEOUT).await;
+            world.stall_disk(stalled, Duration::from_secs(5));
             for away in [one, other] {
                 world.network.cut(leader, away);
                 world.network.cut(away, leader);
             }
             let (begun, within) = (Instant::now(), Duration::from_millis(2500));
-            is_written(&world, loyal, within).await;
+            write_within(&world, loyal, within).await;
             assert!(begun.elapsed() < within, "it took {:?}", begun.elapsed());
             let term = world.term(loyal);
-            world.network.mend();
+            world.network.heal();
             sleep(Duration::from_secs(6)).await;
             world.settle().await;
-            assert_eq!(world.term(loyal), term, "somebody stood when its disk was back");
+            assert_eq!(world.term(loyal), term, "the disk's recovery caused an election");
         });
     }
 }
 
 #[test]
-fn a_command_waits_for_the_next_leader_where_the_last_one_is_not_heard() {
+fn a_command_waits_for_the_successor_of_a_silent_leader() {
     executor::run(QUIET, async {
         let (world, leader) = with_a_leader(5).await;
         world.kill((leader + 3) % 5);
@@ -241,12 +242,12 @@ fn a_command_waits_for_the_next_leader_where_the_last_one_is_not_heard() {
 }
 
 #[test]
-fn a_leader_without_a_majority_makes_way_within_two_seconds() {
+fn a_leader_without_a_quorum_steps_down_within_two_seconds() {
     executor::run(QUIET, async {
         let (world, leader) = with_a_leader(5).await;
         (2..5).for_each(|next| world.network.cut((leader + next) % 5, leader));
         (2..5).for_each(|next| world.network.cut(leader, (leader + next) % 5));
-        // Or the one that hears all would tell it of its successor.
+        // Otherwise the fully connected member would report a successor to the leader.
         (2..4).for_each(|next| world.kill((leader + next) % 5));
         sleep(Duration::from_millis(500)).await;
         assert!(world.leads(leader));
@@ -255,9 +256,9 @@ fn a_leader_without_a_majority_makes_way_within_two_seconds() {
     });
 }
 
-/// In a quiet group a follower that has just been paused seems as good as any.
+/// In an idle group, a follower that was just paused is still up to date.
 #[test]
-fn a_leader_hands_over_to_a_follower_that_answers() {
+fn leadership_transfer_skips_unresponsive_followers() {
     for silent in 1..5 {
         executor::run(QUIET, async move {
             let (world, leader) = with_a_leader(5).await;
@@ -265,7 +266,7 @@ fn a_leader_hands_over_to_a_follower_that_answers() {
             executor::pause((leader + silent) % 5);
             let stopping = Rc::clone(&world);
             let stopped = executor::spawn_on(None, async move { stopping.stop(leader).await });
-            // Sooner than anybody would miss the leader.
+            // Too short for an election by timeout.
             sleep(Duration::from_millis(400)).await;
             assert!((0..5).any(|at| world.leads(at)), "{:?}", world.statuses());
             stopped.await.unwrap();
@@ -274,14 +275,14 @@ fn a_leader_hands_over_to_a_follower_that_answers() {
 }
 
 #[test]
-fn a_new_member_gets_no_vote_before_it_has_caught_up() {
+fn a_learner_is_not_promoted_before_it_has_caught_up() {
     const WRITES: u64 = 600;
     executor::run(QUIET, async {
         let (world, leader) = with_a_leader(3).await;
         for _ in 0..WRITES {
-            is_written(&world, leader, PATIENCE).await;
+            write_within(&world, leader, TIMEOUT).await;
         }
-        world.network.narrow(3, 2000);
+        world.network.throttle(3, 2000);
         world.add().await;
         let (begun, mut has_learnt) = (Instant::now(), Duration::ZERO);
         loop {
@@ -293,7 +294,7 @@ fn a_new_member_gets_no_vote_before_it_has_caught_up() {
             if voters.contains(&3) {
                 break;
             }
-            assert!(begun.elapsed() < PATIENCE, "it gets no vote: {:?}", world.statuses());
+            assert!(begun.elapsed() < TIMEOUT, "it was not promoted: {:?}", world.statuses());
             let step = Duration::from_millis(50);
             sleep(step).await;
             has_learnt += step * u32::from(learners.contains(&3));
@@ -306,41 +307,42 @@ fn a_new_member_gets_no_vote_before_it_has_caught_up() {
     });
 }
 
-/// An answer takes longer than a candidate waits for it at first.
+/// The round trip exceeds a candidate's initial timeout.
 #[test]
 fn members_that_are_far_apart_elect_a_leader() {
     executor::run(seed(), async {
         let (world, leader) = with_a_leader(3).await;
-        world.network.set_distance(Duration::from_millis(100));
+        world.network.set_latency(Duration::from_millis(100));
         world.kill(leader);
-        is_written(&world, (leader + 1) % 3, Duration::from_secs(15)).await;
+        write_within(&world, (leader + 1) % 3, Duration::from_secs(15)).await;
         world.start(leader).await;
         world.settle().await;
     });
 }
 
-/// Each message with what it lacks takes longer than the leader lease.
+/// Each append takes longer than the leader lease.
 #[test]
-fn a_follower_catches_up_over_a_narrow_link() {
+fn a_follower_catches_up_over_a_slow_link() {
     executor::run(QUIET, async {
         let (world, leader) = with_a_leader(3).await;
         let behind = (leader + 1) % 3;
         world.kill(behind);
         for _ in 0..200 {
-            is_written(&world, leader, PATIENCE).await;
+            write_within(&world, leader, TIMEOUT).await;
         }
-        world.network.narrow(behind, 1000);
+        world.network.throttle(behind, 1000);
         world.start(behind).await;
         let (begun, applied) = (Instant::now(), |at| world.handle(at).unwrap().status().applied);
         while applied(behind) < applied(leader) {
-            assert!(begun.elapsed() < PATIENCE, "it stays behind: {:?}", world.statuses());
+            assert!(begun.elapsed() < TIMEOUT, "it stays behind: {:?}", world.statuses());
             sleep(Duration::from_millis(50)).await;
         }
         println!("caught up after {:?}", begun.elapsed());
     });
 }
 
-/// Nobody should do that: it has forgotten its promises. But the sooner it has all again, the less that can cost.
+/// An operator error, since the node forgets its votes and acknowledgements. Catching up quickly limits the
+/// risk.
 #[test]
 fn a_follower_that_is_given_an_old_copy_of_its_disk_catches_up() {
     for is_purged in [false, true] {
@@ -363,36 +365,36 @@ fn a_follower_that_is_given_an_old_copy_of_its_disk_catches_up() {
             }
             world.start(follower).await;
             sleep(Duration::from_secs(2)).await;
-            assert!(world.network.broken_receipt().is_some(), "it had lost nothing");
+            assert!(world.network.take_lost_ack().is_some(), "it had lost nothing");
             world.settle().await;
-            assert_eq!(world.term(leader), term, "it took another leader");
+            assert_eq!(world.term(leader), term, "the term changed");
         };
-        let warnings = warnings::during(|| _ = executor::run(QUIET, put_back));
+        let warnings = logs::during(|| _ = executor::run(QUIET, put_back));
         assert_eq!(warnings.matches("Was an old copy of its data restored?").count(), 1);
     }
 }
 
 #[test]
-fn a_follower_behind_a_narrow_link_makes_a_majority_in_the_end() {
+fn a_follower_on_a_slow_link_eventually_completes_the_quorum() {
     executor::run(QUIET, async {
         let (world, leader) = with_a_leader(3).await;
         let (behind, dead) = ((leader + 1) % 3, (leader + 2) % 3);
         world.kill(behind);
         for _ in 0..200 {
-            is_written(&world, leader, PATIENCE).await;
+            write_within(&world, leader, TIMEOUT).await;
         }
-        world.network.narrow(behind, 400);
+        world.network.throttle(behind, 400);
         world.start(behind).await;
         world.kill(dead);
         let begun = Instant::now();
-        is_written(&world, leader, 4 * PATIENCE).await;
+        write_within(&world, leader, 4 * TIMEOUT).await;
         println!("written after {:?}, in term {:?}", begun.elapsed(), world.term(leader));
     });
 }
 
-/// By its old disk and its old file it is a member, and asks for elections until it hears that it is none.
+/// Its disk and cluster file still list it, so it sends pre-votes until it learns of its removal.
 #[test]
-fn a_member_that_was_removed_disturbs_nobody_when_it_is_back() {
+fn a_removed_member_restarts_without_causing_an_election() {
     executor::run(QUIET, async {
         let (world, removed) = with_a_leader(4).await;
         world.remove(removed);
@@ -404,51 +406,51 @@ fn a_member_that_was_removed_disturbs_nobody_when_it_is_back() {
         let begun = Instant::now();
         let why_not_ready = || world.handle(removed).unwrap().status().not_ready_because;
         while !why_not_ready().is_some_and(|why| why.contains("was removed")) {
-            assert!(begun.elapsed() < PATIENCE, "it does not hear of it: {:?}", world.statuses());
+            assert!(begun.elapsed() < TIMEOUT, "it has not learned of its removal: {:?}", world.statuses());
             sleep(Duration::from_millis(50)).await;
         }
         sleep(Duration::from_secs(2)).await;
-        assert_eq!((world.leads(leader), world.term(leader)), (true, term), "somebody was elected");
+        assert_eq!((world.leads(leader), world.term(leader)), (true, term), "the leader changed");
     });
 }
 
 /// Reads keep a leader talking to its followers, whatever its disk does.
 #[test]
-fn a_leader_whose_disk_stands_still_is_replaced_while_it_is_read_from() {
+fn a_leader_with_a_stalled_disk_is_replaced_despite_reads() {
     let seed = seed();
     executor::run(seed, async {
         let (world, leader) = with_a_leader(3).await;
-        world.stand_still(leader, PATIENCE * 2);
+        world.stall_disk(leader, TIMEOUT * 2);
         world.add_at(leader);
         let begun = Instant::now();
         while !(0..3).any(|at| at != leader && world.leads(at)) {
-            assert!(begun.elapsed() < PATIENCE, "it leads on, and commits nothing");
+            assert!(begun.elapsed() < TIMEOUT, "the stalled leader was not replaced");
             let reader = world.handle((leader + 1) % 3).unwrap();
             let _ = timeout(Duration::from_millis(20), reader.query("a".into())).await;
             sleep(Duration::from_millis(5)).await;
         }
         while world.leads(leader) {
-            assert!(begun.elapsed() < PATIENCE, "it says that it leads on, and clients believe it");
+            assert!(begun.elapsed() < TIMEOUT, "the deposed leader still reports that it leads");
             sleep(Duration::from_millis(5)).await;
         }
-        world.stand_still(leader, Duration::ZERO);
+        world.stall_disk(leader, Duration::ZERO);
         world.settle().await;
     });
 }
 
-/// Disks that are short of all else but space take seconds, and those of a group often are at the same time.
+/// Overloaded disks take seconds per sync, often on all members at once.
 #[test]
 fn a_group_whose_disks_all_take_seconds_elects_a_leader_and_keeps_it() {
     let seed = seed();
-    for sync_takes in [500, 1500, 2500].map(Duration::from_millis) {
+    for sync_latency in [500, 1500, 2500].map(Duration::from_millis) {
         executor::run(seed, async move {
             let (world, leader) = with_a_leader(3).await;
             // Not all equally slow.
-            let takes = |at| sync_takes + sync_takes * u32::try_from(at).unwrap() / 4;
+            let takes = |at| sync_latency + sync_latency * u32::try_from(at).unwrap() / 4;
             (0..3).for_each(|at| world.slow_down(at, takes(at)));
-            // Some are killed with writes under way, by all members.
+            // Kill the leader with writes in flight from all members.
             (0..3).for_each(|at| world.add_at(at));
-            sleep(executor::random_below(sync_takes * 2).unwrap_or(sync_takes)).await;
+            sleep(executor::random_below(sync_latency * 2).unwrap_or(sync_latency)).await;
             world.kill(leader);
             let survivors = [(leader + 1) % 3, (leader + 2) % 3];
             let begun = Instant::now();
@@ -461,17 +463,17 @@ fn a_group_whose_disks_all_take_seconds_elects_a_leader_and_keeps_it() {
                 assert!(in_time, "nothing is written: {:?}", world.statuses());
                 sleep(Duration::from_millis(50)).await;
             }
-            println!("{sync_takes:?} for a sync: written after {:?}", begun.elapsed());
+            println!("{sync_latency:?} for a sync: written after {:?}", begun.elapsed());
             let terms = survivors.map(|at| world.term(at));
             for at in survivors.into_iter().cycle().take(10) {
                 assert!(add(at).await, "it was refused: {:?}", world.statuses());
             }
-            assert_eq!(survivors.map(|at| world.term(at)), terms, "somebody else was elected");
+            assert_eq!(survivors.map(|at| world.term(at)), terms, "the leader changed");
         });
     }
 }
 
-/// Each election that fails makes a member wait twice as long.
+/// Each failed election doubles the backoff.
 #[test]
 fn elections_that_failed_long_ago_do_not_delay_the_next_one() {
     executor::run(QUIET, async {
@@ -497,7 +499,7 @@ fn elections_that_failed_long_ago_do_not_delay_the_next_one() {
 }
 
 #[test]
-fn a_silent_follower_holds_nobody_up() {
+fn a_paused_follower_delays_no_call() {
     const CALLS: u32 = 100;
     let seed = seed();
     executor::run(seed, async {
@@ -520,18 +522,18 @@ fn a_silent_follower_holds_nobody_up() {
 }
 
 #[test]
-fn a_member_whose_disk_fails_ends_and_the_others_go_on() {
+fn a_disk_failure_stops_only_its_member() {
     let seed = seed();
     executor::run(seed, async {
         let (world, leader) = with_a_leader(3).await;
         for at in [leader, (leader + 1) % 3] {
-            world.set_to_fail(at, true);
+            world.arm_failure(at, true);
             let begun = Instant::now();
             while world.is_up(at) {
-                assert!(begun.elapsed() < PATIENCE, "member {at} goes on");
+                assert!(begun.elapsed() < TIMEOUT, "member {at} still runs");
                 world.add_at((leader + 2) % 3);
                 sleep(Duration::from_millis(50)).await;
-                world.end_failed().await;
+                world.stop_failed().await;
             }
             world.add_at((leader + 2) % 3);
             world.start(at).await;
@@ -540,9 +542,9 @@ fn a_member_whose_disk_fails_ends_and_the_others_go_on() {
     });
 }
 
-/// The first seed, of a number of them, with which a group on such disks is caught by a check that says one of these. That it comes to a
-/// stop, or that openraft notices something, shows nothing of the checks.
-fn found_out(first: u64, seeds: u64, disks: Disks, by: &[&str]) -> Option<u64> {
+/// The first seed that fails with one of the checker messages in `by`. A hang or an openraft assertion does
+/// not count, since it says nothing about the checkers.
+fn detecting_seed(first: u64, seeds: u64, disks: Disks, by: &[&str]) -> Option<u64> {
     let is_by_a_check = |why: &String| by.iter().any(|says| why.contains(says));
     (first..first + seeds).find(|seed| {
         catch_unwind(|| simulate(*seed, disks))
@@ -551,10 +553,11 @@ fn found_out(first: u64, seeds: u64, disks: Disks, by: &[&str]) -> Option<u64> {
 }
 
 #[test]
-fn disks_that_only_pretend_to_sync_are_found_out() {
-    // This schedule shows it; when a change makes other schedules of the seeds, one of the next will.
+fn the_checkers_detect_disks_that_skip_syncs() {
+    // This seed is known to fail. If the schedules change, one of the following seeds will.
     let first = number_from_environment("AGORA_SEED").unwrap_or(36);
-    let found_out = found_out(first, 10 * SEEDS, Disks::Pretending, &["not linearizable", "other states"]);
-    let Some(seed) = found_out else { panic!("what was acknowledged got lost, and nobody noticed") };
-    println!("found out with seed {seed}");
+    let detecting_seed =
+        detecting_seed(first, 10 * SEEDS, Disks::SkipsSync, &["not linearizable", "different states"]);
+    let Some(seed) = detecting_seed else { panic!("no checker detected the lost writes") };
+    println!("detected with seed {seed}");
 }

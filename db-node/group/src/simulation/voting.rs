@@ -1,4 +1,4 @@
-//! Who may vote, and whose vote counts.
+//! Leader stickiness, and the votes of disks that were rolled back.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use agora_proto::raft::raft_request::Body as Request;
 use tokio::time::{sleep, timeout};
 
 use super::executor;
-use super::liar::Stream;
-use super::tests::{PATIENCE, QUIET, is_written, with_a_leader};
+use super::faulty_peer::Stream;
+use super::tests::{QUIET, TIMEOUT, with_a_leader, write_within};
 use super::world::World;
 use crate::status::Protocol;
 
@@ -40,7 +40,7 @@ fn one_voter_with_a_higher_vote_does_not_veto_reads() {
         };
         world.network.forge(candidate, Some(Box::new(deny)));
         // The denial always comes first.
-        others.into_iter().for_each(|at| world.network.narrow(at, 4000));
+        others.into_iter().for_each(|at| world.network.throttle(at, 4000));
         let read = timeout(SECOND, world.handle(reader).unwrap().query("a".into())).await;
         assert!(matches!(read, Ok(Ok(_))), "{read:?}");
     });
@@ -53,7 +53,7 @@ fn a_follower_that_hears_its_leader_again_grants_no_vote() {
         let ([voter, candidate], term) = ([1, 2].map(|next| (leader + next) % 3), world.term(leader));
         world.network.cut(leader, voter);
         sleep(SECOND / 2).await;
-        world.network.mend();
+        world.network.heal();
         sleep(SECOND).await;
         assert!(!grants_vote(&world, candidate, voter).await);
         sleep(SECOND).await;
@@ -67,7 +67,7 @@ async fn roll_back(world: &World, leader: usize, follower: usize) {
         let member = &world.members.borrow()[follower];
         (member.log.copy(), member.state.copy())
     };
-    is_written(world, leader, PATIENCE).await;
+    write_within(world, leader, TIMEOUT).await;
     sleep(SECOND).await;
     world.kill(follower);
     {
@@ -93,14 +93,14 @@ fn a_follower_whose_disk_was_rolled_back_rejoins_as_a_learner() {
             }
         };
         timeout(3 * SECOND, demoted).await.unwrap();
-        assert!(world.network.broken_receipt().is_some());
+        assert!(world.network.take_lost_ack().is_some());
         world.settle().await;
         assert!(!is_learner());
     });
 }
 
 #[test]
-fn a_follower_whose_disk_was_rolled_back_elects_nobody_who_lacks_what_it_lost() {
+fn a_rolled_back_follower_rejects_candidates_that_lack_committed_entries() {
     executor::run(QUIET, async {
         let (world, leader) = with_a_leader(3).await;
         let [follower, stale] = [1, 2].map(|next| (leader + next) % 3);
@@ -108,13 +108,13 @@ fn a_follower_whose_disk_was_rolled_back_elects_nobody_who_lacks_what_it_lost() 
         roll_back(&world, leader, follower).await;
         world.network.withhold_entries(leader, follower);
         sleep(SECOND / 2).await;
-        assert!(world.network.broken_receipt().is_some());
+        assert!(world.network.take_lost_ack().is_some());
         world.kill(leader);
         world.start(stale).await;
         sleep(5 * SECOND).await;
         assert!(!world.leads(follower) && !world.leads(stale), "an acknowledged write is lost");
-        world.network.mend();
-        world.network.broken_receipt();
+        world.network.heal();
+        world.network.take_lost_ack();
         world.start(leader).await;
         world.settle().await;
     });
@@ -133,6 +133,6 @@ fn a_disk_that_was_rolled_back_completes_no_quorum_until_the_leader_is_restarted
         assert!(handle.execute("b 1".into()).await.is_err());
         world.kill(leader);
         world.start(leader).await;
-        is_written(&world, leader, 5 * SECOND).await;
+        write_within(&world, leader, 5 * SECOND).await;
     });
 }

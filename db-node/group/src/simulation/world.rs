@@ -1,4 +1,4 @@
-//! A simulated group with its clients, and what is found out about it.
+//! A simulated group with its clients and checkers.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use super::disks::{Disks, MemoryLog, MemoryState};
 use super::executor;
 use super::history::{Call, Operation, Outcome, violation};
-use super::network::{From, Network};
+use super::network::{Endpoint, Network};
 use super::workload::Workload;
 use crate::handle::{Failure, GroupHandle};
 use crate::raft::{Changed, Loaded, LogStore, Running, SeatChange, Seats, start_loaded};
@@ -21,53 +21,52 @@ use crate::replica::Replica;
 use crate::status::Protocol;
 
 const COUNTERS: [&str; 3] = ["a", "b", "c"];
-/// How long a client rests at most between two calls.
-const REST_MAX: Duration = Duration::from_millis(60);
-/// How long all may take to serve again when nothing hinders them any more.
+/// A client's longest pause between calls.
+const THINK_TIME_MAX: Duration = Duration::from_millis(60);
+/// How long the group may take to recover once all faults are healed.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
-/// More are not added.
 const MEMBERS_MAX: usize = 6;
-/// A change that was refused so often when all is well is not made any more.
+/// A membership change is abandoned after this many rejections by a healthy group.
 const REFUSALS: usize = 5;
-/// Some fifty entries.
+/// About fifty entries.
 const MESSAGE_BYTES: usize = 8 << 10;
 
 pub(super) struct World {
     pub(super) network: Network,
-    /// By their seats.
+    /// By member id.
     pub(super) members: RefCell<Vec<Member>>,
-    founders: usize,
+    initial_members: usize,
     disks: Disks,
     workload: Workload,
     pub(super) scratch: tempfile::TempDir,
-    /// Whether members that start from now on put as much into a message as real ones.
-    pub(super) has_whole_messages: Cell<bool>,
+    /// Whether members started from now on use the production message size.
+    pub(super) has_full_size_messages: Cell<bool>,
     histories: RefCell<BTreeMap<&'static str, Vec<Operation>>>,
-    /// By log index, the checksum of the state there, and whose it was first.
+    /// By log index: the state's checksum, and the first member to report it.
     states: RefCell<BTreeMap<u64, (u32, usize)>>,
     /// The indexes at which more than one member had a state.
     compared: RefCell<BTreeSet<u64>>,
     time: Cell<u64>,
-    /// How many members have ended because their disks had failed.
+    /// Members that exited on a disk failure.
     pub(super) failed: Cell<usize>,
     stopping: Cell<bool>,
 }
 
-/// What a member is to the group, as far as the world can know.
+/// A node's membership, as far as the test knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum Membership {
     Member,
-    /// It was asked for, and nobody has said yet that it is so.
+    /// Its addition was requested, but not yet confirmed.
     Joining,
-    /// It was asked that it be removed, and nobody has said yet that it is so.
+    /// Its removal was requested, but not yet confirmed.
     Leaving,
-    /// It was removed, or never taken in. It may turn up all the same.
+    /// Removed or never added. It may still run.
     Gone,
 }
 
 pub(super) struct Member {
-    standing: Standing,
-    /// The cluster file as it was when the member came.
+    membership: Membership,
+    /// The cluster file from when the member was created.
     file: Seats,
     pub(super) log: MemoryLog,
     pub(super) state: MemoryState,
@@ -79,20 +78,20 @@ impl Member {
     fn new(disks: Disks, file: Seats) -> Member {
         let disk = executor::draw(|random| random.random()).unwrap_or(0);
         let (log, state) = (MemoryLog::new(disks), MemoryState::default());
-        Member { standing: Standing::Member, file, log, state, disk, running: None }
+        Member { membership: Membership::Member, file, log, state, disk, running: None }
     }
 }
 
-pub(super) fn address(seat: usize) -> SocketAddr {
-    SocketAddr::from(([127, 0, 0, 1], u16::try_from(seat + 1).unwrap()))
+pub(super) fn address(id: usize) -> SocketAddr {
+    SocketAddr::from(([127, 0, 0, 1], u16::try_from(id + 1).unwrap()))
 }
 
-fn file(seats: impl Iterator<Item = usize>) -> Seats {
-    seats.map(|seat| (seat, (name(seat), address(seat)))).collect()
+fn file(ids: impl Iterator<Item = usize>) -> Seats {
+    ids.map(|id| (id, (name(id), address(id)))).collect()
 }
 
-fn name(seat: usize) -> String {
-    format!("member-{seat}")
+fn name(id: usize) -> String {
+    format!("member-{id}")
 }
 
 impl World {
@@ -104,11 +103,11 @@ impl World {
         let world = Rc::new(World {
             network: Network::default(),
             members: RefCell::new((0..count).map(|_| Member::new(disks, file(0..count))).collect()),
-            founders: count,
+            initial_members: count,
             disks,
             workload,
             scratch: tempfile::tempdir().unwrap(),
-            has_whole_messages: Cell::new(false),
+            has_full_size_messages: Cell::new(false),
             histories: RefCell::default(),
             states: RefCell::default(),
             compared: RefCell::default(),
@@ -141,17 +140,17 @@ impl World {
             (file.clone(), log.clone(), state.clone(), *disk)
         };
         let (scratch, kind) = (self.scratch.path().into(), self.workload.kind());
-        let has_whole_messages = self.has_whole_messages.get();
+        let has_full_size_messages = self.has_full_size_messages.get();
         let load = async move {
             let mut log = LogStore::open(log).unwrap();
-            if !has_whole_messages {
+            if !has_full_size_messages {
                 log.message_bytes = MESSAGE_BYTES;
             }
             let replica = Replica::over(kind, Arc::new(state)).unwrap();
             Loaded { path: format!("the disk of member {at}"), disk, log, replica, scratch }
         };
         let loaded = executor::spawn_on(Some(at), load).await.unwrap();
-        let dial = Arc::new(From { network: self.network.clone(), at });
+        let dial = Arc::new(Endpoint { network: self.network.clone(), at });
         let start =
             start_loaded("simulated".into(), (at, file), loaded, dial, crate::Timing::default(), 8192);
         let (handle, service, running) = executor::spawn_on(Some(at), start).await.unwrap().unwrap();
@@ -159,10 +158,10 @@ impl World {
         self.members.borrow_mut()[at].running = Some((handle, running));
     }
 
-    /// Ends a member at once; its disk loses what was not synced.
+    /// Crashes a member, which may lose unsynced writes.
     pub(super) fn kill(&self, at: usize) {
         let running = self.members.borrow_mut()[at].running.take();
-        self.network.hang_up(at);
+        self.network.unlisten(at);
         executor::kill(at);
         drop(running);
         let members = self.members.borrow();
@@ -188,7 +187,7 @@ impl World {
         self.role(at) == Some("leader")
     }
 
-    /// Has a member add to a counter, and waits for nothing.
+    /// Starts an increment on a member in the background.
     pub(super) fn add_at(self: &Rc<Self>, at: usize) {
         let world = Rc::clone(self);
         executor::spawn_on(None, async move {
@@ -198,14 +197,14 @@ impl World {
         });
     }
 
-    /// Has a member stop in good order.
+    /// Shuts a member down gracefully.
     pub(super) async fn stop(&self, at: usize) {
         let running = self.members.borrow_mut()[at].running.take();
         if let Some((handle, running)) = running {
             let stopped = executor::spawn_on(Some(at), running.stop()).await.unwrap();
             assert!(
                 stopped.is_ok() || self.disk_has_failed(at),
-                "member {at} does not stop well: {stopped:?}"
+                "member {at} failed to shut down: {stopped:?}"
             );
             drop(handle);
         }
@@ -218,84 +217,86 @@ impl World {
         self.members.borrow_mut()[at] = Member::new(self.disks, file);
     }
 
-    fn standing(&self, at: usize) -> Standing {
-        self.members.borrow()[at].standing
+    fn membership(&self, at: usize) -> Membership {
+        self.members.borrow()[at].membership
     }
 
-    fn set_standing(&self, at: usize, standing: Standing) {
-        self.members.borrow_mut()[at].standing = standing;
+    fn set_membership(&self, at: usize, membership: Membership) {
+        self.members.borrow_mut()[at].membership = membership;
     }
 
-    fn with_standing(&self, standing: Standing) -> Vec<usize> {
-        (0..self.count()).filter(|at| self.standing(*at) == standing).collect()
+    fn with_membership(&self, membership: Membership) -> Vec<usize> {
+        (0..self.count()).filter(|at| self.membership(*at) == membership).collect()
     }
 
     pub(super) fn is_member(&self, at: usize) -> bool {
-        self.standing(at) == Standing::Member
+        self.membership(at) == Membership::Member
     }
 
     fn changes(&self) -> bool {
-        (0..self.count()).any(|at| matches!(self.standing(at), Standing::Joining | Standing::Leaving))
+        (0..self.count()).any(|at| matches!(self.membership(at), Membership::Joining | Membership::Leaving))
     }
 
-    /// Starts a new node, which knows those that are members now, and has it added. One change at a time.
+    /// Starts a new node and requests its addition, unless a change is pending.
     pub(super) async fn add(self: &Rc<Self>) {
-        let members = self.with_standing(Standing::Member);
+        let members = self.with_membership(Membership::Member);
         if self.changes() || members.len() >= MEMBERS_MAX {
             return;
         }
         let at = self.count();
         let new = Member::new(self.disks, file(members.into_iter().chain([at])));
-        self.members.borrow_mut().push(Member { standing: Standing::Joining, ..new });
+        self.members.borrow_mut().push(Member { membership: Membership::Joining, ..new });
         self.start(at).await;
         let world = Rc::clone(self);
-        executor::spawn_on(None, async move { world.ask_for(at).await });
+        executor::spawn_on(None, async move { world.request_change(at).await });
     }
 
-    /// Has a member removed.
+    /// Requests a member's removal, unless a change is pending.
     pub(super) fn remove(self: &Rc<Self>, at: usize) {
         if self.changes() || !self.is_member(at) {
             return;
         }
-        self.set_standing(at, Standing::Leaving);
+        self.set_membership(at, Membership::Leaving);
         let world = Rc::clone(self);
-        executor::spawn_on(None, async move { world.ask_for(at).await });
+        executor::spawn_on(None, async move { world.request_change(at).await });
     }
 
-    /// Asks some member that runs for the change that is wanted of this seat, and notes what became of it. Whether it was
-    /// refused for good shows only when nothing else happens any more.
-    async fn ask_for(&self, at: usize) -> Option<Changed> {
-        let change = match self.standing(at) {
-            Standing::Joining => SeatChange::Add { seat: at, name: name(at), address: address(at) },
-            Standing::Leaving => SeatChange::Remove { seat: at, name: name(at), address: None },
-            Standing::Member | Standing::Gone => return None,
+    /// Sends a node's pending change to a random live member, and records a success. A rejection is final
+    /// only once the faults are healed.
+    async fn request_change(&self, at: usize) -> Option<Changed> {
+        let change = match self.membership(at) {
+            Membership::Joining => SeatChange::Add { seat: at, name: name(at), address: address(at) },
+            Membership::Leaving => SeatChange::Remove { seat: at, name: name(at), address: None },
+            Membership::Member | Membership::Gone => return None,
         };
-        let running: Vec<usize> = self.with_standing(Standing::Member);
+        let running: Vec<usize> = self.with_membership(Membership::Member);
         let running: Vec<usize> = running.into_iter().filter(|at| self.is_up(*at)).collect();
         let via = executor::draw(|random| running.get(random.random_range(0..running.len().max(1))).copied());
         let via = via.flatten()?;
         let roster = self.members.borrow()[via].running.as_ref().map(|(_, running)| running.roster())?;
         let changed = executor::spawn_on(Some(via), async move { roster.change(change).await }).await.ok()?;
-        match (&changed, self.standing(at)) {
-            (Changed::Done | Changed::Learning, Standing::Joining) => self.set_standing(at, Standing::Member),
-            (Changed::Done, Standing::Leaving) => self.set_standing(at, Standing::Gone),
+        match (&changed, self.membership(at)) {
+            (Changed::Done | Changed::Learning, Membership::Joining) => {
+                self.set_membership(at, Membership::Member)
+            }
+            (Changed::Done, Membership::Leaving) => self.set_membership(at, Membership::Gone),
             _ => {}
         }
         Some(changed)
     }
 
-    /// Asks for changes that are still wanted until they have come about, or it is certain that they don't.
+    /// Retries pending changes until they succeed or are rejected for good.
     async fn finish_changes(&self, begun: Instant) {
         let mut refusals = 0;
         while self.changes() {
-            assert!(begun.elapsed() < RECOVERY_MAX, "a change does not come about: {:?}", self.statuses());
+            assert!(begun.elapsed() < RECOVERY_MAX, "a membership change is stuck: {:?}", self.statuses());
             for at in 0..self.count() {
-                // One that was refused may have been begun by an earlier leader, whose entry is found again.
-                if let Some(Changed::Refused(_)) = self.ask_for(at).await {
+                // An earlier leader may have appended a rejected change, and that entry may still commit.
+                if let Some(Changed::Refused(_)) = self.request_change(at).await {
                     refusals += 1;
-                    let (joins, last) = (self.standing(at) == Standing::Joining, refusals >= REFUSALS);
+                    let (joins, last) = (self.membership(at) == Membership::Joining, refusals >= REFUSALS);
                     if last {
-                        self.set_standing(at, if joins { Standing::Gone } else { Standing::Member });
+                        self.set_membership(at, if joins { Membership::Gone } else { Membership::Member });
                     }
                 }
             }
@@ -303,7 +304,7 @@ impl World {
         }
     }
 
-    /// Has a member build a snapshot and shorten its log, if it runs; it may be killed meanwhile.
+    /// Starts a snapshot and log purge in the background, if the member runs.
     pub(super) fn compact(self: &Rc<Self>, at: usize) {
         let world = Rc::clone(self);
         executor::spawn_on(Some(at), async move {
@@ -323,7 +324,7 @@ impl World {
         self.time.get()
     }
 
-    /// A client that calls one member after the other, until it is told to stop.
+    /// Spawns a client that calls random members until `settle`.
     pub(super) fn spawn_client(self: &Rc<Self>) {
         let world = Rc::clone(self);
         executor::spawn_on(None, async move {
@@ -336,7 +337,7 @@ impl World {
                 if let Some(handle) = world.handle(at) {
                     world.call(&handle, COUNTERS[counter], call).await;
                 }
-                sleep(executor::random_below(REST_MAX).unwrap_or(REST_MAX)).await;
+                sleep(executor::random_below(THINK_TIME_MAX).unwrap_or(THINK_TIME_MAX)).await;
             }
         });
     }
@@ -359,24 +360,24 @@ impl World {
         outcome
     }
 
-    /// Compares the states of members with those that others had at the same place in the log.
+    /// Asserts that members have equal checksums at equal log indexes.
     pub(super) async fn compare_states(&self) {
         for at in 0..self.count() {
             let Some(handle) = self.handle(at) else { continue };
             let Ok((index, sum)) = handle.checksum().await else { continue };
             let (first, whose) = *self.states.borrow_mut().entry(index).or_insert((sum, at));
-            assert_eq!(sum, first, "members {at} and {whose} have other states at {index}");
+            assert_eq!(sum, first, "members {at} and {whose} have different states at {index}");
             self.compared.borrow_mut().extend((whose != at).then_some(index));
         }
     }
 
-    /// Whether all members run and have their seats for certain, and none comes or goes.
+    /// Whether all members are ready voters, and no change is pending.
     pub(super) fn all_serve(&self) -> bool {
-        let mut members = self.with_standing(Standing::Member).into_iter();
+        let mut members = self.with_membership(Membership::Member).into_iter();
         !self.changes() && members.all(|at| self.handle(at).is_some_and(|handle| serves(&handle)))
     }
 
-    /// Waits until all members serve, and become equal, and checks all that clients have seen.
+    /// Waits until all members serve and converge, then checks the histories.
     pub(super) async fn settle(&self) -> Summary {
         self.stopping.set(true);
         let begun = Instant::now();
@@ -385,7 +386,7 @@ impl World {
             assert!(begun.elapsed() < RECOVERY_MAX, "not all serve again: {:?}", self.statuses());
             sleep(Duration::from_millis(50)).await;
         }
-        let members = self.with_standing(Standing::Member);
+        let members = self.with_membership(Membership::Member);
         for counter in COUNTERS {
             for at in members.iter().copied() {
                 let handle = self.handle(at).unwrap();
@@ -401,14 +402,14 @@ impl World {
         // Until the statuses show these calls.
         sleep(Duration::from_millis(150)).await;
         let begun = Instant::now();
-        while !self.all_at_one_place() {
+        while !self.have_converged() {
             assert!(begun.elapsed() < RECOVERY_MAX, "not all catch up: {:?}", self.statuses());
             sleep(Duration::from_millis(50)).await;
         }
         self.compare_states().await;
         let says_it_serves =
             |at: &usize| self.handle(*at).is_some_and(|handle| handle.status().not_ready_because.is_none());
-        while let Some(at) = self.with_standing(Standing::Gone).into_iter().find(says_it_serves) {
+        while let Some(at) = self.with_membership(Membership::Gone).into_iter().find(says_it_serves) {
             let hears_of_it = begun.elapsed() < RECOVERY_MAX;
             assert!(hears_of_it, "member {at} was removed, and thinks that it serves: {:?}", self.statuses());
             sleep(Duration::from_millis(50)).await;
@@ -416,22 +417,22 @@ impl World {
         let histories = self.histories.borrow();
         for (counter, history) in histories.iter() {
             if let Some(why) = violation(history) {
-                panic!("what clients saw of {counter:?} is not linearizable: {why}");
+                panic!("the history of {counter:?} is not linearizable: {why}");
             }
         }
-        if let Some(lost) = self.network.broken_receipt() {
+        if let Some(lost) = self.network.take_lost_ack() {
             panic!("a follower has lost entries: {lost}");
         }
         let all = || histories.values().flatten();
         let answered = all().filter(|operation| matches!(operation.outcome, Outcome::Answered(_))).count();
-        let (states, gone) = (self.compared.borrow().len(), self.with_standing(Standing::Gone).len());
-        let added = self.count() - self.founders;
+        let (states, gone) = (self.compared.borrow().len(), self.with_membership(Membership::Gone).len());
+        let added = self.count() - self.initial_members;
         let failed = self.failed.get();
         Summary { operations: all().count(), answered, states, added, removed: gone, failed }
     }
 
-    fn all_at_one_place(&self) -> bool {
-        let members = self.with_standing(Standing::Member).into_iter();
+    fn have_converged(&self) -> bool {
+        let members = self.with_membership(Membership::Member).into_iter();
         let mut applied = members.map(|at| self.handle(at).map(|handle| handle.status().applied));
         let first = applied.next().flatten();
         first.is_some() && applied.all(|other| other == first)
@@ -448,17 +449,17 @@ fn serves(handle: &GroupHandle) -> bool {
         && matches!(status.protocol, Some(Protocol::Raft { role: "leader" | "follower", .. }))
 }
 
-/// What a simulation has seen.
+/// Statistics of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Summary {
     pub(super) operations: usize,
     pub(super) answered: usize,
-    /// Places in the log at which states were compared.
+    /// Log indexes at which states were compared.
     pub(super) states: usize,
-    /// Nodes that were to be added.
+    /// Requested additions.
     pub(super) added: usize,
     /// Nodes that were removed, or not added.
     pub(super) removed: usize,
-    /// Members that ended because their disks had failed.
+    /// Members that exited on a disk failure.
     pub(super) failed: usize,
 }

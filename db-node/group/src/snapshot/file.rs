@@ -12,16 +12,16 @@ use prost::Message;
 use super::spool;
 use crate::machine::{AnyMachine, MachineKind};
 
-/// Largest record that is believed to be one.
+/// A longer length prefix counts as corruption.
 const RECORD_BYTES_MAX: u64 = 16 << 20;
 
 /// Appends a record.
 pub(crate) fn put(record: Record, bytes: &mut Vec<u8>) {
     let message = pb::Record { key: record.key, value: record.value };
     bytes.reserve(message.encoded_len() + 10);
-    // A vector takes whatever comes: this can't fail.
+    // Encoding into a `Vec` can't fail.
     let encoded = message.encode_length_delimited(bytes);
-    debug_assert!(encoded.is_ok(), "a vector that is full: {encoded:?}");
+    debug_assert!(encoded.is_ok(), "encoding into a Vec failed: {encoded:?}");
 }
 
 /// A received snapshot. Dropping it deletes the file, which blocks.
@@ -42,7 +42,7 @@ impl SnapshotFile {
         Ok(records(BufReader::with_capacity(1 << 20, file)))
     }
 
-    /// The state machine that the records make up. Blocks.
+    /// Builds a state machine from the records. Blocks.
     pub(crate) fn load(self, kind: MachineKind) -> Result<Box<dyn AnyMachine>, String> {
         let mut unreadable = Ok(());
         let loaded = (kind.load)(
@@ -60,7 +60,7 @@ impl Drop for SnapshotFile {
     }
 }
 
-/// The records of such a stream. What is no record ends it with an error.
+/// Decodes records up to the first error.
 fn records(mut file: impl BufRead) -> impl Iterator<Item = Result<Record, String>> {
     let mut ended = false;
     std::iter::from_fn(move || {
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_come_back_and_damage_is_an_error() {
+    fn records_round_trip_and_corruption_is_an_error() {
         let all: Vec<Record> = (0..300_usize)
             .map(|at| Record { key: vec![at as u8; at % 7].into(), value: vec![1; at * 3].into() })
             .collect();

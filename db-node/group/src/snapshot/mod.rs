@@ -3,8 +3,8 @@
 //! One chunk is in flight. After a broken connection the same chunk is sent again, so a transfer resumes where it stopped. A Raft
 //! leader pushes the chunks and a broadcast member pulls them.
 
+mod disk_space;
 mod file;
-mod room;
 mod sink;
 mod source;
 mod spool;

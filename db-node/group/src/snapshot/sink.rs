@@ -8,8 +8,8 @@ use agora_proto::snapshot::Chunk;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::disk_space::DiskSpace;
 use super::file::SnapshotFile;
-use super::room::Room;
 use super::spool::Spool;
 use super::transfer::RESUME_WITHIN;
 use crate::runtime;
@@ -17,7 +17,7 @@ use crate::runtime;
 /// The receiving end. It holds one transfer at a time, which a chunk numbered 0 replaces. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct Sink {
-    room: Room,
+    disk_space: DiskSpace,
     partial: Arc<Mutex<Option<Partial>>>,
 }
 
@@ -33,7 +33,7 @@ struct Partial {
 
 impl Sink {
     pub(crate) fn new(scratch: PathBuf) -> Sink {
-        Sink { room: Room::new(scratch), partial: Arc::default() }
+        Sink { disk_space: DiskSpace::new(scratch), partial: Arc::default() }
     }
 
     /// Adds a chunk; the last one yields the file. An error discards the transfer.
@@ -49,8 +49,8 @@ impl Sink {
 
     /// Fails if the last snapshot did not fit on the disk, and a new one still would not.
     pub(crate) fn check_space(&self) -> Result<(), String> {
-        self.room
-            .make_sure(&SnapshotFile::new(&self.room.directory).path)
+        self.disk_space
+            .check(&SnapshotFile::new(&self.disk_space.directory).path)
             .map_err(|error| self.disk_error(&error))
     }
 
@@ -83,7 +83,7 @@ impl Sink {
         if chunk.number == partial.next {
             // A disk that fills up during the installation would stop the node.
             let written =
-                self.room.make_sure(&partial.file.path).and_then(|()| partial.spool.append(&chunk.records));
+                self.disk_space.check(&partial.file.path).and_then(|()| partial.spool.append(&chunk.records));
             written.map_err(|error| self.disk_error(&error))?;
             partial.hasher.update(&chunk.records);
             partial.next += 1;
@@ -101,12 +101,12 @@ impl Sink {
     }
 
     fn begin(&self, position: u64) -> io::Result<Partial> {
-        let file = SnapshotFile::new(&self.room.directory);
+        let file = SnapshotFile::new(&self.disk_space.directory);
         let (spool, hasher) = (Spool::create(&file.path)?, crc32fast::Hasher::new());
         Ok(Partial { position, next: 0, hasher, last_chunk_at: Instant::now(), spool, file })
     }
 
     fn disk_error(&self, error: &io::Error) -> String {
-        format!("a snapshot can't be written to {}: {error}", self.room.directory.display())
+        format!("a snapshot can't be written to {}: {error}", self.disk_space.directory.display())
     }
 }

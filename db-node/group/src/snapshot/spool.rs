@@ -1,8 +1,7 @@
-//! The file in which a snapshot is collected as it comes from a peer.
+//! The spool file of an incoming snapshot.
 //!
-//! It need not be durable: if this process dies before the snapshot is installed, it is sent again. It is synced for the sake of
-//! others. Left to itself the system would write all of it at once when it sees fit, and the syncs of every log on that disk would
-//! wait for a third of a second.
+//! It need not be durable, since a crash restarts the transfer. It is synced incrementally because the kernel
+//! would otherwise write it back in one burst, which stalls every WAL fsync on the disk for about 300 ms.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -10,10 +9,9 @@ use std::path::Path;
 
 use agora_storage::LargeFile;
 
-/// No more than this, and what is appended at once, waits to be written.
+/// Dirty bytes that trigger a sync.
 const UNSYNCED_BYTES: usize = 1 << 20;
 
-/// A file that is only appended to.
 #[derive(Debug)]
 pub(crate) struct Spool {
     file: LargeFile,
@@ -21,13 +19,13 @@ pub(crate) struct Spool {
 }
 
 impl Spool {
-    /// A new one, in the place of what is there.
+    /// Replaces any existing file.
     pub(crate) fn create(path: &Path) -> io::Result<Spool> {
         remove(path)?;
         Ok(Spool { file: LargeFile(File::create_new(path)?), unsynced: 0 })
     }
 
-    /// Blocks, and now and then waits for the disk.
+    /// Blocks.
     pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.0.write_all(bytes)?;
         self.unsynced += bytes.len();
@@ -39,7 +37,7 @@ impl Spool {
     }
 }
 
-/// Removes one, if it is there. Its room is given back bit by bit, so nobody may read it any more.
+/// Deletes a spool file if it exists. It is truncated gradually, so it must have no readers.
 pub(crate) fn remove(path: &Path) -> io::Result<()> {
     match File::options().write(true).open(path).map(LargeFile) {
         Ok(_freed_afterwards) => std::fs::remove_file(path),
@@ -53,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn little_waits_for_the_disk_however_much_comes() {
+    fn unsynced_bytes_are_bounded() {
         let scratch = tempfile::tempdir().unwrap();
         let mut spool = Spool::create(&scratch.path().join("snapshot")).unwrap();
         let (before, piece) = (agora_storage::syncs(), vec![7; UNSYNCED_BYTES / 4]);

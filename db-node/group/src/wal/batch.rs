@@ -41,7 +41,7 @@ impl Batch {
         self.folded
     }
 
-    /// Sets a named value.
+    /// Sets a metadata value.
     pub(crate) fn set(&mut self, name: &'static str, value: Vec<u8>) {
         self.folded.meta.retain(|(other, _)| *other != name);
         self.bytes += value.len();
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_value_of_a_name_stands() {
+    fn the_last_write_of_a_key_wins() {
         let mut batch = Batch::default();
         for value in [3, 4] {
             batch.set("base", vec![value]);

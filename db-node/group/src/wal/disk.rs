@@ -5,13 +5,13 @@ use std::ops::Range;
 
 use agora_storage::{Log, LogBatch, StorageError};
 
-/// A durable log of opaque entries by position, with named values beside them.
+/// A durable log of opaque entries by position, with key-value metadata.
 pub(crate) trait LogDisk: Debug + Send + Sync {
     /// See [`Log::write`].
     fn write(&self, batch: LogBatch) -> Result<(), StorageError>;
     /// See [`Log::sync`].
     fn sync(&self) -> Result<(), StorageError>;
-    /// See [`Log::vouch`]. Simulated disks damage nothing.
+    /// See [`Log::vouch`]. Simulated disks never corrupt data.
     fn vouch(&self) {}
     /// See [`Log::read`].
     fn read(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<(u64, Vec<u8>)>, StorageError>;
@@ -27,14 +27,14 @@ pub(crate) trait LogDisk: Debug + Send + Sync {
     fn disk_bytes(&self) -> u64 {
         0
     }
-    /// Whether a simulated disk stands still.
+    /// Whether a simulated disk is stalled.
     #[cfg(test)]
-    fn stands_still(&self) -> bool {
+    fn is_stalled(&self) -> bool {
         false
     }
-    /// How long each sync of a simulated disk takes at least.
+    /// The minimum sync latency of a simulated disk.
     #[cfg(test)]
-    fn sync_takes(&self) -> std::time::Duration {
+    fn sync_latency(&self) -> std::time::Duration {
         std::time::Duration::ZERO
     }
 }

@@ -15,7 +15,7 @@ const LATENCY_MAX: Duration = Duration::from_secs(5);
 /// A slow disk may have recovered after this time.
 const SAMPLES_EXPIRE_AFTER: Duration = Duration::from_secs(60);
 
-/// What the log writer has observed. Clones share it.
+/// The log writer's observations. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DiskHealth(Arc<Mutex<Observed>>);
 

@@ -22,10 +22,9 @@ use tonic::transport::server::TcpIncoming;
 use crate::relay::{Network, Relay};
 use crate::support::{Counters, add, number};
 
-/// How long anything may take before the test is taken to hang. A member that was put out again and again, because the machine
-/// stands still now and then, stays out for half a minute each time.
-pub const PATIENCE: Duration = Duration::from_secs(180);
-/// More than a group gets members, and members get new addresses.
+/// Long, because on a stalling machine a member may be excluded repeatedly, for up to 30 s each time.
+pub const TIMEOUT: Duration = Duration::from_secs(180);
+/// Enough for all members and their moves.
 const PORTS: u16 = 20;
 
 pub struct Group {
@@ -35,9 +34,9 @@ pub struct Group {
     pub bounds: Bounds,
     /// Members that start from now on connect through these relays.
     pub network: Network,
-    /// That of members that are started from now on.
+    /// The state machine of members started from now on.
     pub kind: MachineKind,
-    /// Nobody else gets the port of a member that is away, nor one that a member has left.
+    /// Reserves the ports of stopped and moved members too.
     ports: FreePorts,
     root: TempDir,
     nodes: Vec<Option<Node>>,
@@ -50,9 +49,9 @@ struct Node {
     close: CancellationToken,
 }
 
-/// Opens a data directory, once those who had it before are gone: connections that end may hold it for a moment.
+/// Retries, because closing connections of the previous instance may still hold the directory.
 async fn open(path: PathBuf, identity: &Identity) -> Directory {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match Directory::open(&path, identity) {
             Ok(directory) => return directory,
@@ -62,9 +61,9 @@ async fn open(path: PathBuf, identity: &Identity) -> Directory {
     }
 }
 
-/// Listens at an address, once whoever was there before is gone.
+/// Retries until the previous instance has released the address.
 async fn listen(address: SocketAddr) -> TcpListener {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match TcpListener::bind(address).await {
             Ok(listener) => return listener,
@@ -74,26 +73,26 @@ async fn listen(address: SocketAddr) -> TcpListener {
     }
 }
 
-/// What was left of a member that moved.
-pub struct LeftOver(Node);
+/// The old instance of a moved member. Dropping it stops it.
+pub struct OldInstance(Node);
 
-impl LeftOver {
+impl OldInstance {
     pub fn status(&self) -> agora_group::GroupStatus {
         self.0.handle.status()
     }
 }
 
-impl Drop for LeftOver {
+impl Drop for OldInstance {
     fn drop(&mut self) {
         self.0.close.cancel();
         self.0.server.abort();
     }
 }
 
-/// What became of a command in the end.
+/// The final outcome of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It was applied, and this is its answer.
+    /// Applied, with this response.
     Done(u64),
     /// It may have been applied, or may yet.
     Unknown,
@@ -131,7 +130,7 @@ impl Group {
             let node = group.node(me, listener, group.directory(me)).await;
             group.nodes.push(Some(node));
         }
-        // A group is founded by all of its members together: whoever is stopped before that keeps it from ever being there.
+        // Bootstrap needs all members, so a test must not stop one earlier.
         for index in 0..members {
             group.until(index, "serving", |status| status.not_ready_because.is_none()).await;
         }
@@ -162,7 +161,7 @@ impl Group {
             members[relay.to].1 = relay.address;
         }
         let options = BroadcastOptions {
-            // A name of its own: members of another test may still be ending at the same ports.
+            // A unique name, because another test's members may still be dialing these ports.
             cluster: self.root.path().display().to_string(),
             me,
             members,
@@ -182,7 +181,7 @@ impl Group {
         Node { handle, running, server: tokio::spawn(server), close }
     }
 
-    /// Stops a member, and waits until its disk is free.
+    /// Shuts a member down gracefully.
     pub async fn stop(&mut self, index: usize) {
         let Node { handle, running, server, close } = self.nodes[index].take().unwrap();
         running.stop().await;
@@ -192,10 +191,10 @@ impl Group {
         drop(handle);
     }
 
-    /// Waits until a member can't go on, and tells why.
+    /// Waits for a member's fatal error.
     pub async fn failed(&self, index: usize) -> String {
         let running = &self.nodes[index].as_ref().unwrap().running;
-        tokio::time::timeout(PATIENCE, running.failed()).await.unwrap()
+        tokio::time::timeout(TIMEOUT, running.failed()).await.unwrap()
     }
 
     /// Deletes the data directory of a member that is stopped.
@@ -203,7 +202,7 @@ impl Group {
         std::fs::remove_dir_all(self.directory(index)).unwrap();
     }
 
-    /// Gives a member that is stopped another address, and an empty directory. What it had is where this tells.
+    /// Gives a stopped member a new address and an empty directory. Returns the path of its old data.
     pub fn relocate(&mut self, index: usize) -> PathBuf {
         self.members[index].1 = self.ports.next().unwrap();
         *self.moves.entry(index).or_default() += 1;
@@ -212,22 +211,21 @@ impl Group {
         aside
     }
 
-    /// Starts what was left of a member, by the members as they were then, beside the one that it is now. Tells its status, and
-    /// stops it when that is dropped.
-    pub async fn left_over(
+    /// Starts a moved member's old instance beside the new one, with the old member list.
+    pub async fn start_old_instance(
         &mut self,
         index: usize,
         before: &[(String, SocketAddr)],
         directory: PathBuf,
-    ) -> LeftOver {
+    ) -> OldInstance {
         let now = (std::mem::replace(&mut self.members, before.to_vec()), std::mem::take(&mut self.moves));
         let node = self.node(index, listen(self.members[index].1).await, directory).await;
         (self.members, self.moves) = now;
-        LeftOver(node)
+        OldInstance(node)
     }
 
-    /// Restarts a member by the members as they were before.
-    pub async fn restart_as_before(&mut self, index: usize, before: &[(String, SocketAddr)]) {
+    /// Restarts a member with an old member list.
+    pub async fn restart_with_members(&mut self, index: usize, before: &[(String, SocketAddr)]) {
         let now = (std::mem::replace(&mut self.members, before.to_vec()), std::mem::take(&mut self.moves));
         self.restart(index).await;
         (self.members, self.moves) = now;
@@ -256,17 +254,17 @@ impl Group {
         value(&self.handle(index), name).await
     }
 
-    /// Waits until a member's status is as wanted.
+    /// Waits until a member's status satisfies `wanted`.
     pub async fn until(&self, index: usize, what: &str, wanted: impl Fn(&agora_group::GroupStatus) -> bool) {
         let handle = self.handle(index);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !wanted(&handle.status()) {
             assert!(Instant::now() < deadline, "member {index} is not {what}: {:?}", handle.status());
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
 
-    /// Waits until all members that run have applied the same slots, and checks that they have the same state.
+    /// Waits until the running members reach the same slot, and asserts equal checksums.
     pub async fn agree(&self) {
         let last = self.running().map(|index| self.handle(index).status().applied).max().unwrap();
         let mut sums = Vec::new();
@@ -275,16 +273,16 @@ impl Group {
             sums.push(self.handle(index).checksum().await.unwrap());
         }
         if sums.iter().any(|sum| sum.0 != sums[0].0) {
-            // One of them got something new meanwhile, maintenance for example.
+            // Another slot was applied meanwhile, such as maintenance.
             return Box::pin(self.agree()).await;
         }
         assert!(sums.iter().all(|sum| *sum == sums[0]), "states differ: {sums:?}");
     }
 }
 
-/// Executes a command, again when it certainly did not happen.
+/// Executes a command, and retries failures that had no effect.
 pub async fn execute(handle: &GroupHandle, command: Bytes) -> Outcome {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match handle.execute(command.clone()).await {
             Ok(response) => return Outcome::Done(number(&response)),
@@ -301,9 +299,9 @@ pub async fn value(handle: &GroupHandle, name: &str) -> u64 {
     number(&query(handle, Bytes::copy_from_slice(name.as_bytes())).await.unwrap())
 }
 
-/// What a member answers, as soon as it can.
+/// Runs a query, and retries transient failures.
 pub async fn query(handle: &GroupHandle, query: Bytes) -> Result<Bytes, Failure> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match handle.query(query.clone()).await {
             Err(failure @ (Failure::Unavailable(_) | Failure::Overloaded { .. })) => {

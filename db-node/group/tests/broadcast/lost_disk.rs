@@ -1,5 +1,4 @@
-//! Members that lose their data directory while the group serves: they come back as learners, are brought up to date, are taken in
-//! again by themselves, and then count like any other.
+//! Wiped members rejoin as learners, catch up and are promoted automatically.
 
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use agora_group::{GroupStatus, Protocol};
 
 use super::group::{Group, Outcome};
 
-/// The disk that a member speaks from, and whose disks have seats.
+/// The member's disk id, and those of the voters.
 fn disks(status: &GroupStatus) -> (String, Vec<Option<String>>) {
     match &status.protocol {
         Some(Protocol::Broadcast { disk, seats, .. }) => (disk.clone(), seats.clone()),
@@ -17,7 +16,7 @@ fn disks(status: &GroupStatus) -> (String, Vec<Option<String>>) {
     }
 }
 
-/// Waits until a member serves, with a seat.
+/// Waits until a member serves, and asserts that it is a voter.
 async fn until_it_serves(group: &Group, index: usize) {
     group.until(index, "serving", |status| status.not_ready_because.is_none()).await;
     let (disk, seats) = disks(&group.handle(index).status());
@@ -25,10 +24,10 @@ async fn until_it_serves(group: &Group, index: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_whose_directory_is_deleted_is_taken_in_again_and_then_counts() {
+async fn a_wiped_member_rejoins_and_counts_in_quorums() {
     let mut group = Group::start(5).await;
     let mut sum = 0;
-    // One of them founded the group; by then it has no part in that any more.
+    // Includes the bootstrap initiator, which has no special role afterwards.
     for lost in [3, 0] {
         let before = disks(&group.handle(lost).status()).0;
         group.stop(lost).await;
@@ -42,7 +41,7 @@ async fn a_member_whose_directory_is_deleted_is_taken_in_again_and_then_counts()
         assert_ne!(disks(&group.handle(lost).status()).0, before);
         assert_eq!(group.value(lost, "a").await, sum);
     }
-    // Of the five any three do: so both that were taken in are needed now.
+    // The quorum now needs both rejoined members.
     group.stop(1).await;
     group.stop(2).await;
     assert_eq!(group.add(4, "a", 1).await, Outcome::Done(sum + 1));
@@ -53,7 +52,7 @@ async fn a_member_whose_directory_is_deleted_is_taken_in_again_and_then_counts()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_without_a_directory_gets_the_state_when_the_logs_begin_later() {
+async fn a_wiped_member_gets_a_snapshot_if_the_logs_are_purged() {
     let bounds = Bounds { keep_log_slots: 20, keep_log_bytes: 4096, ..Bounds::default() };
     let mut group = Group::start_with(3, LinkFaults::default(), bounds).await;
     group.stop(1).await;
@@ -73,13 +72,13 @@ async fn a_member_without_a_directory_gets_the_state_when_the_logs_begin_later()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_group_is_founded_while_one_member_does_not_answer() {
+async fn bootstrap_needs_all_members() {
     let mut group = Group::start(3).await;
     assert_eq!(group.add(0, "a", 1).await, Outcome::Done(1));
     for index in 0..3 {
         group.stop(index).await;
     }
-    // Two disks of three are lost: what the third has can't be known to be all there was, but it must not be forgotten.
+    // The remaining disk may be incomplete, but a new bootstrap must not discard it.
     group.delete(0);
     group.delete(1);
     group.restart(0).await;
@@ -88,7 +87,7 @@ async fn no_group_is_founded_while_one_member_does_not_answer() {
         status.not_ready_because.as_ref().is_some_and(|why| why.contains("has no group yet"))
     };
     for index in [0, 1] {
-        group.until(index, "at work", knows_of_none).await;
+        group.until(index, "waiting for a group", knows_of_none).await;
     }
     tokio::time::sleep(Duration::from_millis(500)).await;
     for index in [0, 1] {
@@ -97,8 +96,8 @@ async fn no_group_is_founded_while_one_member_does_not_answer() {
         assert!(knows_of_none(&status), "{status:?}");
     }
     group.restart(2).await;
-    let names_the_way_out = |status: &GroupStatus| {
+    let points_to_recovery = |status: &GroupStatus| {
         status.not_ready_because.as_ref().is_some_and(|why| why.contains("agora recover"))
     };
-    group.until(2, "pointing to recovery", names_the_way_out).await;
+    group.until(2, "pointing to recovery", points_to_recovery).await;
 }

@@ -1,8 +1,8 @@
 //! The broadcast group over real connections and disks, its members in one process.
 
 mod group;
+mod guarantees;
 mod lost_disk;
 mod moved;
-mod promises;
 mod slow_link;
 mod versions;

@@ -11,7 +11,8 @@ fn short_log() -> Bounds {
     Bounds { keep_log_bytes: 4096, ..Bounds::default() }
 }
 
-/// Only member 0 runs, and has so many keys of this size that `BEHIND` lacks. Returns the last key, too.
+/// Leaves only member 0 running, with `keys` keys of this size that `BEHIND` lacks. Also returns the last
+/// key.
 async fn one_behind(bounds: Bounds, keys: usize, bytes: usize) -> (Group, String) {
     let mut group = Group::start_relayed(3, bounds).await;
     group.stop(BEHIND).await;
@@ -24,7 +25,7 @@ async fn one_behind(bounds: Bounds, keys: usize, bytes: usize) -> (Group, String
     (group, names.pop().unwrap())
 }
 
-/// Returns the bytes that it took.
+/// Returns the bytes transferred.
 async fn completes_the_quorum(mut group: Group, key: &str) -> usize {
     let before = group.network.carried();
     group.restart(BEHIND).await;

@@ -1,4 +1,4 @@
-//! Members of two versions, which apply commands by different rules.
+//! Members with different state-machine versions.
 
 use agora_group::MachineKind;
 
@@ -6,7 +6,7 @@ use super::group::{Group, Outcome};
 use crate::support::Counters;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_updated_too_early_is_refused_and_gets_the_state_of_the_others_when_they_are_updated() {
+async fn a_newer_version_is_rejected_until_its_peers_upgrade_and_then_catches_up() {
     let mut group = Group::start(3).await;
     group.add(0, "a", 1).await;
     group.agree().await;
@@ -23,7 +23,7 @@ async fn who_is_updated_too_early_is_refused_and_gets_the_state_of_the_others_wh
     let counted = group.value(0, "a").await;
     assert_eq!(group.value(1, "a").await, counted);
     for other in 0..2 {
-        // The one that is left has no majority, and gets nothing new.
+        // The last one has no quorum, so it commits nothing more.
         group.stop(other).await;
     }
     for other in 0..2 {
@@ -33,7 +33,7 @@ async fn who_is_updated_too_early_is_refused_and_gets_the_state_of_the_others_wh
         assert_eq!(group.value(member, "a").await, counted, "member {member}");
     }
     if let Outcome::Done(value) = group.add(2, "a", 1).await {
-        assert_eq!(value, counted + 2, "new rules are followed");
+        assert_eq!(value, counted + 2, "the new version applies");
     }
     group.agree().await;
 }

@@ -1,5 +1,4 @@
-//! Links that are cut, and leaders that leave: while a majority can talk, commands are carried out, and no member ever answers
-//! a read from before a write that was acknowledged.
+//! Partitions and leadership transfers: a connected majority keeps committing, and no read is stale.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,7 +9,7 @@ use tokio::task::JoinHandle;
 use super::group::{Group, add_one, eventually};
 use crate::support::{add, number};
 
-/// Writes and reads that go on all the time, and check each other.
+/// Continuous writes, and reads that check for staleness.
 struct Load {
     acknowledged: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
@@ -18,7 +17,6 @@ struct Load {
 }
 
 impl Load {
-    /// Writes through these members, reads through those.
     fn start(writers: &[GroupHandle], readers: &[GroupHandle]) -> Load {
         let (acknowledged, stop) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
         let mut tasks = Vec::new();
@@ -63,7 +61,7 @@ impl Load {
     }
 }
 
-/// Which of a leader's links are cut, seen from it.
+/// The direction in which the leader's links are cut.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Cut {
     Outgoing,
@@ -90,28 +88,28 @@ async fn a_cut_off_leader_is_replaced(cut: Cut) {
     load.some_more().await;
     load.finish().await;
     let value = group.value(others[0], "a").await;
-    assert_eq!(group.value(leader, "a").await, value, "who was cut off is there again");
+    assert_eq!(group.value(leader, "a").await, value, "the old leader has rejoined");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_cut_off_is_replaced_and_answers_nothing_old() {
+async fn an_isolated_leader_is_replaced_without_stale_reads() {
     a_cut_off_leader_is_replaced(Cut::Both).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_nobody_hears_is_replaced_and_answers_nothing_old() {
+async fn a_leader_that_cannot_send_is_replaced_without_stale_reads() {
     a_cut_off_leader_is_replaced(Cut::Outgoing).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_hears_nobody_is_replaced_and_answers_nothing_old() {
+async fn a_leader_that_cannot_receive_is_replaced_without_stale_reads() {
     a_cut_off_leader_is_replaced(Cut::Incoming).await;
 }
 
-/// That it disturbs nobody is shown by the simulation, where no machine stands still: here somebody else may be elected for
-/// other reasons.
+/// Only the simulation checks that no election follows, since a stall of the test machine could cause one
+/// here.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_was_cut_off_is_up_to_date_again_when_it_is_back() {
+async fn a_partitioned_follower_catches_up() {
     let (group, network) = Group::start_relayed(3).await;
     let leader = group.leader().await;
     let away = (leader + 1) % 3;
@@ -120,7 +118,7 @@ async fn a_follower_that_was_cut_off_is_up_to_date_again_when_it_is_back() {
         network.cut(other, away);
         network.cut(away, other);
     }
-    // A read there fails for want of a leader, after which it has asked for elections for seconds.
+    // The read times out without a leader, after seconds of pre-votes.
     let read = group.handle(away).query("a".into()).await;
     assert!(matches!(read, Err(Failure::Unavailable(_))), "{read:?}");
     network.mend();
@@ -128,7 +126,7 @@ async fn a_follower_that_was_cut_off_is_up_to_date_again_when_it_is_back() {
     assert!(group.value(away, "a").await >= 2, "it missed what was written");
 }
 
-/// Writes at a member until it is told to stop, or does not know what became of a command.
+/// Writes to a member until `stop` is set or a command fails.
 fn write_at(handle: GroupHandle, stop: &Arc<AtomicBool>) -> JoinHandle<Result<(), Failure>> {
     let stop = Arc::clone(stop);
     tokio::spawn(async move {
@@ -139,10 +137,10 @@ fn write_at(handle: GroupHandle, stop: &Arc<AtomicBool>) -> JoinHandle<Result<()
     })
 }
 
-/// If the machine stands still, a leader may be replaced before it has handed over, and nobody knows what became of what was under
-/// way. That happens now and then. If handing over were no better, it would happen nearly each time.
+/// Tolerates a few unknown outcomes, because a stall of the test machine can depose a leader first. A broken
+/// transfer would cause them almost every time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_hands_over_leaves_nobody_without_an_answer() {
+async fn leadership_transfer_fails_no_command() {
     let group = Group::start(3).await;
     let (mut good, mut bad) = (0, Vec::new());
     while good < 10 {
@@ -163,6 +161,6 @@ async fn a_leader_that_hands_over_leaves_nobody_without_an_answer() {
             Ok(()) => good += 1,
             Err(failure) => bad.push(failure),
         }
-        assert!(bad.len() < 5, "handed over {good} times without failures, and with these: {bad:?}");
+        assert!(bad.len() < 5, "{good} clean transfers, and these failures: {bad:?}");
     }
 }

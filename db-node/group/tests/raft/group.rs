@@ -18,34 +18,33 @@ use tokio_util::sync::CancellationToken;
 use crate::relay::{Network, Relay};
 use crate::support::{Counters, add, number};
 
-/// What connects members.
-enum Wires {
+enum Topology {
     Direct,
     Relayed,
 }
 
-/// How long anything may take on a busy machine before it counts as failed.
-pub const PATIENCE: Duration = Duration::from_secs(60);
-/// More than a group gets members.
+/// Generous, for busy machines.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
+/// Enough for all members that a test adds.
 const PORTS: u16 = 12;
 
 pub struct Member {
     pub handle: GroupHandle,
     pub running: Running,
-    hang_up: CancellationToken,
+    shutdown: CancellationToken,
     server: JoinHandle<()>,
 }
 
-/// On a machine that stands still now and then another leader may be elected at any time, and nobody knows what became of a
-/// command that was under way then. So tests repeat commands, and count how often.
+/// A stall of the test machine can cause an election, and so unknown outcomes, at any time. Tests therefore
+/// retry commands and count the attempts.
 pub struct Group {
     root: tempfile::TempDir,
-    /// Nobody else gets the port of a member that is away.
+    /// Reserves the ports of stopped members too.
     ports: FreePorts,
     members: Vec<(String, SocketAddr)>,
-    /// Where each member finds the others.
+    /// Each member's cluster file.
     seen: Vec<Vec<(String, SocketAddr)>>,
-    /// That of members that are started from now on.
+    /// The state machine of members started from now on.
     pub kind: MachineKind,
     pub running: Vec<Option<Member>>,
 }
@@ -56,8 +55,8 @@ fn open(path: &Path, name: &str) -> Directory {
     loop {
         match Directory::open(path, &identity) {
             Ok(directory) => return directory,
-            // Tasks of the member that was cut off are still letting go.
-            Err(StorageError::InUse { .. }) if begun.elapsed() < PATIENCE => {
+            // Tasks of the killed instance still hold the directory.
+            Err(StorageError::InUse { .. }) if begun.elapsed() < TIMEOUT => {
                 std::thread::sleep(Duration::from_millis(1));
             }
             Err(error) => panic!("{error}"),
@@ -67,16 +66,16 @@ fn open(path: &Path, name: &str) -> Directory {
 
 impl Group {
     pub async fn start(count: usize) -> Group {
-        Group::start_over(count, Wires::Direct).await.0
+        Group::start_over(count, Topology::Direct).await.0
     }
 
     /// A group whose members talk over links that can be cut.
     pub async fn start_relayed(count: usize) -> (Group, Network) {
-        Group::start_over(count, Wires::Relayed).await
+        Group::start_over(count, Topology::Relayed).await
     }
 
-    async fn start_over(count: usize, wires: Wires) -> (Group, Network) {
-        // AGORA_LOG=info shows what the group does. Another test may have begun to show it.
+    async fn start_over(count: usize, topology: Topology) -> (Group, Network) {
+        // `AGORA_LOG=info` shows the logs. Another test may have installed the subscriber.
         let filter = tracing_subscriber::EnvFilter::from_env("AGORA_LOG");
         let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
         let mut ports = FreePorts::claim(PORTS).unwrap();
@@ -90,7 +89,7 @@ impl Group {
         let root = tempfile::tempdir().unwrap();
         let mut seen = vec![members.clone(); count];
         let mut relays = Vec::new();
-        if let Wires::Relayed = wires {
+        if let Topology::Relayed = topology {
             for (from, seen) in seen.iter_mut().enumerate() {
                 for to in (0..count).filter(|to| *to != from) {
                     let relay = Relay::start(from, to, members[to].1).await;
@@ -107,31 +106,29 @@ impl Group {
         (group, Network { relays })
     }
 
-    /// Starts a new node, with a cluster file that names it beside all others; theirs don't. Returns its seat.
+    /// Starts a node that only its own cluster file lists. Returns its member id.
     pub async fn start_new(&mut self) -> usize {
         let address = self.ports.next().unwrap();
         let listener = TcpListener::bind(address).await.unwrap();
-        let seat = self.members.len();
-        self.members.push((format!("member-{seat}"), address));
+        let id = self.members.len();
+        self.members.push((format!("member-{id}"), address));
         self.seen.push(self.members.clone());
         self.running.push(None);
-        self.start_on(seat, listener).await;
-        seat
+        self.start_on(id, listener).await;
+        id
     }
 
-    /// Asks one member to have another one added.
-    pub async fn ask_to_add(&self, via: usize, seat: usize) -> Changed {
-        let (name, address) = self.members[seat].clone();
-        self.ask(via, SeatChange::Add { seat, name, address }).await
+    pub async fn ask_to_add(&self, via: usize, id: usize) -> Changed {
+        let (name, address) = self.members[id].clone();
+        self.ask(via, SeatChange::Add { seat: id, name, address }).await
     }
 
-    /// Asks one member to have another one removed.
-    pub async fn ask_to_remove(&self, via: usize, seat: usize) -> Changed {
-        let name = self.members[seat].0.clone();
-        self.ask(via, SeatChange::Remove { seat, name, address: None }).await
+    pub async fn ask_to_remove(&self, via: usize, id: usize) -> Changed {
+        let name = self.members[id].0.clone();
+        self.ask(via, SeatChange::Remove { seat: id, name, address: None }).await
     }
 
-    /// Asks one member for a change of any kind.
+    /// Requests a membership change through member `via`.
     pub async fn ask(&self, via: usize, change: SeatChange) -> Changed {
         let roster: Roster = self.running[via].as_ref().unwrap().running.roster();
         roster.change(change).await
@@ -150,7 +147,7 @@ impl Group {
         let listener = loop {
             match TcpListener::bind(self.members[member].1).await {
                 Ok(listener) => break listener,
-                Err(error) => assert!(begun.elapsed() < PATIENCE, "{error}"),
+                Err(error) => assert!(begun.elapsed() < TIMEOUT, "{error}"),
             }
             tokio::time::sleep(Duration::from_millis(1)).await;
         };
@@ -161,49 +158,49 @@ impl Group {
         let (path, name) = (self.path(member), self.members[member].0.clone());
         let directory = tokio::task::spawn_blocking(move || open(&path, &name)).await.unwrap();
         let members = self.seen[member].iter().cloned().enumerate().collect();
-        // A name of its own: members of another test may still be ending at the same ports.
+        // A unique name, because another test's members may still be dialing these ports.
         let cluster = self.root.path().display().to_string();
         let options = RaftOptions { cluster, me: member, members, directory, calls_max: 8192 };
         let (handle, service, running) = start(self.kind, options).await.unwrap();
-        let hang_up = CancellationToken::new();
+        let shutdown = CancellationToken::new();
         let incoming = TcpListenerStream::new(listener);
-        let hung_up = hang_up.clone();
+        let shut_down = shutdown.clone();
         let server = tokio::spawn(async move {
             let served =
                 tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming);
             tokio::select! {
                 served = served => served.unwrap(),
-                () = hung_up.cancelled() => {},
+                () = shut_down.cancelled() => {},
             }
         });
-        self.running[member] = Some(Member { handle, running, hang_up, server });
+        self.running[member] = Some(Member { handle, running, shutdown, server });
     }
 
-    /// Cuts a member off in the middle of whatever it does.
+    /// Crashes a member.
     pub async fn kill(&mut self, member: usize) {
-        let Member { handle, running, hang_up, server } = self.running[member].take().unwrap();
-        hang_up.cancel();
+        let Member { handle, running, shutdown, server } = self.running[member].take().unwrap();
+        shutdown.cancel();
         running.abandon().await;
         drop(handle);
         server.await.unwrap();
     }
 
     pub async fn stop(&mut self, member: usize) {
-        let Member { handle, running, hang_up, server } = self.running[member].take().unwrap();
+        let Member { handle, running, shutdown, server } = self.running[member].take().unwrap();
         running.stop().await.unwrap();
-        hang_up.cancel();
+        shutdown.cancel();
         drop(handle);
         server.await.unwrap();
     }
 
-    /// Kills a member and removes all that it had.
+    /// Crashes a member and deletes its data.
     pub async fn lose_disk(&mut self, member: usize) {
         self.kill(member).await;
-        self.forget(member);
+        self.delete_data(member);
     }
 
-    /// Removes all that a member had which is not running.
-    pub fn forget(&self, member: usize) {
+    /// Deletes a stopped member's data.
+    pub fn delete_data(&self, member: usize) {
         std::fs::remove_dir_all(self.path(member)).unwrap();
     }
 
@@ -215,7 +212,7 @@ impl Group {
         self.running.iter().enumerate().filter(|(_, member)| member.is_some()).map(|(at, _)| at)
     }
 
-    /// The leader, once all living members agree on one that lives.
+    /// Waits until all running members agree on a running leader.
     pub async fn leader(&self) -> usize {
         eventually("a leader", async || {
             // Heartbeats can name the leader before the first membership has arrived.
@@ -227,7 +224,7 @@ impl Group {
         .await
     }
 
-    /// What a member answers, as soon as it has a leader that a majority follows.
+    /// Runs a query, and retries while the member is unavailable.
     pub async fn query(&self, member: usize, query: impl Into<Bytes>) -> Result<Bytes, Failure> {
         let (handle, query): (GroupHandle, Bytes) = (self.handle(member), query.into());
         eventually("an answer", async || match handle.query(query.clone()).await {
@@ -255,26 +252,25 @@ pub async fn eventually<T, F: Future<Output = Option<T>>>(what: &str, mut check:
         if let Some(found) = check().await {
             return found;
         }
-        assert!(begun.elapsed() < PATIENCE, "{what}: not within {PATIENCE:?}");
+        assert!(begun.elapsed() < TIMEOUT, "{what}: not within {TIMEOUT:?}");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }
 
-/// Adds 1 to a counter until it is acknowledged. Commands here have no idempotency key, so a repetition after an unknown
-/// outcome may count twice: returns how often it may have been carried out.
+/// Increments a counter with retries. Without idempotency keys a retry may apply twice, so this returns the
+/// most times that it may have been applied.
 pub async fn add_one(handles: &[GroupHandle], name: &str) -> u64 {
     write(handles, add(name, 1)).await.attempts
 }
 
-/// What came of a command that was repeated until it was acknowledged.
 pub struct Written {
-    /// The counter's value then.
+    /// The counter's value in the response.
     pub value: u64,
-    /// How often the command may have been carried out.
+    /// The most times that the command may have been applied.
     pub attempts: u64,
 }
 
-/// Has a command carried out, and repeats it until that is acknowledged.
+/// Retries a command until it is acknowledged.
 pub async fn write(handles: &[GroupHandle], command: Bytes) -> Written {
     let mut attempts = 1;
     let begun = Instant::now();
@@ -285,7 +281,7 @@ pub async fn write(handles: &[GroupHandle], command: Bytes) -> Written {
             Err(Failure::Unavailable(_) | Failure::Overloaded { .. }) => {}
             Err(error) => panic!("{error}"),
         }
-        assert!(begun.elapsed() < PATIENCE);
+        assert!(begun.elapsed() < TIMEOUT);
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     unreachable!()

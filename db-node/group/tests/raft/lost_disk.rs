@@ -1,4 +1,4 @@
-//! Members that have lost their disk: they vouch for nothing, and the group takes them in as new ones by itself.
+//! Wiped members lose their vote, and rejoin automatically as new nodes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -7,8 +7,8 @@ use agora_group::{Failure, Protocol};
 
 use super::group::{Group, add_one, eventually};
 
-/// Waits until a member has its seat for certain.
-async fn taken_in(group: &Group, member: usize) {
+/// Waits until a member serves as a voter.
+async fn until_voter(group: &Group, member: usize) {
     eventually("the new member votes", async || {
         let status = group.handle(member).status();
         let role = match &status.protocol {
@@ -21,7 +21,7 @@ async fn taken_in(group: &Group, member: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_only_a_lost_disk_and_an_absent_member_had_is_not_voted_away() {
+async fn a_wiped_member_cannot_help_elect_a_stale_leader() {
     let mut group = Group::start(3).await;
     let leader = group.leader().await;
     let (lost, behind) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -32,7 +32,7 @@ async fn what_only_a_lost_disk_and_an_absent_member_had_is_not_voted_away() {
     group.kill(leader).await;
     group.lose_disk(lost).await;
 
-    // Two of three run, but one of them knows nothing: together they are no majority.
+    // Two of three run, but the wiped one does not count towards a quorum.
     group.restart(behind).await;
     group.restart(lost).await;
     let read = group.handle(behind).query("a".into()).await;
@@ -41,7 +41,7 @@ async fn what_only_a_lost_disk_and_an_absent_member_had_is_not_voted_away() {
     assert!(matches!(read, Err(Failure::Unavailable(_))), "{read:?}");
 
     group.restart(leader).await;
-    taken_in(&group, lost).await;
+    until_voter(&group, lost).await;
     for member in 0..3 {
         let value = group.value(member, "a").await;
         assert!((2..=attempts).contains(&value), "member {member} has {value}");
@@ -50,10 +50,10 @@ async fn what_only_a_lost_disk_and_an_absent_member_had_is_not_voted_away() {
 
 /// As when all nodes started before their disks were mounted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_of_an_earlier_group_is_not_taken_for_one_of_the_group_that_was_founded_since() {
+async fn a_disk_from_an_earlier_bootstrap_is_rejected() {
     let mut group = Group::start(3).await;
     add_one(&[group.handle(0)], "earlier").await;
-    // The one that comes back has applied it.
+    // Ensures that the disk that will return has applied it.
     group.value(2, "earlier").await;
     for member in 0..3 {
         group.stop(member).await;
@@ -62,7 +62,7 @@ async fn a_disk_of_an_earlier_group_is_not_taken_for_one_of_the_group_that_was_f
     std::fs::rename(group.path(2), &aside).unwrap();
     for member in 0..3 {
         if member != 2 {
-            group.forget(member);
+            group.delete_data(member);
         }
         group.restart(member).await;
     }
@@ -86,7 +86,7 @@ async fn a_disk_of_an_earlier_group_is_not_taken_for_one_of_the_group_that_was_f
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_lost_disk_after_the_other_is_replaced_while_writes_go_on() {
+async fn all_disks_are_replaced_in_turn_under_load() {
     let mut group = Group::start(3).await;
     let (acknowledged, attempted) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
     // The leader's disk first.
@@ -107,11 +107,11 @@ async fn one_lost_disk_after_the_other_is_replaced_while_writes_go_on() {
         };
         group.lose_disk(lost).await;
         group.restart(lost).await;
-        taken_in(&group, lost).await;
+        until_voter(&group, lost).await;
         stop.store(true, Ordering::Relaxed);
         writer.await.unwrap();
     }
-    // Nobody who was there at first is there any more, and nothing is lost.
+    // Every original disk has been replaced, and no write is lost.
     let bounds = acknowledged.load(Ordering::Relaxed)..=attempted.load(Ordering::Relaxed);
     for member in 0..3 {
         let value = group.value(member, "a").await;
@@ -124,7 +124,7 @@ async fn one_lost_disk_after_the_other_is_replaced_while_writes_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_disk_is_filled_by_a_snapshot_where_the_log_no_longer_begins_at_the_beginning() {
+async fn a_wiped_member_gets_a_snapshot_if_the_logs_are_purged() {
     let mut group = Group::start(3).await;
     let leader = group.leader().await;
     let lost = (leader + 1) % 3;
@@ -136,7 +136,7 @@ async fn a_lost_disk_is_filled_by_a_snapshot_where_the_log_no_longer_begins_at_t
     }
     group.lose_disk(lost).await;
     group.restart(lost).await;
-    taken_in(&group, lost).await;
+    until_voter(&group, lost).await;
     assert!(group.value(lost, "n199").await > 0);
     let sums = async || {
         let mut sums = Vec::new();

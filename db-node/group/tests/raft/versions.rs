@@ -1,4 +1,4 @@
-//! Members of two versions, which apply commands by different rules.
+//! Members with different state-machine versions.
 
 use agora_group::MachineKind;
 
@@ -6,7 +6,7 @@ use super::group::{Group, eventually, write};
 use crate::support::{Counters, add};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_is_updated_too_early_is_refused_and_gets_the_state_of_the_others_when_they_are_updated() {
+async fn a_newer_version_is_rejected_until_its_peers_upgrade_and_then_catches_up() {
     let mut group = Group::start(3).await;
     write(&[group.handle(0)], add("a", 1)).await;
     let early = (group.leader().await + 1) % 3;
@@ -34,5 +34,5 @@ async fn who_is_updated_too_early_is_refused_and_gets_the_state_of_the_others_wh
     for member in 0..3 {
         assert_eq!(group.value(member, "a").await, counted, "member {member}, {early} was early");
     }
-    assert!(write(&[group.handle(early)], add("a", 1)).await.value >= counted + 2, "new rules are followed");
+    assert!(write(&[group.handle(early)], add("a", 1)).await.value >= counted + 2, "the new version applies");
 }

@@ -7,17 +7,17 @@ use bytes::Bytes;
 /// A command with this name is a bug: the state machine panics.
 pub const BUG: &str = "bug";
 
-/// A query for this answers the time that it was asked at.
+/// A query for this name returns its `local_now`.
 pub const LOCAL_NOW: &str = "local-now";
 
-/// A query for a counter whose name begins so takes its time, as a search of a large market may.
+/// Queries for names with this prefix are slow, like a large search.
 pub const SLOW: &str = "slow";
 
-/// While this counts anything there is maintenance to do at any local time, and none without one.
+/// While this counter is nonzero, maintenance is due at any nonzero local time.
 pub const DUE_BY_CLOCK: &str = "due-by-clock";
 
-/// Commands are "NAME NUMBER" and answer the counter's new value; queries are "NAME" and answer its value. Later versions count each
-/// number more than once.
+/// The command "NAME NUMBER" adds `NUMBER * VERSION` and returns the new value. The query "NAME" returns the
+/// value.
 #[derive(Clone, Debug)]
 pub struct Counters<const VERSION: u32 = 1> {
     counts: Table<String, u64>,
@@ -34,8 +34,7 @@ pub fn add(name: &str, number: u64) -> Bytes {
     format!("{name} {number}").into()
 }
 
-/// Whether a group that asked its state machine now gave it about this time. The machine may have stood still since, or while
-/// its members compared their clocks.
+/// Whether `ms` is about the current time, allowing for stalls of the test machine.
 pub fn is_now(ms: u64) -> bool {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     now.abs_diff(std::time::Duration::from_millis(ms)) < std::time::Duration::from_secs(20)

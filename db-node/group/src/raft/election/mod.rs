@@ -1,4 +1,4 @@
-//! When the leader changes. openraft decides who wins.
+//! Triggers for elections. openraft decides who wins.
 
 pub(crate) mod timer;
 pub(crate) mod transfer;

@@ -24,10 +24,10 @@ const TICK: Duration = Duration::from_millis(25);
 const STAGGER: Duration = Duration::from_millis(10);
 /// After backing a candidate, a node backs none for this long whose log is no longer: the loser of a duel can depose the winner.
 const BACKS_FOR: Duration = Duration::from_millis(40);
-/// How long an election is left undisturbed after a vote, plus the time of so many writes.
+/// How long an election is left undisturbed after a vote, plus the latency of this many writes.
 const VOTE_GRACE: Duration = Duration::from_millis(250);
 const VOTE_GRACE_WRITES: u32 = 3;
-/// Of both backoffs: between pre-votes, and between elections.
+/// Caps both backoffs: between pre-votes, and between elections.
 const DOUBLINGS_MAX: u32 = 4;
 /// A leader that is heard, but can't be called for this many failure timeouts, is suspected too.
 const UNREACHABLE_TIMEOUTS: u32 = 2;
@@ -104,7 +104,7 @@ impl ElectionTimer {
         while is_due() {
             if self.back(self.view.me, self.log.last()) {
                 self.drop_lease().await?;
-                // openraft ignores this on a node that is no voter.
+                // openraft ignores this on a learner.
                 self.view.raft.trigger().elect(true).await?;
                 backoff = (backoff * 2).min(STAGGER * (1 << DOUBLINGS_MAX));
             }

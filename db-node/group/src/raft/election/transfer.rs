@@ -18,7 +18,7 @@ pub(crate) async fn transfer_leadership(view: &View, proposer: &Proposer) {
     let Some(term) = view.leads_in() else { return };
     // A frozen follower is still connected, and in an idle group it is up to date.
     let voters: Vec<NodeId> = view.metrics().membership_config.voter_ids().collect();
-    let probe = async |node| (view.links.answers(node, PROBE_TIMEOUT).await, node);
+    let probe = async |node| (view.links.responds(node, PROBE_TIMEOUT).await, node);
     let probed = join_all(voters.into_iter().map(probe)).await;
     let drained = proposer.pause().await;
     let Some(successor) = successor(view, probed) else { return };

@@ -1,24 +1,24 @@
-//! The tail of the log in memory: what replication and the state machine read a moment after it was written.
+//! The log's tail in memory, which replication and the state machine read right after it is written.
 
 use std::collections::VecDeque;
 
 use crate::raft::types::{Entry, LogId};
 
-/// How many bytes of commands stay in memory; entries beyond are read from disk.
+/// Older entries are evicted beyond this size.
 const CACHE_BYTES: usize = 32 << 20;
-/// What an entry takes besides its commands, about.
+/// Approximate overhead of an entry.
 const ENTRY_BYTES: usize = 128;
 
-/// The bounds of the log, and its last entries: always a contiguous end of it.
+/// The bounds of the log, and a contiguous suffix of its entries.
 #[derive(Debug, Default)]
 pub(crate) struct LogCache {
     purged: Option<LogId>,
-    /// The first index that is there, or that comes next if there is none.
+    /// The first retained index, or the next one if the log is empty.
     first: u64,
     last: Option<LogId>,
     entries: VecDeque<Entry>,
     bytes: usize,
-    /// Entries up to here are on disk, and may leave memory.
+    /// Entries up to this index are durable, and may be evicted.
     written: Option<u64>,
 }
 
@@ -33,7 +33,6 @@ pub(crate) fn entry_bytes(entry: &Entry) -> usize {
 }
 
 impl LogCache {
-    /// Of a log that has entries from `first` on, if it has any.
     pub(crate) fn new(purged: Option<LogId>, first: Option<u64>, last: Option<LogId>) -> Self {
         let written = last.map(|last| last.index);
         let first = first.unwrap_or_else(|| purged.map_or(0, |id| id.index + 1));
@@ -48,17 +47,17 @@ impl LogCache {
         self.last
     }
 
-    /// The indexes that the log holds: from the first up to, but without, the second.
+    /// The half-open range of indexes in the log.
     pub(crate) fn bounds(&self) -> (u64, u64) {
         (self.first, self.last.map_or(0, |id| id.index + 1))
     }
 
-    /// The first index that is in memory, which may be just behind the last entry.
+    /// The first cached index, or the end of the log if nothing is cached.
     pub(crate) fn first_in_memory(&self) -> u64 {
         self.entries.front().map_or(self.bounds().1, |entry| entry.log_id.index)
     }
 
-    /// The entries of a range that is in memory, up to about so many bytes, but at least one.
+    /// Reads a cached range: about `max_bytes`, but at least one entry.
     pub(crate) fn read(&self, start: u64, end: u64, max_bytes: usize) -> Vec<Entry> {
         let skip = usize::try_from(start.saturating_sub(self.first_in_memory())).unwrap_or(usize::MAX);
         let mut bytes = 0;
@@ -81,7 +80,7 @@ impl LogCache {
         }
     }
 
-    /// Notes that entries up to this index are on disk, and lets old ones go.
+    /// Marks entries up to `upto` as durable, and evicts old ones.
     pub(crate) fn written(&mut self, upto: u64) {
         self.written = self.written.max(Some(upto));
         while self.bytes > CACHE_BYTES
@@ -115,8 +114,8 @@ impl LogCache {
         }
     }
 
-    /// Notes that nothing from this index on is on disk any more. Writes that were under way when the log was truncated
-    /// have been noted since, and what follows takes their place.
+    /// Call it once the truncation is durable: appends that were in flight may have marked truncated indexes
+    /// as written.
     pub(crate) fn truncated(&mut self, since: u64) {
         self.written = self.written.min(since.checked_sub(1));
     }
@@ -155,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_on_disk_leaves_memory() {
+    fn only_durable_entries_are_evicted() {
         let mut cache = LogCache::default();
         for index in 0..40 {
             cache.append(&[entry(index, 1 << 20)]);

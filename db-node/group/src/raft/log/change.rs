@@ -12,7 +12,7 @@ use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
 use crate::raft::wire;
 use crate::wal::{self, Batch, LogDisk, Outcome};
 
-/// Named values of the log.
+/// Keys of the WAL's metadata.
 pub(crate) const VOTE: &str = "vote";
 pub(crate) const COMMITTED: &str = "committed";
 pub(crate) const PURGED: &str = "purged-log-id";
@@ -40,7 +40,7 @@ pub(super) enum Change {
 
 pub(super) struct Write {
     pub(super) change: Change,
-    /// The commit index rides along. It is worth no fsync of its own, since a restarted node can ask for it.
+    /// Piggybacked. It needs no fsync of its own, since a restarted node relearns it from the leader.
     pub(super) committed: Option<LogId>,
 }
 
@@ -81,7 +81,7 @@ impl wal::Write for Write {
     }
 }
 
-/// A named value of the log that is a message.
+/// Reads and decodes a metadata value.
 pub(crate) fn read_meta<T: Message + Default>(log: &dyn LogDisk, name: &str) -> Result<Option<T>, String> {
     let Some(bytes) = log.meta(name) else { return Ok(None) };
     T::decode(bytes.as_slice()).map(Some).map_err(|error| format!("the log's {name} can't be read: {error}"))

@@ -1,7 +1,7 @@
-//! openraft's log over [`agora_storage::Log`]: entries, the vote, and how far is committed.
+//! openraft's log over [`agora_storage::Log`]: entries, the vote and the commit index.
 //!
-//! Writes go through one thread ([`Writer`]), in openraft's order. Reads come from memory where they can: entries are
-//! readable as soon as `append` returns, though they are durable only when their callback is called.
+//! One thread ([`Writer`]) writes in openraft's order. An entry is readable from the cache as soon as
+//! `append` returns, and durable when its callback runs.
 
 use std::fmt::Debug;
 use std::io;
@@ -25,14 +25,14 @@ use crate::raft::wire;
 use crate::runtime;
 use crate::wal::{DiskHealth, LogDisk, Writer};
 
-/// About how many bytes of entries are read, and sent to a peer, at a time.
+/// Approximate size of one read, and so of one append message.
 pub(crate) const READ_BYTES: usize = 64 << 10;
 
-/// openraft's log. Cheap to clone; all clones are the same log.
+/// Clones share the log.
 #[derive(Clone, Debug)]
 pub(crate) struct LogStore {
     inner: Arc<Inner>,
-    /// Fewer than [`READ_BYTES`] in a simulation, whose logs are short and are to travel in several messages all the same.
+    /// The simulator lowers it from [`READ_BYTES`], so that its short logs still span several messages.
     #[cfg(test)]
     pub(crate) message_bytes: usize,
 }
@@ -48,9 +48,9 @@ struct Inner {
     vote: RwLock<Option<Vote>>,
     /// When the vote became durable, or was loaded; `None` while it is being written.
     voted_at: Mutex<Option<Instant>>,
-    /// Bytes appended since the last snapshot: what a restart may have to apply again.
+    /// Bytes appended since the last snapshot, which a restart may have to replay.
     unsnapshotted_bytes: Mutex<u64>,
-    /// One purge at a time.
+    /// Serializes purges.
     purging: Arc<Mutex<()>>,
 }
 
@@ -69,7 +69,7 @@ impl Drop for Inner {
 }
 
 impl LogStore {
-    /// The log on this disk. Blocks.
+    /// Blocks.
     pub(crate) fn open(log: impl LogDisk + 'static) -> Result<LogStore, String> {
         let log: Arc<dyn LogDisk> = Arc::new(log);
         let purged = change::read_meta::<pb::LogId>(&*log, PURGED)?.map(wire::log_id);
@@ -99,7 +99,7 @@ impl LogStore {
         })
     }
 
-    /// First and last index in the log, and the last that is known to be committed; 0 stands for none.
+    /// First and last index in the log, and the last that is known to be committed; 0 if none.
     pub(crate) fn positions(&self) -> (u64, u64, u64) {
         let (first, end) = self.inner.cache.read().bounds();
         let committed = self.inner.committed.read().map_or(0, |id| id.index);
@@ -116,7 +116,6 @@ impl LogStore {
         self.inner.cache.read().purged().map(|id| id.index)
     }
 
-    /// The id of the last entry.
     pub(crate) fn last(&self) -> Option<LogId> {
         self.inner.cache.read().last()
     }
@@ -135,7 +134,6 @@ impl LogStore {
         self.inner.writer.health()
     }
 
-    /// Bytes on disk.
     pub(crate) fn disk_bytes(&self) -> u64 {
         self.inner.log.disk_bytes()
     }
@@ -179,7 +177,7 @@ impl LogStore {
             && bytes < max_bytes
         {
             let cache = self.inner.cache.read();
-            // What was in memory a moment ago may have left it; then this read ends where the disk's part does.
+            // If entries were evicted meanwhile, return only those from disk.
             if cache.first_in_memory() <= disk_end {
                 entries.extend(cache.read(disk_end, end.min(cache.bounds().1), max_bytes - bytes));
             }
@@ -279,7 +277,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         let entries = {
             let mut cache = self.inner.cache.write();
-            // What is purged was applied, and is in a snapshot: it need not come back.
+            // A snapshot already covers the purged entries.
             let purged = cache.purged().map(|id| id.index);
             let entries: Vec<Entry> =
                 entries.into_iter().filter(|entry| Some(entry.log_id.index) > purged).collect();
@@ -309,12 +307,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if !self.inner.cache.read().is_written(log_id.index) {
             self.change(Change::Barrier).await?;
         }
-        // By index: an entry that was never committed may be of a later term than the snapshot that takes its place.
+        // Compare indexes, not ids: an uncommitted entry may have a later term than the snapshot that
+        // replaces it.
         let beyond = self.inner.cache.read().last().map(|last| last.index) <= Some(log_id.index);
         self.inner.cache.write().purge(log_id);
-        let (log, one_at_a_time) = (Arc::clone(&self.inner.log), Arc::clone(&self.inner.purging));
+        let (log, lock) = (Arc::clone(&self.inner.log), Arc::clone(&self.inner.purging));
         let purge = runtime::blocking(move || {
-            let _one_at_a_time = one_at_a_time.lock();
+            let _guard = lock.lock();
             if log.purged() >= Some(position(log_id.index)) {
                 return Ok(());
             }
@@ -327,7 +326,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             // The next append has to find the log purged, or it would leave a gap.
             purge.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
         }
-        // Else it goes on beside the writes: they need not wait, and a restart finishes what a crash interrupts.
+        // Otherwise it runs in the background. If a crash interrupts it, a restart finishes it.
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! The real thread, over a disk that notes what is done to it and syncs only when the test lets it.
+//! Tests of the real writer thread, over a mock disk that records calls and blocks in `sync`.
 
 use std::fmt::Debug;
 use std::ops::Range;
@@ -18,12 +18,12 @@ use crate::raft::log::store::LogStore;
 use crate::raft::types::{Entry, LeaderId, LogId, Vote};
 use crate::wal::LogDisk;
 
-/// Appends that come while the disk is busy.
+/// Appends submitted while the disk is busy.
 const WAITING: u64 = 20;
 
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
-    /// Of entries at these positions.
+    /// The appended positions.
     Write(Vec<u64>),
     Vote,
     Sync,
@@ -35,7 +35,7 @@ type Steps = Arc<Mutex<Vec<Step>>>;
 struct Disk {
     steps: Steps,
     syncing: UnboundedSender<()>,
-    go_on: Mutex<Receiver<()>>,
+    released: Mutex<Receiver<()>>,
 }
 
 impl LogDisk for Disk {
@@ -49,9 +49,9 @@ impl LogDisk for Disk {
 
     fn sync(&self) -> Result<(), StorageError> {
         self.steps.lock().push(Step::Sync);
-        // When the test has let go of the other ends, nobody wants to know, and no sync waits any more.
+        // Once the test drops its channel ends, syncs no longer block.
         let _ = self.syncing.send(());
-        let _ = self.go_on.lock().recv();
+        let _ = self.released.lock().recv();
         Ok(())
     }
 
@@ -76,14 +76,14 @@ impl LogDisk for Disk {
     }
 }
 
-/// A log on such a disk, what is done to that, when a sync begins, and what lets it go on. The log comes first and so is dropped
-/// last, because it then waits for its thread.
+/// Returns the log, the recorded calls, a signal for each sync, and a sender that releases one. The log comes
+/// first so that it is dropped last, since that joins its thread.
 fn open() -> (LogStore, Steps, UnboundedReceiver<()>, Sender<()>) {
     let (syncing, syncs) = unbounded_channel();
-    let (let_go_on, go_on) = channel();
+    let (release, released) = channel();
     let steps = Steps::default();
-    let disk = Disk { steps: Arc::clone(&steps), syncing, go_on: Mutex::new(go_on) };
-    (LogStore::open(disk).unwrap(), steps, syncs, let_go_on)
+    let disk = Disk { steps: Arc::clone(&steps), syncing, released: Mutex::new(released) };
+    (LogStore::open(disk).unwrap(), steps, syncs, release)
 }
 
 fn entry(index: u64) -> Entry {
@@ -94,7 +94,7 @@ fn is_any_answered(changes: &mut [impl Future + Unpin]) -> bool {
     changes.iter_mut().any(|change| change.now_or_never().is_some())
 }
 
-/// Waits until the disk is in the middle of a sync. Up to then none of these may be answered.
+/// Waits for a sync to begin, and asserts that none of `changes` has completed.
 async fn until_syncing<A: Future<Output: Debug> + Unpin>(
     syncs: &mut UnboundedReceiver<()>,
     changes: &mut [A],
@@ -108,8 +108,8 @@ async fn until_syncing<A: Future<Output: Debug> + Unpin>(
 }
 
 #[tokio::test]
-async fn appends_are_answered_once_they_are_synced_and_all_that_wait_share_one_sync() {
-    let (log, steps, mut syncs, let_go_on) = open();
+async fn appends_complete_after_their_sync_and_use_group_commit() {
+    let (log, steps, mut syncs, release) = open();
     let append = |index| {
         let mut log = log.clone();
         Box::pin(async move { log.blocking_append([entry(index)]).await })
@@ -119,11 +119,11 @@ async fn appends_are_answered_once_they_are_synced_and_all_that_wait_share_one_s
 
     let mut more: Vec<_> = (1..=WAITING).map(append).collect();
     assert!(!is_any_answered(&mut more));
-    let_go_on.send(()).unwrap();
+    release.send(()).unwrap();
     let [first] = first;
     first.await.unwrap();
     until_syncing(&mut syncs, &mut more).await;
-    drop(let_go_on);
+    drop(release);
     join_all(more).await.into_iter().for_each(|answer| answer.unwrap());
     let together = (1..=WAITING).map(position).collect();
     assert_eq!(*steps.lock(), [Step::Write(vec![1]), Step::Sync, Step::Write(together), Step::Sync]);
@@ -131,12 +131,12 @@ async fn appends_are_answered_once_they_are_synced_and_all_that_wait_share_one_s
 
 #[tokio::test]
 async fn a_vote_is_answered_once_it_is_synced() {
-    let (log, steps, mut syncs, let_go_on) = open();
+    let (log, steps, mut syncs, release) = open();
     let mut voter = log.clone();
     let mut votes = [Box::pin(async move { voter.save_vote(&Vote::new(1, 1.into())).await })];
     until_syncing(&mut syncs, &mut votes).await;
     assert_eq!(*steps.lock(), [Step::Vote, Step::Sync]);
-    drop(let_go_on);
+    drop(release);
     let [vote] = votes;
     vote.await.unwrap();
 }
@@ -144,13 +144,13 @@ async fn a_vote_is_answered_once_it_is_synced() {
 /// A quorum can commit entries, and a snapshot cover them, before this disk has them.
 #[tokio::test]
 async fn a_purge_does_not_overtake_the_appends_that_it_covers() {
-    let (mut log, _, mut syncs, let_go_on) = open();
+    let (mut log, _, mut syncs, release) = open();
     log.append((0..5).map(entry), IOFlushed::noop()).await.unwrap();
     let mut purger = log.clone();
     let mut purges = [Box::pin(async move { purger.purge(entry(2).log_id).await })];
     until_syncing(&mut syncs, &mut purges).await;
     assert_eq!(log.purged(), None);
-    drop(let_go_on);
+    drop(release);
     let [purge] = purges;
     purge.await.unwrap();
 }

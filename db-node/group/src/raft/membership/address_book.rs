@@ -1,12 +1,10 @@
-//! Where the seats of the group are, as far as this node knows: with whom it keeps links.
+//! Decides which peers this node links to, and at which addresses.
 //!
-//! Who has a seat is said by the membership in the node's log, and by nothing else. The cluster file, which two processes may
-//! have read in different versions, says it only to a node that has no place in a membership yet: one that is to found the
-//! group, and one that is new and waits to be taken in. Where a seat is to be found, the file knows best if it names the
-//! seat at all: it may tell each process of another way there. For all others it is what the membership says.
+//! Only the replicated membership defines the members, since cluster files may differ between nodes. A node
+//! that is not a voter yet also links to everyone in its file, to bootstrap or join.
 //!
-//! A seat is given once, and not again when its node was removed: so a node with an old file looks for nobody in the wrong
-//! place.
+//! An address in the file overrides the one in the membership, so each process may have its own route to a
+//! peer. Member ids are never reused, so a stale file cannot point to the wrong node.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,10 +16,10 @@ use openraft::async_runtime::WatchReceiver;
 use crate::raft::types::{Membership, NodeId};
 use crate::raft::view::View;
 
-/// By its seat, a member's name and the address of its services.
+/// Name and address by member id.
 pub type Seats = BTreeMap<usize, (String, SocketAddr)>;
 
-/// Keeps links to those seats that there are, until openraft stops.
+/// Keeps the links in line with the membership, until openraft stops.
 pub(crate) async fn follow(view: View, file: Seats) {
     let mut server = view.raft.server_metrics();
     let mut known = None;
@@ -37,17 +35,16 @@ pub(crate) async fn follow(view: View, file: Seats) {
     }
 }
 
-/// The seats to have links to, and where they are.
 fn wanted(membership: &Membership, me: NodeId, file: &Seats) -> BTreeMap<usize, SocketAddr> {
     let votes = membership.voter_ids().any(|voter| voter == me);
-    let by_file = file.iter().filter(|_| !votes).map(|(seat, (_, address))| (*seat, *address));
-    let by_membership = membership.nodes().filter_map(|(node, about)| {
-        let seat = node.seat();
+    let by_file = file.iter().filter(|_| !votes).map(|(id, (_, address))| (*id, *address));
+    let by_membership = membership.nodes().filter_map(|(node, info)| {
+        let id = node.member();
         let address = file
-            .get(&seat)
+            .get(&id)
             .map(|(_, address)| *address)
-            .or_else(|| about.address.parse::<Address>().ok().map(SocketAddr::from));
-        Some((seat, address?))
+            .or_else(|| info.address.parse::<Address>().ok().map(SocketAddr::from));
+        Some((id, address?))
     });
     by_file.chain(by_membership).collect()
 }
@@ -59,30 +56,28 @@ mod tests {
     use super::*;
     use crate::raft::types::Member;
 
-    fn node(seat: u64) -> NodeId {
-        NodeId::from(seat << 48 | 7)
+    fn node(id: u64) -> NodeId {
+        NodeId::from(id << 48 | 7)
     }
 
     fn at(port: u16) -> SocketAddr {
         SocketAddr::from(([10, 0, 0, 1], port))
     }
 
-    fn file(seats: &[(usize, u16)]) -> Seats {
-        seats.iter().map(|(seat, port)| (*seat, (format!("product-{seat}"), at(*port)))).collect()
+    fn file(ids: &[(usize, u16)]) -> Seats {
+        ids.iter().map(|(id, port)| (*id, (format!("product-{id}"), at(*port)))).collect()
     }
 
-    /// All have a vote, and are to be found at ports that are higher than their seats by 100.
-    fn membership(seats: &[u64]) -> Membership {
-        let about = |seat: u64| Member {
-            name: format!("product-{seat}"),
-            address: format!("10.0.0.1:{}", seat + 100),
-        };
-        let nodes: BTreeMap<_, _> = seats.iter().map(|seat| (node(*seat), about(*seat))).collect();
+    /// All are voters, on port 100 plus their id.
+    fn membership(ids: &[u64]) -> Membership {
+        let info =
+            |id: u64| Member { name: format!("product-{id}"), address: format!("10.0.0.1:{}", id + 100) };
+        let nodes: BTreeMap<_, _> = ids.iter().map(|id| (node(*id), info(*id))).collect();
         Membership::new(vec![nodes.keys().copied().collect::<BTreeSet<_>>()], nodes).unwrap()
     }
 
     #[test]
-    fn who_is_in_no_membership_goes_by_the_file() {
+    fn a_node_without_a_membership_uses_the_file() {
         let none = Membership::default();
         assert_eq!(
             wanted(&none, node(0), &file(&[(0, 1), (1, 2)])),
@@ -91,20 +86,20 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_goes_by_the_membership_and_finds_those_that_its_file_does_not_know() {
+    fn a_voter_links_to_the_membership_despite_a_stale_file() {
         let old_file = file(&[(0, 1), (1, 2), (2, 3)]);
         let there = wanted(&membership(&[0, 2, 5]), node(0), &old_file);
         assert_eq!(there, BTreeMap::from([(0, at(1)), (2, at(3)), (5, at(105))]));
     }
 
     #[test]
-    fn a_learner_and_one_that_was_removed_look_for_all_that_they_know_of() {
+    fn a_non_voter_links_to_both_file_and_membership() {
         let there = wanted(&membership(&[0, 5]), node(1), &file(&[(0, 1), (1, 2), (2, 3)]));
         assert_eq!(there.keys().copied().collect::<Vec<_>>(), [0, 1, 2, 5]);
     }
 
     #[test]
-    fn an_address_that_is_none_is_passed_over() {
+    fn an_invalid_address_is_skipped() {
         let nodes = BTreeMap::from([(node(3), Member { name: "x".into(), address: "nowhere".into() })]);
         let nowhere = Membership::new(vec![nodes.keys().copied().collect::<BTreeSet<_>>()], nodes).unwrap();
         assert_eq!(wanted(&nowhere, node(3), &file(&[])), BTreeMap::new());

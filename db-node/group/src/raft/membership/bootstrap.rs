@@ -20,30 +20,29 @@ use crate::raft::types::{Member, NodeId};
 use crate::raft::view::View;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
-/// A pause between attempts.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// Bootstraps the group if that is this node's to do, and if there is none.
+/// Bootstraps the group if this node has the lowest id and no group exists.
 pub(crate) async fn run(view: View, members: Seats) {
-    if members.keys().next() != Some(&view.me.seat()) {
+    if members.keys().next() != Some(&view.me.member()) {
         return;
     }
     loop {
         match view.raft.is_initialized().await {
             Ok(false) => {}
-            // It is there, or openraft has stopped.
+            // The group exists, or openraft has stopped.
             Ok(true) | Err(_) => return,
         }
         if let Some(nodes) = all_if_empty(&view, &members).await {
             match view.raft.initialize(nodes).await {
                 Ok(()) => tracing::info!(members = members.len(), "bootstrapped the group"),
-                // Between the question and now a leader has come.
+                // A leader has contacted this node since the probe.
                 Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
                 Err(error) => tracing::error!(%error, "can't bootstrap the group"),
             }
             return;
         }
-        sleep(PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
@@ -59,11 +58,11 @@ async fn all_if_empty(view: &View, members: &Seats) -> Option<BTreeMap<NodeId, M
             _ => return None,
         };
     }
-    let seats = nodes.iter().map(|node| node.seat());
-    let about = |(name, address): &(String, SocketAddr)| Member {
+    let ids = nodes.iter().map(|node| node.member());
+    let info = |(name, address): &(String, SocketAddr)| Member {
         name: name.clone(),
         address: Address(*address).to_string(),
     };
-    let nodes = members.values().zip(&nodes).map(|(member, node)| (*node, about(member)));
-    seats.eq(members.keys().copied()).then(|| nodes.collect())
+    let nodes = members.values().zip(&nodes).map(|(member, node)| (*node, info(member)));
+    ids.eq(members.keys().copied()).then(|| nodes.collect())
 }

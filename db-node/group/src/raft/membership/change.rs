@@ -1,4 +1,4 @@
-//! The wish that a seat get a node, or lose it, what may become of that, and how both travel between nodes.
+//! Membership change requests, their outcomes, and their wire encoding.
 
 use std::net::SocketAddr;
 
@@ -6,57 +6,57 @@ use agora_net::Address;
 use agora_proto::raft as pb;
 use agora_proto::raft::change_seat_reply::Outcome as PbOutcome;
 
-/// What a node's name takes at most: the membership is in each snapshot, and in each status.
+/// Bounded because every snapshot and status includes the membership.
 const NAME_BYTES_MAX: usize = 64;
 
-/// What shall become of a seat.
+/// A request to add or remove a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SeatChange {
-    /// A node shall have it that has none yet.
+    /// Adds a member.
     Add {
-        /// One that nobody had before.
+        /// A member id that was never used.
         seat: usize,
         /// The node's name.
         name: String,
         /// The address of its services.
         address: SocketAddr,
     },
-    /// Nobody shall have it any more. Who asks may be wrong about whose it is, so that is told.
+    /// Removes a member. Name and address guard against a mistaken id.
     Remove {
-        /// Which.
+        /// The member id.
         seat: usize,
-        /// The name of the node whose seat it must be.
+        /// The expected name.
         name: String,
-        /// Where that must be, if that matters.
+        /// The expected address, if it is to be checked.
         address: Option<SocketAddr>,
     },
 }
 
-/// What became of the wish for a change.
+/// The outcome of a membership change request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Changed {
-    /// It is so.
+    /// The change is in effect.
     Done,
-    /// The new node learns, and has the seat's vote when it has caught up.
+    /// The node is a learner, and will be promoted once it has caught up.
     Learning,
-    /// It can't be; nothing happened.
+    /// The request was rejected, and had no effect.
     Refused(String),
-    /// Not now; it may still come about. Worth asking again.
+    /// A transient failure. The change may still take effect, and may be retried.
     NotNow(String),
-    /// Too many ask for changes. Nothing was done for this one.
+    /// Too many requests are pending. This one had no effect.
     Overloaded,
 }
 
 impl SeatChange {
-    /// A wish as it came over the network.
+    /// Validates a request from the network.
     ///
     /// # Errors
-    /// It makes no sense; tells why.
+    /// The member id, name or address is invalid.
     pub fn parse(seat: u64, name: String, address: &str, remove: bool) -> Result<SeatChange, String> {
         if name.is_empty() || name.len() > NAME_BYTES_MAX {
             return Err(format!("a node's name must have 1 to {NAME_BYTES_MAX} bytes"));
         }
-        // What is no seat here is none anywhere.
+        // A `NodeId` has 16 bits for the member id.
         let seat =
             u16::try_from(seat).map(usize::from).map_err(|_| format!("member id {seat} is out of range"))?;
         let parsed = || address.parse::<Address>().map(SocketAddr::from).map_err(|error| error.to_string());
@@ -97,7 +97,7 @@ pub(crate) fn reply(changed: Changed) -> pb::ChangeSeatReply {
         Changed::Learning => (PbOutcome::Learning, String::new()),
         Changed::Refused(why) => (PbOutcome::Refused, why),
         Changed::NotNow(why) => (PbOutcome::NotNow, why),
-        // Whoever brought it to the leader asks again.
+        // The forwarding node retries.
         Changed::Overloaded => {
             (PbOutcome::NotNow, "the leader has too many pending membership changes".into())
         }
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wishes_and_what_became_of_them_come_back_as_they_were() {
+    fn requests_and_outcomes_round_trip() {
         let add =
             SeatChange::Add { seat: 5, name: "product-6".into(), address: ([10, 0, 0, 1], 7206).into() };
         let remove = |address| SeatChange::Remove { seat: 2, name: "product-3".into(), address };
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn wishes_that_make_no_sense_are_none() {
+    fn invalid_requests_are_rejected() {
         let parse = |seat, name: &str, address: &str, remove| {
             SeatChange::parse(seat, name.into(), address, remove).map(drop)
         };

@@ -1,25 +1,18 @@
-//! Adding members to the group and taking them away, while it goes on.
+//! Online membership changes by joint consensus: one member at a time, and idempotent.
 //!
-//! What is decided, and where: who has a seat is the membership in the replicated log, which only the leader changes, by joint
-//! consensus; a wish for a change may be told to any member, which brings it to the leader. The wish names a seat and its node. For
-//! a new one the leader asks at its address who it is, since to the group a node is its seat together with its disk (see
-//! `node_id`). Nobody is removed who is not the one that was named: two may have thought of the same seat for different nodes.
+//! Any member forwards a request to the leader. Rejections and no-ops write nothing, so to keep them
+//! linearizable the leader first runs ReadIndex and checks that its membership is committed.
 //!
-//! What is so already, or can't be, is said without a write, and must be true all the same: the leader first makes sure, as for
-//! a read, that it still is one, and goes by a membership that is committed.
+//! **Adding.** The new node starts with an empty directory and a cluster file that lists it. It does not
+//! bootstrap, because its peers report a group. The leader asks it for its [`NodeId`], which includes the
+//! disk id, and adds it as a learner. Members link to it once their log lists it (`address_book`), and any
+//! leader promotes it when it has caught up (`reconcile`).
 //!
-//! A new node starts with an empty directory and a cluster file that names it. It founds nothing, since those that it knows say
-//! that there is a group. Once the leader has entered it as a learner, the membership has its seat, and what else has to
-//! be done is done by whoever leads, as for a node that has lost its disk (see `reconcile`): when the learner has caught
-//! up it gets the vote of its seat. All members open links to it as soon as their log names it (see `address_book`).
+//! **Removing.** The name must match, since two operators may have picked the same id. The node may be dead,
+//! but the remaining voters must have a healthy quorum. A leader transfers leadership first.
 //!
-//! A node that is to go is left out of the membership by joint consensus, also if it is dead. A leader that is to go lets
-//! another one lead first. Nothing is changed if those that stay could not go on by themselves. Who was left out is sent
-//! nothing any more, so that it never reads in its own log that it was. It starts a pre-vote, as
-//! anybody does who hears no leader; who knows better by what is committed says so, and it then stands for election no more,
-//! answers no reads, takes no commands, and says in its status that it was removed.
-//!
-//! One change at a time, and one seat in each: what is asked for again after it has come about is done already.
+//! A removed node gets no more entries, so its own log may never show the removal. It finds out from the
+//! reply to its next pre-vote, then stops campaigning and serving, and reports that in its status.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -44,61 +37,56 @@ use crate::raft::rpc::Rpc;
 use crate::raft::types::{Member, Membership, Metrics, NodeId};
 use crate::raft::view::View;
 
-/// So many seats a group has at most: each voter more makes each write wait for more disks.
+/// The maximum group size. Each further voter makes writes wait for more disks.
 pub const SEATS_MAX: usize = 9;
-/// Fewer voters than these don't bear the loss of one, so none is taken away that would leave fewer.
+/// A removal must leave this many voters, the fewest that tolerate a failure.
 pub const VOTERS_MIN: usize = 3;
 
-/// So many wishes are dealt with at a time.
-const WISHES_MAX: usize = 8;
-/// The time from one attempt to hand over to the next, at first and at most.
-const HAND_OVER_AGAIN: Duration = Duration::from_millis(500);
-const HAND_OVER_AGAIN_MOST: Duration = Duration::from_secs(8);
-/// How long the leader is looked for, and asked again if it can't do it now.
-const WITHIN: Duration = Duration::from_secs(10);
-/// How long a change at the leader may take. openraft finishes or drops it by itself.
+/// Concurrent change requests.
+const REQUESTS_MAX: usize = 8;
+const TRANSFER_BACKOFF_MIN: Duration = Duration::from_millis(500);
+const TRANSFER_BACKOFF_MAX: Duration = Duration::from_secs(8);
+/// How long a request is retried, including the wait for a leader.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the leader waits for a change. openraft completes or abandons it by itself.
 const STEP_TIMEOUT: Duration = Duration::from_secs(8);
-/// How long a leader may take to make sure that it is one.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
-const UNDER_WAY: &str = "another membership change is in progress";
+const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(2);
+const IN_PROGRESS: &str = "another membership change is in progress";
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// When a leader that is to go may try again to hand over: commands wait during each attempt.
+/// Exponential backoff between leadership transfers, each of which pauses writes.
 #[derive(Debug, Default)]
-struct Patience {
+struct Backoff {
     pause: Duration,
     until: Option<Instant>,
 }
 
-impl Patience {
-    /// Whether it may be tried now. If so, the next attempt is to be later, by twice as much as the last time.
-    fn is_over(&mut self, now: Instant) -> bool {
-        let is_over = self.until.is_none_or(|until| now >= until);
-        if is_over {
-            // That was another wish.
-            if self.until.is_some_and(|until| now > until + HAND_OVER_AGAIN_MOST) {
+impl Backoff {
+    /// Whether an attempt is due. If so, doubles the delay before the next one.
+    fn is_due(&mut self, now: Instant) -> bool {
+        let is_due = self.until.is_none_or(|until| now >= until);
+        if is_due {
+            // After a long gap, this is a new removal.
+            if self.until.is_some_and(|until| now > until + TRANSFER_BACKOFF_MAX) {
                 self.pause = Duration::ZERO;
             }
-            self.pause = (self.pause * 2).clamp(HAND_OVER_AGAIN, HAND_OVER_AGAIN_MOST);
+            self.pause = (self.pause * 2).clamp(TRANSFER_BACKOFF_MIN, TRANSFER_BACKOFF_MAX);
             self.until = Some(now + self.pause);
         }
-        is_over
+        is_due
     }
 }
 
-/// Changes who has a seat. Cheap to clone.
+/// Adds and removes members. Cheap to clone.
 #[derive(Clone)]
 pub struct Roster {
     view: View,
     proposer: Proposer,
     read_index: ReadIndex,
-    /// A permit for each wish that is dealt with.
-    wishes: Arc<Semaphore>,
-    /// Between attempts to hand over.
-    patience: Arc<parking_lot::Mutex<Patience>>,
-    /// Held through each change of the membership that this node makes while it leads.
-    one_at_a_time: Arc<Mutex<()>>,
+    permits: Arc<Semaphore>,
+    backoff: Arc<parking_lot::Mutex<Backoff>>,
+    change_lock: Arc<Mutex<()>>,
 }
 
 impl std::fmt::Debug for Roster {
@@ -109,31 +97,31 @@ impl std::fmt::Debug for Roster {
 
 impl Roster {
     pub(crate) fn new(view: View, proposer: Proposer, read_index: ReadIndex) -> Roster {
-        let wishes = Arc::new(Semaphore::new(WISHES_MAX));
-        let (patience, one_at_a_time) = (Arc::default(), Arc::default());
-        Roster { view, proposer, read_index, wishes, patience, one_at_a_time }
+        let permits = Arc::new(Semaphore::new(REQUESTS_MAX));
+        let (backoff, change_lock) = (Arc::default(), Arc::default());
+        Roster { view, proposer, read_index, permits, backoff, change_lock }
     }
 
-    /// For as long as the result lives, nobody else changes the membership from here.
-    pub(crate) async fn one_at_a_time(&self) -> MutexGuard<'_, ()> {
-        self.one_at_a_time.lock().await
+    /// Serializes this node's membership changes.
+    pub(crate) async fn change_lock(&self) -> MutexGuard<'_, ()> {
+        self.change_lock.lock().await
     }
 
-    /// Lets another node lead, as this one is to go. If that comes to nothing, it is tried again after growing pauses.
-    pub(crate) async fn hand_over(&self) {
-        if !self.patience.lock().is_over(Instant::now()) {
+    /// Transfers leadership before this node is removed, unless it is backing off.
+    pub(crate) async fn step_down(&self) {
+        if !self.backoff.lock().is_due(Instant::now()) {
             return;
         }
         transfer_leadership(&self.view, &self.proposer).await;
         if !self.view.leads() {
-            *self.patience.lock() = Patience::default();
+            *self.backoff.lock() = Backoff::default();
         }
     }
 
-    /// Has the leader make the change, wherever it is, and asks again for a while if it can't be made now.
+    /// Sends a change to the leader, and retries transient failures for about ten seconds.
     pub async fn change(&self, change: SeatChange) -> Changed {
-        let Ok(_permit) = self.wishes.try_acquire() else { return Changed::Overloaded };
-        let deadline = Instant::now() + WITHIN;
+        let Ok(_permit) = self.permits.try_acquire() else { return Changed::Overloaded };
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
         loop {
             let why = match self.try_change(&change).await {
                 Changed::NotNow(why) => why,
@@ -142,17 +130,17 @@ impl Roster {
             if Instant::now() >= deadline {
                 return Changed::NotNow(why);
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
     async fn try_change(&self, change: &SeatChange) -> Changed {
         match self.view.leader() {
             None => Changed::NotNow("no leader is known".into()),
-            Some(leader) if leader == self.view.me => self.lead(change).await,
+            Some(leader) if leader == self.view.me => self.change_as_leader(change).await,
             Some(leader) => {
                 let request = Request::ChangeSeat(to_pb(change));
-                match timeout(WITHIN, self.view.links.request(leader, request)).await {
+                match timeout(REQUEST_TIMEOUT, self.view.links.request(leader, request)).await {
                     Ok(Ok(Reply::ChangeSeat(reply))) => from_pb(reply),
                     Ok(Ok(_)) => Changed::NotNow("unexpected reply from the leader".into()),
                     Ok(Err(error)) => Changed::NotNow(error.to_string()),
@@ -162,22 +150,22 @@ impl Roster {
         }
     }
 
-    /// Makes a change that a peer asks for, if this node leads.
-    pub(crate) async fn lead_for_peer(&self, change: &SeatChange) -> Changed {
-        let Ok(_permit) = self.wishes.try_acquire() else { return Changed::Overloaded };
-        self.lead(change).await
+    /// Handles a request that a peer has forwarded.
+    pub(crate) async fn handle_forwarded(&self, change: &SeatChange) -> Changed {
+        let Ok(_permit) = self.permits.try_acquire() else { return Changed::Overloaded };
+        self.change_as_leader(change).await
     }
 
-    /// Makes the change, if this node leads. Returns as soon as that is certain, or after a while.
-    async fn lead(&self, change: &SeatChange) -> Changed {
+    /// Makes the change if this node leads, waiting up to [`STEP_TIMEOUT`].
+    async fn change_as_leader(&self, change: &SeatChange) -> Changed {
         let made = async {
-            let _one_at_a_time = self.one_at_a_time().await;
-            if let Err(why) = self.make_certain().await {
+            let _guard = self.change_lock().await;
+            if let Err(why) = self.read_barrier().await {
                 return Changed::NotNow(why);
             }
             match change {
-                SeatChange::Add { seat, name, address } => self.add(*seat, name, *address).await,
-                SeatChange::Remove { seat, name, address } => self.remove(*seat, name, *address).await,
+                SeatChange::Add { seat: id, name, address } => self.add(*id, name, *address).await,
+                SeatChange::Remove { seat: id, name, address } => self.remove(*id, name, *address).await,
             }
         };
         let changed = timeout(STEP_TIMEOUT, made).await;
@@ -186,13 +174,12 @@ impl Roster {
         changed
     }
 
-    /// Makes sure that this node leads and that the membership it goes by is committed, with all that was before this call:
-    /// what is so already, and what can't be, is said without writing anything, and is to hold all the same.
-    async fn make_certain(&self) -> Result<(), String> {
+    /// Confirms leadership by ReadIndex, and checks that the membership is committed.
+    async fn read_barrier(&self) -> Result<(), String> {
         if !self.view.leads() {
             return Err("the contacted node is no longer the leader".into());
         }
-        let confirmed = timeout(CONFIRM_TIMEOUT, self.read_index.as_leader()).await.ok().flatten();
+        let confirmed = timeout(READ_INDEX_TIMEOUT, self.read_index.as_leader()).await.ok().flatten();
         let index = confirmed.ok_or("the contacted node can't confirm its leadership with a majority")?;
         let mut changes = self.view.raft.metrics();
         let is_applied = |metrics: &Metrics| metrics.last_applied.map_or(0, |id| id.index) >= index;
@@ -201,7 +188,7 @@ impl Roster {
         let metrics = applied.map_err(|_| "the contacted node is stopping")?;
         match metrics.running_state.is_ok() && *metrics.membership_config.log_id() <= metrics.last_applied {
             true => Ok(()),
-            false => Err(UNDER_WAY.into()),
+            false => Err(IN_PROGRESS.into()),
         }
     }
 
@@ -209,37 +196,37 @@ impl Roster {
         self.view.metrics().membership_config.membership().clone()
     }
 
-    async fn add(&self, seat: usize, name: &str, address: SocketAddr) -> Changed {
+    async fn add(&self, id: usize, name: &str, address: SocketAddr) -> Changed {
         let membership = self.membership();
-        let about = Member { name: name.to_owned(), address: Address(address).to_string() };
-        match place_for(&membership, seat, &about) {
-            Place::Free => {}
-            Place::Taken(changed) => return changed,
+        let info = Member { name: name.to_owned(), address: Address(address).to_string() };
+        match admission(&membership, id, &info) {
+            Admission::Allowed => {}
+            Admission::Decided(changed) => return changed,
         }
-        let node = match self.view.links.who_is_at(seat, address).await {
+        let node = match self.view.links.identify(id, address).await {
             Ok(node) => node,
             Err(why) => {
-                let address = about.address;
-                return Changed::NotNow(format!("no node with member id {seat} answers at {address}: {why}"));
+                let address = info.address;
+                return Changed::NotNow(format!("no node with member id {id} answers at {address}: {why}"));
             }
         };
-        match self.view.raft.add_learner(node, about, false).await {
+        match self.view.raft.add_learner(node, info, false).await {
             Ok(_) => Changed::Learning,
             Err(error) => Changed::NotNow(error.to_string()),
         }
     }
 
-    async fn remove(&self, seat: usize, name: &str, address: Option<SocketAddr>) -> Changed {
+    async fn remove(&self, id: usize, name: &str, address: Option<SocketAddr>) -> Changed {
         let membership = self.membership();
-        let Some(voters) = only_config(&membership) else { return under_way() };
-        if let Some(why) = is_of_another(&membership, seat, name, address) {
+        let Some(voters) = uniform_voters(&membership) else { return in_progress() };
+        if let Some(why) = identity_mismatch(&membership, id, name, address) {
             return Changed::Refused(why);
         }
-        let of_seat = |node: &NodeId| node.seat() == seat;
-        let learners: BTreeSet<NodeId> = membership.non_write_voter_ids().filter(of_seat).collect();
-        let (going, staying): (BTreeSet<NodeId>, BTreeSet<NodeId>) =
-            voters.iter().copied().partition(of_seat);
-        let votes = !going.is_empty();
+        let with_id = |node: &NodeId| node.member() == id;
+        let learners: BTreeSet<NodeId> = membership.non_write_voter_ids().filter(with_id).collect();
+        let (leaving, staying): (BTreeSet<NodeId>, BTreeSet<NodeId>) =
+            voters.iter().copied().partition(with_id);
+        let votes = !leaving.is_empty();
         if !votes && learners.is_empty() {
             return Changed::Done;
         }
@@ -250,18 +237,18 @@ impl Roster {
                     "{left} voters would be left, but tolerating one failure needs at least {VOTERS_MIN}"
                 ));
             }
-            let (answer, fit) = self.look_at(&staying).await;
-            if let Some(not) = why_not_without(staying.len(), answer, fit) {
-                return not;
+            let (responsive, caught_up) = self.probe(&staying).await;
+            if let Some(rejection) = check_remaining_quorum(staying.len(), responsive, caught_up) {
+                return rejection;
             }
-            if self.view.me.seat() == seat {
-                self.hand_over().await;
+            if self.view.me.member() == id {
+                self.step_down().await;
                 return Changed::NotNow(
                     "the leader is being removed and is transferring leadership first".into(),
                 );
             }
         }
-        // Learners first: one that is left in the seat would be taken for a node that is being added.
+        // Learners first, or `reconcile` would promote one that is left behind.
         if !learners.is_empty() {
             let forgotten =
                 self.view.raft.change_membership(ChangeMembers::RemoveNodes(learners), true).await;
@@ -270,8 +257,8 @@ impl Roster {
             }
         }
         if votes {
-            // Only these, whoever else has a vote by then.
-            let left = self.view.raft.change_membership(ChangeMembers::RemoveVoters(going), false).await;
+            // Remove by id rather than replace the set, which may have changed meanwhile.
+            let left = self.view.raft.change_membership(ChangeMembers::RemoveVoters(leaving), false).await;
             if let Err(error) = left {
                 return Changed::NotNow(error.to_string());
             }
@@ -279,97 +266,96 @@ impl Roster {
         Changed::Done
     }
 
-    /// How many of these answer, and how many of them are known to have about all of the log.
-    async fn look_at(&self, nodes: &BTreeSet<NodeId>) -> (usize, usize) {
+    /// Counts the nodes that respond, and those of them that have caught up.
+    async fn probe(&self, nodes: &BTreeSet<NodeId>) -> (usize, usize) {
         let asked = nodes.iter().map(async |node| {
             if *node == self.view.me {
                 return (true, true);
             }
-            let answers = self.view.links.answers(*node, PROBE_TIMEOUT).await;
+            let answers = self.view.links.responds(*node, PROBE_TIMEOUT).await;
             (answers, answers && has_caught_up(&self.view.metrics(), *node))
         });
-        let looked_at = join_all(asked).await;
-        let count = |is: fn(&(bool, bool)) -> bool| looked_at.iter().filter(|node| is(node)).count();
-        (count(|(answers, _)| *answers), count(|(_, fit)| *fit))
+        let probed = join_all(asked).await;
+        let count = |is: fn(&(bool, bool)) -> bool| probed.iter().filter(|node| is(node)).count();
+        (count(|(answers, _)| *answers), count(|(_, caught_up)| *caught_up))
     }
 }
 
-/// Why it must not be that only these voters are left, of whom so many answer, and so many are also up to date: a change that
-/// a majority of them does not agree to would hold up all others. Those that answer will be up to date soon: how far a
-/// follower is, a new leader does not know at first.
-fn why_not_without(left: usize, answer: usize, fit: usize) -> Option<Changed> {
-    if fit > left / 2 {
+/// Rejects a removal that the remaining voters could not commit, since it would block all later changes. Lag
+/// is only a transient failure: a new leader does not know its followers' progress yet.
+fn check_remaining_quorum(left: usize, responsive: usize, caught_up: usize) -> Option<Changed> {
+    if caught_up > left / 2 {
         None
-    } else if answer > left / 2 {
-        Some(Changed::NotNow(format!("only {fit} of the {left} remaining voters are up to date")))
+    } else if responsive > left / 2 {
+        Some(Changed::NotNow(format!("only {caught_up} of the {left} remaining voters are up to date")))
     } else {
-        Some(Changed::Refused(format!("of the {left} remaining voters, only {answer} answer: no majority")))
+        Some(Changed::Refused(format!(
+            "of the {left} remaining voters, only {responsive} answer: no majority"
+        )))
     }
 }
 
-fn under_way() -> Changed {
-    Changed::NotNow(UNDER_WAY.into())
+fn in_progress() -> Changed {
+    Changed::NotNow(IN_PROGRESS.into())
 }
 
-/// The voters, unless a change from some to others is under way.
-fn only_config(membership: &Membership) -> Option<&BTreeSet<NodeId>> {
+/// The voters, or `None` during joint consensus.
+fn uniform_voters(membership: &Membership) -> Option<&BTreeSet<NodeId>> {
     match membership.get_joint_config().as_slice() {
         [voters] => Some(voters),
         _ => None,
     }
 }
 
-enum Place {
-    Free,
-    Taken(Changed),
+enum Admission {
+    Allowed,
+    Decided(Changed),
 }
 
-/// Whether there is a place for a new member.
-fn place_for(membership: &Membership, seat: usize, about: &Member) -> Place {
-    let refused = |why: String| Place::Taken(Changed::Refused(why));
-    let Some(voters) = only_config(membership) else { return Place::Taken(under_way()) };
+/// Whether a new member can be added, or else the request's outcome.
+fn admission(membership: &Membership, id: usize, info: &Member) -> Admission {
+    let refused = |why: String| Admission::Decided(Changed::Refused(why));
+    let Some(voters) = uniform_voters(membership) else { return Admission::Decided(in_progress()) };
     let mut learning = None;
     for (node, other) in membership.nodes() {
-        let votes = voters.iter().any(|voter| voter.seat() == node.seat());
-        if node.seat() == seat {
-            return match other == about {
-                true if votes => Place::Taken(Changed::Done),
-                true => Place::Taken(Changed::Learning),
-                false => {
-                    refused(format!("member id {seat} belongs to {:?} at {}", other.name, other.address))
-                }
+        let votes = voters.iter().any(|voter| voter.member() == node.member());
+        if node.member() == id {
+            return match other == info {
+                true if votes => Admission::Decided(Changed::Done),
+                true => Admission::Decided(Changed::Learning),
+                false => refused(format!("member id {id} belongs to {:?} at {}", other.name, other.address)),
             };
         }
-        if other.address == about.address || (other.name == about.name && !about.name.is_empty()) {
+        if other.address == info.address || (other.name == info.name && !info.name.is_empty()) {
             return refused(format!(
                 "{:?} at {} already has member id {}",
                 other.name,
                 other.address,
-                node.seat()
+                node.member()
             ));
         }
         if !votes {
             learning = Some(other);
         }
     }
-    let seats: BTreeSet<usize> = membership.nodes().map(|(node, _)| node.seat()).collect();
-    if seats.len() >= SEATS_MAX {
-        return refused(format!("the group has {} members; the maximum is {SEATS_MAX}", seats.len()));
+    let ids: BTreeSet<usize> = membership.nodes().map(|(node, _)| node.member()).collect();
+    if ids.len() >= SEATS_MAX {
+        return refused(format!("the group has {} members; the maximum is {SEATS_MAX}", ids.len()));
     }
     match learning {
         Some(other) => refused(format!(
             "{:?} at {} is still being added: add one node at a time",
             other.name, other.address
         )),
-        None => Place::Free,
+        None => Admission::Allowed,
     }
 }
 
-/// Why nobody may be removed from a seat: it is that of another node than was thought. One that joined before members had
-/// names is known by its seat alone, unless an address is given.
-fn is_of_another(
+/// An error if the id belongs to another node than the request names. A member without a recorded name
+/// matches any name, unless an address is given.
+fn identity_mismatch(
     membership: &Membership,
-    seat: usize,
+    id: usize,
     name: &str,
     address: Option<SocketAddr>,
 ) -> Option<String> {
@@ -378,9 +364,9 @@ fn is_of_another(
         Some(address) => other.name == name && other.address == *address,
         None => other.name == name || other.name.is_empty(),
     };
-    let mut of_seat = membership.nodes().filter(|(node, _)| node.seat() == seat);
-    let (_, other) = of_seat.find(|(_, other)| !is_meant(other))?;
-    Some(format!("member id {seat} belongs to {:?} at {}", other.name, other.address))
+    let mut with_id = membership.nodes().filter(|(node, _)| node.member() == id);
+    let (_, other) = with_id.find(|(_, other)| !is_meant(other))?;
+    Some(format!("member id {id} belongs to {:?} at {}", other.name, other.address))
 }
 
 #[cfg(test)]
@@ -389,108 +375,103 @@ mod tests {
 
     use super::*;
 
-    fn about(seat: u64) -> Member {
-        Member { name: format!("product-{seat}"), address: format!("10.0.0.1:{}", seat + 100) }
+    fn info(id: u64) -> Member {
+        Member { name: format!("product-{id}"), address: format!("10.0.0.1:{}", id + 100) }
     }
 
     fn membership(configs: &[&[u64]], learners: &[u64]) -> Membership {
-        let node = |seat: &u64| NodeId::from(seat << 48 | 7);
+        let node = |id: &u64| NodeId::from(id << 48 | 7);
         let voters = configs.iter().map(|config| config.iter().map(node).collect()).collect();
         let all = configs.iter().copied().flatten().chain(learners);
-        Membership::new(voters, all.map(|seat| (node(seat), about(*seat))).collect::<BTreeMap<_, _>>())
-            .unwrap()
+        Membership::new(voters, all.map(|id| (node(id), info(*id))).collect::<BTreeMap<_, _>>()).unwrap()
     }
 
-    fn taken(membership: &Membership, seat: usize, about: &Member) -> Option<Changed> {
-        match place_for(membership, seat, about) {
-            Place::Free => None,
-            Place::Taken(changed) => Some(changed),
+    fn decided(membership: &Membership, id: usize, info: &Member) -> Option<Changed> {
+        match admission(membership, id, info) {
+            Admission::Allowed => None,
+            Admission::Decided(changed) => Some(changed),
         }
     }
 
-    fn refusal(membership: &Membership, seat: usize, about: &Member) -> String {
-        match taken(membership, seat, about) {
+    fn refusal(membership: &Membership, id: usize, info: &Member) -> String {
+        match decided(membership, id, info) {
             Some(Changed::Refused(why)) => why,
             other => panic!("not refused: {other:?}"),
         }
     }
 
     #[test]
-    fn a_new_seat_is_free_and_what_is_so_already_is_done() {
+    fn adding_a_member_is_idempotent() {
         let group = membership(&[&[0, 1, 2]], &[]);
-        assert_eq!(taken(&group, 3, &about(3)), None);
-        assert_eq!(taken(&group, 2, &about(2)), Some(Changed::Done));
-        assert_eq!(taken(&membership(&[&[0, 1, 2]], &[3]), 3, &about(3)), Some(Changed::Learning));
+        assert_eq!(decided(&group, 3, &info(3)), None);
+        assert_eq!(decided(&group, 2, &info(2)), Some(Changed::Done));
+        assert_eq!(decided(&membership(&[&[0, 1, 2]], &[3]), 3, &info(3)), Some(Changed::Learning));
     }
 
     #[test]
-    fn what_can_not_be_is_refused_with_the_reason() {
+    fn conflicting_additions_are_rejected_with_a_reason() {
         let group = membership(&[&[0, 1, 2]], &[]);
         assert!(
-            refusal(&group, 2, &about(3)).contains("member id 2 belongs to \"product-2\" at 10.0.0.1:102")
+            refusal(&group, 2, &info(3)).contains("member id 2 belongs to \"product-2\" at 10.0.0.1:102")
         );
-        assert!(refusal(&group, 3, &about(1)).contains("already has member id 1"));
-        let same_name = Member { address: "10.0.0.9:1".into(), ..about(1) };
+        assert!(refusal(&group, 3, &info(1)).contains("already has member id 1"));
+        let same_name = Member { address: "10.0.0.9:1".into(), ..info(1) };
         assert!(refusal(&group, 3, &same_name).contains("already has member id 1"));
         let full = membership(&[&[0, 1, 2, 3, 4, 5, 6, 7, 8]], &[]);
-        assert!(refusal(&full, 9, &about(9)).contains("the maximum is 9"));
+        assert!(refusal(&full, 9, &info(9)).contains("the maximum is 9"));
         let busy = membership(&[&[0, 1, 2]], &[3]);
-        assert!(refusal(&busy, 4, &about(4)).contains("\"product-3\" at 10.0.0.1:103 is still being added"));
+        assert!(refusal(&busy, 4, &info(4)).contains("\"product-3\" at 10.0.0.1:103 is still being added"));
     }
 
     #[test]
-    fn who_answers_is_waited_for_and_who_does_not_is_no_voter_to_count_on() {
-        for (left, answer, fit) in [(3, 3, 3), (3, 2, 2), (4, 3, 3), (5, 5, 3)] {
-            assert_eq!(why_not_without(left, answer, fit), None);
+    fn a_removal_needs_a_responsive_and_caught_up_quorum() {
+        for (left, responsive, caught_up) in [(3, 3, 3), (3, 2, 2), (4, 3, 3), (5, 5, 3)] {
+            assert_eq!(check_remaining_quorum(left, responsive, caught_up), None);
         }
-        for (left, answer, fit) in [(3, 3, 1), (3, 2, 1), (4, 4, 2)] {
-            assert!(matches!(why_not_without(left, answer, fit), Some(Changed::NotNow(_))));
+        for (left, responsive, caught_up) in [(3, 3, 1), (3, 2, 1), (4, 4, 2)] {
+            assert!(matches!(check_remaining_quorum(left, responsive, caught_up), Some(Changed::NotNow(_))));
         }
-        for (left, answer, fit) in [(3, 1, 1), (4, 2, 2), (4, 2, 1)] {
-            assert!(matches!(why_not_without(left, answer, fit), Some(Changed::Refused(_))));
+        for (left, responsive, caught_up) in [(3, 1, 1), (4, 2, 2), (4, 2, 1)] {
+            assert!(matches!(check_remaining_quorum(left, responsive, caught_up), Some(Changed::Refused(_))));
         }
     }
 
     #[test]
-    fn a_leader_that_can_not_hand_over_tries_less_and_less_often() {
-        let (begun, mut patience) = (Instant::now(), Patience::default());
-        let tried = (0..600_u64).filter(|at| patience.is_over(begun + Duration::from_millis(at * 100)));
+    fn failed_leadership_transfers_back_off() {
+        let (begun, mut backoff) = (Instant::now(), Backoff::default());
+        let tried = (0..600_u64).filter(|at| backoff.is_due(begun + Duration::from_millis(at * 100)));
         assert_eq!(tried.collect::<Vec<_>>(), [0, 5, 15, 35, 75, 155, 235, 315, 395, 475, 555]);
-        let later = (1000..1020_u64).filter(|at| patience.is_over(begun + Duration::from_millis(at * 100)));
-        assert_eq!(
-            later.collect::<Vec<_>>(),
-            [1000, 1005, 1015],
-            "it begins anew when nobody has asked for long"
-        );
+        let later = (1000..1020_u64).filter(|at| backoff.is_due(begun + Duration::from_millis(at * 100)));
+        assert_eq!(later.collect::<Vec<_>>(), [1000, 1005, 1015], "the backoff resets after a long gap");
     }
 
     #[test]
-    fn nothing_is_begun_while_a_change_is_under_way() {
+    fn no_change_starts_during_joint_consensus() {
         let joint = membership(&[&[0, 1, 2], &[0, 1, 2, 3]], &[]);
-        assert!(matches!(taken(&joint, 4, &about(4)), Some(Changed::NotNow(_))));
+        assert!(matches!(decided(&joint, 4, &info(4)), Some(Changed::NotNow(_))));
     }
 
     #[test]
-    fn nobody_is_removed_in_the_place_of_another() {
+    fn a_removal_must_match_name_and_address() {
         let mut group = membership(&[&[0, 1, 2]], &[3]);
         let at = |port: u16| Some(SocketAddr::from(([10, 0, 0, 1], port)));
-        for (seat, name, address) in
+        for (id, name, address) in
             [(2, "product-2", None), (3, "product-3", at(103)), (4, "nobody", None), (4, "nobody", at(104))]
         {
-            assert_eq!(is_of_another(&group, seat, name, address), None, "{seat}");
+            assert_eq!(identity_mismatch(&group, id, name, address), None, "{id}");
         }
-        for (seat, name, address) in
+        for (id, name, address) in
             [(2, "product-3", None), (2, "product-2", at(103)), (3, "product-4", at(103))]
         {
-            let why = is_of_another(&group, seat, name, address).unwrap();
-            assert!(why.contains(&format!("member id {seat} belongs to \"product-{seat}\"")), "{why}");
+            let why = identity_mismatch(&group, id, name, address).unwrap();
+            assert!(why.contains(&format!("member id {id} belongs to \"product-{id}\"")), "{why}");
         }
-        // From the days before names.
+        // A member without a recorded name.
         let nameless = NodeId::from(1_u64 << 48 | 9);
-        let about = Member { name: String::new(), address: "10.0.0.1:101".into() };
+        let info = Member { name: String::new(), address: "10.0.0.1:101".into() };
         group =
-            Membership::new(vec![BTreeSet::from([nameless])], BTreeMap::from([(nameless, about)])).unwrap();
-        assert_eq!(is_of_another(&group, 1, "product-1", None), None);
-        assert!(is_of_another(&group, 1, "product-1", at(101)).is_some());
+            Membership::new(vec![BTreeSet::from([nameless])], BTreeMap::from([(nameless, info)])).unwrap();
+        assert_eq!(identity_mismatch(&group, 1, "product-1", None), None);
+        assert!(identity_mismatch(&group, 1, "product-1", at(101)).is_some());
     }
 }

@@ -1,4 +1,4 @@
-//! What replication, log compaction and membership tell each other about followers.
+//! Follower state shared by replication, log compaction and membership changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::raft::types::{LogId, NodeId, Vote};
 #[derive(Debug, Default)]
 pub(crate) struct Followers {
     by_id: Mutex<BTreeMap<NodeId, Arc<Follower>>>,
-    /// Entries below this index are to be purged, whoever still needs them.
+    /// Entries below this index will be purged even if a follower needs them.
     pub(crate) retained_from: AtomicU64,
     /// Voters that lost entries they had acknowledged. They are sent nothing until they are learners.
     pub(crate) rolled_back: Mutex<BTreeSet<NodeId>>,

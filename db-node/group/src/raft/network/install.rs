@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use tokio::time::sleep;
 
 use super::peer::Peer;
-use crate::peer::{Complaints, LinkError, Links, NodeId};
+use crate::peer::{LinkError, Links, LogThrottle, NodeId};
 use crate::raft::rpc::{self, Rpc};
 use crate::raft::types::{Snapshot, SnapshotState, Vote};
 use crate::raft::wire;
@@ -25,7 +25,7 @@ pub(super) struct Installer {
     /// CheckQuorum cancels an attempt when heartbeats are late, as on a saturated link. If the quorum needs this follower, the next
     /// attempt has the same snapshot and resumes here; starting over, it might never finish.
     upload: Option<Upload>,
-    complaints: Complaints,
+    log_throttle: LogThrottle,
     backoff: Duration,
 }
 
@@ -92,7 +92,7 @@ impl Installer {
         }
         let sent = self.send(peer, vote, snapshot).await;
         if let Err(error) = &sent
-            && self.complaints.is_news(&error.to_string())
+            && self.log_throttle.allows(&error.to_string())
         {
             tracing::warn!(peer = %peer.target, %error, "can't send a snapshot");
         }

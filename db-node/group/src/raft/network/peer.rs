@@ -21,7 +21,7 @@ use crate::raft::wire;
 /// Only for a peer that stays connected and never replies. Long, because a resent request would queue behind the first.
 const RPC_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What all clients of this node share.
+/// Shared by all clients of this node.
 #[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) me: NodeId,
@@ -36,7 +36,7 @@ pub(super) struct Peer {
     pub(super) network: Network,
     pub(super) target: NodeId,
     pub(super) follower: Arc<Follower>,
-    /// Where appends go.
+    /// The lane for appends.
     pub(super) lane: Lane,
 }
 
@@ -47,7 +47,7 @@ impl Peer {
             .map_err(|_| LinkError::Broken)?
     }
 
-    /// Sends an append at once, and returns the reply to come.
+    /// Sends an append at once, and returns a future of the reply.
     pub(super) fn append(
         &self,
         request: &AppendRequest,

@@ -22,7 +22,7 @@ struct Pipeline<'a> {
     bytes: usize,
 }
 
-/// The replies to these requests, in order, up to the first that is no success.
+/// The replies to these requests, in order, up to and including the first failure.
 pub(super) fn replies<'a>(
     peer: &'a Peer,
     requests: BoxStream<'static, AppendRequest>,

@@ -1,7 +1,7 @@
-//! Takes a node's commands and brings them to the leader, wherever that is.
+//! Batches a node's commands and forwards them to the leader.
 //!
-//! Commands that wait together travel together. While no leader is known, or it is lost, they wait, up to a deadline. A command is sent
-//! again only if it certainly did not enter the log; otherwise its caller is told that the outcome is unknown.
+//! Without a live leader, commands wait until their deadline. A command is resent only if it certainly did
+//! not enter the log; otherwise it fails with an unknown outcome.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::proposer::{LAST_WORD, Proposed, Proposer};
+use super::proposer::{DEPOSED_GRACE, Proposed, Proposer};
 use crate::handle::{Command, Failure};
 use crate::peer::LinkError;
 use crate::raft::rpc::Rpc;
@@ -23,29 +23,29 @@ use crate::raft::types::NodeId;
 use crate::raft::view::{REMOVED, View};
 use crate::runtime;
 
-/// How long a command may take before its caller is told that it has failed, or may have.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
-/// Commands taken in at a time, besides those in the queue in front.
+/// Commands buffered here, in addition to the handle's queue.
 const WAITING_MAX: usize = 4096;
-/// Commands that travel together, at most.
+/// Bounds of one batch.
 pub(crate) const BATCH_COMMANDS: usize = 1024;
 const BATCH_BYTES: usize = 512 << 10;
 /// Full batches in flight, at most.
 const BATCHES_IN_FLIGHT: usize = 3;
-/// What is held back here misses the next entry. So this many may be in flight, as long as together they are less than a full one.
+/// A delayed command misses the next entry, so more batches may be in flight while they total less than a
+/// full one.
 const SMALL_BATCHES_IN_FLIGHT: usize = 64;
-/// A pause before the next attempt, after one that found no leader where one was expected.
-const PAUSE: Duration = Duration::from_millis(5);
+/// The delay before retrying after the leader was unavailable.
+const RETRY_DELAY: Duration = Duration::from_millis(5);
 
 struct Waiting {
     command: Command,
     deadline: Instant,
 }
 
-/// What is left of a batch that certainly did not happen.
-type Returned = Vec<Waiting>;
+/// Commands that certainly did not enter the log.
+type Retryable = Vec<Waiting>;
 
-/// Batches, and what is in them.
+/// The total size of some batches.
 #[derive(Clone, Copy, Default)]
 struct Load {
     batches: usize,
@@ -82,7 +82,7 @@ impl Load {
     }
 }
 
-/// Brings commands to the leader; once `closing`, no new ones, and it ends when all are answered.
+/// Forwards commands. After `closing`, it rejects new ones and exits once the rest are answered.
 pub(crate) async fn run(
     view: View,
     proposer: Proposer,
@@ -90,14 +90,14 @@ pub(crate) async fn run(
     closing: CancellationToken,
 ) {
     let mut in_flight = Load::default();
-    // Not more batches can return than are in flight.
-    let (give_back, mut given_back) = mpsc::channel::<(Load, Returned)>(SMALL_BATCHES_IN_FLIGHT);
+    // Large enough for every batch in flight.
+    let (completions, mut completed) = mpsc::channel::<(Load, Retryable)>(SMALL_BATCHES_IN_FLIGHT);
     let mut leader_changes = view.leader_changes();
     let mut waiting: VecDeque<Waiting> = VecDeque::new();
     let mut pause_until = Instant::now();
     let mut open = true;
     while open || !waiting.is_empty() || in_flight.batches > 0 {
-        // What is sent to a leader that is not heard gets no answer, and can't be given to the next one.
+        // A command sent to a silent leader could not be retried on its successor.
         let leader = view.live_leader();
         expire(&mut waiting, leader.is_some());
         while waiting.len() < WAITING_MAX
@@ -111,24 +111,24 @@ pub(crate) async fn run(
                 return;
             }
         }
-        // Read once: a pause that ended between two looks at the clock would wake nobody.
+        // Read the clock once, or a pause that ends between two reads would be a lost wakeup.
         let now = Instant::now();
         let may_send = !waiting.is_empty() && in_flight.has_room() && now >= pause_until;
         if let Some(leader) = leader.filter(|_| may_send) {
             let batch = take_batch(&mut waiting);
             let load = Load::of(&batch);
             in_flight.add(load);
-            let (view, proposer, give_back) = (view.clone(), proposer.clone(), give_back.clone());
+            let (view, proposer, completions) = (view.clone(), proposer.clone(), completions.clone());
             runtime::spawn(async move {
-                let returned = carry_out(&view, &proposer, leader, batch).await;
+                let retryable = replicate(&view, &proposer, leader, batch).await;
                 // It fails only if the node is stopping.
-                let _ = give_back.send((load, returned)).await;
+                let _ = completions.send((load, retryable)).await;
             });
             continue;
         }
         if may_send && view.leader().is_some() {
-            // Nothing tells when it is heard again.
-            pause_until = now + PAUSE;
+            // Poll: no event signals that a silent leader is back.
+            pause_until = now + RETRY_DELAY;
         }
         let next_deadline = waiting.front().map_or(now + DEADLINE, |first| first.deadline);
         let wake = if pause_until > now { pause_until.min(next_deadline) } else { next_deadline };
@@ -138,12 +138,12 @@ pub(crate) async fn run(
                 Some(command) => waiting.push_back(Waiting { command, deadline: Instant::now() + DEADLINE }),
                 None => open = false,
             },
-            Some((load, returned)) = given_back.recv() => {
+            Some((load, retryable)) = completed.recv() => {
                 in_flight.remove(load);
-                if !returned.is_empty() {
-                    pause_until = Instant::now() + PAUSE;
-                    // Batches return in any order, and only the first one who waits is looked at for its deadline.
-                    waiting.extend(returned);
+                if !retryable.is_empty() {
+                    pause_until = Instant::now() + RETRY_DELAY;
+                    // Batches return in any order, and `expire` checks only the front.
+                    waiting.extend(retryable);
                     waiting.make_contiguous().sort_by_key(|one| one.deadline);
                 }
             },
@@ -179,7 +179,7 @@ fn fail_all(waiting: VecDeque<Waiting>, why: &str) {
 }
 
 fn answer(waiting: Waiting, outcome: Result<Bytes, Failure>) {
-    // Whoever no longer waits needs no answer.
+    // The client may have given up.
     let _ = waiting.command.answer.send(outcome);
 }
 
@@ -188,7 +188,7 @@ fn take_batch(waiting: &mut VecDeque<Waiting>) -> Vec<Waiting> {
     let mut bytes = 0;
     while batch.len() < BATCH_COMMANDS && bytes < BATCH_BYTES {
         match waiting.pop_front() {
-            // Nobody waits for it, and it has not been sent: it need not happen.
+            // The client gave up before it was sent.
             Some(left) if left.command.answer.is_closed() => {}
             Some(next) => {
                 bytes += next.command.command.len();
@@ -200,8 +200,8 @@ fn take_batch(waiting: &mut VecDeque<Waiting>) -> Vec<Waiting> {
     batch
 }
 
-/// Has a batch replicated and answers its commands. Returns those that certainly did not happen and may be tried again.
-async fn carry_out(view: &View, proposer: &Proposer, leader: NodeId, batch: Vec<Waiting>) -> Returned {
+/// Replicates a batch and responds to its clients. Returns the commands that are safe to retry.
+async fn replicate(view: &View, proposer: &Proposer, leader: NodeId, batch: Vec<Waiting>) -> Retryable {
     let Some(deadline) = batch.iter().map(|one| one.deadline).max() else { return Vec::new() };
     let commands: Vec<Bytes> = batch.iter().map(|one| one.command.command.clone()).collect();
     let outcome = async {
@@ -242,12 +242,14 @@ async fn forward(view: &View, leader: NodeId, commands: Vec<Bytes>) -> Proposed 
         // An error means that the node is stopping.
         let _ = changes.wait_for(|now| now.node.is_some_and(|node| node != leader)).await;
         // After a leadership transfer the old leader is alive, and about to reply.
-        sleep(LAST_WORD.max(view.links.failure_timeout(leader).saturating_sub(view.links.silence(leader))))
-            .await;
+        sleep(
+            DEPOSED_GRACE.max(view.links.failure_timeout(leader).saturating_sub(view.links.silence(leader))),
+        )
+        .await;
     };
     let reply = runtime::select! {
         reply = request => reply,
-        // An old leader may be stopped, or cut off, and never answer.
+        // A frozen or partitioned old leader may never reply.
         () = another => Err(LinkError::Broken),
     };
     match reply {

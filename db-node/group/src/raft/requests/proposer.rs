@@ -1,6 +1,7 @@
-//! Puts the commands that wait at the leader, its own and those forwarded to it, into log entries.
+//! Batches the leader's local and forwarded commands into log entries.
 //!
-//! Several entries are in flight, paced by a `Window`. Commands that arrive between two entries share the next one.
+//! Several entries are in flight, paced by a `Window`. Commands that arrive between two entries share the
+//! next one.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,37 +18,36 @@ use crate::raft::types::{Batch, Responses};
 use crate::raft::view::{Leader, View};
 use crate::runtime;
 
-/// Proposals that may wait; more are refused as overload. (While there is no majority, twice as many.)
+/// Capacity of the proposal queue. While the window is blocked, as many again are buffered.
 pub(crate) const PROPOSALS_MAX: usize = 4096;
-/// An entry takes no further proposal beyond so many commands, or so many bytes of them.
+/// An entry takes no further proposal once it reaches either bound.
 const ENTRY_COMMANDS: usize = 2048;
 const ENTRY_BYTES: usize = 1 << 20;
-/// How often it is looked for proposals that nobody waits for any more, while no entry can be made.
-const LOOK_THROUGH_EVERY: Duration = Duration::from_secs(1);
-/// How long one who leads no more may take to learn that an entry was committed all the same.
-pub(crate) const LAST_WORD: Duration = Duration::from_millis(50);
+/// How often abandoned proposals are dropped while the window is blocked.
+const PRUNE_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a deposed leader waits to learn that an entry has committed.
+pub(crate) const DEPOSED_GRACE: Duration = Duration::from_millis(50);
 
-/// Commands that came together, with the way back for their responses.
 #[derive(Debug)]
 pub(crate) struct Proposal {
     pub(crate) commands: Vec<Bytes>,
     pub(crate) answer: oneshot::Sender<Proposed>,
 }
 
-/// What became of a proposal.
+/// The outcome of a proposal.
 #[derive(Debug)]
 pub(crate) enum Proposed {
     /// Replicated and applied: one response for each command.
     Applied(Vec<Bytes>),
-    /// This node does not lead: nothing happened.
+    /// This node is not the leader. Nothing was appended.
     NotLeader,
-    /// Too much waits: nothing happened.
+    /// The queue is full. Nothing was appended.
     Overloaded,
     /// The commands may or may not have entered the log.
     Unknown(String),
 }
 
-/// Queues proposals for the entries to come. Cheap to clone.
+/// The sending end of the proposal queue. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Proposer {
     queue: mpsc::Sender<Proposal>,
@@ -62,12 +62,12 @@ impl Proposer {
         (Proposer { queue, window: Arc::clone(&window) }, run(view, waiting, window))
     }
 
-    /// Waits until no entry is in flight, and lets none be made for as long as the result lives.
+    /// Drains the entries in flight, and blocks new ones until the permit is dropped.
     pub(crate) async fn pause(&self) -> Option<OwnedSemaphorePermit> {
         self.window.drain().await
     }
 
-    /// Proposes commands, and waits until they are applied here, however long that takes.
+    /// Proposes commands, and waits without a timeout until they are applied locally.
     pub(crate) async fn propose(&self, commands: Vec<Bytes>) -> Proposed {
         let (answer, answered) = oneshot::channel();
         match self.queue.try_send(Proposal { commands, answer }) {
@@ -92,7 +92,7 @@ async fn run(view: View, mut waiting: mpsc::Receiver<Proposal>, window: Arc<Wind
             && bytes < ENTRY_BYTES
             && let Some(proposal) = next.pop_front().or_else(|| waiting.try_recv().ok())
         {
-            // A proposal whose owner has left need not be carried out.
+            // Skip a proposal whose caller gave up.
             if !proposal.answer.is_closed() {
                 commands += proposal.commands.len();
                 bytes += proposal.commands.iter().map(Bytes::len).sum::<usize>();
@@ -105,8 +105,8 @@ async fn run(view: View, mut waiting: mpsc::Receiver<Proposal>, window: Arc<Wind
     }
 }
 
-/// Waits until an entry may be made. When that takes long, as it does without a majority, the owners of proposals leave, and others come:
-/// then those that are left behind go, or they would fill the memory, and all be carried out in the end.
+/// Waits for a slot in the window, which takes long without a quorum. Meanwhile it drops abandoned proposals,
+/// which would otherwise hold memory and be executed late.
 async fn slot(
     window: &Arc<Window>,
     next: &mut VecDeque<Proposal>,
@@ -115,7 +115,7 @@ async fn slot(
     let slot = window.slot();
     tokio::pin!(slot);
     loop {
-        if let Ok(slot) = timeout(LOOK_THROUGH_EVERY, &mut slot).await {
+        if let Ok(slot) = timeout(PRUNE_INTERVAL, &mut slot).await {
             return slot;
         }
         next.retain(|proposal| !proposal.answer.is_closed());
@@ -138,17 +138,17 @@ async fn propose(view: &View, mut proposals: Vec<Proposal>, slot: Slot) {
     let batch = Batch { time_ms: view.now_ms(), commands: commands.into() };
     let (responder, written) = ProgressResponder::complete_only();
     let Ok(()) = view.raft.client_write_ff(batch, Some(responder)).await else {
-        // openraft has stopped without having taken it.
+        // openraft stopped before accepting it.
         return answer_all(proposals, || Proposed::NotLeader);
     };
     let (mut changes, me) = (view.leader_changes(), view.me);
     runtime::spawn(async move {
-        // A deposed leader may not learn the entry's fate for long; the caller had better retry.
+        // A deposed leader may not learn the outcome for a long time, so let the caller retry.
         let deposed = async {
             // An error means that the node is stopping.
             let another = |now: &Leader| now.node.is_some_and(|node| node != me);
             let _ = changes.wait_for(|now| now.term > term || now.term == term && another(now)).await;
-            sleep(LAST_WORD).await;
+            sleep(DEPOSED_GRACE).await;
         };
         let outcome = runtime::select! {
             outcome = written => outcome.ok(),
@@ -169,14 +169,14 @@ fn answer_applied(proposals: Vec<Proposal>, responses: Responses) {
     let mut responses = responses.0.into_iter();
     for proposal in proposals {
         let own = responses.by_ref().take(proposal.commands.len()).collect();
-        // Whoever no longer waits needs no answer.
+        // The caller may have given up.
         let _ = proposal.answer.send(Proposed::Applied(own));
     }
 }
 
 fn answer_all(proposals: Vec<Proposal>, proposed: impl Fn() -> Proposed) {
     for proposal in proposals {
-        // Whoever no longer waits needs no answer.
+        // The caller may have given up.
         let _ = proposal.answer.send(proposed());
     }
 }

@@ -1,4 +1,4 @@
-//! Groups of three members in one process, over loopback: what is acknowledged stays, whoever stops.
+//! The Raft group's guarantees under crashes and restarts.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,9 +10,9 @@ use super::group::{Group, Written, add_one, eventually, write};
 use crate::support::{LOCAL_NOW, SLOW, add, is_now};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_member_takes_commands_and_reads_its_own_writes_and_others() {
+async fn a_write_on_any_member_is_visible_on_all() {
     let group = Group::start(3).await;
-    // The counter has one value that is possible, unless some outcome is unknown.
+    // The bounds are equal unless an outcome was unknown.
     let (mut least, mut most) = (0, 0);
     for _ in 0..20 {
         for writer in 0..3 {
@@ -34,7 +34,7 @@ async fn every_member_takes_commands_and_reads_its_own_writes_and_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_query_has_the_time_of_now_however_long_ago_the_last_command_was() {
+async fn queries_see_the_current_time_in_an_idle_group() {
     let group = Group::start(3).await;
     for member in 0..3 {
         assert!(is_now(group.value(member, LOCAL_NOW).await));
@@ -42,7 +42,7 @@ async fn a_query_has_the_time_of_now_however_long_ago_the_last_command_was() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_callers_at_once_are_each_answered_once() {
+async fn concurrent_commands_are_batched_and_get_distinct_responses() {
     let group = Group::start(3).await;
     let callers = (0..300).map(|caller| {
         let handle = group.handle(caller % 3);
@@ -59,10 +59,10 @@ async fn many_callers_at_once_are_each_answered_once() {
     assert!(seen.windows(2).all(|pair| pair[0] < pair[1]), "one answer was given twice: {seen:?}");
     assert!(seen[0] >= 1 && seen[299] <= most, "{seen:?} in {most} attempts");
     let last = group.handle(0).status().last;
-    assert!(last < 250, "{last} entries for 300 commands: they did not travel together");
+    assert!(last < 250, "{last} entries for 300 commands: they were not batched");
 }
 
-/// Of so many, some are answered during their confirmation, some in rounds on the worker, and the rest by other threads.
+/// Enough queries to cover all three paths: speculative, inline and on blocking threads.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_slow_queries_at_once_each_get_their_own_response() {
     const COUNTERS: u64 = 7;
@@ -127,7 +127,7 @@ async fn nothing_acknowledged_is_lost_when_leaders_die_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_may_stop_at_once_and_come_back_with_everything() {
+async fn acknowledged_writes_survive_a_full_restart() {
     let mut group = Group::start(3).await;
     let mut attempts = 0;
     for round in 1..=3_u64 {
@@ -149,7 +149,7 @@ async fn all_may_stop_at_once_and_come_back_with_everything() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_was_away_catches_up_and_states_are_equal() {
+async fn a_restarted_member_catches_up_to_the_same_checksum() {
     let mut group = Group::start(3).await;
     let leader = group.leader().await;
     let away = (leader + 1) % 3;
@@ -170,12 +170,12 @@ async fn a_member_that_was_away_catches_up_and_states_are_equal() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_behind_the_log_is_brought_up_by_a_snapshot_and_keeps_it() {
+async fn a_member_behind_the_purged_log_gets_a_durable_snapshot() {
     let mut group = Group::start(3).await;
     let leader = group.leader().await;
     let away = (leader + 1) % 3;
     group.kill(away).await;
-    // Some pieces' worth of records.
+    // Several snapshot chunks of records.
     let names: Vec<String> = (0..3000).map(|at| format!("{at:0>300}")).collect();
     let handles = [group.handle(leader)];
     futures::future::join_all(names.iter().map(|name| add_one(&handles, name))).await;
@@ -194,7 +194,7 @@ async fn a_member_behind_the_log_is_brought_up_by_a_snapshot_and_keeps_it() {
     let after = group.value(away, "after").await;
     assert!(after > 0, "and now it is applied there, too");
     let sum = group.handle(away).checksum().await.unwrap();
-    // What was installed survives a restart, and so does a leader whose log begins with a snapshot.
+    // Both the installed snapshot and the purged logs survive a restart.
     for member in 0..3 {
         group.kill(member).await;
     }
@@ -206,7 +206,7 @@ async fn a_member_behind_the_log_is_brought_up_by_a_snapshot_and_keeps_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_minority_answers_nothing() {
+async fn a_minority_is_unavailable() {
     let mut group = Group::start(3).await;
     let leader = group.leader().await;
     let handle = group.handle(leader);
@@ -220,9 +220,9 @@ async fn a_minority_answers_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn maintenance_is_proposed_while_it_is_worth_while() {
+async fn maintenance_that_is_due_is_proposed() {
     let group = Group::start(3).await;
     write(&[group.handle(0)], add("wants-maintenance", 2)).await;
-    // More, if another leader came meanwhile and proposed it again.
+    // A new leader may propose it once more.
     eventually("maintenance", async || (group.value(1, "maintained").await >= 2).then_some(())).await;
 }

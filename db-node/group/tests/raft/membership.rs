@@ -1,4 +1,4 @@
-//! Members that are added to a group and removed from it, while it goes on.
+//! Online membership changes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 use super::group::{Group, add_one, eventually};
 use crate::support;
 
-/// Waits until a member has its seat for certain.
+/// Waits until a member serves as a voter.
 async fn serves(group: &Group, member: usize) {
     eventually("the member votes", async || {
         let status = group.handle(member).status();
@@ -20,8 +20,8 @@ async fn serves(group: &Group, member: usize) {
     .await;
 }
 
-/// What becomes of a change in the end. It is asked for again while it can't be made yet; and when too few have answered, as happens
-/// when they all stand still for a moment.
+/// Retries a change until its outcome is final. "No majority" is retried too, since a stall of the test
+/// machine can cause it.
 async fn decided<F: Future<Output = Changed>>(mut ask: impl FnMut() -> F) -> Changed {
     eventually("the change is decided", || {
         let asked = ask();
@@ -36,19 +36,18 @@ async fn decided<F: Future<Output = Changed>>(mut ask: impl FnMut() -> F) -> Cha
     .await
 }
 
-/// Has a new one added.
-async fn add(group: &Group, via: usize, seat: usize) {
-    let added = decided(|| group.ask_to_add(via, seat)).await;
-    // If it takes long to say that it learns, it may have learned everything by then.
+async fn add(group: &Group, via: usize, id: usize) {
+    let added = decided(|| group.ask_to_add(via, id)).await;
+    // The learner may already be promoted when a slow request returns.
     assert!(matches!(added, Changed::Learning | Changed::Done), "{added:?}");
 }
 
-async fn remove(group: &Group, via: usize, seat: usize) {
-    assert_eq!(decided(|| group.ask_to_remove(via, seat)).await, Changed::Done);
+async fn remove(group: &Group, via: usize, id: usize) {
+    assert_eq!(decided(|| group.ask_to_remove(via, id)).await, Changed::Done);
 }
 
-/// Who votes, and who learns, as a member knows.
-fn seats(group: &Group, member: usize) -> (Vec<usize>, Vec<usize>) {
+/// The voters and learners, as `member` sees them.
+fn membership(group: &Group, member: usize) -> (Vec<usize>, Vec<usize>) {
     match group.handle(member).status().protocol {
         Some(Protocol::Raft { voters, learners, .. }) => (voters, learners),
         other => panic!("{other:?}"),
@@ -57,12 +56,12 @@ fn seats(group: &Group, member: usize) -> (Vec<usize>, Vec<usize>) {
 
 async fn all_know(group: &Group, members: &[usize]) {
     eventually("all know who the members are", async || {
-        members.iter().all(|at| seats(group, *at) == (members.to_vec(), vec![])).then_some(())
+        members.iter().all(|at| membership(group, *at) == (members.to_vec(), vec![])).then_some(())
     })
     .await;
 }
 
-/// Writes at these members, one after the other, until it is told to stop.
+/// A background client that writes to the given members.
 struct Writer {
     stop: Arc<AtomicBool>,
     acknowledged: Arc<AtomicU64>,
@@ -84,8 +83,8 @@ impl Writer {
         Writer { stop, acknowledged, task }
     }
 
-    /// Waits until it has written something more.
-    async fn goes_on(&self) {
+    /// Waits for further acknowledged writes.
+    async fn makes_progress(&self) {
         let before = self.acknowledged.load(Ordering::Relaxed);
         eventually("writes go on", async || {
             (self.acknowledged.load(Ordering::Relaxed) > before + 1).then_some(())
@@ -93,8 +92,8 @@ impl Writer {
         .await;
     }
 
-    /// Stops it, and checks the counter where it is to be read.
-    async fn ends_well(self, group: &Group, at: &[usize]) {
+    /// Stops writing, and checks the counter on these members.
+    async fn stop_and_check(self, group: &Group, at: &[usize]) {
         self.stop.store(true, Ordering::Relaxed);
         let (attempts, acknowledged) = (self.task.await.unwrap(), self.acknowledged.load(Ordering::Relaxed));
         for at in at {
@@ -106,42 +105,42 @@ impl Writer {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_are_added_under_load_and_hold_the_group_when_two_old_ones_die() {
+async fn two_members_added_under_load_keep_the_quorum_when_two_others_crash() {
     let mut group = Group::start(3).await;
     let leader = group.leader().await;
     let (other, third) = ((leader + 1) % 3, (leader + 2) % 3);
     let writer = Writer::at(vec![group.handle(other)]);
-    for (via, seat) in [(other, 3), (leader, 4)] {
-        assert_eq!(group.start_new().await, seat);
-        // Nobody has asked for it: it is nobody's, whatever its file says.
-        assert!(group.handle(seat).status().not_ready_because.is_some());
-        add(&group, via, seat).await;
-        serves(&group, seat).await;
-        assert_eq!(decided(|| group.ask_to_add(via, seat)).await, Changed::Done);
-        writer.goes_on().await;
+    for (via, id) in [(other, 3), (leader, 4)] {
+        assert_eq!(group.start_new().await, id);
+        // Its own cluster file does not make it a member.
+        assert!(group.handle(id).status().not_ready_because.is_some());
+        add(&group, via, id).await;
+        serves(&group, id).await;
+        assert_eq!(decided(|| group.ask_to_add(via, id)).await, Changed::Done);
+        writer.makes_progress().await;
     }
     all_know(&group, &[0, 1, 2, 3, 4]).await;
     // Three of the five voters are left, and two of them are new.
     group.kill(leader).await;
     group.kill(third).await;
-    writer.goes_on().await;
-    writer.ends_well(&group, &[other, 3, 4]).await;
-    // One that was away comes back with the file of the old days, and finds the new ones by its log, or is found by them.
+    writer.makes_progress().await;
+    writer.stop_and_check(&group, &[other, 3, 4]).await;
+    // A member with a stale cluster file connects to the new ones through its log, or they dial it.
     group.restart(leader).await;
     serves(&group, leader).await;
     add_one(&[group.handle(leader)], "a").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_leader_is_removed_under_load_and_knows_it_also_when_it_is_back() {
+async fn a_leader_removed_under_load_stays_removed_after_a_restart() {
     let mut group = Group::start(4).await;
     let leader = group.leader().await;
     let staying: Vec<usize> = (0..4).filter(|at| *at != leader).collect();
     let writer = Writer::at(staying.iter().map(|at| group.handle(*at)).collect());
-    writer.goes_on().await;
+    writer.makes_progress().await;
     remove(&group, staying[0], leader).await;
     remove(&group, staying[1], leader).await;
-    writer.goes_on().await;
+    writer.makes_progress().await;
     all_know(&group, &staying).await;
     removed(&group, leader).await;
     let read = group.handle(leader).query("a".into()).await;
@@ -150,12 +149,12 @@ async fn the_leader_is_removed_under_load_and_knows_it_also_when_it_is_back() {
         assert!(matches!(&refused, Err(Failure::Unavailable(why)) if why.contains("removed")), "{refused:?}");
     }
 
-    // It turns up again with its old disk and its old file. That nobody is elected for it is shown by the simulation.
+    // It restarts with its old disk and file. The simulation checks that this causes no election.
     group.stop(leader).await;
     group.restart(leader).await;
     removed(&group, leader).await;
-    writer.goes_on().await;
-    writer.ends_well(&group, &staying).await;
+    writer.makes_progress().await;
+    writer.stop_and_check(&group, &staying).await;
 }
 
 async fn removed(group: &Group, member: usize) {
@@ -166,13 +165,13 @@ async fn removed(group: &Group, member: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_would_leave_a_group_that_can_not_go_on_is_refused() {
+async fn unsafe_and_conflicting_changes_are_rejected() {
     let mut group = Group::start(4).await;
     let leader = group.leader().await;
     let others: Vec<usize> = (0..4).filter(|at| *at != leader).collect();
     let attempts = add_one(&[group.handle(leader)], "a").await;
     group.kill(others[2]).await;
-    // Of the four three are there. Without one of these, two of three are left: enough.
+    // Three of four run. Removing one of them leaves a quorum, two of three.
     remove(&group, leader, others[1]).await;
     let refused = decided(|| group.ask_to_remove(leader, others[2])).await;
     assert!(
@@ -180,7 +179,7 @@ async fn what_would_leave_a_group_that_can_not_go_on_is_refused() {
         "{refused:?}"
     );
 
-    // A new one is needed first; then the dead one may go, and it need not be asked for that.
+    // After an addition, the dead member can be removed without its cooperation.
     let new = group.start_new().await;
     let wrong = group.address(others[0]);
     add(&group, others[0], new).await;
@@ -191,7 +190,7 @@ async fn what_would_leave_a_group_that_can_not_go_on_is_refused() {
         matches!(&refused, Changed::Refused(why) if why.contains("already has member id")),
         "{refused:?}"
     );
-    // Somebody takes one of those that vote for one of his own, which never got that seat.
+    // The id belongs to a voter with another name.
     let mistaken = SeatChange::Remove { seat: new, name: "spare".into(), address: None };
     let refused = decided(|| group.ask(others[0], mistaken.clone())).await;
     assert!(matches!(&refused, Changed::Refused(why) if why.contains("belongs to")), "{refused:?}");
@@ -203,7 +202,7 @@ async fn what_would_leave_a_group_that_can_not_go_on_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_is_refused_while_most_of_those_that_would_be_left_do_not_answer() {
+async fn a_removal_that_leaves_no_live_quorum_is_rejected() {
     let mut group = Group::start(5).await;
     let leader = group.leader().await;
     let others: Vec<usize> = (0..5).filter(|at| *at != leader).collect();
@@ -211,18 +210,18 @@ async fn a_change_is_refused_while_most_of_those_that_would_be_left_do_not_answe
     group.kill(others[1]).await;
     let refused = eventually("it is refused", async || match group.ask_to_remove(leader, others[2]).await {
         Changed::NotNow(_) => None,
-        // The other one that lives took its time.
+        // The other live voter missed the probe.
         Changed::Refused(why) if why.contains("only 1 answer") => None,
         decided => Some(decided),
     })
     .await;
     assert!(matches!(&refused, Changed::Refused(why) if why.contains("only 2 answer")), "{refused:?}");
-    // Nothing has happened: three of five still are a majority.
+    // The membership is unchanged, so three of five are still a quorum.
     add_one(&[group.handle(others[3])], "a").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_that_was_the_leader_does_not_say_what_is_true_no_more() {
+async fn a_deposed_leader_does_not_answer_from_a_stale_membership() {
     let (group, network) = Group::start_relayed(4).await;
     let old = group.leader().await;
     let others: Vec<usize> = (0..4).filter(|at| *at != old).collect();
@@ -230,7 +229,7 @@ async fn one_that_was_the_leader_does_not_say_what_is_true_no_more() {
         network.cut(old, *other);
         network.cut(*other, old);
     }
-    // By all that it knows, that one has its seat, so that nobody can be added there.
+    // In the old leader's stale membership, this addition is a no-op.
     let asked = group.ask_to_add(old, others[2]);
     let meanwhile = async {
         eventually("the others remove it", async || {
@@ -241,9 +240,9 @@ async fn one_that_was_the_leader_does_not_say_what_is_true_no_more() {
     };
     let (asked, ()) = tokio::join!(asked, meanwhile);
     if asked == Changed::Done {
-        // That is true only if it was taken in again, and the first answer to that was lost.
-        eventually("it has its seat again", async || {
-            seats(&group, others[0]).0.contains(&others[2]).then_some(())
+        // Correct only if the node was added again, and the first response was lost.
+        eventually("it is a voter again", async || {
+            membership(&group, others[0]).0.contains(&others[2]).then_some(())
         })
         .await;
     } else {
@@ -252,7 +251,7 @@ async fn one_that_was_the_leader_does_not_say_what_is_true_no_more() {
 }
 
 #[tokio::test]
-async fn who_asks_for_too_much_at_once_is_told_so() {
+async fn concurrent_change_requests_are_bounded() {
     let group = Group::start(3).await;
     group.leader().await;
     let asked = (0..100).map(|_| group.ask_to_remove(0, 1));
@@ -262,14 +261,14 @@ async fn who_asks_for_too_much_at_once_is_told_so() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_one_catches_up_from_a_snapshot() {
+async fn a_new_member_catches_up_from_a_snapshot() {
     let mut group = Group::start(3).await;
     let leader = group.leader().await;
     let mut attempts = 0;
     for _ in 0..20 {
         attempts += add_one(&[group.handle(leader)], "a").await;
     }
-    // Whoever leads when the new one comes has no log from the beginning.
+    // Purge all logs, since any member may be the leader by then.
     for member in 0..3 {
         assert!(group.value(member, "a").await >= 20);
         group.running[member].as_ref().unwrap().running.compact().await.unwrap();

@@ -1,6 +1,6 @@
-//! What a group is called, so that nodes with data of different groups are told apart although their cluster has one name.
+//! The group id, which distinguishes separate bootstraps under one cluster name.
 //!
-//! It is called by the node that founded it, whose disk is unlike any other.
+//! It derives from the first member's node id, which includes a random disk id.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,39 +11,37 @@ use prost::Message;
 
 use crate::peer::{Hooks, NodeId};
 
-/// Of who has no data yet.
+/// The node has no data yet.
 pub(crate) const NONE: u64 = 0;
-/// Of who has data of a group that was founded when groups had no names. Its log may begin with the founder all the same: then a new
-/// node gets to know the name that the others don't.
-const NOT_KNOWN: u64 = 1;
-/// Marks groups that began with what was left of another one.
+/// The node has data that records no group id. Its log may still start with the first membership, from which
+/// a new node derives an id that the others lack.
+const UNKNOWN: u64 = 1;
+/// Marks a recovered or restored group.
 const RECOVERED: u64 = 1 << 63;
 
-/// A group that this node has founded.
-pub(crate) fn founded_by(node: NodeId) -> u64 {
+pub(crate) fn bootstrapped_by(node: NodeId) -> u64 {
     node.to_bits() & !RECOVERED
 }
 
-/// A group that begins with what was left of another one, and whose first node is this one.
 pub(crate) fn recovered_by(node: NodeId) -> u64 {
     node.to_bits() | RECOVERED
 }
 
-/// The name that a node with data of this group tells.
-pub(crate) fn told(name: u64) -> u64 {
-    if name == NONE { NOT_KNOWN } else { name }
+/// The id that a node with data sends in its handshake.
+pub(crate) fn advertised(id: u64) -> u64 {
+    if id == NONE { UNKNOWN } else { id }
 }
 
-/// The name, or [`NONE`] if it is not known.
-pub(crate) fn known(name: u64) -> u64 {
-    if name == NOT_KNOWN { NONE } else { name }
+/// The id, or [`NONE`] if it is unknown.
+pub(crate) fn known(id: u64) -> u64 {
+    if id == UNKNOWN { NONE } else { id }
 }
 
 /// Whether these are certainly two groups.
 pub(crate) fn differ(one: u64, other: u64) -> bool {
     let is_recovered = (one | other) & RECOVERED != 0;
-    let are_known = |name| name != NOT_KNOWN || is_recovered;
-    one != other && [one, other].into_iter().all(|name| name != NONE && are_known(name))
+    let are_known = |id| id != UNKNOWN || is_recovered;
+    one != other && [one, other].into_iter().all(|id| id != NONE && are_known(id))
 }
 
 /// Refuses links between nodes of different groups. Holds this node's group, which it may learn later.
@@ -70,12 +68,12 @@ mod tests {
 
     #[test]
     fn groups_differ_only_if_that_is_certain() {
-        let (one, other) = (founded_by(NodeId::new(0, 5)), founded_by(NodeId::new(0, 6)));
+        let (one, other) = (bootstrapped_by(NodeId::new(0, 5)), bootstrapped_by(NodeId::new(0, 6)));
         let recovered = recovered_by(NodeId::new(0, 5));
-        for (a, b) in [(one, other), (one, recovered), (NOT_KNOWN, recovered)] {
+        for (a, b) in [(one, other), (one, recovered), (UNKNOWN, recovered)] {
             assert!(differ(a, b) && differ(b, a), "{a:x} {b:x}");
         }
-        for (a, b) in [(one, one), (recovered, recovered), (one, NOT_KNOWN), (NONE, one), (NONE, recovered)] {
+        for (a, b) in [(one, one), (recovered, recovered), (one, UNKNOWN), (NONE, one), (NONE, recovered)] {
             assert!(!differ(a, b) && !differ(b, a), "{a:x} {b:x}");
         }
     }

@@ -1,5 +1,4 @@
-//! The broadcast group over real connections and disks: commands through any member, reads that see them, members that stop
-//! and come back, links that lose.
+//! The broadcast group's guarantees under restarts and lossy links.
 
 use std::time::Duration;
 
@@ -8,11 +7,11 @@ use agora_group::Failure;
 use agora_group::broadcast::LinkFaults;
 use bytes::Bytes;
 
-use super::group::{Group, Outcome, PATIENCE, execute, query, value};
+use super::group::{Group, Outcome, TIMEOUT, execute, query, value};
 use crate::support::{BUG, LOCAL_NOW, add, is_now};
 
-/// Many clients at all running members, each adding 1 to its own counter and to a shared one, and checking that a read
-/// elsewhere sees it.
+/// Runs clients that increment a shared counter, and check each write by a read on another member. Returns
+/// the counts of acknowledged and unknown outcomes.
 async fn busy_clients(group: &Group, clients: usize, rounds: u64) -> (u64, u64) {
     let members: Vec<_> = group.running().map(|index| group.handle(index)).collect();
     let client = |client: usize| {
@@ -57,7 +56,7 @@ async fn commands_through_any_member_are_applied_once_and_seen_by_all() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_no_command_or_no_query_is_refused_and_changes_nothing() {
+async fn malformed_calls_are_rejected_without_effect() {
     let group = Group::start(3).await;
     for member in 0..3 {
         assert_eq!(group.value(member, "a").await, 0, "each has joined the group");
@@ -69,7 +68,7 @@ async fn what_is_no_command_or_no_query_is_refused_and_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_query_has_the_time_of_now_however_long_ago_the_last_command_was() {
+async fn queries_see_the_current_time_in_an_idle_group() {
     let group = Group::start(3).await;
     group.add(0, "a", 1).await;
     for member in 0..3 {
@@ -78,7 +77,7 @@ async fn a_query_has_the_time_of_now_however_long_ago_the_last_command_was() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn links_that_lose_double_and_delay_slow_a_group_but_do_not_stop_it() {
+async fn the_group_tolerates_loss_duplication_and_delay() {
     let seed =
         std::env::var("AGORA_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random);
     println!("AGORA_SEED={seed}");
@@ -91,7 +90,7 @@ async fn links_that_lose_double_and_delay_slow_a_group_but_do_not_stop_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_acknowledged_is_lost_when_all_stop_and_start_again() {
+async fn acknowledged_writes_survive_a_full_restart() {
     let mut group = Group::start(5).await;
     let mut acknowledged = 0;
     for _ in 0..3 {
@@ -110,7 +109,7 @@ async fn nothing_acknowledged_is_lost_when_all_stop_and_start_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn any_minority_may_be_away_and_catches_up_when_it_is_back() {
+async fn any_minority_can_stop_and_catch_up() {
     let mut group = Group::start(5).await;
     let (mut sum, _) = busy_clients(&group, 10, 5).await;
     for pair in [[0, 1], [2, 3], [4, 0]] {
@@ -130,7 +129,7 @@ async fn any_minority_may_be_away_and_catches_up_when_it_is_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_without_a_majority_answers_nothing_and_says_so() {
+async fn a_member_without_a_quorum_is_unavailable() {
     let mut group = Group::start(3).await;
     assert_eq!(group.add(0, "a", 1).await, Outcome::Done(1));
     group.stop(1).await;
@@ -143,13 +142,13 @@ async fn a_member_without_a_majority_answers_nothing_and_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_the_log_no_longer_helps_gets_the_state() {
+async fn a_member_behind_the_purged_log_gets_a_snapshot() {
     let bounds = Bounds { keep_log_slots: 20, keep_log_bytes: 4096, ..Bounds::default() };
     let mut group = Group::start_with(3, LinkFaults::default(), bounds).await;
     assert_eq!(group.add(0, "a", 1).await, Outcome::Done(1));
     group.stop(2).await;
     let away_since = group.handle(0).status().applied;
-    // Until the logs of both others begin beyond what the third one has.
+    // Write until both peers have purged entries that the stopped member needs.
     let mut sum = 1;
     while (0..2).any(|index| group.handle(index).status().first <= away_since + 1) {
         for _ in 0..10 {
@@ -164,7 +163,7 @@ async fn a_member_that_the_log_no_longer_helps_gets_the_state() {
     assert_eq!(group.add(2, "a", 1).await, Outcome::Done(sum + 1));
 }
 
-/// By one member only, if commands don't take long: that is shown where maintenance is.
+/// The unit tests of `maintenance` check that only one member proposes it.
 #[tokio::test(flavor = "multi_thread")]
 async fn maintenance_that_is_due_is_proposed() {
     let group = Group::start(3).await;
@@ -174,13 +173,13 @@ async fn maintenance_that_is_due_is_proposed() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, maintained).await.unwrap();
+    tokio::time::timeout(TIMEOUT, maintained).await.unwrap();
 }
 
-/// One member alone. Of several the first may end before the others have heard that the command is committed, and who is left then
-/// waits for them to come back.
+/// Uses one member. In a larger group, the first may exit before the others learn of the commit, which leaves
+/// them waiting for a quorum.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_state_machine_that_panics_ends_its_node_and_leaves_nobody_waiting() {
+async fn a_state_machine_panic_stops_the_node_and_ends_all_calls() {
     let mut group = Group::start(1).await;
     assert_eq!(group.add(0, "a", 1).await, Outcome::Done(1));
     let callers = (0..30).map(|caller| {
@@ -194,14 +193,14 @@ async fn a_state_machine_that_panics_ends_its_node_and_leaves_nobody_waiting() {
         })
     });
     for caller in callers.collect::<Vec<_>>() {
-        // Whatever it is told, it is told.
-        let _ = tokio::time::timeout(PATIENCE, caller).await.unwrap().unwrap();
+        // Any outcome will do, as long as the call returns.
+        let _ = tokio::time::timeout(TIMEOUT, caller).await.unwrap().unwrap();
     }
     let why = group.failed(0).await;
     let by_the_applier = why.contains("panicked") && why.contains("a bug in the state machine");
-    // Who answers queries may find the state that it left before the applier has said so itself.
+    // A reader may hit the poisoned state before the applier reports the panic.
     let by_a_reader = why.contains("the state machine panicked while applying commands");
-    // Or the applier stands still before it has said anything.
+    // Or the applier stalls before it can report.
     let by_nobody = why == "a thread of the group ended";
     assert!(by_the_applier || by_a_reader || by_nobody, "{why}");
     group.stop(0).await;

@@ -1,7 +1,8 @@
-//! Listens to what followers tell their leaders: none may say that it lacks an entry for which it has given that leader a receipt.
+//! Checks on the wire that no follower reports a conflict at an entry that it has acknowledged to the same
+//! leader.
 //!
-//! Members bear that, since somebody may put back an old copy of a disk. Here it would be an entry that was acknowledged before it was
-//! durable, whether or not a client comes to miss it.
+//! Production tolerates this, since an operator may restore an old disk. In a simulation it reveals an
+//! acknowledgement before the fsync, even if no client notices.
 
 use std::collections::BTreeMap;
 
@@ -19,20 +20,20 @@ use crate::peer::framing::{ECHO, Reassembler};
 /// A leader's term and id.
 type Leader = (u64, u64);
 
-/// What was heard on all streams.
+/// Shared by all streams.
 #[derive(Default)]
-pub(super) struct Receipts {
-    /// Up to which index a follower, by its id, has told a leader that it has its log.
-    given: BTreeMap<(u64, Leader), u64>,
-    /// The first time that one lacked such an entry.
-    pub(super) broken: Option<String>,
+pub(super) struct AckChecker {
+    /// The highest acknowledged index, by follower and leader.
+    acknowledged: BTreeMap<(u64, Leader), u64>,
+    /// The first violation.
+    pub(super) violation: Option<String>,
 }
 
-/// What was heard on one stream.
+/// Observes one stream.
 #[derive(Default)]
 pub(super) struct Tap {
     follower: u64,
-    asked: BTreeMap<u64, Append>,
+    in_flight: BTreeMap<u64, Append>,
     requests: Reassembler,
     replies: Reassembler,
 }
@@ -46,12 +47,12 @@ fn message(reassembler: &mut Reassembler, packet: &Packet) -> Option<Bytes> {
 struct Append {
     leader: Leader,
     last: Option<u64>,
-    /// The index that its entries follow, if there was a receipt for that when it was sent.
-    follows_receipt: Option<u64>,
+    /// The previous log index, if it was already acknowledged when this append was sent.
+    acknowledged_prev: Option<u64>,
 }
 
 impl Tap {
-    pub(super) fn request(&mut self, request: &Packet, receipts: &Receipts) {
+    pub(super) fn request(&mut self, request: &Packet, ack_checker: &AckChecker) {
         let Some(payload) = message(&mut self.requests, request) else { return };
         let Some(Request::Append(append)) = pb::RaftRequest::decode(payload).unwrap().body else {
             return;
@@ -59,29 +60,29 @@ impl Tap {
         let leader = append.vote.map(|vote| (vote.term, vote.node)).unwrap();
         let prev = append.prev.map(|id| id.index);
         let last = append.entries.last().and_then(|entry| entry.log_id).map(|id| id.index).or(prev);
-        let given = receipts.given.get(&(self.follower, leader));
-        let follows_receipt = prev.filter(|prev| Some(prev) <= given);
-        self.asked.insert(request.id, Append { leader, last, follows_receipt });
+        let acknowledged = ack_checker.acknowledged.get(&(self.follower, leader));
+        let acknowledged_prev = prev.filter(|prev| Some(prev) <= acknowledged);
+        self.in_flight.insert(request.id, Append { leader, last, acknowledged_prev });
     }
 
-    pub(super) fn reply(&mut self, reply: &Packet, receipts: &mut Receipts) {
+    pub(super) fn reply(&mut self, reply: &Packet, ack_checker: &mut AckChecker) {
         let body = match &reply.body {
             Some(Body::HelloReply(welcome)) => return self.follower = welcome.node,
             _ => {
                 message(&mut self.replies, reply).and_then(|whole| pb::RaftReply::decode(whole).unwrap().body)
             }
         };
-        if let (Some(Reply::Append(reply)), Some(asked)) = (body, self.asked.remove(&reply.id)) {
-            match (&reply.outcome, asked) {
+        if let (Some(Reply::Append(reply)), Some(in_flight)) = (body, self.in_flight.remove(&reply.id)) {
+            match (&reply.outcome, in_flight) {
                 (Some(Outcome::Success(_)), Append { leader, last: Some(last), .. }) => {
-                    let given = receipts.given.entry((self.follower, leader)).or_default();
-                    *given = last.max(*given);
+                    let acknowledged = ack_checker.acknowledged.entry((self.follower, leader)).or_default();
+                    *acknowledged = last.max(*acknowledged);
                 }
-                (Some(Outcome::Conflict(_)), Append { leader, follows_receipt: Some(index), .. }) => {
+                (Some(Outcome::Conflict(_)), Append { leader, acknowledged_prev: Some(index), .. }) => {
                     let (follower, term) = (self.follower, leader.0);
                     let lost =
                         || format!("{follower:x} lacks entry {index}, which it acknowledged in term {term}");
-                    receipts.broken.get_or_insert_with(lost);
+                    ack_checker.violation.get_or_insert_with(lost);
                 }
                 _ => {}
             }

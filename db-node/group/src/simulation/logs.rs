@@ -1,13 +1,13 @@
-//! What simulated members warn of, for tests that want them to.
+//! Shows or captures the log output of simulated members.
 
 use std::io::{Read, Seek};
 use std::sync::Arc;
 
 use super::tests::show_logs;
 
-/// The warnings and errors that this crate logs on this thread meanwhile, a line for each.
+/// Captures this crate's warnings and errors on this thread, one per line.
 pub(super) fn during(simulation: impl FnOnce()) -> String {
-    // While there is only one subscriber, a line that another thread comes to first is switched off for all.
+    // With only one subscriber, `tracing` disables a callsite globally if another thread hits it first.
     show_logs();
     let mut file = Arc::new(tempfile::tempfile().unwrap());
     let subscriber = tracing_subscriber::fmt().with_env_filter("agora_group=warn").with_ansi(false);

@@ -1,4 +1,4 @@
-//! What followers do at the same time instead of one after the other, and that it costs no promise.
+//! Pipelining and follower reads: their latency, and their safety.
 
 use std::time::Duration;
 
@@ -8,56 +8,56 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::executor;
 use super::history::{Call, Outcome};
-use super::tests::{PATIENCE, QUIET, is_written, with_a_leader};
+use super::tests::{QUIET, TIMEOUT, with_a_leader, write_within};
 use super::world::World;
 
-/// Less than a leader leads on without a majority.
-const A_MOMENT: Duration = Duration::from_millis(200);
+/// Shorter than the leader lease.
+const SHORT_WAIT: Duration = Duration::from_millis(200);
 
-/// How long a read at a member takes; none if it is not answered in a moment.
-async fn read_takes(world: &World, at: usize) -> Option<Duration> {
+/// `None` if the read fails or exceeds [`SHORT_WAIT`].
+async fn read_latency(world: &World, at: usize) -> Option<Duration> {
     let (handle, begun) = (world.handle(at).unwrap(), Instant::now());
-    timeout(A_MOMENT, handle.query("a".into())).await.ok()?.ok().map(|_| begun.elapsed())
+    timeout(SHORT_WAIT, handle.query("a".into())).await.ok()?.ok().map(|_| begun.elapsed())
 }
 
-/// Of five, all but the leader and the member before it, which reads.
+/// The members of a group of five other than the leader and the reader, which precedes it.
 fn others(leader: usize) -> [usize; 3] {
     [1, 2, 3].map(|behind| (leader + behind) % 5)
 }
 
 #[test]
 fn a_follower_reads_after_one_round_trip() {
-    const DISTANCE: Duration = Duration::from_millis(10);
+    const LATENCY: Duration = Duration::from_millis(10);
     executor::run(QUIET, async {
         let (world, leader) = with_a_leader(5).await;
-        world.network.set_distance(DISTANCE);
+        world.network.set_latency(LATENCY);
         // Some wait behind a heartbeat.
         let mut times = Vec::new();
         for _ in 0..9 {
-            times.push(read_takes(&world, (leader + 4) % 5).await.unwrap());
+            times.push(read_latency(&world, (leader + 4) % 5).await.unwrap());
         }
         times.sort();
-        assert!(times[4] < DISTANCE * 3, "{times:?}");
+        assert!(times[4] < LATENCY * 3, "{times:?}");
     });
 }
 
 #[test]
-fn a_follower_whose_witnesses_are_silent_reads_if_they_answer_the_leader() {
+fn a_follower_read_falls_back_to_the_leaders_quorum() {
     executor::run(QUIET, async {
         let (world, leader) = with_a_leader(5).await;
         let reader = (leader + 4) % 5;
         others(leader).into_iter().for_each(|other| world.network.cut(other, reader));
-        assert!(read_takes(&world, reader).await.is_some());
+        assert!(read_latency(&world, reader).await.is_some());
     });
 }
 
 #[test]
-fn a_follower_reads_nothing_by_the_leaders_word_alone() {
+fn a_follower_read_needs_a_quorum() {
     for are_silent in [true, false] {
         executor::run(QUIET, async move {
             let (world, leader) = with_a_leader(5).await;
             let reader = (leader + 4) % 5;
-            assert!(read_takes(&world, reader).await.is_some());
+            assert!(read_latency(&world, reader).await.is_some());
             let refuse = |reply: &mut Reply| {
                 if let Reply::ConfirmLeader(reply) = reply {
                     reply.confirmed = false;
@@ -69,7 +69,7 @@ fn a_follower_reads_nothing_by_the_leaders_word_alone() {
                     false => world.network.forge(other, Some(Box::new(refuse))),
                 }
             }
-            assert_eq!(read_takes(&world, reader).await, None, "silent: {are_silent}");
+            assert_eq!(read_latency(&world, reader).await, None, "silent: {are_silent}");
             assert!(world.leads(leader));
         });
     }
@@ -82,10 +82,10 @@ fn a_follower_applies_what_is_committed_while_its_disk_writes_the_next_entry() {
         // Nothing is committed without the follower.
         let (follower, handle) = ((leader + 1) % 3, world.handle(leader).unwrap());
         world.kill((leader + 2) % 3);
-        is_written(&world, leader, PATIENCE).await;
-        world.members.borrow()[follower].log.stand_still(A_MOMENT * 2);
+        write_within(&world, leader, TIMEOUT).await;
+        world.members.borrow()[follower].log.stall_disk(SHORT_WAIT * 2);
         let look = async {
-            sleep(A_MOMENT).await;
+            sleep(SHORT_WAIT).await;
             [leader, follower].map(|at| world.handle(at).unwrap().status())
         };
         let writes = join_all((0..20).map(|_| world.call(&handle, "a", Call::Add)));
@@ -104,7 +104,7 @@ fn writes_and_reads_are_pipelined() {
     for (call, behind_leader) in [(Call::Add, 0), (Call::Read, 0), (Call::Read, 1)] {
         executor::run(QUIET, async move {
             let (world, leader) = with_a_leader(5).await;
-            world.network.set_distance(ROUND_TRIP / 2);
+            world.network.set_latency(ROUND_TRIP / 2);
             // Until the links have measured it.
             sleep(Duration::from_secs(5)).await;
             let handle = world.handle((leader + behind_leader) % 5).unwrap();

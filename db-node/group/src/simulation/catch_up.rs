@@ -1,4 +1,4 @@
-//! Followers that are behind and hard to help: slow ones, and those that take no snapshot or only a part of one.
+//! Catch-up of followers that are slow, reject snapshots, or receive only part of one.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -12,36 +12,37 @@ use prost::Message;
 use tokio::time::{Instant, sleep};
 
 use super::executor;
-use super::tests::{PATIENCE, QUIET, is_written, with_a_leader};
+use super::tests::{QUIET, TIMEOUT, with_a_leader, write_within};
 use super::world::World;
 
-/// Gives a follower an empty disk when the leader's log is purged, and has it seem to refuse each first piece of a snapshot. Counts them.
+/// Purges the leader's log, wipes a follower, and makes it appear to reject every snapshot. Returns the count
+/// of rejections.
 async fn refuses_snapshots(world: &Rc<World>, leader: usize) -> Arc<AtomicUsize> {
     let (follower, refused) = ((leader + 1) % 3, Arc::new(AtomicUsize::new(0)));
     world.compact(leader);
     sleep(Duration::from_secs(1)).await;
     let counts = Arc::clone(&refused);
-    let no_room = move |reply: &mut Body| {
+    let disk_full = move |reply: &mut Body| {
         if let Body::Payload(payload) = reply
             && let Some(Reply::Snapshot(_)) = RaftReply::decode(payload.clone()).unwrap().body
         {
-            *reply = Body::Failed("no room".into());
+            *reply = Body::Failed("disk full".into());
             counts.fetch_add(1, Ordering::Relaxed);
         }
     };
-    world.network.forge_packets(follower, no_room);
+    world.network.forge_packets(follower, disk_full);
     world.lose_disk(follower);
     world.start(follower).await;
     refused
 }
 
 #[test]
-fn a_follower_with_a_slow_disk_keeps_up_with_one_small_write_after_the_other() {
-    const SYNC_TAKES: Duration = Duration::from_secs(1);
+fn a_follower_with_a_slow_disk_keeps_up_with_sequential_writes() {
+    const SYNC_LATENCY: Duration = Duration::from_secs(1);
     const WRITES: u32 = 1000;
     executor::run(QUIET, async {
         let (world, _) = with_a_leader(3).await;
-        world.has_whole_messages.set(true);
+        world.has_full_size_messages.set(true);
         for at in 0..3 {
             world.stop(at).await;
             world.start(at).await;
@@ -49,29 +50,29 @@ fn a_follower_with_a_slow_disk_keeps_up_with_one_small_write_after_the_other() {
         world.settle().await;
         let leader = (0..3).find(|at| world.leads(*at)).unwrap();
         let (slow, begun) = ((leader + 1) % 3, Instant::now());
-        world.slow_down(slow, SYNC_TAKES);
+        world.slow_down(slow, SYNC_LATENCY);
         for _ in 0..WRITES {
-            is_written(&world, leader, PATIENCE).await;
+            write_within(&world, leader, TIMEOUT).await;
         }
         let [all, has] = [leader, slow].map(|at| world.handle(at).unwrap().status().last);
         let behind = begun.elapsed() / WRITES * u32::try_from(all - has).unwrap();
-        assert!(behind < SYNC_TAKES * 2, "it lacks the writes of {behind:?}, of {:?}", begun.elapsed());
+        assert!(behind < SYNC_LATENCY * 2, "it lacks the writes of {behind:?}, of {:?}", begun.elapsed());
     });
 }
 
-/// For each one the leader copies its state.
+/// Each attempt costs the leader a copy of its state.
 #[test]
-fn a_follower_that_refuses_snapshots_is_seldom_sent_one_and_no_log_is_kept_for_it() {
+fn rejected_snapshots_back_off_and_retain_no_log() {
     executor::run(QUIET, async {
         let (world, leader) = with_a_leader(3).await;
         let refused = refuses_snapshots(&world, leader).await;
         let (begun, first) = (Instant::now(), || world.handle(leader).unwrap().status().first);
         let before = first();
-        // Enough for a snapshot, and for more than stays behind one.
+        // Enough to trigger a snapshot and exceed the retained entries.
         for _ in 0..1150 {
-            is_written(&world, leader, PATIENCE).await;
+            write_within(&world, leader, TIMEOUT).await;
         }
-        // Until nobody waits for its predecessor any more.
+        // Until the log retention for its predecessor expires.
         sleep(Duration::from_secs(35)).await;
         assert!(first() > before, "{:?}", world.statuses());
         let refused = refused.load(Ordering::Relaxed) as u64;
@@ -86,7 +87,7 @@ fn a_follower_that_refuses_snapshots_is_seldom_sent_one_and_no_log_is_kept_for_i
 }
 
 #[test]
-fn a_part_of_a_snapshot_whose_rest_does_not_come_is_removed() {
+fn an_abandoned_partial_snapshot_is_deleted() {
     executor::run(QUIET, async {
         let (world, leader) = with_a_leader(3).await;
         let files = || world.scratch.path().read_dir().unwrap().count();

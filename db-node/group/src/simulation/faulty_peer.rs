@@ -1,5 +1,5 @@
-//! Members among peers that say anything: appends, votes and snapshots that are nearly what a leader could send, and replies that no
-//! follower could give. Whatever a member believes of them, it does not panic, does not end, and starts again from what it has written.
+//! Fuzzes a member with almost valid appends, votes and snapshots, and with impossible replies. It must not
+//! panic or stop, and must be able to restart from its disk.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -23,32 +23,32 @@ use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::executor;
+use super::logs;
 use super::machine::{Counters, add};
-use super::network::{From, Network};
-use super::tests::{PATIENCE, QUIET, number_from_environment, show_logs, with_a_leader};
-use super::warnings;
+use super::network::{Endpoint, Network};
+use super::tests::{QUIET, TIMEOUT, number_from_environment, show_logs, with_a_leader};
 use super::world::{World, address};
 use crate::peer::{Dial, Lane, Replies};
 
-/// So many members are lied to if the environment does not say.
+/// The default of `AGORA_SEEDS`.
 const SEEDS: u64 = 12;
-const LIVES: usize = 4;
+const RESTARTS: usize = 4;
 const MESSAGES: usize = 60;
 
-/// A stream to a member in the name of a peer.
+/// A stream to a member, on which the test acts as a peer.
 pub(super) struct Stream {
     requests: mpsc::Sender<Packet>,
     replies: Replies,
 }
 
 impl Stream {
-    /// With the id of the member.
+    /// Also returns the member's node id.
     pub(super) async fn open(world: &World, from: u64, to: usize) -> (Stream, u64) {
-        // A network of its own: nothing is cut there, and nobody holds the member to what it says.
+        // A separate network bypasses partitions and the acknowledgement checker.
         let network = Network::default();
         network.listen(to, world.network.service(to).unwrap());
         let (requests, outgoing) = mpsc::channel(1);
-        let replies = From { network, at: usize::MAX }
+        let replies = Endpoint { network, at: usize::MAX }
             .dial(to, address(to), Lane::Control, ReceiverStream::new(outgoing).boxed())
             .await
             .unwrap();
@@ -71,7 +71,7 @@ impl Stream {
 
     async fn exchange(&mut self, request: Body) -> Body {
         self.requests.send(Packet { id: 1, body: Some(request) }).await.unwrap();
-        timeout(PATIENCE, self.replies.next()).await.unwrap().unwrap().unwrap().body.unwrap()
+        timeout(TIMEOUT, self.replies.next()).await.unwrap().unwrap().unwrap().body.unwrap()
     }
 }
 
@@ -86,19 +86,20 @@ fn membership(nodes: &[u64]) -> pb::Membership {
     }
 }
 
-/// Makes up messages that are near to what the member has believed so far.
-struct Liar {
+/// Generates messages close to those that the member has accepted.
+struct Fuzzer {
     random: StdRng,
     nodes: Vec<u64>,
-    /// The vote that was believed last.
+    /// The last accepted vote.
     vote: pb::Vote,
     /// Ids of entries that the member has, or has had.
     ids: Vec<pb::LogId>,
-    /// An entry names members only once: with the next one openraft takes it for committed, and its debug builds assert that it stays.
-    has_named_members: bool,
+    /// At most one membership entry is sent. After a second, openraft treats the first as committed, and its
+    /// debug builds assert that it stays.
+    has_sent_membership: bool,
 }
 
-impl Liar {
+impl Fuzzer {
     fn rarely(&mut self) -> bool {
         self.random.random_ratio(1, 8)
     }
@@ -114,8 +115,8 @@ impl Liar {
         pb::Vote { term, node, committed: committed != self.rarely() }
     }
 
-    /// Now and then with one thing wrong.
-    fn near(&mut self, id: pb::LogId) -> pb::LogId {
+    /// Occasionally mutates one field.
+    fn mutate(&mut self, id: pb::LogId) -> pb::LogId {
         match self.random.random_range(0..24) {
             0 => pb::LogId { term: id.term + 1, ..id },
             1 => pb::LogId { term: id.term.saturating_sub(1), ..id },
@@ -128,7 +129,7 @@ impl Liar {
 
     fn recent_id(&mut self) -> pb::LogId {
         let id = *self.ids[self.ids.len().saturating_sub(4)..].choose(&mut self.random).unwrap();
-        self.near(id)
+        self.mutate(id)
     }
 
     fn membership(&mut self) -> pb::Membership {
@@ -144,12 +145,12 @@ impl Liar {
         let count = self.random.random_range(0..4);
         let entry = |index| {
             let payload = match self.random.random_ratio(1, 40)
-                && !std::mem::replace(&mut self.has_named_members, true)
+                && !std::mem::replace(&mut self.has_sent_membership, true)
             {
                 true => pb::entry::Payload::Membership(self.membership()),
                 false => pb::entry::Payload::Batch(pb::Batch { time_ms: 0, commands: vec![add("a", 1)] }),
             };
-            let log_id = Some(self.near(pb::LogId { term: vote.term, node: vote.node, index }));
+            let log_id = Some(self.mutate(pb::LogId { term: vote.term, node: vote.node, index }));
             pb::Entry { log_id, payload: Some(payload) }
         };
         let entries = (first..first + count).map(entry).collect();
@@ -160,7 +161,7 @@ impl Liar {
     fn snapshot(&mut self, from: u64) -> pb::SnapshotChunk {
         let (vote, mut last) = (self.vote(from, true), self.recent_id());
         if self.random.random_bool(0.5) {
-            last = self.near(pb::LogId { term: vote.term, node: vote.node, index: last.index + 2 });
+            last = self.mutate(pb::LogId { term: vote.term, node: vote.node, index: last.index + 2 });
         }
         // openraft's debug builds assert, wrongly, that a snapshot never replaces a shorter log with a later leader in it.
         let leader = |id: &pb::LogId| (id.term, id.node);
@@ -191,7 +192,7 @@ impl Liar {
         }
     }
 
-    /// Whether the member has believed it.
+    /// Returns whether the member accepted the request.
     fn learn(&mut self, request: Request, reply: Reply) -> bool {
         use pb::append_reply::Outcome::{HigherVote, Success};
         match (request, reply) {
@@ -214,73 +215,73 @@ impl Liar {
     }
 }
 
-/// How many messages the member has believed.
-async fn lie_to_a_member(world: Rc<World>, leader: usize, seed: u64) -> usize {
+/// Returns the number of accepted messages.
+async fn fuzz_member(world: Rc<World>, leader: usize, seed: u64) -> usize {
     let mut nodes = Vec::new();
     for at in 0..3 {
         nodes.push(Stream::open(&world, u64::MAX, at).await.1);
     }
     let (victim, peers) = ((leader + 1) % 3, [leader, (leader + 2) % 3]);
     let (term, index) = (world.term(leader).unwrap(), world.handle(victim).unwrap().status().applied);
-    // So that no crash makes it forget that its first members are committed.
+    // Makes the commit of the initial membership survive crashes.
     world.compact(victim);
     sleep(Duration::from_secs(1)).await;
     peers.into_iter().for_each(|at| world.kill(at));
     let vote = pb::Vote { term, node: nodes[leader], committed: true };
     let ids = vec![pb::LogId { term, node: vote.node, index }];
-    let mut liar = Liar {
+    let mut fuzzer = Fuzzer {
         random: StdRng::seed_from_u64(seed),
         nodes: nodes.clone(),
         vote,
         ids,
-        has_named_members: false,
+        has_sent_membership: false,
     };
-    let mut believed = 0;
-    for _ in 0..LIVES {
+    let mut accepted = 0;
+    for _ in 0..RESTARTS {
         let mut streams = Vec::new();
         for at in peers {
             streams.push(Stream::open(&world, nodes[at], victim).await.0);
         }
         let mut turn = 0;
         for _ in 0..MESSAGES {
-            turn ^= usize::from(liar.rarely());
-            let request = liar.request(nodes[peers[turn]]);
-            tracing::info!(?request, "a lie");
+            turn ^= usize::from(fuzzer.rarely());
+            let request = fuzzer.request(nodes[peers[turn]]);
+            tracing::info!(?request, "sending");
             let reply = streams[turn].ask(request.clone()).await;
-            tracing::info!(?reply, "what came of it");
-            believed += usize::from(reply.is_some_and(|reply| liar.learn(request, reply)));
+            tracing::info!(?reply, "received");
+            accepted += usize::from(reply.is_some_and(|reply| fuzzer.learn(request, reply)));
         }
         sleep(Duration::from_secs(1)).await;
         assert_ne!(world.role(victim), Some("shutdown"), "{:?}", world.statuses());
-        match liar.random.random() {
+        match fuzzer.random.random() {
             true => world.kill(victim),
             false => world.stop(victim).await,
         }
         world.start(victim).await;
     }
-    believed
+    accepted
 }
 
 #[test]
-fn nothing_that_peers_say_ends_a_member_or_keeps_it_from_starting() {
+fn invalid_messages_neither_stop_a_member_nor_prevent_its_restart() {
     show_logs();
     let first = number_from_environment("AGORA_SEED").unwrap_or(QUIET);
     let count = number_from_environment("AGORA_SEEDS").unwrap_or(SEEDS);
     let simulate = |seed| {
         println!("AGORA_SEED={seed}");
-        let lied_to = async move {
+        let scenario = async move {
             let (world, leader) = with_a_leader(3).await;
-            lie_to_a_member(world, leader, seed).await
+            fuzz_member(world, leader, seed).await
         };
-        executor::run(seed, lied_to).0
+        executor::run(seed, scenario).0
     };
-    let believed: usize = (first..first + count).map(simulate).sum();
-    println!("{believed} of {} messages were believed", count as usize * LIVES * MESSAGES);
-    assert!(believed > 0, "no lie was near enough to the truth");
+    let accepted: usize = (first..first + count).map(simulate).sum();
+    println!("{accepted} of {} messages were accepted", count as usize * RESTARTS * MESSAGES);
+    assert!(accepted > 0, "the fuzzer produced no valid message");
 }
 
 #[test]
-fn a_follower_that_claims_to_lack_everything_is_caught_up_when_it_stops_that() {
+fn a_follower_recovers_after_false_conflicts() {
     executor::run(QUIET, async {
         let (world, leader) = with_a_leader(3).await;
         let (follower, term) = ((leader + 1) % 3, world.term(leader));
@@ -293,12 +294,12 @@ fn a_follower_that_claims_to_lack_everything_is_caught_up_when_it_stops_that() {
         sleep(Duration::from_secs(2)).await;
         world.network.forge(follower, None);
         world.settle().await;
-        assert_eq!(world.term(leader), term, "it took another leader");
+        assert_eq!(world.term(leader), term, "the term changed");
     });
 }
 
 #[test]
-fn a_term_that_no_group_can_have_is_not_taken_from_the_reply_to_a_snapshot() {
+fn an_out_of_range_term_in_a_snapshot_reply_is_ignored() {
     executor::run(QUIET, async {
         let (world, leader) = with_a_leader(3).await;
         let (follower, term) = ((leader + 1) % 3, world.term(leader));
@@ -350,10 +351,10 @@ fn a_readers_quorum_counts_only_for_the_leaders_own_term_and_membership() {
     }
 }
 
-/// Twenty times a second, but it is said once.
+/// The error occurs twenty times a second, but is logged once.
 #[test]
-fn a_follower_that_claims_to_have_installed_a_part_of_a_snapshot_is_not_believed() {
-    let lied_to = async {
+fn an_acknowledgement_of_an_incomplete_snapshot_is_rejected() {
+    let scenario = async {
         let (world, leader) = with_a_leader(3).await;
         let follower = (leader + 1) % 3;
         let node = Stream::open(&world, u64::MAX, leader).await.1;
@@ -372,14 +373,14 @@ fn a_follower_that_claims_to_have_installed_a_part_of_a_snapshot_is_not_believed
         world.network.forge(follower, None);
         world.settle().await;
     };
-    let warnings = warnings::during(|| _ = executor::run(QUIET, lied_to));
+    let warnings = logs::during(|| _ = executor::run(QUIET, scenario));
     assert_eq!(warnings.matches("it claims to have installed an incomplete snapshot").count(), 1);
 }
 
-/// openraft would go by the one, and the member by the other when it starts again.
+/// openraft would use the metadata's membership, and a restart the position's.
 #[test]
-fn a_snapshot_that_names_its_members_in_two_ways_is_refused_and_each_reason_is_logged_once() {
-    let lied_to = async {
+fn a_snapshot_with_conflicting_memberships_is_rejected_and_logged_once() {
+    let scenario = async {
         let (world, leader) = with_a_leader(3).await;
         let victim = (leader + 1) % 3;
         let node = Stream::open(&world, u64::MAX, leader).await.1;
@@ -402,44 +403,44 @@ fn a_snapshot_that_names_its_members_in_two_ways_is_refused_and_each_reason_is_l
         };
         let both = [node, other];
         for _ in 0..3 {
-            for lie in [Request::Vote(pb::VoteRequest::default()), snapshot(&both, &both[..1])] {
-                assert_eq!(stream.ask(lie).await, None);
+            for invalid in [Request::Vote(pb::VoteRequest::default()), snapshot(&both, &both[..1])] {
+                assert_eq!(stream.ask(invalid).await, None);
             }
         }
         assert_eq!(world.handle(victim).unwrap().status().applied, index);
         assert!(matches!(stream.ask(snapshot(&both, &both)).await, Some(Reply::Snapshot(_))));
     };
-    let warnings = warnings::during(|| _ = executor::run(QUIET, lied_to));
+    let warnings = logs::during(|| _ = executor::run(QUIET, scenario));
     for why in ["no vote", "its position does not match its metadata"] {
         assert_eq!(warnings.matches(why).count(), 1, "{why}");
     }
 }
 
 #[test]
-fn a_peer_that_answers_for_another_seat_is_not_taken_for_a_new_disk() {
+fn a_peer_with_the_wrong_member_id_is_not_added_as_a_new_disk() {
     executor::run(QUIET, async {
         let (world, leader) = with_a_leader(3).await;
-        let (liar, other) = ((leader + 1) % 3, (leader + 2) % 3);
+        let (faulty, other) = ((leader + 1) % 3, (leader + 2) % 3);
         let elsewhere = move |reply: &mut Body| {
             if let Body::HelloReply(welcome) = reply {
                 welcome.node = (other as u64) << 48 | 7;
             }
         };
-        world.network.forge_packets(liar, elsewhere);
+        world.network.forge_packets(faulty, elsewhere);
         let applied = || world.handle(leader).unwrap().status().applied;
         let before = applied();
-        world.kill(liar);
-        world.start(liar).await;
+        world.kill(faulty);
+        world.start(faulty).await;
         sleep(Duration::from_secs(5)).await;
         assert_eq!(applied(), before, "the members were changed");
-        world.network.forge(liar, None);
+        world.network.forge(faulty, None);
         world.settle().await;
     });
 }
 
 /// The others' votes would elect it, if they come after that reply.
 #[test]
-fn a_candidate_that_is_told_of_a_later_vote_for_itself_does_not_lead_by_it() {
+fn a_candidate_ignores_a_vote_for_itself_that_it_never_cast() {
     for forger in 1..5 {
         executor::run(QUIET, async move {
             let (world, leader) = with_a_leader(5).await;

@@ -1,0 +1,252 @@
+//! The members' addresses: taken from the cluster file, and updated by gossip.
+//!
+//! A move increments the member's move count in the cluster file that it starts with. The higher count wins,
+//! so neither a stale file nor an old instance can revert an address. A tie keeps the local address, so each
+//! process may have its own route to a peer.
+//!
+//! Every handshake and keepalive carries the book. It is not persisted: a member that restarts with a stale
+//! file relearns it from the moved member or any other peer. Safety does not depend on it, because peers
+//! identify themselves and only the voter list decides which disks count.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use agora_broadcast::MemberId;
+use agora_net::Address;
+use agora_proto::broadcast as pb;
+use tokio::sync::watch;
+
+use crate::peer::Links;
+
+const ADDRESS_BYTES: usize = Address::TEXT_BYTES_MAX;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Location {
+    pub(super) address: SocketAddr,
+    /// The member's move count, which versions the address.
+    pub(super) moves: u32,
+}
+
+/// Members with a nonzero move count.
+pub(super) type Moved = Vec<(MemberId, Location)>;
+
+/// Cheap to clone.
+#[derive(Clone, Debug)]
+pub(super) struct AddressBook {
+    me: usize,
+    /// This member's location in its own cluster file.
+    own: Location,
+    locations: Arc<watch::Sender<Vec<Location>>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum InvalidEntry {
+    #[error("the address book lists {entries} moved members, but the group has {members}")]
+    TooMany { entries: usize, members: usize },
+    #[error("there is no member {0}")]
+    NoMember(u32),
+    #[error("member {0} is listed as moved twice")]
+    Twice(u32),
+    #[error("member {0} is listed as moved, but its move count is 0")]
+    NeverMoved(u32),
+    #[error("an address has at most {ADDRESS_BYTES} bytes, but that of member {member} has {bytes}")]
+    LongAddress { member: u32, bytes: usize },
+    #[error("{address:?} is not a usable address for member {member}")]
+    NoAddress { member: u32, address: String },
+    #[error("member {member} is listed at {}, which another member uses", Address(*address))]
+    SameAddress { member: u32, address: SocketAddr },
+}
+
+impl AddressBook {
+    /// `None` if `me` is out of range.
+    pub(super) fn new(me: usize, locations: Vec<Location>) -> Option<Self> {
+        let own = *locations.get(me)?;
+        Some(AddressBook { me, own, locations: Arc::new(watch::Sender::new(locations)) })
+    }
+
+    pub(super) fn own_moves(&self) -> u32 {
+        self.own.moves
+    }
+
+    pub(super) fn of(&self, member: MemberId) -> Option<Location> {
+        self.locations.borrow().get(usize::from(member.0)).copied()
+    }
+
+    /// This member's new location, if this process is its superseded instance.
+    pub(super) fn moved_away(&self) -> Option<Location> {
+        self.locations.borrow().get(self.me).copied().filter(|location| location.moves > self.own.moves)
+    }
+
+    pub(super) fn moved(&self) -> Moved {
+        let locations = self.locations.borrow();
+        let all = (0..).map(MemberId).zip(locations.iter().copied());
+        all.filter(|(_, location)| location.moves > 0).collect()
+    }
+
+    /// Merges a peer's entries, and returns those that were newer.
+    pub(super) fn merge(&self, entries: &[(MemberId, Location)]) -> Moved {
+        let mut updates = Vec::new();
+        self.locations.send_if_modified(|locations| {
+            for (member, location) in entries {
+                if let Some(known) = locations.get_mut(usize::from(member.0))
+                    && location.moves > known.moves
+                {
+                    *known = *location;
+                    updates.push((*member, *location));
+                }
+            }
+            !updates.is_empty()
+        });
+        updates
+    }
+
+    pub(super) fn changes(&self) -> watch::Receiver<Vec<Location>> {
+        self.locations.subscribe()
+    }
+
+    /// Keeps the links pointed at the current addresses.
+    pub(super) async fn update_links(self, links: Links) {
+        let mut changes = self.changes();
+        changes.mark_changed();
+        while changes.changed().await.is_ok() {
+            let addresses = changes.borrow().iter().map(|location| location.address).enumerate().collect();
+            links.keep(&addresses);
+        }
+    }
+}
+
+pub(super) fn to_pb(moved: &[(MemberId, Location)]) -> pb::Whereabouts {
+    let entry = |(member, Location { address, moves }): &(MemberId, Location)| pb::whereabouts::Moved {
+        member: member.0.into(),
+        address: Address(*address).to_string(),
+        moves: *moves,
+    };
+    pb::Whereabouts { moved: moved.iter().map(entry).collect() }
+}
+
+/// Decodes a peer's entries. One invalid entry rejects them all.
+pub(super) fn from_pb(entries: pb::Whereabouts, members: usize) -> Result<Moved, InvalidEntry> {
+    if entries.moved.len() > members {
+        return Err(InvalidEntry::TooMany { entries: entries.moved.len(), members });
+    }
+    let (mut ids, mut at) = (BTreeSet::new(), BTreeSet::new());
+    let entry = |pb::whereabouts::Moved { member, address, moves }| {
+        let id = u16::try_from(member).ok().filter(|id| usize::from(*id) < members);
+        let id = MemberId(id.ok_or(InvalidEntry::NoMember(member))?);
+        if !ids.insert(member) {
+            return Err(InvalidEntry::Twice(member));
+        }
+        if moves == 0 {
+            return Err(InvalidEntry::NeverMoved(member));
+        }
+        if address.len() > ADDRESS_BYTES {
+            return Err(InvalidEntry::LongAddress { member, bytes: address.len() });
+        }
+        let parsed = address.parse::<Address>().ok().map(SocketAddr::from).filter(is_dialable);
+        let address = parsed.ok_or(InvalidEntry::NoAddress { member, address })?;
+        if !at.insert(address) {
+            return Err(InvalidEntry::SameAddress { member, address });
+        }
+        Ok((id, Location { address, moves }))
+    };
+    entries.moved.into_iter().map(entry).collect()
+}
+
+fn is_dialable(address: &SocketAddr) -> bool {
+    address.port() != 0 && !address.ip().is_unspecified() && !address.ip().is_multicast()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(port: u16, moves: u32) -> Location {
+        Location { address: ([127, 0, 0, 1], port).into(), moves }
+    }
+
+    fn address_book() -> AddressBook {
+        AddressBook::new(0, vec![at(1, 0), at(2, 0), at(3, 1)]).unwrap()
+    }
+
+    const ONE: MemberId = MemberId(1);
+
+    #[test]
+    fn the_higher_move_count_wins() {
+        let known = address_book();
+        assert_eq!(known.moved(), [(MemberId(2), at(3, 1))]);
+        assert_eq!(known.merge(&[(ONE, at(20, 1)), (MemberId(2), at(3, 1))]), [(ONE, at(20, 1))]);
+        assert_eq!(known.of(ONE), Some(at(20, 1)));
+        assert_eq!(known.merge(&[(ONE, at(30, 7))]), [(ONE, at(30, 7))]);
+        assert_eq!(known.of(ONE), Some(at(30, 7)));
+    }
+
+    #[test]
+    fn a_lower_or_equal_move_count_is_ignored() {
+        let known = address_book();
+        known.merge(&[(ONE, at(20, 2))]);
+        for old in [at(2, 0), at(10, 1), at(21, 2)] {
+            assert!(known.merge(&[(ONE, old)]).is_empty());
+            assert_eq!(known.of(ONE), Some(at(20, 2)));
+        }
+    }
+
+    #[test]
+    fn merges_converge_in_any_order() {
+        let updates =
+            [(ONE, at(20, 1)), (ONE, at(30, 2)), (MemberId(2), at(40, 2)), (MemberId(0), at(50, 1))];
+        let first = address_book();
+        first.merge(&updates);
+        for turn in 0..updates.len() {
+            let other = address_book();
+            let mut turned = updates;
+            turned.rotate_left(turn);
+            turned.iter().rev().for_each(|updates| drop(other.merge(&[*updates])));
+            assert_eq!(other.moved(), first.moved());
+        }
+    }
+
+    #[test]
+    fn an_old_instance_learns_that_it_was_moved() {
+        let known = address_book();
+        assert_eq!(known.moved_away(), None);
+        known.merge(&[(MemberId(0), at(50, 1))]);
+        assert_eq!((known.moved_away(), known.own_moves()), (Some(at(50, 1)), 0));
+    }
+
+    #[test]
+    fn only_changes_notify_subscribers() {
+        let known = address_book();
+        let changes = known.changes();
+        known.merge(&[(ONE, at(20, 0))]);
+        known.merge(&[(MemberId(9), at(20, 9))]);
+        assert!(!changes.has_changed().unwrap());
+        known.merge(&[(ONE, at(20, 1))]);
+        assert!(changes.has_changed().unwrap());
+    }
+
+    #[test]
+    fn entries_round_trip_and_one_invalid_entry_rejects_all() {
+        let moved =
+            vec![(ONE, at(20, 1)), (MemberId(2), Location { address: "[::1]:7".parse().unwrap(), moves: 9 })];
+        assert_eq!(from_pb(to_pb(&moved), 3), Ok(moved));
+        let entry =
+            |member, address: &str, moves| pb::whereabouts::Moved { member, address: address.into(), moves };
+        let good = || entry(0, "10.0.0.1:7101", 1);
+        let refused = |bad| from_pb(pb::Whereabouts { moved: vec![good(), bad] }, 3).unwrap_err().to_string();
+        assert!(refused(entry(3, "10.0.0.1:1", 1)).contains("no member 3"));
+        assert!(refused(entry(u32::MAX, "10.0.0.1:1", 1)).contains("no member 4294967295"));
+        assert!(refused(entry(0, "10.0.0.1:1", 1)).contains("moved twice"));
+        assert!(refused(entry(1, "10.0.0.1:1", 0)).contains("move count is 0"));
+        let named = pb::Whereabouts { moved: vec![entry(1, "db2.example:7101", 1)] };
+        assert_eq!(to_pb(&from_pb(named.clone(), 3).unwrap()), named);
+        assert!(refused(entry(1, &"x".repeat(261), 1)).contains("at most 260 bytes"));
+        assert!(refused(entry(1, "10.0.0.1:7101", 1)).contains("which another member uses"));
+        for nowhere in ["", "10.0.0.1", "no host:7101", "0.0.0.0:7101", "10.0.0.1:0", "224.0.0.1:1", "[::]:1"]
+        {
+            assert!(refused(entry(1, nowhere, 1)).contains("not a usable address"), "{nowhere}");
+        }
+        let many = pb::Whereabouts { moved: vec![good(); 4] };
+        assert_eq!(from_pb(many, 3), Err(InvalidEntry::TooMany { entries: 4, members: 3 }));
+    }
+}

@@ -1,0 +1,61 @@
+//! Fast path: the driver runs small reads and writes inline, because waking a thread would take longer.
+
+use agora_broadcast::Delivery;
+
+use super::applied::Applied;
+use super::applier::{ApplyLock, Batch, SlotResponders};
+use super::fatal::Fatal;
+use super::reader::ReadJob;
+use crate::Replica;
+
+const QUERIES_MAX: usize = 2;
+const COMMANDS_MAX: usize = 8;
+
+pub(super) struct Inline {
+    pub(super) replica: Replica,
+    pub(super) applied: Applied,
+    pub(super) apply_lock: ApplyLock,
+    pub(super) fatal: Fatal,
+}
+
+/// The state is unusable, and the fatal error has been raised.
+pub(super) struct Poisoned;
+
+impl Inline {
+    /// Answers the queries, or returns those that would block the driver.
+    pub(super) fn answer(&self, job: ReadJob) -> Result<Option<ReadJob>, Poisoned> {
+        if self.applied.slot() < job.slot || job.queries.len() > QUERIES_MAX {
+            return Ok(Some(job));
+        }
+        let answer = || self.replica.answer_now(job.now, job.queries, || true);
+        let left = self.fatal.guard("reading", answer).ok_or(Poisoned)?;
+        let (slot, now) = (job.slot, job.now);
+        Ok((!left.is_empty()).then_some(ReadJob { slot, now, queries: left }))
+    }
+
+    /// Applies a slot, or returns it if earlier slots are queued or it would block the driver.
+    pub(super) fn apply(
+        &self,
+        delivery: Delivery,
+        responders: SlotResponders,
+    ) -> Result<Option<(Delivery, SlotResponders)>, Poisoned> {
+        let commands: usize = delivery.requests.iter().map(|request| request.commands.len()).sum();
+        let apply_lock = self.apply_lock.try_lock();
+        let is_next = delivery.slot == self.applied.slot().next();
+        let Some(_guard) =
+            apply_lock.filter(|_| is_next && commands <= COMMANDS_MAX && self.replica.can_apply_inline())
+        else {
+            return Ok(Some((delivery, responders)));
+        };
+        let mut batch = Batch::after(self.applied.slot());
+        batch.add(&delivery, responders);
+        match self.fatal.guard("applying", || batch.apply(&self.replica, &self.applied)) {
+            Some(Ok(())) => Ok(None),
+            Some(Err(error)) => {
+                self.fatal.raise(format!("committed slots can't be applied: {error}"));
+                Err(Poisoned)
+            }
+            None => Err(Poisoned),
+        }
+    }
+}
