@@ -7,7 +7,6 @@
 //! Both protocols run on `peer`, `snapshot`, `wal`, `status` and `replica`, which know neither of them.
 
 pub mod broadcast;
-mod compactor;
 mod diagnostics;
 mod handle;
 mod id_floor;
@@ -20,11 +19,11 @@ pub mod raft;
 mod recovery;
 mod replica;
 mod reporter;
+mod restore_error;
 mod runtime;
 #[cfg(test)]
 mod simulation;
 mod snapshot;
-mod state_disk;
 mod status;
 mod wal;
 

@@ -9,9 +9,11 @@ use std::sync::Arc;
 use agora_machine::{StateMachine, Timestamp};
 use agora_storage::{Directory, LogBatch, StateStore, StorageError};
 
-use crate::broadcast::RestoreError;
-use crate::machine_version::{self, MachineVersion};
-use crate::{FrozenState, MachineKind, Replica, ReplicaError, Unapplied, id_floor};
+use crate::id_floor;
+use crate::machine::{FrozenState, MachineKind};
+use crate::machine_version::{self, MachineVersion, Unapplied};
+use crate::replica::{Replica, ReplicaError};
+use crate::restore_error::RestoreError;
 
 /// Why a group can't be recovered or restored.
 #[derive(Debug, thiserror::Error)]

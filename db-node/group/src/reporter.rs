@@ -7,8 +7,10 @@ use agora_machine::{ClusterState, report_command};
 use agora_proto::system::Report;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::handle::GroupHandle;
 use crate::log_clock::LogClock;
-use crate::{GroupHandle, GroupStatus, Protocol, runtime};
+use crate::runtime;
+use crate::status::{GroupStatus, Protocol};
 
 /// How often the recorded report is checked for staleness.
 const PERIOD: Duration = Duration::from_millis(500);

@@ -13,9 +13,9 @@ use super::applied::Applied;
 use super::fatal::Fatal;
 use super::pending::{Responders, fail_all};
 use super::position;
-use crate::replica::ReplicaError;
+use crate::handle::Failure;
+use crate::replica::{Replica, ReplicaError};
 use crate::snapshot::SnapshotFile;
-use crate::{Failure, Replica};
 
 /// A full queue blocks the driver, so the group commits no faster than it applies.
 const QUEUE: usize = 1024;

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::event::Event;
 use super::{position, records, wire};
-use crate::Replica;
+use crate::replica::Replica;
 use crate::snapshot::{RESUME_WITHIN, Source};
 
 const STOPPING: &str = "this node is stopping";

@@ -6,7 +6,7 @@ use super::applied::Applied;
 use super::applier::{ApplyLock, Batch, SlotResponders};
 use super::fatal::Fatal;
 use super::reader::ReadJob;
-use crate::Replica;
+use crate::replica::Replica;
 
 const QUERIES_MAX: usize = 2;
 const COMMANDS_MAX: usize = 8;

@@ -9,7 +9,9 @@ use agora_machine::Timestamp;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::{GroupHandle, Replica, wall_clock_ms};
+use crate::handle::GroupHandle;
+use crate::replica::Replica;
+use crate::runtime::wall_clock_ms;
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// The polling period while there is a backlog.

@@ -59,11 +59,10 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 pub use crate::peer::PeerService as BroadcastPeerService;
+pub use crate::restore_error::{BadRecord, RestoreError};
 pub use agora_broadcast::Bounds;
 pub use faults::LinkFaults;
-pub use records::BadRecord;
 pub use recovery::{bootstrap, recover};
-pub use restore::RestoreError;
 pub use running::Running;
 
 use address_book::{AddressBook, Location};
@@ -83,13 +82,15 @@ use pending::Pending;
 use persist::Wal;
 use status_report::StatusReport;
 
-use crate::location::AnotherPlace;
+use crate::handle::GroupHandle;
+use crate::machine::MachineKind;
+use crate::machine_version::{self, Unapplied};
+use crate::member_order::AnotherPlace;
 use crate::peer::{Handshake, Links, NodeId, Pacing, PeerOptions, Tcp};
-use crate::replica::ReplicaError;
+use crate::replica::{Replica, ReplicaError};
 use crate::snapshot::Sink;
 use crate::status::Publisher;
 use crate::wal::Writer;
-use crate::{GroupHandle, MachineKind, Replica, Unapplied, machine_version};
 
 /// Capacity of the driver's event queue. A full queue applies backpressure to peers.
 const EVENTS: usize = 1024;

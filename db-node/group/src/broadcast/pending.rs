@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::Failure;
+use crate::handle::Failure;
 
 /// The member is stalled once its oldest request exceeds both this age and twice the last latency. Clients
 /// have failed over by then.

@@ -10,7 +10,8 @@ use tokio::sync::mpsc;
 
 use super::applied::Applied;
 use super::fatal::Fatal;
-use crate::{Failure, Query, Replica};
+use crate::handle::{Failure, Query};
+use crate::replica::Replica;
 
 /// Queued jobs, which the window of read rounds also bounds.
 const QUEUE: usize = 64;

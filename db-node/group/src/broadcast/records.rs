@@ -14,28 +14,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::wire;
-
-const VERSION: u8 = 2;
-
-/// A record that can't be read.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadRecord {
-    /// The record is empty.
-    #[error("it is empty")]
-    Empty,
-    /// The format version is not supported.
-    #[error("it has version {0}, but this program reads version {VERSION}")]
-    Version(u8),
-    /// The protobuf is malformed.
-    #[error(transparent)]
-    Malformed(#[from] prost::DecodeError),
-    /// A field is missing or invalid.
-    #[error("{0}")]
-    Senseless(String),
-    /// A member id is out of range.
-    #[error("it names member {0}")]
-    Member(u32),
-}
+use crate::restore_error::{BadRecord, RECORD_VERSION};
 
 #[derive(Clone, PartialEq, Message)]
 struct EpochRecord {
@@ -174,7 +153,7 @@ pub(super) fn incarnation(incarnation: Incarnation) -> Vec<u8> {
 
 /// Encodes the bootstrap initiator to which this member last declared itself empty.
 pub(super) fn bound(initiator: DiskId) -> Vec<u8> {
-    let mut bytes = vec![VERSION];
+    let mut bytes = vec![RECORD_VERSION];
     bytes.extend(initiator.0.to_be_bytes());
     bytes
 }
@@ -182,7 +161,7 @@ pub(super) fn bound(initiator: DiskId) -> Vec<u8> {
 pub(super) fn read_bound(bytes: &[u8]) -> Result<DiskId, BadRecord> {
     match bytes.split_first() {
         None => Err(BadRecord::Empty),
-        Some((&VERSION, disk)) => {
+        Some((&RECORD_VERSION, disk)) => {
             let disk =
                 disk.try_into().map_err(|_| BadRecord::Senseless("a disk id must have 16 bytes".into()))?;
             Ok(DiskId(u128::from_be_bytes(disk)))
@@ -241,7 +220,7 @@ fn member(number: u32) -> Result<MemberId, BadRecord> {
 
 fn encode(message: &impl Message) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(1 + message.encoded_len());
-    bytes.push(VERSION);
+    bytes.push(RECORD_VERSION);
     message.encode_raw(&mut bytes);
     bytes
 }
@@ -249,7 +228,7 @@ fn encode(message: &impl Message) -> Vec<u8> {
 fn decode<T: Message + Default>(mut bytes: Bytes) -> Result<T, BadRecord> {
     match bytes.first() {
         None => Err(BadRecord::Empty),
-        Some(&VERSION) => Ok(T::decode(bytes.split_off(1))?),
+        Some(&RECORD_VERSION) => Ok(T::decode(bytes.split_off(1))?),
         Some(&version) => Err(BadRecord::Version(version)),
     }
 }
@@ -308,9 +287,9 @@ mod tests {
         assert_eq!(read_entry(1, &[]), Err(BadRecord::Empty));
         assert_eq!(read_entry(1, &[9, 1, 2]), Err(BadRecord::Version(9)));
         assert_eq!(read_bound(&[1, 2]), Err(BadRecord::Version(1)));
-        assert!(matches!(read_bound(&[VERSION, 2]), Err(BadRecord::Senseless(_))));
+        assert!(matches!(read_bound(&[RECORD_VERSION, 2]), Err(BadRecord::Senseless(_))));
         assert!(read_entry(1, &good[..good.len() - 1]).is_err());
-        let mut far = vec![VERSION];
+        let mut far = vec![RECORD_VERSION];
         EpochRecord { counter: 1, coordinator: 1 << 20 }.encode_raw(&mut far);
         assert_eq!(read_promised(&far), Err(BadRecord::Member(1 << 20)));
     }

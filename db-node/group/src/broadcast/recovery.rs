@@ -6,8 +6,9 @@ use agora_storage::{Directory, LogBatch};
 
 use super::persist::{ACCEPTED, BASE, INCARNATION, PROMISED};
 use super::{position, records, restore};
+use crate::machine::MachineKind;
+use crate::machine_version::{self, Unapplied};
 use crate::recovery::{RecoveryError, Seed, open_copy};
-use crate::{MachineKind, Unapplied, machine_version};
 
 /// Bootstraps a group of the same size from a survivor's data, and returns its initial slot. `members` are
 /// empty data directories, in member id order. Blocks.

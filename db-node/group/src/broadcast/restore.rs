@@ -1,47 +1,15 @@
 //! Restores the protocol's durable state from the WAL at startup.
 
-use agora_broadcast::{Base, BrokenLog, DiskId, Durable, Entry, Epoch, Incarnation, ListChange, Slot};
-use agora_storage::{Log, LogBatch, StorageError};
+use agora_broadcast::{Base, DiskId, Durable, Entry, Epoch, Incarnation, ListChange, Slot};
+use agora_storage::{Log, LogBatch};
 
 use super::persist::{ACCEPTED, BASE, BOUND, INCARNATION, PROMISED};
-use super::records::{self, BadRecord};
+use super::records;
 use crate::machine_version::{self, MachineVersion};
+use crate::restore_error::{BadRecord, RestoreError};
 
 /// How much of the log is read at a time.
 const READ_BYTES: usize = 8 << 20;
-
-/// Why a member can't start from its disk.
-#[derive(Debug, thiserror::Error)]
-pub enum RestoreError {
-    /// The storage layer failed.
-    #[error(transparent)]
-    Storage(#[from] StorageError),
-    /// A record can't be decoded.
-    #[error("the log's {what} can't be read: {error}")]
-    Record {
-        /// The record's name.
-        what: String,
-        /// The cause.
-        error: BadRecord,
-    },
-    /// The records contradict each other.
-    #[error("the log is inconsistent: {0}")]
-    Broken(#[from] BrokenLog),
-    /// The log has commands that the previous state-machine version did not apply.
-    #[error("it has entries that the previous version did not apply")]
-    Unapplied,
-    /// A required record is missing.
-    #[error("the log has no {0}, although this node was started before; its disk has lost data")]
-    Missing(&'static str),
-    /// There is a gap between the state and the log.
-    #[error("the state is at slot {applied}, but the log starts after {base}; its disk has lost data")]
-    StateBehindLog {
-        /// The last applied slot.
-        applied: u64,
-        /// The last purged slot.
-        base: u64,
-    },
-}
 
 /// Loads the durable state and persists a new incarnation. If the [`machine_version`] has changed, it also
 /// purges the applied entries. `applied` is the replica's position. Blocks.

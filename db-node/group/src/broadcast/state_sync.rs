@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use super::applied::Applied;
 use super::fatal::Fatal;
 use super::position;
-use crate::Replica;
+use crate::replica::Replica;
 
 /// After a crash, changes since the last sync are replayed from the log.
 const PERIOD: Duration = Duration::from_secs(2);

@@ -17,8 +17,9 @@ use super::membership::address_book::Seats;
 use super::state_machine::StateMachineStore;
 use super::types::{LeaderId, LogId, Member, Membership, NodeId, StoredMembership, Vote};
 use super::wire;
+use crate::machine::MachineKind;
+use crate::machine_version::{self, Unapplied};
 use crate::recovery::{RecoveryError, Seed, open_copy};
-use crate::{MachineKind, Unapplied, machine_version};
 
 /// Bootstraps a group from a survivor's data, and returns its initial log index. `directories` are empty, and
 /// in member id order. Blocks.
@@ -80,9 +81,9 @@ async fn bootstrap_in_term(
         .values()
         .map(|(name, address)| Member { name: name.clone(), address: Address(*address).to_string() });
     let nodes: BTreeMap<NodeId, Member> = ids.zip(info).collect();
-    let Some(initiator) = nodes.keys().next().open_copy() else { return Ok(()) };
+    let Some(initiator) = nodes.keys().next().copied() else { return Ok(()) };
     let upto = LogId::new(LeaderId { term, node_id: initiator }, seed.index);
-    let membership = Membership::new(vec![nodes.keys().open_copy().collect()], nodes).map_err(log_failed)?;
+    let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes).map_err(log_failed)?;
     let position = AppliedPosition {
         log_id: Some(wire::log_id_to_pb(upto)),
         membership: Some(wire::stored_membership_to_pb(&StoredMembership::new(Some(upto), membership))),

@@ -11,8 +11,8 @@ use agora_proto::raft::raft_reply::Body as Reply;
 use prost::Message;
 use tokio::time::{Instant, sleep};
 
-use super::executor;
-use super::tests::{QUIET, TIMEOUT, with_a_leader, write_within};
+use super::executor::{self, QUIET};
+use super::scenario::{TIMEOUT, with_a_leader, write_within};
 use super::world::World;
 
 /// Purges the leader's log, wipes a follower, and makes it appear to reject every snapshot. Returns the count

@@ -16,7 +16,7 @@ use rand::Rng;
 use tokio::time::Instant;
 
 use super::executor;
-use crate::state_disk::{Blocks, Staged, StateDisk};
+use crate::replica::disk::{Blocks, Staged, StateDisk};
 use crate::wal::LogDisk;
 
 /// The behaviour of `sync`.

@@ -22,6 +22,8 @@ use rand::{Rng, SeedableRng};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+/// The seed with which disks have no latency spikes, for tests that measure time.
+pub(super) const QUIET: u64 = 1;
 /// This many steps at one instant count as a livelock.
 const STEPS_MAX: u64 = 2_000_000;
 /// A simulation that exceeds this virtual time counts as hung.

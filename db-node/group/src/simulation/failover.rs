@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::executor;
-use super::tests::{QUIET, TIMEOUT, with_a_leader, write_within};
+use super::executor::{self, QUIET};
+use super::scenario::{TIMEOUT, with_a_leader, write_within};
 use super::world::World;
 
 /// Long enough to send a heartbeat or entry to all, and less than half the failure timeout.

@@ -22,11 +22,11 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::executor;
-use super::logs;
+use super::executor::{self, QUIET};
+use super::logs::{self, show_logs};
 use super::machine::{Counters, add};
 use super::network::{Endpoint, Network};
-use super::tests::{QUIET, TIMEOUT, number_from_environment, show_logs, with_a_leader};
+use super::scenario::{TIMEOUT, number_from_environment, with_a_leader};
 use super::world::{World, address};
 use crate::peer::{Dial, Lane, Replies};
 

@@ -7,9 +7,9 @@ use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::executor;
+use super::executor::{self, QUIET};
 use super::machine::add;
-use super::tests::{QUIET, number_from_environment, with_a_leader};
+use super::scenario::{number_from_environment, with_a_leader};
 use super::world::World;
 use crate::peer::Lane;
 

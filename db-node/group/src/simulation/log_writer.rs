@@ -7,8 +7,7 @@ use agora_storage::{LogBatch, StorageError};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::executor;
-use super::tests::QUIET;
+use super::executor::{self, QUIET};
 use crate::wal::{Batch, DiskHealth, LogDisk, Queue, Write};
 
 /// The maximum latency of a write or sync: normally, and during a spike.

@@ -3,7 +3,13 @@
 use std::io::{Read, Seek};
 use std::sync::Arc;
 
-use super::tests::show_logs;
+use tracing_subscriber::EnvFilter;
+
+pub(super) fn show_logs() {
+    // Off unless `AGORA_LOG` is set, because injected faults log many errors.
+    let filter = EnvFilter::try_from_env("AGORA_LOG").unwrap_or_else(|_| EnvFilter::new("off"));
+    let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
+}
 
 /// Captures this crate's warnings and errors on this thread, one per line.
 pub(super) fn during(simulation: impl FnOnce()) -> String {

@@ -5,8 +5,8 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::disks::Disks;
-use super::executor;
-use super::tests::{QUIET, with_a_leader};
+use super::executor::{self, QUIET};
+use super::scenario::with_a_leader;
 use super::world::World;
 
 #[test]

@@ -36,6 +36,7 @@ mod lost_disks;
 pub(crate) mod machine;
 mod network;
 mod pipelining;
+mod scenario;
 mod tests;
 mod voting;
 mod workload;

@@ -87,7 +87,7 @@ impl Network {
 
     /// Takes the first loss of an acknowledged entry since the last call.
     pub(super) fn take_lost_ack(&self) -> Option<String> {
-        self.0.lock().ack_checker.broken.take()
+        self.0.lock().ack_checker.violation.take()
     }
 
     pub(super) fn unlisten(&self, at: usize) {

@@ -6,9 +6,9 @@ use agora_proto::raft::raft_reply::Body as Reply;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::executor;
+use super::executor::{self, QUIET};
 use super::history::{Call, Outcome};
-use super::tests::{QUIET, TIMEOUT, with_a_leader, write_within};
+use super::scenario::{TIMEOUT, with_a_leader, write_within};
 use super::world::World;
 
 /// Shorter than the leader lease.

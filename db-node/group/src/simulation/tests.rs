@@ -10,13 +10,15 @@ use agora_proto::raft::raft_reply::Body as Reply;
 use rand::Rng;
 use rayon::iter::{IntoParallelIterator, ParallelIterator};
 use tokio::time::{Instant, sleep, timeout};
-use tracing_subscriber::EnvFilter;
 
 use super::disks::Disks;
+use super::executor::{self, QUIET};
+use super::faults;
 use super::history::{Call, Outcome};
+use super::logs::{self, show_logs};
+use super::scenario::{TIMEOUT, number_from_environment, with_a_leader, write_within};
 use super::workload::Workload;
 use super::world::{Summary, World};
-use super::{executor, faults, logs};
 use crate::handle::Failure;
 use crate::status::Protocol;
 
@@ -24,8 +26,6 @@ use crate::status::Protocol;
 const SEEDS: u64 = 24;
 const CLIENTS: usize = 4;
 const FAULTS: usize = 14;
-/// Generous, because unlucky disks and elections take seconds, and virtual time is free.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(50);
 /// A run takes a few real seconds. One that takes this long is spinning without advancing virtual time.
 const REAL_TIME_MAX: Duration = Duration::from_secs(180);
 
@@ -58,21 +58,11 @@ fn simulate_to_its_end(seed: u64, disks: Disks) -> (Summary, u64) {
     })
 }
 
-pub(super) fn number_from_environment(name: &str) -> Option<u64> {
-    std::env::var(name).ok().map(|text| text.parse().unwrap())
-}
-
 /// `AGORA_SEED`, or a random seed.
 fn seed() -> u64 {
     let seed = number_from_environment("AGORA_SEED").unwrap_or_else(|| rand::rng().random_range(0..1 << 40));
     println!("AGORA_SEED={seed}");
     seed
-}
-
-pub(super) fn show_logs() {
-    // Off unless `AGORA_LOG` is set, because injected faults log many errors.
-    let filter = EnvFilter::try_from_env("AGORA_LOG").unwrap_or_else(|_| EnvFilter::new("off"));
-    let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
 }
 
 #[test]
@@ -136,16 +126,6 @@ fn reads_in_flight_fail_when_a_member_stops() {
     });
 }
 
-pub(super) async fn with_a_leader(count: usize) -> (Rc<World>, usize) {
-    let world = World::new(count, Disks::Honest).await;
-    world.settle().await;
-    let leader = (0..count).find(|at| world.leads(*at)).unwrap();
-    (world, leader)
-}
-
-/// The seed with which disks have no latency spikes, for tests that measure time.
-pub(super) const QUIET: u64 = 1;
-
 /// It repeats its pre-vote until it hears the leader again.
 #[test]
 fn a_partitioned_follower_rejoins_without_an_election() {
@@ -163,15 +143,6 @@ fn a_partitioned_follower_rejoins_without_an_election() {
         sleep(Duration::from_secs(2)).await;
         assert_eq!((world.leads(leader), world.term(leader)), (true, term), "the leader changed");
     });
-}
-
-/// Retries a write on a member, and asserts that it succeeds in time.
-pub(super) async fn write_within(world: &World, at: usize, within: Duration) {
-    let (handle, begun) = (world.handle(at).unwrap(), Instant::now());
-    while !matches!(world.call(&handle, "a", Call::Add).await, Outcome::Answered(_)) {
-        assert!(begun.elapsed() < within, "nothing is written: {:?}", world.statuses());
-        sleep(Duration::from_millis(50)).await;
-    }
 }
 
 /// Three of five are connected. One of them also reaches the leader, which reaches no other member.

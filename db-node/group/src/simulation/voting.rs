@@ -7,9 +7,9 @@ use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
 use tokio::time::{sleep, timeout};
 
-use super::executor;
+use super::executor::{self, QUIET};
 use super::faulty_peer::Stream;
-use super::tests::{QUIET, TIMEOUT, with_a_leader, write_within};
+use super::scenario::{TIMEOUT, with_a_leader, write_within};
 use super::world::World;
 use crate::status::Protocol;
 

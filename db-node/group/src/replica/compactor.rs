@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use agora_storage::{Compaction, StorageError};
 
-use crate::replica::ReplicaError;
-use crate::state_disk::StateDisk;
+use super::disk::StateDisk;
+use super::error::ReplicaError;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often live bytes are counted, to detect a shrunken state. The interval is at least `COUNT_SPACING`

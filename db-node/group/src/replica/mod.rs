@@ -4,45 +4,27 @@
 //! store lags by a bounded number of commands, and always holds the state between two batches. The protocol
 //! must retain log entries until [`Replica::sync`] reports them durable.
 
+mod compactor;
+pub(crate) mod disk;
+mod error;
+
 use std::fmt;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender, TrySendError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use agora_machine::{CorruptRecord, Malformed, Record, Timestamp};
+use agora_machine::{Malformed, Record, Timestamp};
 use agora_storage::{Block, StateStore, StorageError};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use crate::compactor::Compactor;
+use self::compactor::Compactor;
+use self::disk::StateDisk;
+pub use self::error::ReplicaError;
 use crate::handle::{Failure, GroupHandle, Query};
 use crate::log_clock::LogClock;
 use crate::machine::{AnyMachine, FrozenState, MachineKind};
-use crate::state_disk::StateDisk;
-
-/// An error of a replica.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum ReplicaError {
-    /// The state store failed, now or earlier.
-    #[error(transparent)]
-    Storage(Arc<StorageError>),
-    /// The state machine can't decode a record.
-    #[error(transparent)]
-    Corrupt(#[from] CorruptRecord),
-    /// The state machine panicked while applying commands. The partial state is not saved.
-    #[error("the state machine panicked while applying commands")]
-    Torn,
-    /// The records to install could not be read.
-    #[error("the records to install can't be read: {0}")]
-    Unreadable(String),
-}
-
-impl From<StorageError> for ReplicaError {
-    fn from(error: StorageError) -> Self {
-        ReplicaError::Storage(Arc::new(error))
-    }
-}
 
 /// Queries per acquisition of the read lock. A chunk overlaps its cache misses, and bounds how long a writer
 /// waits.
