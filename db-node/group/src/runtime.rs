@@ -45,12 +45,12 @@ pub(crate) fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 's
     }
 }
 
-/// Runs `work` on a blocking thread, even if the handle is dropped.
+/// Runs `work` on a blocking thread, even if the handle is dropped. Boxed as in [`spawn`].
 pub(crate) fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
     #[cfg(test)]
     return crate::simulation::executor::blocking(work);
     #[cfg(not(test))]
-    tokio::task::spawn_blocking(work)
+    tokio::task::spawn_blocking(Box::new(work) as Box<dyn FnOnce() -> T + Send>)
 }
 
 /// Runs a producer on a blocking thread, at most `ahead` items ahead. Its callback returns `false` once the

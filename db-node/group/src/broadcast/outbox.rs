@@ -12,6 +12,7 @@ use tokio::sync::Semaphore;
 use super::faults::{Injector, LinkFaults};
 use super::wire;
 use crate::peer::{Lane, Links};
+use crate::runtime;
 
 /// Retransmitted bytes in flight to one peer; a larger message goes alone. NACKs repeat faster than a slow link delivers, so
 /// without this window duplicates would fill it.
@@ -80,7 +81,7 @@ impl Outbox {
         for delay in injector.next() {
             let Ok(permit) = Arc::clone(&self.delayed).try_acquire_owned() else { return };
             let (peer, frame) = (Arc::clone(peer), frame.clone());
-            tokio::spawn(async move {
+            runtime::spawn(async move {
                 tokio::time::sleep(delay).await;
                 peer.send(route, frame);
                 drop(permit);
@@ -104,7 +105,7 @@ impl Peer {
             && let Some(node) = self.links.node(self.member)
             && let Ok(reply) = self.links.call(node, Lane::Bulk, call.encode_to_vec().into())
         {
-            tokio::spawn(async move { drop((reply.await, permit)) });
+            runtime::spawn(async move { drop((reply.await, permit)) });
         }
     }
 }

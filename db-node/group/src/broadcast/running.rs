@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::driver::Driver;
 use super::fatal::Fatal;
 use super::state_sync::StateSync;
+use crate::runtime::{self, JoinHandle};
 use crate::wal::Writer;
 
 /// How long an exiting thread may take to report its error.
@@ -39,13 +39,13 @@ impl Running {
         stop: CancellationToken,
     ) -> Self {
         let (mut raised, token) = (errors.clone(), stop.clone());
-        tokio::spawn(async move {
+        runtime::spawn(async move {
             if raised.wait_for(Option::is_some).await.is_ok() {
                 token.cancel();
             }
         });
-        let driver = tokio::spawn(supervise(tokio::spawn(driver.run(stop.clone())), fatal, stop.clone()));
-        let spawn = |task| tokio::spawn(stop.clone().run_until_cancelled_owned(task).map(drop));
+        let driver = runtime::spawn(supervise(runtime::spawn(driver.run(stop.clone())), fatal, stop.clone()));
+        let spawn = |task| runtime::spawn(stop.clone().run_until_cancelled_owned(task).map(drop));
         let tasks = tasks.into_iter().map(spawn).chain([driver]).collect();
         Running { stop: stop.drop_guard(), errors, tasks, wal, state_sync, threads }
     }
