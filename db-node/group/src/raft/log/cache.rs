@@ -95,6 +95,12 @@ impl LogCache {
         self.written >= Some(index)
     }
 
+    /// Whether a cached entry up to `upto` is not durable yet.
+    pub(crate) fn has_unwritten(&self, upto: u64) -> bool {
+        let indexes = self.entries.iter().rev().map(|entry| entry.log_id.index);
+        indexes.take_while(|index| !self.is_written(*index)).any(|index| index <= upto)
+    }
+
     fn pop_front(&mut self) {
         if let Some(entry) = self.entries.pop_front() {
             self.bytes -= entry_bytes(&entry);
@@ -161,6 +167,7 @@ mod tests {
         }
         assert_eq!(cache.first_in_memory(), 0);
         cache.written(3);
+        assert_eq!([3, 4].map(|upto| cache.has_unwritten(upto)), [false, true]);
         assert_eq!(cache.first_in_memory(), 4);
         cache.written(39);
         let first = cache.first_in_memory();

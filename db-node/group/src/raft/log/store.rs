@@ -2,6 +2,18 @@
 //!
 //! One thread ([`Writer`]) writes in openraft's order. An entry is readable from the cache as soon as
 //! `append` returns, and durable when its callback runs.
+//!
+//! Asserted invariants, which only a bug here or in openraft can break:
+//!
+//! - The vote never decreases.
+//! - Indexes are consecutive: an append continues from the last entry, even if that was purged.
+//! - The cache is a suffix of the log, so a cached read starts at the requested index.
+//! - A purge never overtakes a queued append: the cached entries that it drops are durable.
+//!
+//! A faulty peer or disk could break these, so they are checked elsewhere and yield errors:
+//!
+//! - Log ids increase with their index, and committed entries are never truncated (`validate`).
+//! - Purged entries are covered by the durable state (`StateMachineStore::new`).
 
 use std::fmt::Debug;
 use std::io;
@@ -164,7 +176,10 @@ impl LogStore {
                 return Ok(Vec::new());
             }
             if start >= cache.first_in_memory() {
-                return Ok(cache.read(start, end, max_bytes));
+                let entries = cache.read(start, end, max_bytes);
+                let first = entries.first().map(|entry| entry.log_id.index);
+                assert_eq!(first, Some(start), "the cache is not a suffix of the log");
+                return Ok(entries);
             }
             (start, end.min(cache.first_in_memory()))
         };
@@ -194,6 +209,15 @@ pub(crate) fn read_from_disk(
 ) -> Result<Vec<Entry>, String> {
     let entries = log.read(position(start)..position(end), max_bytes).map_err(|error| error.to_string())?;
     entries.into_iter().map(|(_, bytes)| wire::decode_entry(bytes).map_err(|malformed| malformed.0)).collect()
+}
+
+/// A log that never had an entry may start at any index, as it does in openraft's storage suite.
+fn assert_consecutive(mut last: Option<LogId>, entries: &[Entry]) {
+    for entry in entries {
+        if let Some(last) = last.replace(entry.log_id) {
+            assert_eq!(entry.log_id.index, last.index + 1, "an append does not continue the log");
+        }
+    }
 }
 
 fn bounds_of(range: &impl RangeBounds<u64>) -> (u64, u64) {
@@ -253,7 +277,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let vote = *vote;
         // Published before any peer can learn of it, which `read_index` relies on.
-        *self.inner.vote.write() = Some(vote);
+        let previous = self.inner.vote.write().replace(vote);
+        assert!(previous <= Some(vote), "the vote decreased from {previous:?} to {vote}");
         *self.inner.voted_at.lock() = None;
         self.change(|done| Change::Vote { vote, done }).await?;
         *self.inner.voted_at.lock() = Some(Instant::now());
@@ -281,6 +306,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let purged = cache.purged().map(|id| id.index);
             let entries: Vec<Entry> =
                 entries.into_iter().filter(|entry| Some(entry.log_id.index) > purged).collect();
+            assert_consecutive(cache.last(), &entries);
             cache.append(&entries);
             entries
         };
@@ -307,6 +333,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if !self.inner.cache.read().is_written(log_id.index) {
             self.change(Change::Barrier).await?;
         }
+        assert!(!self.inner.cache.read().has_unwritten(log_id.index), "a purge overtook an append");
         // Compare indexes, not ids: an uncommitted entry may have a later term than the snapshot that
         // replaces it.
         let beyond = self.inner.cache.read().last().map(|last| last.index) <= Some(log_id.index);

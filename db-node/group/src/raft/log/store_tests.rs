@@ -154,3 +154,21 @@ async fn a_purge_does_not_overtake_the_appends_that_it_covers() {
     let [purge] = purges;
     purge.await.unwrap();
 }
+
+#[tokio::test]
+#[should_panic(expected = "the vote decreased")]
+async fn a_lower_vote_panics() {
+    let (mut log, ..) = open();
+    for term in [2, 1] {
+        log.save_vote(&Vote::new(term, 1.into())).await.unwrap();
+    }
+}
+
+#[tokio::test]
+#[should_panic(expected = "does not continue the log")]
+async fn an_append_that_leaves_a_gap_panics() {
+    let (mut log, ..) = open();
+    for index in [0, 2] {
+        log.blocking_append([entry(index)]).await.unwrap();
+    }
+}
