@@ -96,8 +96,8 @@ impl ProductDb {
         self.same.remove(&self.items, (Likeness::of(key.category, &old), old.price_cents, key));
         self.same.insert(&self.items, (Likeness::of(key.category, &new), new.price_cents, key));
         if old.is_shown() {
-            self.search.hide(key, &old);
-            self.search.show(key, &new);
+            self.search.remove(key, &old);
+            self.search.insert(key, &new);
         }
         self.showcase.note(key, &new);
         let response = shown::item(key, &new);

@@ -6,7 +6,7 @@ use agora_proto::product as proto;
 use bytes::Bytes;
 
 use crate::item::{Item, ItemKey};
-use crate::search::{Found, Match, TextQuery, Wanted};
+use crate::search::{KeywordQuery, Match, TextQuery};
 use crate::shown::Shown;
 use crate::state::ProductDb;
 use crate::{shown, validate};
@@ -20,24 +20,9 @@ impl ProductDb {
         Ok(shown::items(&self.offered_rows(&ids.iter().map(|id| ItemKey::from(*id)).collect::<Vec<_>>())))
     }
 
-    /// A page for each of these searches.
-    pub(crate) fn search(&self, searches: &[Wanted]) -> Vec<Bytes> {
-        let (pages, created) = self.search.find(searches);
-        let cards = self.showcase.cards(&created);
-        let older = created.iter().zip(&cards).filter(|(_, card)| card.is_none());
-        let keys = self.search.keys(&older.map(|(created, _)| *created).collect::<Vec<_>>());
-        let mut rows = keys.iter().zip(self.items.get_many(&keys));
-        let mut all =
-            cards.into_iter().map(|card| card.map(Shown::Encoded).or_else(|| offered(rows.next()?)));
-        let mut page = Vec::new();
-        let show = |found: Found| {
-            page.clear();
-            page.reserve(found.len);
-            page.extend(all.by_ref().take(found.len).flatten());
-            let next = found.next.map(|Match { matched, created }| proto::SearchCursor { matched, created });
-            shown::page(&page, next, None)
-        };
-        pages.into_iter().map(show).collect()
+    pub(crate) fn search(&self, query: &proto::Search) -> Result<Bytes, Refusal> {
+        let (keys, next) = self.search.keywords.find(&keyword_query(query)?);
+        Ok(self.search_page(&keys, next))
     }
 
     pub(crate) fn search_text(&self, query: proto::TextSearch) -> Result<Bytes, Refusal> {
@@ -45,14 +30,18 @@ impl ProductDb {
             return Err(Refusal::field("q", format!("at most {SEARCH_TEXT_CHARS} characters")));
         }
         let query = TextQuery {
-            wanted: wanted(&query.search.unwrap_or_default())?,
+            base: keyword_query(&query.search.unwrap_or_default())?,
             text: query.text,
             price_cents: query.min_price_cents..=query.max_price_cents.unwrap_or(u64::MAX),
             condition: query.condition.map(validate::condition).transpose()?,
         };
-        let (keys, next) = self.search.find_text(&self.items, &query);
-        let next = next.map(|Match { matched, created }| proto::SearchCursor { matched, created });
-        Ok(shown::page(&self.offered_rows(&keys), next, None))
+        let (keys, next) = self.search.text.find(&self.search.keywords, &self.items, &query);
+        Ok(self.search_page(&keys, next))
+    }
+
+    fn search_page(&self, keys: &[ItemKey], next: Option<Match>) -> Bytes {
+        let next_search = next.map(|Match { matched, created }| proto::SearchCursor { matched, created });
+        shown::page(&self.offered_rows(keys), next_search, None)
     }
 
     /// A seller's own items, with a quantity of 0 too, in the order of their ids.
@@ -78,13 +67,14 @@ impl ProductDb {
     }
 }
 
-/// The search that a query asks for.
-pub fn wanted(query: &proto::Search) -> Result<Wanted, Refusal> {
+fn keyword_query(query: &proto::Search) -> Result<KeywordQuery, Refusal> {
     query.category.map_or(Ok(()), validate::category)?;
-    Ok(Wanted {
+    Ok(KeywordQuery {
         category: query.category,
         keywords: validate::searched(&query.keywords)?,
-        after: query.after.map(|after| Match { matched: after.matched, created: after.created }),
+        after: query
+            .after
+            .map_or(Match::START, |after| Match { matched: after.matched, created: after.created }),
         limit: validate::limit(query.limit)?,
     })
 }

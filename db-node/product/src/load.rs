@@ -9,7 +9,7 @@ use agora_machine::{ANSWERS_BYTES_MAX, AnswersLoader, CorruptRecord, Record, Sys
 
 use crate::by_seller::BySeller;
 use crate::same::SameItems;
-use crate::search;
+use crate::search::SearchIndex;
 use crate::showcase::Showcase;
 use crate::state::{ProductDb, table};
 use crate::stock::Standing;
@@ -40,7 +40,7 @@ impl ProductDb {
     fn derive(&mut self, answers: AnswersLoader) -> Result<(), CorruptRecord> {
         let items = &self.items;
         let (search, answers, same, by_seller, removed, showcase) = std::thread::scope(|scope| {
-            let search = scope.spawn(|| search::build(items));
+            let search = scope.spawn(|| SearchIndex::build(items));
             let answers = answers.finish()?;
             self.audit()?;
             let (same, by_seller) = (SameItems::build(items), BySeller::build(items));

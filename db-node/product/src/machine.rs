@@ -13,7 +13,7 @@ use crate::bounds::FORGET_ALONG;
 use crate::request::{self, Decoded, Identity, Request};
 use crate::state::ProductDb;
 use crate::sweep::ANSWER_KEPT_MS;
-use crate::{listing, validate};
+use crate::validate;
 
 /// What so many commands need is fetched from memory together, and is still at hand for the last of them.
 const PREFETCHED: usize = 64;
@@ -48,36 +48,19 @@ impl StateMachine for ProductDb {
     }
 
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
-        self.query_all(local_now, &[query]).swap_remove(0)
-    }
-
-    fn query_all(&self, local_now: Timestamp, queries: &[&[u8]]) -> Vec<Result<Bytes, Malformed>> {
-        // Searches are answered together, into these places among the responses.
-        let (mut searches, mut places) = (Vec::new(), Vec::new());
-        let respond = |(place, query): (usize, &&[u8])| {
-            Ok(match request::query(query)? {
-                query::Body::GetItems(get) => self.get_items(&get.ids).unwrap_or_else(refused),
-                query::Body::Search(search) => listing::wanted(&search).map_or_else(refused, |wanted| {
-                    searches.push(wanted);
-                    places.push(place);
-                    Bytes::new()
-                }),
-                query::Body::ListItemsOfSeller(list) => {
-                    self.items_of_seller(list.seller_id, list.limit, list.after).unwrap_or_else(refused)
-                }
-                query::Body::GetSellerRating(get) => encode(self.seller_rating(get.seller_id)),
-                query::Body::TextSearch(search) => self.search_text(search).unwrap_or_else(refused),
-                query::Body::GetTotals(_) => encode(Body::Totals(self.books().to_proto())),
-                query::Body::ListSold(list) => {
-                    self.list_sold(self.system.uptime(local_now), list.limit).map_or_else(refused, encode)
-                }
-            })
-        };
-        let mut responses: Vec<_> = queries.iter().enumerate().map(respond).collect();
-        for (place, page) in places.into_iter().zip(self.search(&searches)) {
-            responses[place] = Ok(page);
-        }
-        responses
+        Ok(match request::query(query)? {
+            query::Body::GetItems(get) => self.get_items(&get.ids).unwrap_or_else(refused),
+            query::Body::Search(search) => self.search(&search).unwrap_or_else(refused),
+            query::Body::ListItemsOfSeller(list) => {
+                self.items_of_seller(list.seller_id, list.limit, list.after).unwrap_or_else(refused)
+            }
+            query::Body::GetSellerRating(get) => encode(self.seller_rating(get.seller_id)),
+            query::Body::TextSearch(search) => self.search_text(search).unwrap_or_else(refused),
+            query::Body::GetTotals(_) => encode(Body::Totals(self.books().to_proto())),
+            query::Body::ListSold(list) => {
+                self.list_sold(self.system.uptime(local_now), list.limit).map_or_else(refused, encode)
+            }
+        })
     }
 
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes> {
@@ -93,7 +76,7 @@ impl StateMachine for ProductDb {
     }
 
     fn indexes(&self) -> Box<dyn Iterator<Item = Record> + '_> {
-        Box::new(self.search.records().chain(self.showcase.records()))
+        Box::new(self.search.keywords.records().chain(self.showcase.records()))
     }
 
     fn load(records: impl Iterator<Item = Record>) -> Result<Self, CorruptRecord> {

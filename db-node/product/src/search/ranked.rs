@@ -1,160 +1,82 @@
-//! The best matches of several keywords: those with the most keywords first, and the newest first among equals.
+//! Top-k evaluation of a keyword search: most matching keywords first, then newest first.
 //!
-//! The walk goes over the chunks of the keywords' posting lists once, from the newest to the oldest, and keeps for each
-//! number of matched keywords (a tier) the newest that it met. A tier whose matches cannot get on the page any more,
-//! because better tiers filled it, is left out from there on; when the best tier has filled the page, the walk ends.
-//! Of rare keywords the items that have several are found beforehand, if they are few (`sieve`), so that it ends when the lowest tier has enough.
-//!
-//! What a chunk costs at worst is bounded, whatever the keywords are (see `scan`), so a query costs at worst the number
-//! of chunks: 16 per million items ever registered, fewer once old ones are gone.
+//! Segments are visited newest first. Once the page is full, an older item can enter it only by matching more
+//! keywords than its last entry. That threshold prunes the set operations, and ends the search when no item can
+//! reach it. The worst case is a bounded number of operations on each segment.
 
-use std::cmp::Ordering;
+use std::borrow::Cow;
 
 use agora_proto::limits::KEYWORDS;
+use roaring::RoaringBitmap;
 
-use super::PerKeyword;
-use super::members::Members;
-use super::posting::{NewestFirst, Posting, split};
-use super::scan::{Scratch, in_just_one, scan};
+use super::posting::{Offsets, Posting, descending, difference, intersection, segments};
 
-/// A match: how many of the keywords, and which item.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A position in the results, which are in descending order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Match {
+    /// The number of matching keywords, or the rank in a text search.
     pub matched: u32,
     pub created: u64,
 }
 
-/// The first `most` matches behind `after`; restricted to a category's, if one is given. There are at most
-/// [`KEYWORDS`] lists.
-pub fn best(
-    category: Option<&Posting>,
-    lists: &[&Posting],
-    after: Option<Match>,
-    most: usize,
-    scratch: &mut Scratch,
-) -> Vec<Match> {
-    debug_assert!(lists.len() <= KEYWORDS);
-    let mut page = Page::new(lists.len(), after, most);
-    let several = category.is_none().then(|| scratch.sieve.in_several_rare(lists)).flatten();
-    let only_lowest_is_left = several.map(|several| page.add_better(several, lists, after)).is_some();
-    let mut category = category.map(Posting::newest_first);
-    let mut walks: PerKeyword<NewestFirst<'_>> = lists.iter().map(|list| list.newest_first()).collect();
-    let mut members: PerKeyword<Members<'_>> = PerKeyword::new();
-    while let Some(base) = walks.iter().filter_map(NewestFirst::base).max() {
-        let Some(lowest) = page.lowest_needed() else { break };
-        if only_lowest_is_left && lowest > 1 {
+impl Match {
+    /// The cursor of the first page.
+    pub const START: Match = Match { matched: u32::MAX, created: u64::MAX };
+
+    /// Results of rank `matched`, at most this cursor's, follow it if created before the returned number.
+    pub fn bound(self, matched: u32) -> u64 {
+        if matched == self.matched { self.created } else { u64::MAX }
+    }
+}
+
+/// The first `limit` matches that follow `after`, for at most [`KEYWORDS`] lists.
+pub fn top_k(category: Option<&Posting>, lists: &[&Posting], after: Match, limit: usize) -> Vec<Match> {
+    let highest = lists.len().min(after.matched as usize);
+    let (mut page, mut sets, mut threshold) = (Vec::new(), Vec::new(), 1);
+    for segment in segments(lists) {
+        if threshold > highest {
             break;
         }
-        members.clear();
-        members.extend(walks.iter_mut().filter_map(|walk| walk.at(base)));
-        let filter = match &mut category {
-            None => None,
-            Some(category) => match category.at(base) {
-                None => continue,
-                of_category => of_category,
-            },
-        };
-        let Some(span) = Span::of(base, lowest, page.top, after) else { continue };
-        if only_lowest_is_left {
-            in_just_one(span, &members, &mut page);
-        } else if span.lowest <= members.len() {
-            scan(span, filter, &mut members, &mut page, scratch);
+        sets.clear();
+        sets.extend(lists.iter().map(|list| list.segment(segment)));
+        if let Some(category) = category.map(|list| list.segment(segment)) {
+            sets.iter_mut().for_each(|set| *set = Cow::Owned(intersection(set, &category)));
         }
-    }
-    page.matches()
-}
+        sets.sort_unstable_by_key(|set| set.len());
+        let at_least = overlaps(&sets, threshold.max(2));
 
-/// What of a chunk is wanted.
-#[derive(Clone, Copy)]
-pub struct Span {
-    pub base: u64,
-    /// The lowest and the highest tier that matter here.
-    pub lowest: usize,
-    pub highest: usize,
-    /// In the highest tier only what is below, if the cursor is in this chunk.
-    pub before: Option<u16>,
-}
-
-impl Span {
-    fn of(base: u64, lowest: usize, top: usize, after: Option<Match>) -> Option<Self> {
-        let mut span = Span { base, lowest, highest: top, before: None };
-        if let Some(after) = after.filter(|after| after.matched as usize == top) {
-            let (cursor, low) = split(after.created);
-            match base.cmp(&cursor) {
-                Ordering::Greater => span.highest -= 1,
-                Ordering::Equal => span.before = Some(low),
-                Ordering::Less => {}
+        let mut count = highest;
+        while count >= threshold {
+            // Single matches come from each set in turn, which saves computing the union of all.
+            let overlap = [Cow::Borrowed(&at_least[count])];
+            for set in if count == 1 { &sets[..] } else { &overlap } {
+                let (exact, matched) = (difference(set, &at_least[count + 1]), count as u32);
+                let newest = descending(segment, &exact, after.bound(matched)).take(limit);
+                page.extend(newest.map(|created| Match { matched, created }));
             }
+            page.sort_by(|a, b| b.cmp(a));
+            page.truncate(limit);
+            threshold = page.get(limit - 1).map_or(1, |last| last.matched as usize + 1);
+            count -= 1;
         }
-        (span.lowest <= span.highest).then_some(span)
     }
-
-    /// Whether a member with so many keywords is behind the cursor.
-    pub fn wants(&self, tier: usize, low: u16) -> bool {
-        tier < self.highest || tier == self.highest && self.before.is_none_or(|before| low < before)
-    }
+    page
 }
 
-/// The newest matches of each tier.
-pub struct Page {
-    most: usize,
-    /// The best tier that is behind the cursor.
-    top: usize,
-    tiers: [Vec<u64>; KEYWORDS + 1],
-}
-
-impl Page {
-    fn new(lists: usize, after: Option<Match>, most: usize) -> Self {
-        let top = after.map_or(lists, |after| lists.min(after.matched as usize));
-        Page { most, top, tiers: Default::default() }
-    }
-
-    /// The lowest tier whose matches may still get on the page; none when the best tier has filled it.
-    pub fn lowest_needed(&self) -> Option<usize> {
-        let mut lowest = None;
-        let mut found = 0;
-        for tier in (1..=self.top).rev() {
-            found += self.tiers[tier].len();
-            if found >= self.most {
-                break;
-            }
-            lowest = Some(tier);
-        }
-        lowest
-    }
-
-    /// Whether a tier takes no more.
-    pub fn is_full(&self, tier: usize) -> bool {
-        self.tiers[tier].len() >= self.most
-    }
-
-    /// Takes the next newest of its tier in, if there is room.
-    pub fn add(&mut self, tier: usize, created: u64) {
-        let found = &mut self.tiers[tier];
-        if found.len() < self.most {
-            found.reserve_exact(self.most - found.len());
-            found.push(created);
-        }
-    }
-
-    /// Takes those of these items in that are behind the cursor. Each is in several of the lists.
-    fn add_better(&mut self, mut several: Vec<u64>, lists: &[&Posting], after: Option<Match>) {
-        several.sort_unstable();
-        several.dedup();
-        for &created in several.iter().rev() {
-            let tier = lists.iter().filter(|list| list.contains(created)).count();
-            if after.is_none_or(|after| (tier, created) < (after.matched as usize, after.created)) {
-                self.add(tier, created);
+/// Entry `n` holds the members of at least `n` sets. Entries below `threshold` are incomplete.
+fn overlaps(sets: &[Offsets<'_>], threshold: usize) -> [RoaringBitmap; KEYWORDS + 2] {
+    let mut at_least: [RoaringBitmap; KEYWORDS + 2] = Default::default();
+    for (seen, set) in sets.iter().enumerate() {
+        // A lower count cannot reach the threshold with the sets that remain.
+        let lowest = threshold.saturating_sub(sets.len() - seen - 1).max(1);
+        for count in (lowest..=seen + 1).rev() {
+            if count == 1 {
+                at_least[1] |= &**set;
+            } else {
+                let promoted = intersection(&at_least[count - 1], set);
+                at_least[count] |= promoted;
             }
         }
     }
-
-    fn matches(self) -> Vec<Match> {
-        let mut matches = Vec::with_capacity(self.most);
-        for tier in (1..=self.top).rev() {
-            let found = self.tiers[tier].iter().take(self.most - matches.len());
-            matches.extend(found.map(|&created| Match { matched: tier as u32, created }));
-        }
-        matches
-    }
+    at_least
 }

@@ -51,8 +51,8 @@ impl ProductDb {
         self.update_books(|books| books.post(movement, offered, units));
         let Some(item) = self.items.get(&key) else { return };
         match (was_shown, item.is_shown()) {
-            (false, true) => self.search.show(key, item),
-            (true, false) => self.search.hide(key, item),
+            (false, true) => self.search.insert(key, item),
+            (true, false) => self.search.remove(key, item),
             _ => {}
         }
         if !offered && item.reserved == 0 {

@@ -7,9 +7,9 @@ use std::sync::OnceLock;
 use agora_machine::{DenseMap, prefetch};
 use foldhash::fast::RandomState;
 
-use super::list::List;
 use super::words::{Word, each_variant, each_word};
 use crate::item::{Item, ItemKey};
+use crate::search::posting::Posting;
 
 /// Rows lie in the order of their categories, so a build fetches this many ahead.
 const PREFETCHED: usize = 8;
@@ -21,9 +21,9 @@ pub struct TextIndex(OnceLock<Lists>);
 #[derive(Debug, Default)]
 pub struct Lists {
     /// By [`Field`]. Sorted, so that a prefix is a range.
-    words: [BTreeMap<Word, List>; 2],
+    words: [BTreeMap<Word, Posting>; 2],
     /// By the number of words in the name.
-    pub lengths: BTreeMap<usize, List>,
+    pub lengths: BTreeMap<usize, Posting>,
 }
 
 #[derive(Clone, Copy)]
@@ -93,8 +93,8 @@ impl Lists {
         let mut shown: Vec<_> =
             items.iter().filter(|(_, item)| item.is_shown()).map(|(_, item)| (item.created, item)).collect();
         shown.sort_unstable_by_key(|(created, _)| *created);
-        let mut words: [HashMap<Word, List, RandomState>; 2] = Default::default();
-        let mut lengths = BTreeMap::<_, List>::new();
+        let mut words: [HashMap<Word, Posting, RandomState>; 2] = Default::default();
+        let mut lengths = BTreeMap::<_, Posting>::new();
         let mut ahead = shown.iter().skip(PREFETCHED);
         for &(created, item) in &shown {
             ahead.next().inspect(|(_, later)| prefetch(*later));
@@ -106,12 +106,12 @@ impl Lists {
         Lists { words: words.map(BTreeMap::from_iter), lengths }
     }
 
-    pub fn of(&self, field: Field, forms: &[Word]) -> Vec<&List> {
+    pub fn of(&self, field: Field, forms: &[Word]) -> Vec<&Posting> {
         forms.iter().filter_map(|form| self.words[field as usize].get(form)).collect()
     }
 
     /// The lists of the longer words that begin with a prefix.
-    pub fn completing<'a>(&'a self, prefix: &str) -> impl Iterator<Item = &'a List> {
+    pub fn completing<'a>(&'a self, prefix: &str) -> impl Iterator<Item = &'a Posting> {
         self.words.iter().flat_map(move |words| {
             let later = words.range::<str, _>((Bound::Excluded(prefix), Bound::Unbounded));
             later.take_while(move |(word, _)| word.starts_with(prefix)).map(|(_, list)| list)

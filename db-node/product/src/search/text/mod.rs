@@ -3,7 +3,6 @@
 //! A rank depends on the item and the query alone, not on word frequencies, so cursors are stable under writes.
 
 mod index;
-mod list;
 mod plan;
 mod words;
 
@@ -11,12 +10,11 @@ use std::ops::{ControlFlow, RangeInclusive};
 
 use agora_machine::DenseMap;
 
-use super::members::{WORDS, descend};
-use super::posting::{Posting, join, split};
-use super::{Match, SearchIndex, Wanted};
+use super::keyword::{KeywordIndex, KeywordQuery};
+use super::posting::{SEGMENT, descending, difference, segments};
+use super::ranked::Match;
 use crate::item::{Condition, Item, ItemKey};
 pub use index::TextIndex;
-use list::Reader;
 use plan::{Plan, Rank, Term};
 
 /// Rows that one query reads. Then it returns what it has, with a cursor, so that writes do not wait long.
@@ -26,36 +24,43 @@ const ANALYSIS_COST: usize = 3;
 
 /// A text search, validated.
 pub struct TextQuery {
-    pub wanted: Wanted,
+    /// Its category and keywords only filter.
+    pub base: KeywordQuery,
     pub text: String,
     pub price_cents: RangeInclusive<u64>,
     pub condition: Option<Condition>,
 }
 
-impl SearchIndex {
+impl TextIndex {
     /// A page, and a cursor if there may be more.
-    pub fn find_text(
+    pub fn find(
         &self,
+        index: &KeywordIndex,
         items: &DenseMap<ItemKey, Item>,
         query: &TextQuery,
     ) -> (Vec<ItemKey>, Option<Match>) {
-        let lists = self.text.lists(items);
+        let lists = self.lists(items);
         let terms = Term::all_of(&query.text, lists);
         let ranks: &[Rank] = match terms.len() {
             1.. => &[Rank::Exact, Rank::InName, Rank::Whole, Rank::Prefix],
             0 if query.text.trim().is_empty() => &[Rank::Prefix],
             0 => &[],
         };
-        let mut page = Page { index: self, items, query, keys: Vec::new(), last: None, rows_read: 0 };
+        let mut page = Page { index, items, query, keys: Vec::new(), last: None, rows_read: 0 };
         for (at, rank) in ranks.iter().enumerate() {
-            if query.wanted.after.is_some_and(|after| after.matched < *rank as u32) {
+            if query.base.after.matched < *rank as u32 {
                 continue;
             }
             let mut plan = Plan::new(lists, &terms, *rank);
             if plan.unindexed.len() == terms.len() {
-                plan.require([reader(&self.all)]);
+                plan.require([&*index.all]);
             }
-            self.filter(&mut plan, &query.wanted);
+            if let Some(category) = query.base.category {
+                plan.require(index.category(category));
+            }
+            if !query.base.keywords.is_empty() {
+                plan.require(index.lists(&query.base.keywords));
+            }
             let better = ranks[..at].last().map(|better| Plan::new(lists, &terms, *better));
             if page.fill(*rank as u32, plan, better.unwrap_or_default()).is_break() {
                 return (page.keys, page.last);
@@ -63,23 +68,10 @@ impl SearchIndex {
         }
         (page.keys, None)
     }
-
-    fn filter<'a>(&'a self, plan: &mut Plan<'a>, wanted: &Wanted) {
-        if let Some(category) = wanted.category {
-            plan.require(self.of_category(category).map(reader));
-        }
-        if !wanted.keywords.is_empty() {
-            plan.require(self.keywords.get_many(&wanted.keywords.as_set()).into_iter().flatten().map(reader));
-        }
-    }
-}
-
-fn reader(posting: &Posting) -> Reader<'_> {
-    Reader::Many(posting.newest_first())
 }
 
 struct Page<'a> {
-    index: &'a SearchIndex,
+    index: &'a KeywordIndex,
     items: &'a DenseMap<ItemKey, Item>,
     query: &'a TextQuery,
     keys: Vec<ItemKey>,
@@ -93,18 +85,15 @@ impl Page<'_> {
     fn fill(&mut self, rank: u32, mut plan: Plan<'_>, mut better: Plan<'_>) -> ControlFlow<()> {
         plan.optimize();
         better.optimize();
-        let after = self.query.wanted.after.filter(|after| after.matched == rank);
-        let (start, low) = split(after.map_or(u64::MAX, |after| after.created));
-        let (mut matches, mut excluded) = ([0; WORDS], [0; WORDS]);
-        for (base, _) in self.index.all.newest_first() {
-            if base > start || !plan.evaluate(base, &mut matches) {
+        let (index, before) = (self.index, self.query.base.after.bound(rank));
+        for segment in segments(&[&index.all]).skip_while(|segment| *segment > before / SEGMENT) {
+            let matches = plan.evaluate(segment);
+            if matches.is_empty() {
                 continue;
             }
-            if better.evaluate(base, &mut excluded) {
-                matches.iter_mut().zip(&excluded).for_each(|(word, other)| *word &= !other);
-            }
-            let offer = |low| self.offer(Match { matched: rank, created: join(base, low) }, &plan.unindexed);
-            if !descend(&matches, (base == start).then_some(low), offer) {
+            let matches = difference(&matches, &better.evaluate(segment));
+            let offer = |created| self.offer(Match { matched: rank, created }, &plan.unindexed);
+            if !descending(segment, &matches, before).all(offer) {
                 return ControlFlow::Break(());
             }
         }
@@ -113,17 +102,17 @@ impl Page<'_> {
 
     /// Returns whether to go on.
     fn offer(&mut self, candidate: Match, unindexed: &[&Term<'_>]) -> bool {
-        let TextQuery { wanted, price_cents, condition, .. } = self.query;
+        let TextQuery { base, price_cents, condition, .. } = self.query;
         let passes = |item: &Item| {
             price_cents.contains(&item.price_cents)
                 && condition.is_none_or(|condition| condition == item.condition)
                 && unindexed.iter().all(|term| term.matches(item))
         };
         let passes_all = *price_cents == (0..=u64::MAX) && condition.is_none() && unindexed.is_empty();
-        if let Some(key) = self.index.items.get(&candidate.created)
+        if let Some(key) = self.index.keys.get(&candidate.created)
             && (passes_all || self.items.get(key).is_some_and(passes))
         {
-            if self.keys.len() == wanted.limit {
+            if self.keys.len() == base.limit {
                 return false;
             }
             self.keys.push(*key);

@@ -1,10 +1,9 @@
-//! A query in conjunctive normal form, evaluated as bitmaps one chunk at a time.
+//! A query in conjunctive normal form, evaluated as bitmaps one segment at a time.
 
 use super::index::{Field, Lists, each_term};
-use super::list::{List, Reader};
 use super::words::{Word, each_word, forms};
 use crate::item::Item;
-use crate::search::members::{WORDS, Words};
+use crate::search::posting::{Offsets, Posting, union};
 
 /// Lists that the prefixes of one query expand to. Further prefixes are checked against the rows.
 const EXPANSIONS_MAX: usize = 16_384;
@@ -26,8 +25,8 @@ pub enum Rank {
 pub struct Term<'a> {
     word: Word,
     forms: Vec<Word>,
-    in_name: Vec<&'a List>,
-    in_keywords: Vec<&'a List>,
+    in_name: Vec<&'a Posting>,
+    in_keywords: Vec<&'a Posting>,
 }
 
 impl<'a> Term<'a> {
@@ -53,7 +52,7 @@ impl<'a> Term<'a> {
 #[derive(Default)]
 pub struct Plan<'a> {
     /// A match is in some list of every clause.
-    clauses: Vec<Vec<Reader<'a>>>,
+    clauses: Vec<Vec<&'a Posting>>,
     /// Terms that have no clause.
     pub unindexed: Vec<&'a Term<'a>>,
 }
@@ -76,41 +75,33 @@ impl<'a> Plan<'a> {
                 };
                 expansions_left = left;
             }
-            plan.require(any.into_iter().map(List::reader));
+            plan.require(any);
         }
         if rank == Rank::Exact {
-            plan.require(lists.lengths.get(&terms.len()).map(List::reader));
+            plan.require(lists.lengths.get(&terms.len()));
         }
         plan
     }
 
-    pub fn require(&mut self, any: impl IntoIterator<Item = Reader<'a>>) {
+    pub fn require(&mut self, any: impl IntoIterator<Item = &'a Posting>) {
         self.clauses.push(any.into_iter().collect());
     }
 
-    /// Short lists go first, since they often rule a chunk out.
+    /// Short lists go first, since they often rule a segment out.
     pub fn optimize(&mut self) {
-        let cost = |reader: &Reader<'_>| if let Reader::Few(few) = reader { few.len() } else { WORDS };
-        self.clauses.sort_by_cached_key(|any| any.iter().map(cost).sum::<usize>());
+        self.clauses.sort_by_cached_key(|any| any.iter().map(|list| list.len()).sum::<u64>());
     }
 
-    /// Fills the bitmap with the matches in a chunk, or returns false if there are none. Chunks must descend.
-    pub fn evaluate(&mut self, base: u64, matches: &mut Words) -> bool {
-        let Some((first, others)) = self.clauses.split_first_mut() else { return false };
-        matches.fill(0);
-        union(first, base, matches)
-            && others.iter_mut().all(|any| {
-                let (mut bitmap, mut left) = ([0; WORDS], 0);
-                union(any, base, &mut bitmap);
-                for (word, other) in matches.iter_mut().zip(&bitmap) {
-                    *word &= other;
-                    left |= *word;
-                }
-                left != 0
-            })
+    /// The matches in a segment. A plan without clauses has none.
+    pub fn evaluate(&self, segment: u64) -> Offsets<'a> {
+        let mut matches = None;
+        for any in &self.clauses {
+            let narrowed = union(any, segment, matches.as_deref());
+            if narrowed.is_empty() {
+                return narrowed;
+            }
+            matches = Some(narrowed);
+        }
+        matches.unwrap_or_default()
     }
-}
-
-fn union(readers: &mut [Reader<'_>], base: u64, bitmap: &mut Words) -> bool {
-    readers.iter_mut().fold(false, |any, reader| any | reader.add_to(base, bitmap))
 }
