@@ -60,7 +60,7 @@ impl ProductDb {
                 *vote.count(up, down) += 1;
             };
             self.votes.insert((key, buyer), vote);
-            self.update_item(key, |item| {
+            self.items.update(&key, |item| {
                 recount(&mut item.thumbs_up, &mut item.thumbs_down);
             });
             self.update_rating(seller, |rating| recount(&mut rating.thumbs_up, &mut rating.thumbs_down));

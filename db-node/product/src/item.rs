@@ -114,6 +114,20 @@ impl Amendable for Item {
 }
 
 impl Item {
+    pub fn to_proto(&self, key: ItemKey) -> proto::Item {
+        proto::Item {
+            id: Some(key.into()),
+            seller_id: self.seller,
+            name: self.name.as_str().into(),
+            keywords: self.keywords.iter().map(str::to_owned).collect(),
+            condition: proto::Condition::from(self.condition).into(),
+            price_cents: self.price_cents,
+            quantity: self.quantity,
+            thumbs_up: self.thumbs_up,
+            thumbs_down: self.thumbs_down,
+        }
+    }
+
     pub fn is_offered(&self) -> bool {
         self.listing == Listing::Offered
     }

@@ -4,14 +4,13 @@ use agora_proto::common::{Code, ItemId, Refusal};
 use agora_proto::limits::UNITS_MAX;
 use agora_proto::product as proto;
 use agora_proto::product::response::Body;
-use bytes::Bytes;
 
 use crate::bounds::{CATEGORIES_MAX, ITEMS_MAX, SWEEP_MOST};
 use crate::item::{Item, ItemKey, Listing};
 use crate::same::Likeness;
 use crate::state::ProductDb;
 use crate::stock::Movement;
-use crate::{shown, validate};
+use crate::validate;
 
 /// There is no such item, or its seller removed it.
 pub fn not_found(key: ItemKey) -> Refusal {
@@ -74,23 +73,23 @@ impl ProductDb {
         seller: u64,
         key: ItemKey,
         price_cents: u64,
-    ) -> Result<Bytes, Refusal> {
+    ) -> Result<Body, Refusal> {
         let item = self.own(seller, key)?;
         validate::price(price_cents)?;
         if item.price_cents == price_cents {
-            return Ok(shown::item(key, item));
+            return Ok(Body::Item(item.to_proto(key)));
         }
         let entry = (Likeness::of(key.category, item), item.price_cents, key);
         self.same.reprice(&self.items, entry, price_cents);
-        let changed = self.update_item(key, |item| {
+        let changed = self.items.update(&key, |item| {
             item.price_cents = price_cents;
-            shown::item(key, item)
+            Body::Item(item.to_proto(key))
         });
         changed.ok_or_else(|| not_found(key))
     }
 
     /// Keeps the item's id, votes and age. Reservations and purchases keep the old name and price.
-    pub(crate) fn edit_item(&mut self, key: ItemKey, edit: &proto::EditItem) -> Result<Bytes, Refusal> {
+    pub(crate) fn edit_item(&mut self, key: ItemKey, edit: &proto::EditItem) -> Result<Body, Refusal> {
         let old = self.own(edit.seller_id, key)?.clone();
         let new = edited(old.clone(), edit)?;
         self.same.remove(&self.items, (Likeness::of(key.category, &old), old.price_cents, key));
@@ -99,8 +98,7 @@ impl ProductDb {
             self.search.remove(key, &old);
             self.search.insert(key, &new);
         }
-        self.showcase.note(key, &new);
-        let response = shown::item(key, &new);
+        let response = Body::Item(new.to_proto(key));
         // A delta holds no text, so the whole row is written.
         self.items.insert(key, new);
         Ok(response)
@@ -140,7 +138,7 @@ impl ProductDb {
         self.same.remove(&self.items, entry);
         self.move_units(key, Movement::Unlist, quantity);
         self.by_seller.remove(seller, key);
-        self.update_item(key, |item| item.listing = Listing::Removed);
+        self.items.update(&key, |item| item.listing = Listing::Removed);
         if reserved == 0 {
             self.removed.insert(key);
         }

@@ -29,8 +29,6 @@ mod request;
 mod same;
 mod scan;
 mod search;
-mod showcase;
-mod shown;
 mod state;
 mod stock;
 mod sweep;

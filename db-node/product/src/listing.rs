@@ -3,29 +3,29 @@
 use agora_proto::common::{ItemId, Refusal};
 use agora_proto::limits::{PAGE_ITEMS_MAX, SEARCH_TEXT_CHARS};
 use agora_proto::product as proto;
-use bytes::Bytes;
+use agora_proto::product::response::Body;
 
-use crate::item::{Item, ItemKey};
+use crate::item::ItemKey;
 use crate::search::{KeywordQuery, Match, TextQuery};
-use crate::shown::Shown;
 use crate::state::ProductDb;
-use crate::{shown, validate};
+use crate::validate;
 
 impl ProductDb {
     /// Those of these items that are there, in the order asked for.
-    pub(crate) fn get_items(&self, ids: &[ItemId]) -> Result<Bytes, Refusal> {
+    pub(crate) fn get_items(&self, ids: &[ItemId]) -> Result<Body, Refusal> {
         if ids.len() > PAGE_ITEMS_MAX as usize {
             return Err(Refusal::field("ids", format!("at most {PAGE_ITEMS_MAX} items, not {}", ids.len())));
         }
-        Ok(shown::items(&self.offered_rows(&ids.iter().map(|id| ItemKey::from(*id)).collect::<Vec<_>>())))
+        let keys: Vec<_> = ids.iter().copied().map(ItemKey::from).collect();
+        Ok(Body::Items(proto::Items { items: self.offered_items(&keys) }))
     }
 
-    pub(crate) fn search(&self, query: &proto::Search) -> Result<Bytes, Refusal> {
+    pub(crate) fn search(&self, query: &proto::Search) -> Result<Body, Refusal> {
         let (keys, next) = self.search.keywords.find(&keyword_query(query)?);
         Ok(self.search_page(&keys, next))
     }
 
-    pub(crate) fn search_text(&self, query: proto::TextSearch) -> Result<Bytes, Refusal> {
+    pub(crate) fn search_text(&self, query: proto::TextSearch) -> Result<Body, Refusal> {
         if query.text.chars().count() > SEARCH_TEXT_CHARS {
             return Err(Refusal::field("q", format!("at most {SEARCH_TEXT_CHARS} characters")));
         }
@@ -39,9 +39,9 @@ impl ProductDb {
         Ok(self.search_page(&keys, next))
     }
 
-    fn search_page(&self, keys: &[ItemKey], next: Option<Match>) -> Bytes {
+    fn search_page(&self, keys: &[ItemKey], next: Option<Match>) -> Body {
         let next_search = next.map(|Match { matched, created }| proto::SearchCursor { matched, created });
-        shown::page(&self.offered_rows(keys), next_search, None)
+        Body::ItemPage(proto::ItemPage { items: self.offered_items(keys), next_search, next_item: None })
     }
 
     /// A seller's own items, with a quantity of 0 too, in the order of their ids.
@@ -50,7 +50,7 @@ impl ProductDb {
         seller: u64,
         limit: u32,
         after: Option<ItemId>,
-    ) -> Result<Bytes, Refusal> {
+    ) -> Result<Body, Refusal> {
         let limit = validate::limit(limit)?;
         let own = self.by_seller.after(&self.items, seller, after.map(ItemKey::from));
         // One more than the page has: whether there are more.
@@ -58,12 +58,12 @@ impl ProductDb {
         let more = keys.len() > limit;
         keys.truncate(limit);
         let next_item = keys.last().filter(|_| more).map(|last| ItemId::from(*last));
-        Ok(shown::page(&self.offered_rows(&keys), None, next_item))
+        Ok(Body::ItemPage(proto::ItemPage { items: self.offered_items(&keys), next_search: None, next_item }))
     }
 
-    /// Those of these items that are offered, fetched from memory together.
-    fn offered_rows(&self, keys: &[ItemKey]) -> Vec<Shown<'_>> {
-        keys.iter().zip(self.items.get_many(keys)).filter_map(offered).collect()
+    fn offered_items(&self, keys: &[ItemKey]) -> Vec<proto::Item> {
+        let rows = keys.iter().zip(self.items.get_many(keys));
+        rows.filter_map(|(key, row)| Some(row.filter(|item| item.is_offered())?.to_proto(*key))).collect()
     }
 }
 
@@ -77,8 +77,4 @@ fn keyword_query(query: &proto::Search) -> Result<KeywordQuery, Refusal> {
             .map_or(Match::START, |after| Match { matched: after.matched, created: after.created }),
         limit: validate::limit(query.limit)?,
     })
-}
-
-fn offered<'a>((key, row): (&ItemKey, Option<&'a Item>)) -> Option<Shown<'a>> {
-    Some(Shown::Row(*key, row.filter(|item| item.is_offered())?))
 }

@@ -10,7 +10,6 @@ use agora_machine::{ANSWERS_BYTES_MAX, AnswersLoader, CorruptRecord, Record, Sys
 use crate::by_seller::BySeller;
 use crate::same::SameItems;
 use crate::search::SearchIndex;
-use crate::showcase::Showcase;
 use crate::state::{ProductDb, table};
 use crate::stock::Standing;
 
@@ -39,23 +38,22 @@ impl ProductDb {
     /// Checks the tables, and builds what is derived from them.
     fn derive(&mut self, answers: AnswersLoader) -> Result<(), CorruptRecord> {
         let items = &self.items;
-        let (search, answers, same, by_seller, removed, showcase) = std::thread::scope(|scope| {
+        let (search, answers, same, by_seller, removed) = std::thread::scope(|scope| {
             let search = scope.spawn(|| SearchIndex::build(items));
             let answers = answers.finish()?;
             self.audit()?;
             let (same, by_seller) = (SameItems::build(items), BySeller::build(items));
             let idle = items.iter().filter(|(_, item)| !item.is_offered() && item.reserved == 0);
             let removed = idle.map(|(key, _)| key).collect();
-            let showcase = Showcase::build(items, self.books().items);
             let search = search.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-            Ok((search, answers, same, by_seller, removed, showcase))
+            Ok((search, answers, same, by_seller, removed))
         })?;
         self.search = search.map_err(|twin| CorruptRecord {
             key: self.items.record_key(&twin).to_vec(),
             why: "its place in the order of creation is another item's".into(),
         })?;
         (self.answers, self.same, self.by_seller) = (answers, same, by_seller);
-        (self.removed, self.showcase) = (removed, showcase);
+        self.removed = removed;
         for (id, reservation) in self.reservations.iter() {
             let is_sold = reservation.standing == Standing::Committed;
             let order = if is_sold { &mut self.sold } else { &mut self.due };

@@ -18,6 +18,10 @@ use crate::validate;
 /// What so many commands need is fetched from memory together, and is still at hand for the last of them.
 const PREFETCHED: usize = 64;
 
+/// The checksum covers the wire form of the searchable items among this many latest registrations. That is
+/// redundant, but released builds include it, and replicas must agree during a rolling upgrade.
+const CHECKSUMMED_NEWEST: u64 = 1 << 16;
+
 impl StateMachine for ProductDb {
     const RULES: u32 = 3;
     const REPLAYS_FROM: u32 = 2;
@@ -48,19 +52,18 @@ impl StateMachine for ProductDb {
     }
 
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
-        Ok(match request::query(query)? {
-            query::Body::GetItems(get) => self.get_items(&get.ids).unwrap_or_else(refused),
-            query::Body::Search(search) => self.search(&search).unwrap_or_else(refused),
+        let result = match request::query(query)? {
+            query::Body::GetItems(get) => self.get_items(&get.ids),
+            query::Body::Search(search) => self.search(&search),
+            query::Body::TextSearch(search) => self.search_text(search),
             query::Body::ListItemsOfSeller(list) => {
-                self.items_of_seller(list.seller_id, list.limit, list.after).unwrap_or_else(refused)
+                self.items_of_seller(list.seller_id, list.limit, list.after)
             }
-            query::Body::GetSellerRating(get) => encode(self.seller_rating(get.seller_id)),
-            query::Body::TextSearch(search) => self.search_text(search).unwrap_or_else(refused),
-            query::Body::GetTotals(_) => encode(Body::Totals(self.books().to_proto())),
-            query::Body::ListSold(list) => {
-                self.list_sold(self.system.uptime(local_now), list.limit).map_or_else(refused, encode)
-            }
-        })
+            query::Body::GetSellerRating(get) => Ok(self.seller_rating(get.seller_id)),
+            query::Body::GetTotals(_) => Ok(Body::Totals(self.books().to_proto())),
+            query::Body::ListSold(list) => self.list_sold(self.system.uptime(local_now), list.limit),
+        };
+        Ok(result.map_or_else(refused, encode))
     }
 
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes> {
@@ -76,7 +79,12 @@ impl StateMachine for ProductDb {
     }
 
     fn indexes(&self) -> Box<dyn Iterator<Item = Record> + '_> {
-        Box::new(self.search.keywords.records().chain(self.showcase.records()))
+        let (index, cutoff) = (&self.search.keywords, self.books().items.saturating_sub(CHECKSUMMED_NEWEST));
+        let newest = index.keys.iter().skip_while(move |(created, _)| *created <= cutoff);
+        Box::new(index.records().chain(newest.filter_map(|(created, key)| {
+            let value = self.items.get(key)?.to_proto(*key).encode_to_vec().into();
+            Some(Record { key: created.to_be_bytes().to_vec().into(), value })
+        })))
     }
 
     fn load(records: impl Iterator<Item = Record>) -> Result<Self, CorruptRecord> {
@@ -144,7 +152,7 @@ impl ProductDb {
         let answer = match request {
             Request::Register(item) => self.register_item(item),
             Request::ChangePrice { seller, item, price_cents } => {
-                return self.change_price(*seller, *item, *price_cents);
+                self.change_price(*seller, *item, *price_cents)
             }
             Request::UpdateUnits { seller, item, delta } => self.update_units(*seller, *item, *delta),
             Request::Remove { seller, item } => self.remove_item(*seller, *item),
@@ -153,7 +161,7 @@ impl ProductDb {
             Request::Commit { id, authorization_id } => self.commit_reservation(now, *id, authorization_id),
             Request::Release(id) => self.release_reservation(now, *id),
             Request::ForgetSold(ids) => self.forget_sold(now, ids),
-            Request::Edit { item, edit } => return self.edit_item(*item, edit),
+            Request::Edit { item, edit } => self.edit_item(*item, edit),
             Request::Withdraw { seller } => self.withdraw_items(*seller),
             Request::ClaimKey => Ok(Body::Done(Done {})),
             Request::Sweep => {

@@ -7,17 +7,7 @@ use crate::state::ProductDb;
 impl ProductDb {
     /// All items that were not removed, by id.
     pub fn scan_items(&self) -> impl Iterator<Item = proto::Item> + '_ {
-        self.items.iter().filter(|(_, item)| item.is_offered()).map(|(key, item)| proto::Item {
-            id: Some(key.into()),
-            seller_id: item.seller,
-            name: item.name.to_string(),
-            keywords: item.keywords.iter().map(str::to_owned).collect(),
-            condition: proto::Condition::from(item.condition).into(),
-            price_cents: item.price_cents,
-            quantity: item.quantity,
-            thumbs_up: item.thumbs_up,
-            thumbs_down: item.thumbs_down,
-        })
+        self.items.iter().filter(|(_, item)| item.is_offered()).map(|(key, item)| item.to_proto(key))
     }
 
     /// All reservations on record, in any state, by purchase id.

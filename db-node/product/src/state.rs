@@ -13,7 +13,6 @@ use crate::feedback::{Rating, Vote};
 use crate::item::{Item, ItemKey};
 use crate::same::SameItems;
 use crate::search::SearchIndex;
-use crate::showcase::Showcase;
 use crate::stock::{Books, PurchaseId, Reservation};
 
 /// The tables' ids: part of the format on disk.
@@ -43,7 +42,6 @@ pub struct ProductDb {
     pub(crate) books: Table<(), Books>,
     /// The last number given in each category.
     pub(crate) categories: Table<u32, u64>,
-    /// A row is changed by [`ProductDb::update_item`] and [`ProductDb::edit_item`] only.
     pub(crate) items: DenseTable<ItemKey, Item>,
     /// Sellers with a vote or a sale.
     pub(crate) sellers: Table<u64, Rating>,
@@ -53,7 +51,6 @@ pub struct ProductDb {
 
     // Derived from the items that are offered.
     pub(crate) search: SearchIndex,
-    pub(crate) showcase: Showcase,
     pub(crate) same: SameItems,
     pub(crate) by_seller: BySeller,
     // Derived from the other items: those that nothing is reserved of, and that a sweep may drop.
@@ -83,7 +80,6 @@ impl ProductDb {
             votes: Table::new(table::VOTES),
             reservations: Table::new(table::RESERVATIONS),
             search: SearchIndex::default(),
-            showcase: Showcase::default(),
             same: SameItems::default(),
             by_seller: BySeller::default(),
             removed: OrdSet::new(),
@@ -100,15 +96,6 @@ impl ProductDb {
         let mut books = self.books();
         change(&mut books);
         self.books.insert((), books);
-    }
-
-    /// Changes an item, if it is there, and returns what the change returns.
-    pub(crate) fn update_item<T>(&mut self, key: ItemKey, change: impl FnOnce(&mut Item) -> T) -> Option<T> {
-        self.items.update(&key, |item| {
-            let changed = change(item);
-            self.showcase.note(key, item);
-            changed
-        })
     }
 
     /// The item, if it is offered.

@@ -35,7 +35,7 @@ impl ProductDb {
             return;
         };
         let (was_shown, offered) = (item.is_shown(), item.is_offered());
-        self.update_item(key, |item| match movement {
+        self.items.update(&key, |item| match movement {
             Movement::List => item.quantity += units,
             Movement::Unlist => item.quantity -= units,
             Movement::Hold => {
