@@ -7,7 +7,6 @@ use agora_proto::product::response::Body;
 
 use crate::bounds::{CATEGORIES_MAX, ITEMS_MAX, SWEEP_MOST};
 use crate::item::{Item, ItemKey, Listing};
-use crate::same::Likeness;
 use crate::state::ProductDb;
 use crate::stock::Movement;
 use crate::validate;
@@ -21,8 +20,7 @@ impl ProductDb {
     /// Puts an item on sale, or adds to the one that is the same.
     pub(crate) fn register_item(&mut self, wanted: &proto::RegisterItem) -> Result<Body, Refusal> {
         let item = new_item(wanted)?;
-        let likeness = Likeness::of(wanted.category, &item);
-        if let Some(key) = self.same.find(&self.items, likeness, wanted.category, &item) {
+        if let Some(key) = self.duplicates.find(&self.items, wanted.category, &item) {
             let quantity = self.list_units(key, "quantity", wanted.quantity)?;
             return Ok(registered(key, quantity, true));
         }
@@ -41,7 +39,7 @@ impl ProductDb {
             books.items += 1;
             created = books.items;
         });
-        self.same.insert(&self.items, (likeness, item.price_cents, key));
+        self.duplicates.insert(key, &item);
         self.by_seller.insert(item.seller, key);
         self.items.insert(key, Item { created, ..item });
         self.move_units(key, Movement::List, wanted.quantity);
@@ -79,10 +77,10 @@ impl ProductDb {
         if item.price_cents == price_cents {
             return Ok(Body::Item(item.to_proto(key)));
         }
-        let entry = (Likeness::of(key.category, item), item.price_cents, key);
-        self.same.reprice(&self.items, entry, price_cents);
         let changed = self.items.update(&key, |item| {
+            self.duplicates.remove(key, item);
             item.price_cents = price_cents;
+            self.duplicates.insert(key, item);
             Body::Item(item.to_proto(key))
         });
         changed.ok_or_else(|| not_found(key))
@@ -92,8 +90,8 @@ impl ProductDb {
     pub(crate) fn edit_item(&mut self, key: ItemKey, edit: &proto::EditItem) -> Result<Body, Refusal> {
         let old = self.own(edit.seller_id, key)?.clone();
         let new = edited(old.clone(), edit)?;
-        self.same.remove(&self.items, (Likeness::of(key.category, &old), old.price_cents, key));
-        self.same.insert(&self.items, (Likeness::of(key.category, &new), new.price_cents, key));
+        self.duplicates.remove(key, &old);
+        self.duplicates.insert(key, &new);
         if old.is_shown() {
             self.search.remove(key, &old);
             self.search.insert(key, &new);
@@ -134,11 +132,12 @@ impl ProductDb {
     pub(crate) fn remove_item(&mut self, seller: u64, key: ItemKey) -> Result<Body, Refusal> {
         let item = self.own(seller, key)?;
         let (quantity, reserved) = (item.quantity, item.reserved);
-        let entry = (Likeness::of(key.category, item), item.price_cents, key);
-        self.same.remove(&self.items, entry);
         self.move_units(key, Movement::Unlist, quantity);
         self.by_seller.remove(seller, key);
-        self.items.update(&key, |item| item.listing = Listing::Removed);
+        self.items.update(&key, |item| {
+            self.duplicates.remove(key, item);
+            item.listing = Listing::Removed;
+        });
         if reserved == 0 {
             self.removed.insert(key);
         }

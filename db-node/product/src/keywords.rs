@@ -34,21 +34,12 @@ impl Keywords {
 
     /// As they were written, in the order they were given.
     pub fn iter(&self) -> impl Iterator<Item = &str> {
-        // By bytes: to decode characters would take longer, for each item of each page.
-        let mut rest = self.0.as_str();
-        std::iter::from_fn(move || {
-            let end = rest.bytes().position(|byte| byte == SEPARATOR as u8).unwrap_or(rest.len());
-            let word = rest.get(..end).filter(|_| !rest.is_empty())?;
-            rest = rest.get(end + 1..).unwrap_or_default();
-            Some(word)
-        })
-        .filter(|word| !word.is_empty())
+        self.0.split(SEPARATOR).filter(|word| !word.is_empty())
     }
 
     /// How they are compared, and searched.
     pub fn folded(&self) -> impl Iterator<Item = Cow<'_, str>> {
-        // Asked of all at once, and without a branch for each byte: the lengths of words can't be foreseen.
-        let are_plain = self.0.bytes().fold(true, |all, byte| all & is_plain(byte));
+        let are_plain = self.0.bytes().all(is_plain);
         self.iter().enumerate().filter_map(move |(before, word)| match are_plain {
             true => Some(Cow::Borrowed(word)),
             // An item that was listed by earlier rules may have words that were not the same then.
@@ -66,7 +57,7 @@ impl Keywords {
 
 /// Whether a byte is a character that folding leaves as it is, wherever it stands.
 fn is_plain(byte: u8) -> bool {
-    byte.is_ascii() & !byte.is_ascii_uppercase() & (byte != b' ')
+    byte.is_ascii() && !byte.is_ascii_uppercase() && byte != b' '
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@
 mod audit;
 pub mod bounds;
 mod by_seller;
+mod duplicates;
 mod feedback;
 mod item;
 mod items;
@@ -26,7 +27,6 @@ mod listing;
 mod load;
 mod machine;
 mod request;
-mod same;
 mod scan;
 mod search;
 mod state;

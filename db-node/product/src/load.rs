@@ -8,7 +8,7 @@ use std::iter::from_fn;
 use agora_machine::{ANSWERS_BYTES_MAX, AnswersLoader, CorruptRecord, Record, System};
 
 use crate::by_seller::BySeller;
-use crate::same::SameItems;
+use crate::duplicates::Duplicates;
 use crate::search::SearchIndex;
 use crate::state::{ProductDb, table};
 use crate::stock::Standing;
@@ -38,21 +38,21 @@ impl ProductDb {
     /// Checks the tables, and builds what is derived from them.
     fn derive(&mut self, answers: AnswersLoader) -> Result<(), CorruptRecord> {
         let items = &self.items;
-        let (search, answers, same, by_seller, removed) = std::thread::scope(|scope| {
+        let (search, answers, duplicates, by_seller, removed) = std::thread::scope(|scope| {
             let search = scope.spawn(|| SearchIndex::build(items));
             let answers = answers.finish()?;
             self.audit()?;
-            let (same, by_seller) = (SameItems::build(items), BySeller::build(items));
+            let (duplicates, by_seller) = (Duplicates::build(items), BySeller::build(items));
             let idle = items.iter().filter(|(_, item)| !item.is_offered() && item.reserved == 0);
             let removed = idle.map(|(key, _)| key).collect();
             let search = search.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-            Ok((search, answers, same, by_seller, removed))
+            Ok((search, answers, duplicates, by_seller, removed))
         })?;
         self.search = search.map_err(|twin| CorruptRecord {
             key: self.items.record_key(&twin).to_vec(),
             why: "its place in the order of creation is another item's".into(),
         })?;
-        (self.answers, self.same, self.by_seller) = (answers, same, by_seller);
+        (self.answers, self.duplicates, self.by_seller) = (answers, duplicates, by_seller);
         self.removed = removed;
         for (id, reservation) in self.reservations.iter() {
             let is_sold = reservation.standing == Standing::Committed;

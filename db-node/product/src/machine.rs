@@ -10,13 +10,10 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::bounds::FORGET_ALONG;
-use crate::request::{self, Decoded, Identity, Request};
+use crate::request::{self, Identity, Request};
 use crate::state::ProductDb;
 use crate::sweep::ANSWER_KEPT_MS;
 use crate::validate;
-
-/// What so many commands need is fetched from memory together, and is still at hand for the last of them.
-const PREFETCHED: usize = 64;
 
 /// The checksum covers the wire form of the searchable items among this many latest registrations. That is
 /// redundant, but released builds include it, and replicas must agree during a rolling upgrade.
@@ -35,20 +32,23 @@ impl StateMachine for ProductDb {
     }
 
     fn apply(&mut self, now: Timestamp, command: &[u8]) -> Bytes {
-        self.answer(now, command, request::command(command))
-    }
-
-    fn apply_all(&mut self, commands: &[(Timestamp, Bytes)]) -> Vec<Bytes> {
-        let mut responses = Vec::with_capacity(commands.len());
-        for commands in commands.chunks(PREFETCHED) {
-            let decoded: Vec<_> =
-                commands.iter().map(|(_, command)| request::command(command.clone())).collect();
-            self.prefetch(&decoded);
-            responses.extend(
-                commands.iter().zip(decoded).map(|((now, bytes), command)| self.answer(*now, bytes, command)),
-            );
+        let highest_number = || self.categories.iter().map(|(_, last)| *last).max().unwrap_or(0);
+        if self.system.apply(now, command, highest_number) {
+            return encode(Body::Done(Done {}));
         }
-        responses
+        let now = self.system.uptime(now);
+        match request::command(command) {
+            // Before deduplication: an older build cannot parse these, and so records nothing.
+            Ok((_, Request::Edit { .. } | Request::Withdraw { .. })) if !self.system.has_edits() => {
+                refused(Refusal::upgrade_pending())
+            }
+            Ok((Some(Identity { key, fingerprint }), request)) => {
+                let header = System::header(command, || request.owner());
+                self.once(now, &Call { key, fingerprint, header }, &request)
+            }
+            Ok((None, request)) => self.execute(now, &request).unwrap_or_else(refused),
+            Err(Malformed(why)) => refused(Refusal::new(Code::MalformedRequest, why)),
+        }
     }
 
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
@@ -93,35 +93,6 @@ impl StateMachine for ProductDb {
 }
 
 impl ProductDb {
-    /// In a large state a command takes less time than to wait for its row and for its key's place.
-    fn prefetch(&self, commands: &[Decoded]) {
-        let commands = || commands.iter().flatten();
-        self.answers.prefetch(commands().filter_map(|(identity, _)| Some(&identity.as_ref()?.key)));
-        let items: Vec<_> = commands().filter_map(|(_, request)| request.item()).collect();
-        std::hint::black_box(self.items.get_many(&items));
-        self.items.prefetch_for_changes(items.into_iter());
-    }
-
-    fn answer(&mut self, now: Timestamp, bytes: &[u8], command: Decoded) -> Bytes {
-        let highest_number = || self.categories.iter().map(|(_, last)| *last).max().unwrap_or(0);
-        if self.system.apply(now, bytes, highest_number) {
-            return encode(Body::Done(Done {}));
-        }
-        let now = self.system.uptime(now);
-        match command {
-            // Before deduplication: an older build cannot parse these, and so records nothing.
-            Ok((_, Request::Edit { .. } | Request::Withdraw { .. })) if !self.system.has_edits() => {
-                refused(Refusal::upgrade_pending())
-            }
-            Ok((Some(Identity { key, fingerprint }), request)) => {
-                let header = System::header(bytes, || request.owner());
-                self.once(now, &Call { key, fingerprint, header }, &request)
-            }
-            Ok((None, request)) => self.execute(now, &request).unwrap_or_else(refused),
-            Err(Malformed(why)) => refused(Refusal::new(Code::MalformedRequest, why)),
-        }
-    }
-
     /// Executes a command that is new, and answers one that is not as it was answered first. Refusals are remembered too,
     /// so that a repetition can't succeed behind the back of a client that was told no; but not that something was full,
     /// because the client is told to try again.

@@ -8,7 +8,6 @@ use agora_proto::product::{
     ChangePrice, Command, EditItem, GiveFeedback, Query, RegisterItem, ReserveLine, UpdateUnits, command,
     query,
 };
-use bytes::Buf;
 use prost::Message;
 
 use crate::item::ItemKey;
@@ -37,13 +36,9 @@ pub enum Request {
     Sweep,
 }
 
-/// A command as it was read.
-pub type Decoded = Result<(Option<Identity>, Request), Malformed>;
-
-/// Reads a command. Out of `Bytes` it copies less.
-pub fn command(bytes: impl Buf) -> Decoded {
-    if bytes.remaining() > COMMAND_BYTES {
-        return Err(Malformed(format!("at most {COMMAND_BYTES} bytes, not {}", bytes.remaining())));
+pub fn command(bytes: &[u8]) -> Result<(Option<Identity>, Request), Malformed> {
+    if bytes.len() > COMMAND_BYTES {
+        return Err(Malformed(format!("at most {COMMAND_BYTES} bytes, not {}", bytes.len())));
     }
     let command = Command::decode(bytes).map_err(|error| Malformed(error.to_string()))?;
     let body = command.body.ok_or_else(|| Malformed("no command that is known".into()))?;
@@ -101,17 +96,6 @@ impl Request {
             Request::Feedback { buyer, .. } | Request::Reserve { buyer, .. } => Role::Buyer.owner(*buyer),
             Request::Edit { edit, .. } => Role::Seller.owner(edit.seller_id),
             _ => 0,
-        }
-    }
-
-    /// The item that it changes, if it names just one.
-    pub fn item(&self) -> Option<ItemKey> {
-        match self {
-            Request::ChangePrice { item, .. }
-            | Request::UpdateUnits { item, .. }
-            | Request::Remove { item, .. }
-            | Request::Feedback { item, .. } => Some(*item),
-            _ => None,
         }
     }
 

@@ -9,9 +9,9 @@ use agora_machine::{
 use imbl::OrdSet;
 
 use crate::by_seller::BySeller;
+use crate::duplicates::Duplicates;
 use crate::feedback::{Rating, Vote};
 use crate::item::{Item, ItemKey};
-use crate::same::SameItems;
 use crate::search::SearchIndex;
 use crate::stock::{Books, PurchaseId, Reservation};
 
@@ -51,7 +51,7 @@ pub struct ProductDb {
 
     // Derived from the items that are offered.
     pub(crate) search: SearchIndex,
-    pub(crate) same: SameItems,
+    pub(crate) duplicates: Duplicates,
     pub(crate) by_seller: BySeller,
     // Derived from the other items: those that nothing is reserved of, and that a sweep may drop.
     pub(crate) removed: OrdSet<ItemKey>,
@@ -80,7 +80,7 @@ impl ProductDb {
             votes: Table::new(table::VOTES),
             reservations: Table::new(table::RESERVATIONS),
             search: SearchIndex::default(),
-            same: SameItems::default(),
+            duplicates: Duplicates::default(),
             by_seller: BySeller::default(),
             removed: OrdSet::new(),
             due: OrdSet::new(),
