@@ -1,4 +1,4 @@
-//! Accounts: who buyers and sellers are. A username belongs to one account of its role; ids count per role.
+//! Buyer and seller accounts. Usernames and ids are unique per role.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ pub(crate) struct AccountRow {
     items_purchased: u64,
 }
 
-/// All accounts, found by id and by username.
+/// All accounts, indexed by username.
 #[derive(Clone, Debug)]
 pub(crate) struct Accounts {
     pub(crate) rows: Table<UserKey, AccountRow>,
@@ -87,7 +87,6 @@ impl Accounts {
         Ok(id)
     }
 
-    /// Counts units that a buyer has bought.
     pub(crate) fn add_items_purchased(&mut self, buyer_id: u64, units: u64) {
         self.rows.update(&UserKey::buyer(buyer_id), |row| {
             row.items_purchased = row.items_purchased.saturating_add(units);
@@ -121,12 +120,11 @@ impl Accounts {
         }
     }
 
-    /// Takes a record in, with its username.
     pub(crate) fn load(&mut self, record: &Record) -> Result<(), CorruptRecord> {
         self.rows.load(record)
     }
 
-    /// Rebuilds the usernames from the rows.
+    /// Rebuilds the username indexes.
     pub(crate) fn index(&mut self) -> Result<(), CorruptRecord> {
         let names: Vec<_> = self
             .rows

@@ -1,7 +1,7 @@
-//! Carts: the active cart of each buyer's session, and the saved cart of each buyer.
+//! Carts: an active one per buyer session, and a saved one per buyer.
 //!
-//! A saved cart has a version that grows with each change, and each session knows the version that it saw last. A save
-//! that expects another version than there is gets a conflict: of two sessions that save at the same time, one is told.
+//! Saves use optimistic concurrency control. Each change increments the saved cart's version, and a save that
+//! expects another version, by default the one its session last saw, fails with a conflict.
 
 use agora_machine::{CorruptRecord, Record, Table, TableId, Timestamp};
 use agora_proto::common::{self, Code, Refusal};
@@ -15,14 +15,13 @@ use crate::keys::{ItemKey, TokenHash};
 use crate::state::CustomerDb;
 use crate::validate;
 
-/// So many units of an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Line {
     pub item: ItemKey,
     pub quantity: u32,
 }
 
-/// The lines of a cart in the order of their items, each item once.
+/// Sorted by item, without duplicates.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Lines(pub(crate) Vec<Line>);
 
@@ -35,7 +34,7 @@ impl Lines {
         self.find(item).ok().and_then(|at| self.0.get(at)).map_or(0, |line| line.quantity)
     }
 
-    /// Makes this the quantity of the item: none removes the line.
+    /// A quantity of 0 removes the line.
     fn set(&mut self, item: ItemKey, quantity: u32) {
         match (self.find(item), quantity) {
             (Ok(at), 0) => drop(self.0.remove(at)),
@@ -49,7 +48,7 @@ impl Lines {
         }
     }
 
-    /// Takes as much of each line out as there is; says whether anything was.
+    /// Saturating. Returns whether anything changed.
     fn subtract(&mut self, bought: &[Line]) -> bool {
         let mut changed = false;
         for line in bought {
@@ -78,7 +77,6 @@ pub(crate) struct SavedCart {
     lines: Lines,
 }
 
-/// All carts.
 #[derive(Clone, Debug)]
 pub(crate) struct Carts {
     pub(crate) active: Table<TokenHash, ActiveCart>,
@@ -113,7 +111,7 @@ impl Carts {
         self.active.update(token, |cart| cart.lines.set(item, quantity));
     }
 
-    /// Writes the buyer's saved cart as its next version, which the session has thereby seen.
+    /// Writes the next version of the saved cart, and marks it as seen by the session.
     fn save(&mut self, token: &TokenHash, buyer_id: u64, lines: Lines) -> u64 {
         let version = self.saved_version(buyer_id).saturating_add(1);
         self.saved.insert(buyer_id, SavedCart { version, lines });
@@ -130,7 +128,7 @@ impl Carts {
         self.active.update(token, |cart| *cart = ActiveCart { lines: Lines::default(), seen_version });
     }
 
-    /// Takes what was bought out of the cart of the session that bought it, if it is still there, and out of the saved cart.
+    /// Removes purchased units from the saved cart and, if the session still exists, from its cart.
     pub(crate) fn subtract(&mut self, session: Option<&TokenHash>, buyer_id: u64, bought: &[Line]) {
         if let Some(token) = session {
             self.active.update(token, |cart| cart.lines.subtract(bought));
@@ -141,7 +139,7 @@ impl Carts {
             saved.version = before.saturating_add(1);
             if let Some(token) = session {
                 self.active.update(token, |cart| {
-                    // The session knows of this change if it knew of the one before; else it is still to be told of that.
+                    // A session that missed an earlier change must still get its conflict.
                     if cart.seen_version == before {
                         cart.seen_version = saved.version;
                     }

@@ -1,5 +1,4 @@
-//! Replicated time, as it was when the last command was applied. It is part of the state, so that queries have a time, and
-//! so that it does not go back over a restart.
+//! Log time. It is stored so that queries can use it, and so that it stays monotonic across restarts.
 
 use agora_machine::{Table, TableId, Timestamp};
 

@@ -1,4 +1,6 @@
-//! Commands: from bytes to the rule that they follow, and back to bytes.
+//! Decodes and dispatches commands.
+//!
+//! The deduplication table stores refusals with their text, so rewording one changes the state checksum.
 
 use agora_machine::{Malformed, Timestamp};
 use agora_proto::common::{Code, Refusal};
@@ -8,15 +10,15 @@ use agora_proto::limits::COMMAND_BYTES;
 use bytes::Bytes;
 use prost::Message;
 
+use crate::dedup::DedupKeys;
 use crate::keys::TokenHash;
-use crate::once::Once;
 use crate::state::CustomerDb;
 use crate::validate;
 
-/// A command as it is applied.
+/// A well-formed command.
 pub(crate) struct Parsed {
     session: Option<TokenHash>,
-    once: Option<Once>,
+    once: Option<DedupKeys>,
     change: Change,
 }
 
@@ -26,7 +28,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Parsed, Malformed> {
     }
     let command = Command::decode(bytes).map_err(|error| Malformed(format!("no command: {error}")))?;
     let malformed = |refusal: Refusal| Malformed(format!("{} {}", refusal.field, refusal.detail));
-    let once = command.idempotency.as_ref().map(|key| Once::new(key, command.claim.as_ref()));
+    let once = command.idempotency.as_ref().map(|key| DedupKeys::new(key, command.claim.as_ref()));
     let once = once.transpose().map_err(malformed)?;
     if once.is_none() && command.claim.is_some() {
         return Err(Malformed("a claim without an idempotency key".into()));

@@ -1,9 +1,9 @@
-//! The keys of the tables, as types that can't be mistaken for each other.
+//! Newtypes for table keys.
 
 use agora_proto::common;
 use serde::{Deserialize, Serialize};
 
-/// What an account is for. Part of the format on disk: variants are only added, at the end.
+/// Part of the disk format: only append variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) enum Role {
     Buyer,
@@ -49,11 +49,11 @@ impl From<ItemKey> for common::ItemId {
     }
 }
 
-/// A purchase, named by the frontend that began it.
+/// A purchase id, chosen by the frontend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct PurchaseKey(pub [u8; 16]);
 
-/// A claim of unfinished purchases, named by the frontend that makes it.
+/// The id of a claim on unfinished purchases, chosen by the frontend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct ClaimKey(pub [u8; 16]);
 

@@ -1,28 +1,31 @@
 //! The customer database: accounts, sessions, carts and purchases, as a pure state machine.
 //!
-//! [`CustomerDb`] knows no disk, no network and no clock: time is what the log says it is. Every rule and limit is checked
-//! here, whatever a frontend has checked before. What holds after each command:
+//! [`CustomerDb`] does no I/O and takes its time from the log. It enforces every rule and limit itself,
+//! regardless of the frontends' checks. `tables` holds the data and its indexes; the other modules implement
+//! commands and queries.
 //!
-//! - a username belongs to one account of its role, and accounts are never removed;
-//! - a session belongs to an account; a buyer's session has an active cart, and nothing else has one;
-//! - a saved cart's version grows with each of its changes;
-//! - a purchase ends once: completed or aborted, never both; the completed ones of a buyer are numbered 1, 2, 3…;
-//! - a purchase is unfinished, and can be claimed by whoever finishes it, until it is completed, or aborted with nothing
-//!   owed;
-//! - a refused command changes nothing but the time, the login throttle, and the answer that is remembered under its key.
+//! Invariants:
+//!
+//! - A username belongs to one account per role, and accounts are never removed.
+//! - A session belongs to an account. Exactly the buyers' sessions have an active cart.
+//! - A saved cart's version increases with each change.
+//! - A purchase is completed or aborted, never both. A buyer's completed purchases are numbered consecutively
+//!   from 1.
+//! - A purchase can be claimed for recovery until it is completed, or aborted with no void owed.
+//! - A refused command changes only the time, the login throttle and the deduplication table.
 
 mod accounts;
 mod carts;
 mod clock;
 mod commands;
-mod finishing;
+mod dedup;
 mod keys;
 mod limits;
 mod login;
-mod once;
 mod purchase_records;
 mod purchases;
 mod queries;
+mod recovery;
 mod sales;
 mod scan;
 mod security;

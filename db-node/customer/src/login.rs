@@ -1,6 +1,7 @@
 //! Password checks. A frontend fetches a challenge, runs Argon2, and reports the result in a command.
 //!
-//! The verdict falls in the log, so concurrent guesses cannot outrun the throttle, nor a login a password change.
+//! The log decides the outcome, so concurrent guesses cannot outrun the throttle, and a login cannot race a
+//! password change.
 
 use agora_machine::Timestamp;
 use agora_proto::common::Refusal;
@@ -49,7 +50,7 @@ impl CustomerDb {
         Ok(Body::Challenge(Challenge { attempt: Some(attempt), credentials }))
     }
 
-    /// Asked before deduplication, whose refusals would tell a right guess from a wrong one.
+    /// Runs before deduplication, whose refusals would reveal whether a guess was right.
     pub(crate) fn throttled(&self, now: Timestamp, change: &Change) -> Option<Throttled> {
         let attempt = match change {
             Change::FailLogin(attempt) => *attempt,

@@ -1,4 +1,4 @@
-//! What is kept of purchases: those under way, the history of each buyer, and for a while the aborted ones.
+//! The purchase table: purchases in flight, each buyer's history, and recent aborts.
 
 use agora_machine::{CorruptRecord, Record, Table, TableId, Timestamp};
 use agora_proto::common::{self, Refusal};
@@ -11,29 +11,29 @@ use serde::{Deserialize, Serialize};
 use crate::carts::Line;
 use crate::keys::{ItemKey, PurchaseKey, SaleKey, TokenHash};
 use crate::limits::{PURCHASE_KEPT, ms};
-use crate::unfinished::{Left, Unfinished};
+use crate::unfinished::{Pending, Unfinished};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PurchaseRow {
     pub buyer_id: u64,
-    /// The session whose cart it is. It may have ended meanwhile.
+    /// The session that began it, which may have ended since.
     pub token: TokenHash,
     pub begun_ms: u64,
     pub outcome: Outcome,
 }
 
-/// How far a purchase is. Part of the format on disk: variants are only added, at the end.
+/// Part of the disk format: only append variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Outcome {
-    /// Its lines are frozen; stock and money are being taken.
+    /// The lines are frozen and the saga is running.
     Started { lines: Vec<Line> },
-    /// It is in the history, as the `number`th of its buyer.
+    /// `number` is its position in the buyer's history.
     Completed { number: u64, at_ms: u64, lines: Vec<BoughtLine>, total_cents: u64, authorization_id: String },
-    /// It did not come about. Its lines are dropped: nobody needs them, and who buys nothing pays nothing for the memory.
+    /// `lines` is left empty: nothing reads it, and failed purchases would be a free way to consume memory.
     Aborted { at_ms: u64, lines: Vec<Line>, reason: Reason },
 }
 
-/// A line of a purchase with all that is known since its stock was reserved.
+/// A line with the details from its reservation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BoughtLine {
     pub item: ItemKey,
@@ -43,7 +43,7 @@ pub(crate) struct BoughtLine {
     pub seller_id: u64,
 }
 
-/// Why a purchase was aborted: a refusal.
+/// The refusal that aborted a purchase.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Reason {
     pub code: i32,
@@ -52,7 +52,6 @@ pub(crate) struct Reason {
 }
 
 impl PurchaseRow {
-    /// When it was completed or aborted, if it was.
     pub(crate) fn ended_ms(&self) -> Option<u64> {
         match &self.outcome {
             Outcome::Started { .. } => None,
@@ -60,7 +59,6 @@ impl PurchaseRow {
         }
     }
 
-    /// When it was aborted, if it was.
     fn aborted_ms(&self) -> Option<u64> {
         match &self.outcome {
             Outcome::Aborted { at_ms, .. } => Some(*at_ms),
@@ -68,8 +66,8 @@ impl PurchaseRow {
         }
     }
 
-    /// Whether it was begun so long ago that its reservation may have ended, and have been forgotten, meanwhile. Then nobody can tell
-    /// any more whether its payment was asked for. Half of the time, since the other database has a clock of its own.
+    /// Whether the reservation may have been deleted, which leaves it unknown whether a payment was
+    /// requested. Uses half the retention time, since the product database has its own clock.
     pub(crate) fn reservation_may_be_forgotten(&self, now: Timestamp) -> bool {
         now.0.saturating_sub(self.begun_ms) >= ms(RESERVATION_KEPT) / 2
     }
@@ -125,21 +123,20 @@ fn bought_to_wire(line: &BoughtLine) -> PurchaseLine {
     }
 }
 
-/// All purchases, found by id, by buyer, by session, and by the time at which they may be forgotten.
 #[derive(Clone, Debug)]
 pub(crate) struct Purchases {
     pub(crate) rows: Table<PurchaseKey, PurchaseRow>,
-    /// The dates of those whose date is not their recorded time, after a clock step or an outage.
+    /// Calendar dates, where they differ from the recorded time after a clock step or an outage.
     pub(crate) dates: Table<PurchaseKey, u64>,
-    /// The completed ones: buyer and number.
+    /// Completed purchases by buyer and number.
     history: OrdMap<(u64, u64), PurchaseKey>,
     /// Their lines, by seller.
     pub(crate) sales: OrdSet<SaleKey>,
-    /// Those under way, by session.
+    /// Purchases in flight, by session.
     started: OrdSet<(TokenHash, PurchaseKey)>,
-    /// Those that may be forgotten some time, by age: aborted, and nothing left to do.
-    fleeting: OrdSet<(u64, PurchaseKey)>,
-    /// Those with something left to do: all that are under way, and aborted ones whose payment is still to be voided.
+    /// Aborted and settled purchases, by abort time.
+    expiring: OrdSet<(u64, PurchaseKey)>,
+    /// Purchases in flight, and aborted ones that owe a void.
     pub(crate) unfinished: Unfinished,
 }
 
@@ -151,40 +148,40 @@ impl Purchases {
             history: OrdMap::new(),
             sales: OrdSet::new(),
             started: OrdSet::new(),
-            fleeting: OrdSet::new(),
+            expiring: OrdSet::new(),
             unfinished: Unfinished::new(unfinished),
         }
     }
 
-    /// A new purchase, leased to whoever began it.
+    /// Adds a purchase, leased to the frontend that began it.
     pub(crate) fn begin(&mut self, id: PurchaseKey, row: PurchaseRow, now: Timestamp) {
         self.unfinished.lease_to_runner(id, now);
         self.put(id, row);
     }
 
-    /// The purchase has ended with nothing left to do.
+    /// Ends a purchase and its lease.
     pub(crate) fn end(&mut self, id: PurchaseKey, row: PurchaseRow) {
         self.unfinished.finish(id);
         self.put(id, row);
     }
 
-    /// The purchase has ended, and is still to be settled by whoever has the lease.
+    /// Ends a purchase whose payment the leaseholder must still void.
     pub(crate) fn end_owing(&mut self, id: PurchaseKey, row: PurchaseRow) {
         self.unfinished.owes_void(id);
         self.put(id, row);
     }
 
-    /// Nothing is left to do for an aborted purchase.
+    /// Records that an aborted purchase's payment was voided.
     pub(crate) fn settle(&mut self, id: PurchaseKey) {
         if let Some(row) = self.rows.get(&id).cloned().filter(|_| self.unfinished.contains(id)) {
             self.end(id, row);
         }
     }
 
-    /// Writes a purchase, in place of what it was before.
+    /// Inserts or replaces a row.
     fn put(&mut self, id: PurchaseKey, row: PurchaseRow) {
         self.remove(id);
-        self.enter(id, &row);
+        self.index_row(id, &row);
         self.rows.insert(id, row);
     }
 
@@ -193,12 +190,12 @@ impl Purchases {
         match old.outcome {
             Outcome::Started { .. } => drop(self.started.remove(&(old.token, id))),
             Outcome::Completed { number, .. } => drop(self.history.remove(&(old.buyer_id, number))),
-            Outcome::Aborted { at_ms, .. } => drop(self.fleeting.remove(&(at_ms, id))),
+            Outcome::Aborted { at_ms, .. } => drop(self.expiring.remove(&(at_ms, id))),
         }
     }
 
-    /// A purchase as it is told.
-    pub(crate) fn told(&self, id: PurchaseKey) -> Option<Purchase> {
+    /// The purchase in wire form.
+    pub(crate) fn get(&self, id: PurchaseKey) -> Option<Purchase> {
         let row = self.rows.get(&id)?;
         let void_owed = row.aborted_ms().is_some() && self.unfinished.contains(id);
         let purchase = row.to_wire(id);
@@ -218,8 +215,8 @@ impl Purchases {
         }
     }
 
-    /// Enters a row in the indexes; what another purchase had of its place in the history is returned.
-    fn enter(&mut self, id: PurchaseKey, row: &PurchaseRow) -> Option<PurchaseKey> {
+    /// Indexes a row. Returns any other purchase with the same buyer and number.
+    fn index_row(&mut self, id: PurchaseKey, row: &PurchaseRow) -> Option<PurchaseKey> {
         match row.outcome {
             Outcome::Started { .. } => {
                 self.started.insert((row.token, id));
@@ -232,7 +229,7 @@ impl Purchases {
             }
             Outcome::Aborted { at_ms, .. } => {
                 if !self.unfinished.contains(id) {
-                    self.fleeting.insert((at_ms, id));
+                    self.expiring.insert((at_ms, id));
                 }
                 None
             }
@@ -254,46 +251,44 @@ impl Purchases {
         let newest_first = self.history.range((buyer_id, 0)..(buyer_id, number)).rev();
         newest_first.filter_map(|((_, number), id)| {
             let row = self.rows.get(id)?;
-            Some((*number, row, self.told(*id)?))
+            Some((*number, row, self.get(*id)?))
         })
     }
 
-    /// Whether the session has a purchase under way.
-    pub(crate) fn any_under_way(&self, token: TokenHash) -> bool {
+    pub(crate) fn any_in_flight(&self, token: TokenHash) -> bool {
         let of_session = (token, PurchaseKey([0; 16]))..=(token, PurchaseKey([u8::MAX; 16]));
         self.started.range(of_session).next().is_some()
     }
 
-    /// Whether a purchase may be forgotten at this time.
-    pub(crate) fn any_over(&self, now: Timestamp) -> bool {
-        self.fleeting.get_min().is_some_and(|(since, _)| since.saturating_add(ms(PURCHASE_KEPT)) < now.0)
+    pub(crate) fn any_expired(&self, now: Timestamp) -> bool {
+        self.expiring.get_min().is_some_and(|(since, _)| since.saturating_add(ms(PURCHASE_KEPT)) < now.0)
     }
 
-    /// Forgets what may be forgotten, the oldest first and at most so many; says how many.
-    pub(crate) fn forget(&mut self, now: Timestamp, most: usize) -> usize {
-        if !self.any_over(now) {
+    /// Deletes up to `most` expired purchases, oldest first, and returns how many.
+    pub(crate) fn expire(&mut self, now: Timestamp, most: usize) -> usize {
+        if !self.any_expired(now) {
             return 0;
         }
-        let over =
-            self.fleeting.iter().take_while(|(since, _)| since.saturating_add(ms(PURCHASE_KEPT)) < now.0);
-        let over: Vec<_> = over.take(most).map(|(_, id)| *id).collect();
-        for id in &over {
+        let expired =
+            self.expiring.iter().take_while(|(since, _)| since.saturating_add(ms(PURCHASE_KEPT)) < now.0);
+        let expired: Vec<_> = expired.take(most).map(|(_, id)| *id).collect();
+        for id in &expired {
             self.remove(*id);
             self.dates.remove(id);
         }
-        over.len()
+        expired.len()
     }
 
     pub(crate) fn load(&mut self, record: &Record) -> Result<(), CorruptRecord> {
         self.rows.load(record)
     }
 
-    /// Rebuilds the indexes from the rows, and checks that the two tables fit together.
+    /// Rebuilds the indexes, and cross-checks purchases and leases.
     pub(crate) fn index(&mut self) -> Result<(), CorruptRecord> {
         let rows = &self.rows;
         self.unfinished.index(|id| {
             let is_aborted = rows.get(&id).is_some_and(|row| row.aborted_ms().is_some());
-            if is_aborted { Left::Void } else { Left::End }
+            if is_aborted { Pending::Void } else { Pending::End }
         });
         let corrupt = |id: &PurchaseKey, why: &str| {
             let key = [&[self.rows.id().0], &id.0[..]].concat();
@@ -301,16 +296,16 @@ impl Purchases {
         };
         for (id, row) in self.rows.iter() {
             if matches!(row.outcome, Outcome::Started { .. }) && !self.unfinished.contains(*id) {
-                return corrupt(id, "a purchase under way that nobody would finish");
+                return corrupt(id, "a purchase in flight without a lease");
             }
         }
         for (id, _) in self.unfinished.rows.iter() {
             if self.rows.get(id).is_none_or(|row| matches!(row.outcome, Outcome::Completed { .. })) {
-                return corrupt(id, "something is left to do for a purchase that is completed, or not there");
+                return corrupt(id, "a lease on a completed or missing purchase");
             }
         }
         for (id, row) in self.rows.clone().iter() {
-            if let Some(other) = self.enter(*id, row) {
+            if let Some(other) = self.index_row(*id, row) {
                 let why = format!(
                     "{:02x?} and {:02x?} are the same purchase of buyer {}",
                     id.0, other.0, row.buyer_id

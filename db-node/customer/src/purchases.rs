@@ -1,5 +1,5 @@
-//! Purchases: a cart is frozen, and then the purchase is completed or aborted, once. All three commands are idempotent by
-//! the purchase's id, so that any frontend can go on with what another one began.
+//! Purchases: a cart is frozen, then the purchase is completed or aborted. All three commands are idempotent
+//! by purchase id, so any frontend can resume another's saga.
 
 use agora_machine::Timestamp;
 use agora_proto::common::{Code, Refusal};
@@ -41,8 +41,8 @@ impl CustomerDb {
         if lines.is_empty() {
             return Err(Refusal::new(Code::CartEmpty, "the cart is empty: add something first"));
         }
-        if self.purchases.any_under_way(token) {
-            // The refusal is remembered under its key.
+        if self.purchases.any_in_flight(token) {
+            // Deduplication stores this refusal, hence the need for a new key.
             let detail = "another purchase of this session is under way: wait until it has ended, and then use a new \
                           Idempotency-Key";
             return Err(Refusal::new(Code::PurchaseConflict, detail));
@@ -57,7 +57,7 @@ impl CustomerDb {
         self.purchase(id)
     }
 
-    /// A purchase can be begun again by the session that began it, even after that has ended, and by the same buyer.
+    /// Only the same buyer may retry a purchase. The original session qualifies even after it has ended.
     fn check_owner(&self, row: &PurchaseRow, token: TokenHash, now: Timestamp) -> Result<(), Refusal> {
         let has_ended = row.token == token && self.sessions.active(&token, now).is_err();
         if has_ended || self.sessions.buyer(&token, now)? == row.buyer_id {
@@ -146,21 +146,21 @@ impl CustomerDb {
         let mut page = PurchasePage { items_purchased, ..PurchasePage::default() };
         let mut lines = 0_usize;
         let mut last = before;
-        for (number, row, told) in self.purchases.completed_before(buyer_id, before) {
+        for (number, row, purchase) in self.purchases.completed_before(buyer_id, before) {
             lines = lines.saturating_add(row.line_count());
             let full = page.purchases.len() == limit || lines > PAGE_LINES_MAX;
             if full && !page.purchases.is_empty() {
                 page.next = Some(PurchaseCursor { number: last });
                 break;
             }
-            page.purchases.push(told);
+            page.purchases.push(purchase);
             last = number;
         }
         Ok(Body::PurchasePage(page))
     }
 
     pub(crate) fn purchase(&self, id: PurchaseKey) -> Result<Body, Refusal> {
-        self.purchases.told(id).map(Body::Purchase).ok_or_else(purchase_not_found)
+        self.purchases.get(id).map(Body::Purchase).ok_or_else(purchase_not_found)
     }
 }
 
@@ -168,7 +168,7 @@ pub(crate) fn purchase_not_found() -> Refusal {
     Refusal::new(Code::PurchaseNotFound, "there is no purchase of that id")
 }
 
-/// The lines as reserved, which must be the frozen ones, in whatever order.
+/// Validates the reserved lines, which must equal the frozen ones in any order.
 fn bought_lines(frozen: &[Line], given: Vec<PurchaseLine>) -> Result<Vec<BoughtLine>, Refusal> {
     if given.len() > CART_LINES {
         return Err(Refusal::field("lines", format!("must be at most {CART_LINES}")));
@@ -212,15 +212,15 @@ fn check_total(lines: &[BoughtLine], total_cents: u64) -> Result<(), Refusal> {
     }
 }
 
-/// A reason is kept whatever its length, cut off: a purchase that can't be aborted would be worse.
+/// Truncates a long reason instead of rejecting it, since an abort must not fail on that.
 fn reason(given: Option<Refusal>) -> Result<Reason, Refusal> {
     let given = given.ok_or_else(|| Refusal::field("reason", "is missing"))?;
     match Code::try_from(given.code) {
         Ok(Code::Unspecified) | Err(_) => Err(Refusal::field("reason", "must have a known code")),
         Ok(code) => Ok(Reason {
             code: code.into(),
-            detail: validate::cut(given.detail, REASON_CHARS),
-            field: validate::cut(given.field, REASON_CHARS),
+            detail: validate::truncate(given.detail, REASON_CHARS),
+            field: validate::truncate(given.field, REASON_CHARS),
         }),
     }
 }

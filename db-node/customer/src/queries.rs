@@ -1,5 +1,5 @@
-//! Queries: answered from the state as it is, at the time of the last applied command. The node's own time decides nothing but
-//! whether a session's use is worth recording.
+//! Decodes and dispatches queries. Expiry is judged by log time. The local clock only affects hints, such as
+//! whether a session needs a touch.
 
 use agora_machine::{Malformed, Timestamp};
 use agora_proto::customer::{Query, query::Body as Question};

@@ -25,7 +25,7 @@ impl CustomerDb {
     }
 
     fn sale(&self, key: &SaleKey) -> Option<Sale> {
-        let purchase = self.purchases.told(key.purchase)?;
+        let purchase = self.purchases.get(key.purchase)?;
         Some(Sale {
             purchase_id: purchase.purchase_id,
             at_ms: purchase.at_ms,

@@ -18,6 +18,6 @@ impl CustomerDb {
 
     /// All purchases on record, in any state, by id.
     pub fn scan_purchases(&self) -> impl Iterator<Item = Purchase> + '_ {
-        self.purchases.rows.iter().filter_map(|(id, _)| self.purchases.told(*id))
+        self.purchases.rows.iter().filter_map(|(id, _)| self.purchases.get(*id))
     }
 }

@@ -55,7 +55,7 @@ impl CustomerDb {
         let user = self.sessions.active(&token, now)?.user;
         let attempt = self.verify(now, user, command.proof)?;
         self.accounts.rows.update(&user, |row| row.password_hash = command.new_password_hash);
-        // Whoever stole the old password is a stranger again.
+        // A source that logged in with a stolen password must not stay familiar.
         self.security.sources.insert(user, vec![attempt.source]);
         self.end_sessions_of(user, Some(token));
         Ok(Body::Done(Done {}))

@@ -1,24 +1,25 @@
-//! Sessions: who is logged in. A session is ended by logout, or by five minutes without a call.
+//! Login sessions, which end at logout or after five idle minutes.
 //!
-//! Only some uses of a session are recorded, so that reading costs no write. The promise (never earlier than 5:00 after the
-//! last call, at most 30 s later) holds nevertheless. A command is given a time, and a node has a time, that is at most
-//! `e =` [`CLOCK_ERROR_MAX`] before or after the real one; but replicated time stays that of the last command, which after an
-//! outage may be minutes ago. So a node goes by its own time when it says whether a use is to be recorded, and
-//! replicated time alone decides whether a session has ended.
+//! Only some uses are recorded ("touches"), so that most reads need no write. A session still ends between
+//! 5:00 and 5:30 after its last use. Command timestamps and node clocks are within `e =` [`CLOCK_ERROR_MAX`]
+//! of real time, but log time stays at the last command, which after an outage may be minutes old. So the
+//! node's clock decides whether a touch is due, and only log time decides expiry.
 //!
-//! - *Not earlier.* Of a use at `t` a node is told at once, or was told less than 5 s before ([`SESSION_KNOWN`]: so long a frontend goes by
-//!   an answer). What it is told is recorded unless a use was at `T` (in replicated time), and the node's time is less than `T + 10 s`
-//!   ([`TOUCH_DUE_AFTER`]): then `t < T + 15 s + e`. The session ends with a command at `T + 5:20`. There is none before the real time
-//!   `T + 5:20 − e`, which is after `t + 5:05 − 2e = t + 5:00`.
-//! - *At most 30 s later.* After a last use at `t`, recorded or not, `T` is at most `t + e`. Whoever comes at `t + 5:30`,
-//!   or later, is due to be recorded, however far replicated time lags; and the command that would do so has a time of
-//!   `t + 5:30 − e` or more, which is after `T + 5:20`: it finds the session ended, and is refused. A touch that was held up,
-//!   and repeated by way of another node meanwhile, says which use it follows, and changes nothing when it arrives. (Only if every
-//!   attempt of the call was held up, so that the caller got no answer, does the use count from when the first one arrives.)
+//! Let `t` be the real time of the last use, and `T` the log time of the last touch.
 //!
-//! An expired session is invalid at once, not only when it was swept.
+//! - *Not before 5:00.* A frontend caches a session for 5 s ([`SESSION_KNOWN`]), and a node skips the touch
+//!   only while its clock is below `T + 10 s` ([`TOUCH_DUE_AFTER`]). So `t < T + 15 s + e`. Expiry needs a
+//!   command stamped `T + 5:20`, which cannot occur before real time `T + 5:20 − e > t + 5:05 − 2e = t +
+//!   5:00`.
+//! - *Not after 5:30.* `T ≤ t + e`. A call at `t + 5:30` or later needs a touch, however far log time lags.
+//!   That touch is stamped at least `t + 5:30 − e > T + 5:20`, so it is refused. A touch names the one it
+//!   follows, so a delayed duplicate has no effect. Only if every attempt was delayed, and the caller got no
+//!   response, does the use count from the first arrival.
+//!
+//! An expired session is invalid even before it is swept.
 //!
 //! [`CLOCK_ERROR_MAX`]: crate::limits::CLOCK_ERROR_MAX
+//! [`TOUCH_DUE_AFTER`]: crate::limits::TOUCH_DUE_AFTER
 //! [`SESSION_KNOWN`]: agora_proto::limits::SESSION_KNOWN
 
 use agora_machine::{CorruptRecord, Record, Table, TableId, Timestamp};
@@ -55,7 +56,6 @@ impl SessionRow {
     }
 }
 
-/// All sessions, found by token hash, and in the order in which they expire.
 #[derive(Clone, Debug)]
 pub(crate) struct Sessions {
     pub(crate) rows: Table<TokenHash, SessionRow>,
@@ -114,21 +114,20 @@ impl Sessions {
         self.by_touch.insert((now.0, *token));
     }
 
-    /// Notes that a command used the session, unless that was noted a moment ago.
+    /// Touches the session if a touch is due.
     pub(crate) fn used(&mut self, token: &TokenHash, now: Timestamp) {
         if self.rows.get(token).is_some_and(|session| session.touch_due(now)) {
             self.touch(token, now);
         }
     }
 
-    /// Whether a session has expired at this time and is still there.
     pub(crate) fn any_expired(&self, now: Timestamp) -> bool {
         self.by_touch
             .get_min()
             .is_some_and(|(touched_ms, _)| touched_ms.saturating_add(EXPIRES_AFTER_MS) <= now.0)
     }
 
-    /// Sessions that have expired, those that did so first, and at most so many.
+    /// Up to `most` expired sessions, oldest first.
     pub(crate) fn expired(&self, now: Timestamp, most: usize) -> Vec<TokenHash> {
         if !self.any_expired(now) {
             return Vec::new();
@@ -142,7 +141,7 @@ impl Sessions {
         self.rows.load(record)
     }
 
-    /// Rebuilds the orders of expiry and by user from the rows.
+    /// Rebuilds the indexes.
     pub(crate) fn index(&mut self) {
         self.by_touch = self.rows.iter().map(|(token, row)| (row.touched_ms, *token)).collect();
         self.by_user = self.rows.iter().map(|(token, row)| (row.user, *token)).collect();
@@ -154,7 +153,7 @@ impl Sessions {
         self.of(user).min_by_key(|token| self.rows.get(token).map(|session| session.touched_ms))
     }
 
-    fn check_room(&self, user: UserKey) -> Result<(), Refusal> {
+    fn check_capacity(&self, user: UserKey) -> Result<(), Refusal> {
         if self.of(user).count() >= SESSIONS_PER_USER_MAX {
             let detail =
                 format!("a user has at most {SESSIONS_PER_USER_MAX} sessions: log out elsewhere, or wait");
@@ -178,7 +177,7 @@ impl CustomerDb {
             return Err(Refusal::new(Code::BadCredentials, "an operator has disabled this account"));
         }
         match self.sessions.rows.get(&token) {
-            // The same login again: the session is open, and its cart is its own by now.
+            // A retried login must not reset the session's cart.
             Some(session) if session.user == user && !session.expired(now) => {}
             Some(session) if !session.expired(now) => {
                 return Err(Refusal::field("token_hash", "is in use by another user"));
@@ -189,8 +188,8 @@ impl CustomerDb {
                 {
                     self.end_session(&oldest);
                 }
-                self.sessions.check_room(user)?;
-                // An expired session of that token may wait for its sweep.
+                self.sessions.check_capacity(user)?;
+                // An expired session with this token may not have been swept yet.
                 self.end_session(&token);
                 self.end_expired_sessions(now, DROPPED_PER_ADDED);
                 self.sessions.insert(token, SessionRow { user, touched_ms: now.0 });
@@ -249,7 +248,7 @@ impl CustomerDb {
         ended.iter().for_each(|token| self.end_session(token));
     }
 
-    /// Ends at most so many expired sessions, and says how many.
+    /// Ends up to `most` expired sessions, and returns how many.
     pub(crate) fn end_expired_sessions(&mut self, now: Timestamp, most: usize) -> usize {
         let expired = self.sessions.expired(now, most);
         for token in &expired {

@@ -1,4 +1,4 @@
-//! The state: its tables, their ids on disk, and how it becomes records and is loaded from them.
+//! The state: its tables, their ids on disk, and loading.
 
 use agora_machine::{
     ANSWERS_BYTES_MAX, Answers, AnswersLoader, Changes, CorruptRecord, Malformed, Record, StateMachine,
@@ -70,7 +70,7 @@ impl CustomerDb {
         }
     }
 
-    /// Takes a record in that is not of an answer.
+    /// Loads a record of any table but the deduplication table.
     fn load_record(&mut self, record: &Record) -> Result<(), CorruptRecord> {
         match record.table()? {
             CLOCK => self.clock.rows.load(record),
@@ -93,14 +93,14 @@ impl CustomerDb {
         }
     }
 
-    /// What must hold between tables.
+    /// Checks the invariants between tables.
     fn check(&self) -> Result<(), CorruptRecord> {
         let corrupt = |table: TableId, key: &[u8], why: &str| {
             Err(CorruptRecord { key: [&[table.0], key].concat(), why: why.to_owned() })
         };
         for (token, session) in self.sessions.rows.iter() {
             if !self.accounts.exists(session.user) {
-                return corrupt(SESSIONS, &token.0, "a session of nobody");
+                return corrupt(SESSIONS, &token.0, "a session without an account");
             }
             if (session.user.role == Role::Buyer) != self.carts.active.contains_key(token) {
                 return corrupt(
@@ -112,7 +112,7 @@ impl CustomerDb {
         }
         for (token, _) in self.carts.active.iter() {
             if !self.sessions.rows.contains_key(token) {
-                return corrupt(ACTIVE_CARTS, &token.0, "a cart of no session");
+                return corrupt(ACTIVE_CARTS, &token.0, "a cart without a session");
             }
         }
         Ok(())

@@ -1,11 +1,11 @@
-//! Purchases with something left to do: begun ones that were not ended, and aborted ones whose payment is still to be
-//! voided. Each is leased to one frontend at a time; when the lease runs out, in replicated time, any other may claim it.
+//! Leases on purchases that are in flight or owe a void. One frontend holds each lease, and any other may
+//! claim it once it expires in log time.
 //!
-//! The two kinds are claimed apart. While the financial service is out of order, voids can't be got rid of, and there may be
-//! any number of them; what holds stock, and keeps its session from buying, must not queue behind them.
+//! The two kinds have separate queues. Voids pile up while the financial service is down, and must not delay
+//! purchases that hold stock and block their session.
 //!
-//! A lease only keeps frontends from doing the same work. All that they do is idempotent, so it harms nothing when one
-//! that stalled goes on after its lease has run out.
+//! Leases only avoid duplicate work. Every saga step is idempotent, so a stalled holder may safely continue
+//! after its lease has expired.
 
 use agora_machine::{CorruptRecord, Record, Table, TableId, Timestamp};
 use agora_proto::limits::PURCHASE_LEASE;
@@ -15,25 +15,23 @@ use serde::{Deserialize, Serialize};
 use crate::keys::{ClaimKey, PurchaseKey};
 use crate::limits::ms;
 
-/// Who is to go on with a purchase, and until when it is left alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Lease {
-    /// The claim that leased it, or the purchase's own id while whoever began it has it.
+    /// The claim's id, or the purchase's own id while the original frontend holds the lease.
     holder: ClaimKey,
     until_ms: u64,
 }
 
-/// What is left to do for a purchase.
+/// The remaining work of a purchase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Left {
-    /// To complete or to abort it.
+pub(crate) enum Pending {
+    /// Complete or abort it.
     End,
-    /// To have its payment voided.
+    /// Void its payment.
     Void,
 }
 
-/// The leases of all unfinished purchases, found by purchase, by what is left and then in the order in which they run out, and
-/// by holder.
+/// Leases by purchase, indexed by expiry and by holder.
 #[derive(Clone, Debug)]
 pub(crate) struct Unfinished {
     pub(crate) rows: Table<PurchaseKey, Lease>,
@@ -52,26 +50,26 @@ impl Unfinished {
         self.rows.contains_key(&id)
     }
 
-    /// Leases a purchase to whoever runs it for a client.
+    /// Leases a purchase to the frontend that serves the client's request.
     pub(crate) fn lease_to_runner(&mut self, id: PurchaseKey, now: Timestamp) {
-        self.lease(id, Left::End, ClaimKey(id.0), now);
+        self.lease(id, Pending::End, ClaimKey(id.0), now);
     }
 
-    fn lease(&mut self, id: PurchaseKey, left: Left, holder: ClaimKey, now: Timestamp) {
+    fn lease(&mut self, id: PurchaseKey, pending: Pending, holder: ClaimKey, now: Timestamp) {
         self.finish(id);
         let lease = Lease { holder, until_ms: now.0.saturating_add(ms(PURCHASE_LEASE)) };
-        self.enter(id, left, lease);
+        self.index_lease(id, pending, lease);
         self.rows.insert(id, lease);
     }
 
-    /// The purchase has ended, and whoever has the lease is still to void its payment.
+    /// Moves a purchase to the void queue, keeping its lease.
     pub(crate) fn owes_void(&mut self, id: PurchaseKey) {
-        let Some(place) = self.rows.get(&id).map(|lease| (lease.until_ms, id)) else { return };
-        self.to_end.remove(&place);
-        self.to_void.insert(place);
+        let Some(entry) = self.rows.get(&id).map(|lease| (lease.until_ms, id)) else { return };
+        self.to_end.remove(&entry);
+        self.to_void.insert(entry);
     }
 
-    /// Nothing is left to do.
+    /// Drops the lease.
     pub(crate) fn finish(&mut self, id: PurchaseKey) {
         if let Some(lease) = self.rows.remove(&id) {
             self.to_end.remove(&(lease.until_ms, id));
@@ -80,24 +78,24 @@ impl Unfinished {
         }
     }
 
-    fn order(&mut self, left: Left) -> &mut OrdSet<(u64, PurchaseKey)> {
-        match left {
-            Left::End => &mut self.to_end,
-            Left::Void => &mut self.to_void,
+    fn queue(&mut self, pending: Pending) -> &mut OrdSet<(u64, PurchaseKey)> {
+        match pending {
+            Pending::End => &mut self.to_end,
+            Pending::Void => &mut self.to_void,
         }
     }
 
-    /// Whether the lease of one with that left to do has run out.
-    pub(crate) fn any_due(&self, left: Left, now: Timestamp) -> bool {
-        let order = if left == Left::End { &self.to_end } else { &self.to_void };
-        order.get_min().is_some_and(|(until_ms, _)| *until_ms <= now.0)
+    /// Whether a lease of this kind has expired.
+    pub(crate) fn any_due(&self, pending: Pending, now: Timestamp) -> bool {
+        let queue = if pending == Pending::End { &self.to_end } else { &self.to_void };
+        queue.get_min().is_some_and(|(until_ms, _)| *until_ms <= now.0)
     }
 
-    /// Leases at most so many whose lease has run out; again the same ones, if that claim has leased some before.
+    /// Takes over up to `most` expired leases. A retried claim gets the same purchases.
     pub(crate) fn claim(
         &mut self,
         claim: ClaimKey,
-        left: Left,
+        pending: Pending,
         now: Timestamp,
         most: usize,
     ) -> Vec<PurchaseKey> {
@@ -106,10 +104,10 @@ impl Unfinished {
         if !held.is_empty() {
             return held;
         }
-        let due = self.order(left).iter().take_while(|(until_ms, _)| *until_ms <= now.0).take(most);
+        let due = self.queue(pending).iter().take_while(|(until_ms, _)| *until_ms <= now.0).take(most);
         let due: Vec<_> = due.map(|(_, id)| *id).collect();
         for id in &due {
-            self.lease(*id, left, claim, now);
+            self.lease(*id, pending, claim, now);
         }
         due
     }
@@ -118,15 +116,15 @@ impl Unfinished {
         self.rows.load(record)
     }
 
-    /// Rebuilds the orders from the rows, and from what is left to do for each.
-    pub(crate) fn index(&mut self, left: impl Fn(PurchaseKey) -> Left) {
+    /// Rebuilds the indexes.
+    pub(crate) fn index(&mut self, pending: impl Fn(PurchaseKey) -> Pending) {
         for (id, lease) in self.rows.clone().iter() {
-            self.enter(*id, left(*id), *lease);
+            self.index_lease(*id, pending(*id), *lease);
         }
     }
 
-    fn enter(&mut self, id: PurchaseKey, left: Left, lease: Lease) {
-        self.order(left).insert((lease.until_ms, id));
+    fn index_lease(&mut self, id: PurchaseKey, pending: Pending, lease: Lease) {
+        self.queue(pending).insert((lease.until_ms, id));
         self.by_holder.insert((lease.holder, id));
     }
 }

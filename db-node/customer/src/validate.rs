@@ -1,5 +1,5 @@
-//! What a field must be. Each check turns what came over the wire into a type of this crate, or says which field is at
-//! fault and what it must be. Lengths count Unicode characters.
+//! Field validation. Each check converts a wire value, or names the field and its limit. Lengths count
+//! Unicode characters.
 
 use agora_proto::common::{self, Refusal};
 use agora_proto::limits::{CATEGORY_MAX, PASSWORD_HASH_BYTES};
@@ -10,7 +10,7 @@ use crate::keys::{ClaimKey, ItemKey, PurchaseKey, Role, TokenHash};
 
 /// A text of 1 to `most` characters, none of them a control character.
 pub(crate) fn text(field: &'static str, value: &str, most: usize) -> Result<(), Refusal> {
-    // A character has at most 4 bytes: what is longer need not be counted.
+    // A character has at most 4 bytes, so oversized input is rejected without counting.
     if value.is_empty() || value.len() > most.saturating_mul(4) || value.chars().count() > most {
         return Err(Refusal::field(field, format!("must have 1 to {most} characters")));
     }
@@ -20,13 +20,13 @@ pub(crate) fn text(field: &'static str, value: &str, most: usize) -> Result<(), 
     Ok(())
 }
 
-/// A text by which people tell who it is: something of it can be seen.
+/// Like [`text`], with at least one visible character.
 pub(crate) fn name(field: &'static str, value: &str, most: usize) -> Result<(), Refusal> {
     text(field, value, most)?;
     if is_blank(value) { Err(Refusal::field(field, "must not be blank")) } else { Ok(()) }
 }
 
-/// A password hash in the PHC form. What is checked keeps plain passwords out that a broken frontend might send.
+/// Requires the PHC string format, so that a faulty frontend cannot store a plaintext password.
 pub(crate) fn password_hash(value: &str) -> Result<(), Refusal> {
     let phc = value.starts_with('$') && value.bytes().all(|byte| byte.is_ascii_graphic());
     if phc && value.len() <= PASSWORD_HASH_BYTES {
@@ -76,14 +76,13 @@ pub(crate) fn item(value: Option<common::ItemId>) -> Result<ItemKey, Refusal> {
     Ok(ItemKey { category: item.category, number: item.number })
 }
 
-/// Units to put into a cart, or to take out of one. Whether so many are in stock, or in the cart, is told before whether a
-/// cart takes so many.
+/// The upper bound is checked later, because `insufficient_stock` and `not_in_cart` take precedence.
 pub(crate) fn quantity(value: u32) -> Result<u32, Refusal> {
     if value == 0 { Err(Refusal::field("quantity", "must be 1 or more")) } else { Ok(value) }
 }
 
 /// The first `most` characters.
-pub(crate) fn cut(mut value: String, most: usize) -> String {
+pub(crate) fn truncate(mut value: String, most: usize) -> String {
     if let Some((end, _)) = value.char_indices().nth(most) {
         value.truncate(end);
     }
@@ -105,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_password_is_no_password_hash() {
+    fn a_plaintext_password_is_rejected() {
         assert!(password_hash("$argon2id$v=19$m=19456,t=2,p=1$c2FsdA$aGFzaA").is_ok());
         for wrong in ["", "hunter2", "$argon2id$ x", "$π", &format!("${}", "x".repeat(PASSWORD_HASH_BYTES))]
         {
@@ -114,8 +113,8 @@ mod tests {
     }
 
     #[test]
-    fn cutting_keeps_characters_whole() {
-        assert_eq!(cut("añb".into(), 2), "añ");
-        assert_eq!(cut("ab".into(), 2), "ab");
+    fn truncation_keeps_characters_whole() {
+        assert_eq!(truncate("añb".into(), 2), "añ");
+        assert_eq!(truncate("ab".into(), 2), "ab");
     }
 }

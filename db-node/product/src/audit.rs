@@ -1,5 +1,5 @@
-//! Checks the tables of a loaded state against each other, so that a damaged store is found at the start, by name, and not
-//! later by a customer. What it lets pass, the rest of the machine can rely on.
+//! Cross-checks the tables of a loaded state, so that corruption fails the start with the record's key
+//! instead of reaching a customer. The rest of the crate relies on these invariants.
 
 use std::collections::HashMap;
 
@@ -9,41 +9,41 @@ use agora_proto::limits::{CART_LINE_UNITS, CART_LINES, CATEGORY_MAX, PRICE_MAX_C
 use crate::feedback::Vote;
 use crate::item::{Item, ItemKey};
 use crate::state::ProductDb;
-use crate::stock::{Reservation, Standing};
+use crate::stock::{Reservation, Status};
 
-/// What other tables say of an item.
+/// An item's counters, recomputed from reservations and votes.
 #[derive(Clone, Copy, Default)]
-struct Said {
+struct Tally {
     reserved: u64,
     thumbs_up: u64,
     thumbs_down: u64,
 }
 
 impl ProductDb {
-    /// Whether the records make a state that commands can have made.
+    /// Checks that some sequence of commands could have produced this state.
     pub(crate) fn audit(&self) -> Result<(), CorruptRecord> {
-        let mut said = HashMap::new();
-        let held = self.audit_reservations(&mut said)?;
+        let mut tally = HashMap::new();
+        let held = self.audit_reservations(&mut tally)?;
         for ((item, _), vote) in self.votes.iter() {
-            let said: &mut Said = said.entry(*item).or_default();
+            let tally: &mut Tally = tally.entry(*item).or_default();
             match vote {
-                Vote::Up => said.thumbs_up += 1,
-                Vote::Down => said.thumbs_down += 1,
+                Vote::Up => tally.thumbs_up += 1,
+                Vote::Down => tally.thumbs_down += 1,
             }
         }
-        let (on_sale, reserved) = self.audit_items(&said)?;
+        let (on_sale, reserved) = self.audit_items(&tally)?;
         self.audit_books(held, on_sale, reserved)
     }
 
-    /// Each reservation by itself, and what they say of items; how many are held.
-    fn audit_reservations(&self, said: &mut HashMap<ItemKey, Said>) -> Result<u64, CorruptRecord> {
+    /// Adds the held units to `tally`, and returns the number of held reservations.
+    fn audit_reservations(&self, tally: &mut HashMap<ItemKey, Tally>) -> Result<u64, CorruptRecord> {
         let mut held = 0;
         for (id, reservation) in self.reservations.iter() {
             let corrupt = |why| Err(CorruptRecord { key: self.reservations.record_key(id).to_vec(), why });
-            if !has_sound_lines(reservation) {
+            if !has_valid_lines(reservation) {
                 return corrupt("a line, or their number, is beyond its limits".into());
             }
-            if reservation.standing != Standing::Held {
+            if reservation.standing != Status::Held {
                 continue;
             }
             held += 1;
@@ -51,14 +51,14 @@ impl ProductDb {
                 if !self.items.contains_key(&line.item) {
                     return corrupt(format!("holds units of {:?}, which is not there", line.item));
                 }
-                said.entry(line.item).or_default().reserved += u64::from(line.quantity);
+                tally.entry(line.item).or_default().reserved += u64::from(line.quantity);
             }
         }
         Ok(held)
     }
 
-    /// Each item against what is said of it; the units on sale and reserved.
-    fn audit_items(&self, said: &HashMap<ItemKey, Said>) -> Result<(u64, u64), CorruptRecord> {
+    /// Returns the total units on sale and reserved.
+    fn audit_items(&self, tally: &HashMap<ItemKey, Tally>) -> Result<(u64, u64), CorruptRecord> {
         let registered = self.books().items;
         let (mut on_sale, mut reserved) = (0, 0);
         let (mut category, mut last_number) = (0, 0);
@@ -67,9 +67,9 @@ impl ProductDb {
                 category = key.category;
                 last_number = self.categories.get(&category).copied().unwrap_or(0);
             }
-            if let Some(why) = unsound(item, said.get(&key).copied().unwrap_or_default())
+            if let Some(why) = violation(item, tally.get(&key).copied().unwrap_or_default())
                 .or((category > CATEGORY_MAX).then_some("there is no such category"))
-                .or((!(1..=last_number).contains(&key.number)).then_some("its number was never given"))
+                .or((!(1..=last_number).contains(&key.number)).then_some("its number was never assigned"))
                 .or((!(1..=registered).contains(&item.created)).then_some("it was never registered"))
             {
                 return Err(CorruptRecord { key: self.items.record_key(&key).to_vec(), why: why.into() });
@@ -88,30 +88,31 @@ impl ProductDb {
         {
             return Ok(());
         }
-        let why =
-            format!("they don't balance: {books:?}, but {on_sale} on sale, {reserved} reserved by {held}");
+        let why = format!(
+            "the books do not balance: {books:?}, but {on_sale} on sale, {reserved} reserved by {held}"
+        );
         Err(CorruptRecord { key: self.books.record_key(&()).to_vec(), why })
     }
 }
 
-/// What is wrong with an item by itself, or with what is said of it.
-fn unsound(item: &Item, said: Said) -> Option<&'static str> {
+fn violation(item: &Item, tally: Tally) -> Option<&'static str> {
     let units = item.quantity.saturating_add(item.reserved);
     if units > UNITS_MAX || !(1..=PRICE_MAX_CENTS).contains(&item.price_cents) {
         Some("its units or its price are beyond their limits")
     } else if !item.is_offered() && item.quantity > 0 {
         Some("it was removed, but has units on sale")
-    } else if item.reserved != said.reserved {
-        Some("reservations hold another number of units than it says")
-    } else if item.is_offered() && (item.thumbs_up, item.thumbs_down) != (said.thumbs_up, said.thumbs_down) {
-        // A removed item loses its votes piece by piece.
-        Some("it has other votes than it says")
+    } else if item.reserved != tally.reserved {
+        Some("its reserved units differ from the reservations")
+    } else if item.is_offered() && (item.thumbs_up, item.thumbs_down) != (tally.thumbs_up, tally.thumbs_down)
+    {
+        // Only for offered items: sweeps delete a removed item's votes incrementally.
+        Some("its vote counts differ from the votes")
     } else {
         None
     }
 }
 
-fn has_sound_lines(reservation: &Reservation) -> bool {
+fn has_valid_lines(reservation: &Reservation) -> bool {
     let sound = |quantity, price_cents| quantity <= CART_LINE_UNITS && price_cents <= PRICE_MAX_CENTS;
     reservation.lines.len() <= CART_LINES
         && reservation.lines.iter().all(|line| sound(line.quantity, line.price_cents))

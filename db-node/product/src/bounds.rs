@@ -1,20 +1,20 @@
-//! How large anything gets, and how much one command does. At a bound, what would pass it is refused with
-//! `rate_limited`, and nothing is dropped early.
+//! Bounds on table sizes and on the work of one command. A full table refuses additions with `rate_limited`
+//! and never evicts.
 
-/// Most items at a time, removed ones that still have something reserved included.
+/// Maximum items, including removed ones that still have reserved units.
 pub const ITEMS_MAX: usize = 20_000_000;
-/// Most categories that ever had an item: their counters stay, so that numbers are never given twice. As many as items, so that it
-/// takes no less to use them up.
+/// Maximum categories ever used. Their counters are permanent, so that no item number is reused. It equals
+/// the item bound so that it is no easier to exhaust.
 pub const CATEGORIES_MAX: usize = ITEMS_MAX;
-/// Most standing votes.
+/// Maximum votes.
 pub const VOTES_MAX: usize = 50_000_000;
-/// Most reservations, ended ones that are still kept included: room for 3,300 purchases a second, at the time that each is kept.
+/// Maximum reservations, including retained ended ones. Enough for 3,300 purchases a second.
 pub const RESERVATIONS_MAX: usize = 2_000_000;
-/// Most marks of purchases that were given up before they reserved anything, beyond the reservations: a purchase that finds
-/// no room for its reservation must still find one to end.
+/// Extra capacity for tombstones of purchases that aborted before reserving. A purchase that was refused for
+/// lack of capacity must still be able to end.
 pub const MARKS_MAX: usize = 1_000_000;
-/// Most that one sweep drops of each kind.
+/// Maximum rows of each kind that one sweep deletes.
 pub const SWEEP_MOST: usize = 2_000;
-/// Most answers, or reservations, that a command clears away along with the one that it adds: more than that, so that a busy
-/// machine shrinks faster than it grows, whoever sweeps it.
+/// Expired responses or reservations that a command cleans up for each one it adds. More than one, so that
+/// cleanup keeps pace under load without sweeps.
 pub const FORGET_ALONG: usize = 2;

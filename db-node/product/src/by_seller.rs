@@ -1,4 +1,4 @@
-//! The offered items by their sellers, for whoever lists a seller's items.
+//! A secondary index of offered items by seller.
 
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
@@ -7,8 +7,8 @@ use agora_machine::DenseMap;
 
 use crate::item::{Item, ItemKey};
 
-/// The index. A set that clones could share is filled entry by entry, which a start would wait for. So a clone knows no
-/// items, and builds its index anew should it be asked: clones are mostly made to read their records.
+/// Not a persistent set, which has no bulk load and would slow startup. Clones mostly serve snapshots, so
+/// they rebuild it on first use.
 #[derive(Debug)]
 pub struct BySeller(OnceLock<BTreeSet<(u64, ItemKey)>>);
 
@@ -25,7 +25,6 @@ impl Clone for BySeller {
 }
 
 impl BySeller {
-    /// Of these items; those that are not offered are left out.
     pub fn build(items: &DenseMap<ItemKey, Item>) -> Self {
         BySeller(index(items).into())
     }
@@ -42,7 +41,7 @@ impl BySeller {
         }
     }
 
-    /// A seller's items behind that one, in the order of their keys.
+    /// The seller's items that follow `after`, in key order.
     pub fn after(
         &self,
         items: &DenseMap<ItemKey, Item>,

@@ -1,4 +1,4 @@
-//! Feedback: one standing vote per buyer and item, counted at the item and at its seller; and what a seller is rated by.
+//! Feedback: one vote per buyer and item, counted for the item and for its seller.
 
 use agora_proto::common::Refusal;
 use agora_proto::product as proto;
@@ -11,14 +11,13 @@ use crate::items::not_found;
 use crate::state::ProductDb;
 use crate::validate;
 
-/// A thumb.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Vote {
     Up,
     Down,
 }
 
-/// What counts for a seller. It outlives the items that it was earned with.
+/// A seller's totals. Removing an item does not reduce them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rating {
     pub thumbs_up: u64,
@@ -37,7 +36,7 @@ impl Vote {
 }
 
 impl ProductDb {
-    /// The buyer's vote on the item, instead of an earlier one.
+    /// Records the buyer's vote, replacing any earlier one.
     pub(crate) fn give_feedback(&mut self, buyer: u64, key: ItemKey, vote: i32) -> Result<Body, Refusal> {
         let vote = match proto::Vote::try_from(vote) {
             Ok(proto::Vote::Up) => Vote::Up,
@@ -47,14 +46,14 @@ impl ProductDb {
             }
         };
         let seller = self.offered(key).ok_or_else(|| not_found(key))?.seller;
-        let standing = self.votes.get(&(key, buyer)).copied();
-        if standing.is_none() && self.votes.len() >= VOTES_MAX {
+        let previous = self.votes.get(&(key, buyer)).copied();
+        if previous.is_none() && self.votes.len() >= VOTES_MAX {
             return Err(validate::full("votes"));
         }
-        if standing != Some(vote) {
+        if previous != Some(vote) {
             let recount = |up: &mut u64, down: &mut u64| {
-                if let Some(standing) = standing {
-                    let count = standing.count(up, down);
+                if let Some(previous) = previous {
+                    let count = previous.count(up, down);
                     *count = count.saturating_sub(1);
                 }
                 *vote.count(up, down) += 1;
@@ -75,15 +74,15 @@ impl ProductDb {
         self.sellers.insert(seller, rating);
     }
 
-    /// Zeros for a seller of whom nothing is known here.
+    /// All zero for an unknown seller.
     pub(crate) fn seller_rating(&self, seller: u64) -> Body {
         let Rating { thumbs_up, thumbs_down, items_sold } =
             self.sellers.get(&seller).copied().unwrap_or_default();
         Body::SellerRating(proto::SellerRating { seller_id: seller, thumbs_up, thumbs_down, items_sold })
     }
 
-    /// Drops the removed items that nothing is reserved of, with their votes: at most `most` rows. What sellers were rated
-    /// by stays.
+    /// Deletes up to `most` rows of removed items without reserved units, and of their votes. Ratings are
+    /// kept.
     pub(crate) fn sweep_removed(&mut self, most: usize) {
         let mut left = most;
         while left > 0 {

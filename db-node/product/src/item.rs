@@ -1,4 +1,4 @@
-//! An item, as it is kept, and its key.
+//! The item row and its key.
 
 use agora_machine::{Amendable, Serial};
 use agora_proto::common::ItemId;
@@ -8,7 +8,7 @@ use smallstr::SmallString;
 
 use crate::keywords::Keywords;
 
-/// The key of an item: in the order of item ids.
+/// Ordered like item ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ItemKey {
     pub category: u32,
@@ -42,7 +42,6 @@ impl From<ItemKey> for ItemId {
     }
 }
 
-/// New or used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Condition {
     New,
@@ -58,16 +57,15 @@ impl From<Condition> for proto::Condition {
     }
 }
 
-/// Whether an item is offered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Listing {
-    /// It is found, even with a quantity of 0.
+    /// Visible by id, even when out of stock.
     Offered,
-    /// Its seller removed it. The row stays until nothing of it is reserved and its votes are dropped.
+    /// Removed by its seller. The row stays until no units are reserved and its votes are swept.
     Removed,
 }
 
-/// A row of the items' table. Its texts are in it, unless they are unusually long, so that all of it is at one place in memory.
+/// An item row. Typical strings are inline, which avoids cache misses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Item {
     pub seller: u64,
@@ -82,7 +80,7 @@ pub struct Item {
     pub reserved: u64,
     pub thumbs_up: u64,
     pub thumbs_down: u64,
-    /// Its place among all items ever registered, from 1: the order of search.
+    /// The creation number: a sequence over all categories, from 1. It orders search results.
     pub created: u64,
 }
 
@@ -90,7 +88,7 @@ impl Amendable for Item {
     type Amendment = (Listing, [u64; 5]);
 
     fn amendment(&self) -> Self::Amendment {
-        // All fields are named, so that nobody adds one without a thought of whether it changes.
+        // Exhaustive, so that a new field forces a decision on whether deltas carry it.
         let Item {
             seller: _,
             name: _,
@@ -132,8 +130,7 @@ impl Item {
         self.listing == Listing::Offered
     }
 
-    /// Whether searches show it.
-    pub fn is_shown(&self) -> bool {
+    pub fn is_searchable(&self) -> bool {
         self.is_offered() && self.quantity > 0
     }
 }

@@ -1,4 +1,4 @@
-//! What sellers do with their items.
+//! Sellers' commands on items.
 
 use agora_proto::common::{Code, ItemId, Refusal};
 use agora_proto::limits::UNITS_MAX;
@@ -11,20 +11,19 @@ use crate::state::ProductDb;
 use crate::stock::Movement;
 use crate::validate;
 
-/// There is no such item, or its seller removed it.
 pub fn not_found(key: ItemKey) -> Refusal {
     Refusal::new(Code::ItemNotFound, format!("there is no item {}", ItemId::from(key)))
 }
 
 impl ProductDb {
-    /// Puts an item on sale, or adds to the one that is the same.
-    pub(crate) fn register_item(&mut self, wanted: &proto::RegisterItem) -> Result<Body, Refusal> {
-        let item = new_item(wanted)?;
-        if let Some(key) = self.duplicates.find(&self.items, wanted.category, &item) {
-            let quantity = self.list_units(key, "quantity", wanted.quantity)?;
+    /// Lists an item, or adds to the stock of its duplicate.
+    pub(crate) fn register_item(&mut self, command: &proto::RegisterItem) -> Result<Body, Refusal> {
+        let item = new_item(command)?;
+        if let Some(key) = self.duplicates.find(&self.items, command.category, &item) {
+            let quantity = self.list_units(key, "quantity", command.quantity)?;
             return Ok(registered(key, quantity, true));
         }
-        let last_number = self.categories.get(&wanted.category).copied();
+        let last_number = self.categories.get(&command.category).copied();
         if self.items.len() >= ITEMS_MAX {
             return Err(validate::full("items"));
         }
@@ -32,8 +31,8 @@ impl ProductDb {
             return Err(validate::full("categories"));
         }
         let number = last_number.unwrap_or(0).max(self.system.cluster().id_floor) + 1;
-        let key = ItemKey { category: wanted.category, number };
-        self.categories.insert(wanted.category, number);
+        let key = ItemKey { category: command.category, number };
+        self.categories.insert(command.category, number);
         let mut created = 0;
         self.update_books(|books| {
             books.items += 1;
@@ -42,11 +41,11 @@ impl ProductDb {
         self.duplicates.insert(key, &item);
         self.by_seller.insert(item.seller, key);
         self.items.insert(key, Item { created, ..item });
-        self.move_units(key, Movement::List, wanted.quantity);
-        Ok(registered(key, wanted.quantity, false))
+        self.move_units(key, Movement::List, command.quantity);
+        Ok(registered(key, command.quantity, false))
     }
 
-    /// Adds units to an offered item, and returns how many are on sale then.
+    /// Adds units to an offered item, and returns the new quantity.
     fn list_units(&mut self, key: ItemKey, field: &str, units: u64) -> Result<u64, Refusal> {
         let item = self.offered(key).ok_or_else(|| not_found(key))?;
         validate::units(field, (item.quantity + item.reserved).saturating_add(units))?;
@@ -55,7 +54,7 @@ impl ProductDb {
         Ok(quantity)
     }
 
-    /// The item, if it is offered, and by this seller.
+    /// The item, if this seller offers it.
     fn own(&self, seller: u64, key: ItemKey) -> Result<&Item, Refusal> {
         let item = self.offered(key).ok_or_else(|| not_found(key))?;
         if item.seller == seller {
@@ -92,7 +91,7 @@ impl ProductDb {
         let new = edited(old.clone(), edit)?;
         self.duplicates.remove(key, &old);
         self.duplicates.insert(key, &new);
-        if old.is_shown() {
+        if old.is_searchable() {
             self.search.remove(key, &old);
             self.search.insert(key, &new);
         }
@@ -128,7 +127,7 @@ impl ProductDb {
         Ok(Body::UnitsUpdated(proto::UnitsUpdated { id: Some(key.into()), quantity }))
     }
 
-    /// Takes an item off sale. Its row stays while something of it is reserved, and until a sweep drops it.
+    /// Takes an item off sale. A sweep deletes the row once no units are reserved.
     pub(crate) fn remove_item(&mut self, seller: u64, key: ItemKey) -> Result<Body, Refusal> {
         let item = self.own(seller, key)?;
         let (quantity, reserved) = (item.quantity, item.reserved);
@@ -159,20 +158,20 @@ fn edited(mut item: Item, edit: &proto::EditItem) -> Result<Item, Refusal> {
     Ok(item)
 }
 
-fn new_item(wanted: &proto::RegisterItem) -> Result<Item, Refusal> {
-    validate::name(&wanted.name)?;
-    validate::category(wanted.category)?;
-    let keywords = validate::keywords(&wanted.keywords)?;
-    let condition = validate::condition(wanted.condition)?;
-    validate::price(wanted.price_cents)?;
-    validate::units("quantity", wanted.quantity)?;
+fn new_item(command: &proto::RegisterItem) -> Result<Item, Refusal> {
+    validate::name(&command.name)?;
+    validate::category(command.category)?;
+    let keywords = validate::keywords(&command.keywords)?;
+    let condition = validate::condition(command.condition)?;
+    validate::price(command.price_cents)?;
+    validate::units("quantity", command.quantity)?;
     Ok(Item {
-        seller: wanted.seller_id,
-        name: wanted.name.as_str().into(),
+        seller: command.seller_id,
+        name: command.name.as_str().into(),
         keywords,
         condition,
         listing: Listing::Offered,
-        price_cents: wanted.price_cents,
+        price_cents: command.price_cents,
         quantity: 0,
         reserved: 0,
         thumbs_up: 0,

@@ -1,4 +1,4 @@
-//! An item's keywords: few, short, and all of them in one text, because there are millions of them.
+//! An item's keywords, packed into one string to save memory.
 
 use std::borrow::Cow;
 
@@ -6,15 +6,15 @@ use agora_proto::keyword::{are_same, folded};
 use serde::{Deserialize, Serialize};
 use smallstr::SmallString;
 
-/// What stands between two keywords. No keyword contains it, because control characters are refused.
+/// Cannot occur in a keyword, since validation rejects control characters.
 const SEPARATOR: char = '\n';
 
-/// Keywords as their seller wrote them, in which each counts once ([`agora_proto::keyword`]).
+/// Keywords in their original spelling, without duplicates under [`agora_proto::keyword`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Keywords(SmallString<[u8; 32]>);
 
 impl Keywords {
-    /// Of these words, which were validated; of words that are the same the first stays.
+    /// Keeps the first spelling of each keyword. The words must have been validated.
     pub fn distinct(words: &[String]) -> Self {
         let mut distinct = Keywords::default();
         for word in words {
@@ -32,17 +32,17 @@ impl Keywords {
         self.0.is_empty()
     }
 
-    /// As they were written, in the order they were given.
+    /// In the original spelling and order.
     pub fn iter(&self) -> impl Iterator<Item = &str> {
         self.0.split(SEPARATOR).filter(|word| !word.is_empty())
     }
 
-    /// How they are compared, and searched.
+    /// The distinct folded forms, for comparison and indexing.
     pub fn folded(&self) -> impl Iterator<Item = Cow<'_, str>> {
         let are_plain = self.0.bytes().all(is_plain);
         self.iter().enumerate().filter_map(move |(before, word)| match are_plain {
             true => Some(Cow::Borrowed(word)),
-            // An item that was listed by earlier rules may have words that were not the same then.
+            // A row stored under an older folding may hold words that are now equal.
             false => (!self.iter().take(before).any(|seen| are_same(seen, word))).then(|| folded(word)),
         })
     }
@@ -55,7 +55,7 @@ impl Keywords {
     }
 }
 
-/// Whether a byte is a character that folding leaves as it is, wherever it stands.
+/// Whether folding leaves this byte unchanged at any position.
 fn is_plain(byte: u8) -> bool {
     byte.is_ascii() && !byte.is_ascii_uppercase() && byte != b' '
 }
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn of_equal_words_the_first_stays() {
+    fn the_first_spelling_is_kept() {
         let some = keywords(&["Red", "SHOE", "red", "shoe", "ÄRMEL", "ärmel"]);
         assert_eq!(some.iter().collect::<Vec<_>>(), ["Red", "SHOE", "ÄRMEL"]);
         assert_eq!(some.as_set(), ["red", "shoe", "ärmel"]);
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn none_are_none() {
+    fn an_empty_list_has_no_keywords() {
         assert_eq!(keywords(&[]).iter().count(), 0);
         assert!(keywords(&[]).as_set().is_empty());
     }

@@ -1,4 +1,4 @@
-//! How items are looked up and listed. Removed items are never shown.
+//! Item queries: lookup, search and listing by seller. None returns removed items.
 
 use agora_proto::common::{ItemId, Refusal};
 use agora_proto::limits::{PAGE_ITEMS_MAX, SEARCH_TEXT_CHARS};
@@ -11,7 +11,7 @@ use crate::state::ProductDb;
 use crate::validate;
 
 impl ProductDb {
-    /// Those of these items that are there, in the order asked for.
+    /// In request order, skipping unknown ids.
     pub(crate) fn get_items(&self, ids: &[ItemId]) -> Result<Body, Refusal> {
         if ids.len() > PAGE_ITEMS_MAX as usize {
             return Err(Refusal::field("ids", format!("at most {PAGE_ITEMS_MAX} items, not {}", ids.len())));
@@ -44,7 +44,7 @@ impl ProductDb {
         Body::ItemPage(proto::ItemPage { items: self.offered_items(keys), next_search, next_item: None })
     }
 
-    /// A seller's own items, with a quantity of 0 too, in the order of their ids.
+    /// A seller's items by id, including sold-out ones.
     pub(crate) fn items_of_seller(
         &self,
         seller: u64,
@@ -53,7 +53,7 @@ impl ProductDb {
     ) -> Result<Body, Refusal> {
         let limit = validate::limit(limit)?;
         let own = self.by_seller.after(&self.items, seller, after.map(ItemKey::from));
-        // One more than the page has: whether there are more.
+        // One extra result tells whether another page follows.
         let mut keys: Vec<ItemKey> = own.take(limit + 1).collect();
         let more = keys.len() > limit;
         keys.truncate(limit);
@@ -71,7 +71,7 @@ fn keyword_query(query: &proto::Search) -> Result<KeywordQuery, Refusal> {
     query.category.map_or(Ok(()), validate::category)?;
     Ok(KeywordQuery {
         category: query.category,
-        keywords: validate::searched(&query.keywords)?,
+        keywords: validate::search_keywords(&query.keywords)?,
         after: query
             .after
             .map_or(Match::START, |after| Match { matched: after.matched, created: after.created }),

@@ -1,7 +1,7 @@
-//! The state out of its records: tables as they were, everything derived built anew.
+//! Loads the tables from records and rebuilds the indexes.
 //!
-//! A node can't answer before this is done. Three threads share what is derived: more would need their scratch memory all at the same time,
-//! and to touch memory for the first time takes up to a third of a start.
+//! A node serves nothing until this is done. Only three threads build indexes: more would need their scratch
+//! memory at once, and page faults already take up to a third of startup.
 
 use std::iter::from_fn;
 
@@ -11,22 +11,22 @@ use crate::by_seller::BySeller;
 use crate::duplicates::Duplicates;
 use crate::search::SearchIndex;
 use crate::state::{ProductDb, table};
-use crate::stock::Standing;
+use crate::stock::Status;
 
-/// The records must be in the order of their keys, as they are in a snapshot and in a store.
+/// The records must be in key order, as in a snapshot or a store.
 pub fn load(records: impl Iterator<Item = Record>) -> Result<ProductDb, CorruptRecord> {
     let (mut db, mut records) = (ProductDb::default(), records.peekable());
     db.load_records(from_fn(|| {
         records.next_if(|record| !record.table().is_ok_and(|id| id >= table::ANSWERS))
     }))?;
-    // Before anything is derived, since the store then gives back the memory that it has read with.
+    // Drain the records before building indexes, so that the store frees its read buffers first.
     let mut answers = AnswersLoader::new(table::ANSWERS, ANSWERS_BYTES_MAX);
     for record in records {
         match record.table()? {
             table::ANSWERS => answers.load(&record)?,
             table::AMENDMENTS => db.items.load_amendment(&record)?,
             table if System::owns(table) => db.system.load(&record)?,
-            _ => return Err(record.corrupt("neither an answer nor an amendment, which come last")),
+            _ => return Err(record.corrupt("expected a deduplication entry or a delta")),
         }
     }
     db.system.index();
@@ -35,7 +35,7 @@ pub fn load(records: impl Iterator<Item = Record>) -> Result<ProductDb, CorruptR
 }
 
 impl ProductDb {
-    /// Checks the tables, and builds what is derived from them.
+    /// Audits the tables and builds the indexes.
     fn derive(&mut self, answers: AnswersLoader) -> Result<(), CorruptRecord> {
         let items = &self.items;
         let (search, answers, duplicates, by_seller, removed) = std::thread::scope(|scope| {
@@ -50,12 +50,12 @@ impl ProductDb {
         })?;
         self.search = search.map_err(|twin| CorruptRecord {
             key: self.items.record_key(&twin).to_vec(),
-            why: "its place in the order of creation is another item's".into(),
+            why: "duplicate creation number".into(),
         })?;
         (self.answers, self.duplicates, self.by_seller) = (answers, duplicates, by_seller);
         self.removed = removed;
         for (id, reservation) in self.reservations.iter() {
-            let is_sold = reservation.standing == Standing::Committed;
+            let is_sold = reservation.standing == Status::Committed;
             let order = if is_sold { &mut self.sold } else { &mut self.due };
             order.insert((reservation.due_ms(), *id));
         }

@@ -1,4 +1,6 @@
-//! The state machine: bytes in, bytes out, and each command of a client takes effect once.
+//! The [`StateMachine`] implementation: dispatch and deduplication.
+//!
+//! The deduplication table stores refusals with their text, so rewording one changes the state checksum.
 
 use agora_machine::{
     Call, Changes, CorruptRecord, Lookup, Malformed, Record, StateMachine, Summary, System, Timestamp,
@@ -44,7 +46,7 @@ impl StateMachine for ProductDb {
             }
             Ok((Some(Identity { key, fingerprint }), request)) => {
                 let header = System::header(command, || request.owner());
-                self.once(now, &Call { key, fingerprint, header }, &request)
+                self.execute_once(now, &Call { key, fingerprint, header }, &request)
             }
             Ok((None, request)) => self.execute(now, &request).unwrap_or_else(refused),
             Err(Malformed(why)) => refused(Refusal::new(Code::MalformedRequest, why)),
@@ -93,10 +95,10 @@ impl StateMachine for ProductDb {
 }
 
 impl ProductDb {
-    /// Executes a command that is new, and answers one that is not as it was answered first. Refusals are remembered too,
-    /// so that a repetition can't succeed behind the back of a client that was told no; but not that something was full,
-    /// because the client is told to try again.
-    fn once(&mut self, now: Timestamp, call: &Call, request: &Request) -> Bytes {
+    /// Executes a new command, or replays the stored response of a retry. Refusals are stored too, so that a
+    /// delayed duplicate cannot succeed after the client saw a failure. `rate_limited` is not, since it asks
+    /// for a retry.
+    fn execute_once(&mut self, now: Timestamp, call: &Call, request: &Request) -> Bytes {
         match self.system.look_up(&mut self.answers, now, call) {
             Lookup::Answered(response) => response,
             Lookup::Reused => {

@@ -1,5 +1,4 @@
-//! The shape of commands and queries: bytes into what the machine works on, with everything there that must be. The rules
-//! on what fields contain are the machine's, not checked here.
+//! Decodes commands and queries and checks their structure. Field values are validated on execution.
 
 use agora_machine::Malformed;
 use agora_proto::common::{Idempotency, ItemId, Role};
@@ -13,13 +12,13 @@ use prost::Message;
 use crate::item::ItemKey;
 use crate::stock::PurchaseId;
 
-/// What a command that takes effect once is known by.
+/// Identifies a command for deduplication.
 pub struct Identity {
     pub key: [u8; 32],
     pub fingerprint: [u8; 32],
 }
 
-/// A command of the right shape.
+/// A well-formed command.
 pub enum Request {
     Register(RegisterItem),
     ChangePrice { seller: u64, item: ItemKey, price_cents: u64 },
@@ -99,7 +98,7 @@ impl Request {
         }
     }
 
-    /// Whether it takes effect once without an idempotency key: the steps of a purchase, by its id, and maintenance.
+    /// Whether it needs no idempotency key: saga steps, which have a purchase id, and maintenance.
     fn is_idempotent(&self) -> bool {
         matches!(
             self,
@@ -113,7 +112,6 @@ impl Request {
     }
 }
 
-/// Reads a query.
 pub fn query(bytes: &[u8]) -> Result<query::Body, Malformed> {
     if bytes.len() > COMMAND_BYTES {
         return Err(Malformed(format!("at most {COMMAND_BYTES} bytes, not {}", bytes.len())));

@@ -1,4 +1,4 @@
-//! The state: tables, which are stored, and what is derived from them.
+//! The stored tables and their in-memory indexes.
 
 use std::iter::{from_fn, once};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::item::{Item, ItemKey};
 use crate::search::SearchIndex;
 use crate::stock::{Books, PurchaseId, Reservation};
 
-/// The tables' ids: part of the format on disk.
+/// Table ids, which are part of the disk format.
 pub mod table {
     use agora_machine::TableId;
 
@@ -26,21 +26,21 @@ pub mod table {
     pub const VOTES: TableId = TableId(5);
     pub const RESERVATIONS: TableId = TableId(6);
     pub const ANSWERS: TableId = TableId(7);
-    /// What has changed of items. Only a store has these.
+    /// Item deltas. They occur only in a store, never in a snapshot.
     pub const AMENDMENTS: TableId = TableId(8);
 }
 
 /// The product database.
 ///
-/// It clones in constant time: all that is large shares its parts with the clone until one of the two changes them, but for
-/// four indexes, which a clone builds anew should it need them.
+/// It clones in constant time. Tables and most indexes are copy-on-write, and a clone rebuilds the other
+/// indexes on first use.
 #[derive(Clone, Debug)]
 pub struct ProductDb {
     pub(crate) answers: Answers,
     pub(crate) system: System,
     /// One row.
     pub(crate) books: Table<(), Books>,
-    /// The last number given in each category.
+    /// The last item number assigned in each category.
     pub(crate) categories: Table<u32, u64>,
     pub(crate) items: DenseTable<ItemKey, Item>,
     /// Sellers with a vote or a sale.
@@ -49,14 +49,13 @@ pub struct ProductDb {
     pub(crate) votes: Table<(ItemKey, u64), Vote>,
     pub(crate) reservations: Table<PurchaseId, Arc<Reservation>>,
 
-    // Derived from the items that are offered.
+    // Indexes of the offered items.
     pub(crate) search: SearchIndex,
     pub(crate) duplicates: Duplicates,
     pub(crate) by_seller: BySeller,
-    // Derived from the other items: those that nothing is reserved of, and that a sweep may drop.
+    // Removed items without reserved units, which a sweep may delete.
     pub(crate) removed: OrdSet<ItemKey>,
-    // Derived from the reservations: when something is to be done about each, in ms; and from the committed ones, when they
-    // may be forgotten if their purchases are over.
+    // Reservations by `due_ms`. Committed ones are in `sold`, all others in `due`.
     pub(crate) due: OrdSet<(u64, PurchaseId)>,
     pub(crate) sold: OrdSet<(u64, PurchaseId)>,
 }
@@ -68,7 +67,7 @@ impl Default for ProductDb {
 }
 
 impl ProductDb {
-    /// An empty database that remembers no more answers than fit into so many bytes.
+    /// An empty database whose deduplication table is limited to `max` bytes.
     pub fn with_answers_bytes_max(max: u64) -> Self {
         ProductDb {
             answers: Answers::new(table::ANSWERS, max),
@@ -123,7 +122,7 @@ impl ProductDb {
         all_else.chain(self.reservations.records()).chain(self.answers.records()).chain(self.system.records())
     }
 
-    /// Takes records in, none of which is an answer or an amendment.
+    /// Loads records other than deduplication entries and deltas.
     pub(crate) fn load_records(
         &mut self,
         records: impl Iterator<Item = Record>,

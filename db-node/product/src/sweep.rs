@@ -1,7 +1,7 @@
-//! What is dropped in time: holds that ran out, reservations that were released some time ago, forgotten answers, removed items.
+//! Garbage collection of expired holds, released reservations, deduplication entries and removed items.
 //!
-//! Nodes propose a sweep when something is due. Each does a bounded piece of work, so that it never stalls what waits
-//! behind it; what it leaves is due still, and the next one's.
+//! Nodes propose a sweep when one is due. Each does bounded work, so that it does not stall later commands,
+//! and leaves the rest to the next.
 
 use agora_machine::Timestamp;
 use agora_proto::limits::ANSWER_KEPT;
@@ -12,7 +12,6 @@ use prost::Message;
 use crate::bounds::SWEEP_MOST;
 use crate::state::ProductDb;
 
-/// [`ANSWER_KEPT`] as replicated time counts.
 pub const ANSWER_KEPT_MS: u64 = ANSWER_KEPT.as_millis() as u64;
 
 impl ProductDb {
@@ -23,7 +22,7 @@ impl ProductDb {
         self.system.sweep(now, SWEEP_MOST);
     }
 
-    /// A sweep, if one would find something to do at this time.
+    /// A sweep command, if it would have work at `now`.
     pub(crate) fn sweep_if_due(&self, now: Timestamp) -> Option<Bytes> {
         let reservation_due = self.due.get_min().is_some_and(|(due_ms, _)| *due_ms <= now.0);
         let due = reservation_due

@@ -1,4 +1,4 @@
-//! The limits of single fields. Each refusal names the field and says what it must be.
+//! Field validation. Each refusal names the field and its limit.
 
 use agora_proto::common::{Code, Refusal};
 use agora_proto::limits::{
@@ -15,7 +15,6 @@ pub fn name(name: &str) -> Result<(), Refusal> {
     text("name", name, ITEM_NAME_CHARS)
 }
 
-/// What names an approved payment.
 pub fn authorization_id(id: &str) -> Result<(), Refusal> {
     text("authorization_id", id, AUTHORIZATION_ID_CHARS)
 }
@@ -26,8 +25,8 @@ pub fn keywords(words: &[String]) -> Result<Keywords, Refusal> {
     Ok(Keywords::distinct(words))
 }
 
-/// The keywords of a search; equal ones count once.
-pub fn searched(words: &[String]) -> Result<Keywords, Refusal> {
+/// A search's keywords, without duplicates.
+pub fn search_keywords(words: &[String]) -> Result<Keywords, Refusal> {
     each_keyword("keyword", words)?;
     Ok(Keywords::distinct(words))
 }
@@ -96,7 +95,7 @@ pub fn limit(limit: u32) -> Result<usize, Refusal> {
     }
 }
 
-/// A table is at its bound.
+/// The refusal for a full table.
 pub fn full(what: &str) -> Refusal {
     Refusal::new(Code::RateLimited, format!("no more {what} can be kept now; try again later"))
 }

@@ -1,4 +1,4 @@
-//! Votes, and what sellers are rated by.
+//! Votes and seller ratings.
 
 use crate::common::{Shop, id, invalid, plain, shoe};
 use agora_machine::StateMachine;
@@ -26,7 +26,7 @@ fn shop() -> Shop {
 }
 
 #[test]
-fn a_buyer_has_one_standing_vote_per_item() {
+fn a_buyer_has_one_vote_per_item() {
     let mut shop = shop();
     assert_eq!(counts(shop.run(vote(1, 1, Vote::Up))), (1, 0));
     assert_eq!(counts(shop.run(vote(1, 1, Vote::Up))), (1, 0));

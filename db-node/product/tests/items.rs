@@ -1,4 +1,4 @@
-//! What sellers may do with their items, and what is refused.
+//! Sellers' commands and their validation.
 
 use crate::common::{Shop, id, invalid, plain, refusal, shoe};
 use agora_proto::common::Code;
@@ -39,7 +39,7 @@ fn numbers_count_per_category_from_1() {
 }
 
 #[test]
-fn a_number_is_never_given_twice() {
+fn item_numbers_are_never_reused() {
     let mut shop = Shop::default();
     shop.register(named("a"));
     assert_eq!(shop.run(remove(1, 1)), Body::Done(Done {}));
@@ -94,7 +94,7 @@ fn equality_follows_the_price_and_prefers_the_older() {
 }
 
 #[test]
-fn a_removed_item_is_not_added_to() {
+fn a_removed_item_is_not_a_duplicate() {
     let mut shop = Shop::default();
     shop.register(shoe());
     shop.run(remove(1, 1));
@@ -170,7 +170,7 @@ fn units_never_fall_below_0_nor_pass_their_bound() {
 }
 
 #[test]
-fn a_removed_item_is_found_no_more() {
+fn a_removed_item_is_not_found() {
     let mut shop = Shop::default();
     shop.register(shoe());
     assert_eq!(shop.run(remove(1, 1)), Body::Done(Done {}));
@@ -227,7 +227,7 @@ fn items_are_answered_in_the_order_asked_for() {
 }
 
 #[test]
-fn a_clone_lists_a_sellers_items_with_what_has_changed_before_and_after_it_was_first_asked() {
+fn a_clone_rebuilds_and_maintains_the_seller_index() {
     let listed = |shop: &Shop| {
         let list = ListItemsOfSeller { seller_id: 1, limit: 10, after: None };
         let Body::ItemPage(page) = shop.query(query::Body::ListItemsOfSeller(list)) else {

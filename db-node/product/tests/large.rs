@@ -1,7 +1,6 @@
-//! Search in a state so large that its indexes take all their forms, against a look at every item.
+//! Search against a full scan, with short, sparse and dense posting lists.
 //!
-//! Posting lists have a chunk for each 65,536 registrations, which is packed, an array or a bitmap by its size; the newest 65,536 items
-//! are kept ready to be shown. An index that was built at a start may have other forms than one that has grown.
+//! A bulk-loaded index may differ in representation from one built by commands, so both are checked.
 
 use std::cmp::Reverse;
 
@@ -14,14 +13,14 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
 
 const ITEMS: usize = 70_000;
-/// Each word, and of how many items one has it: on both sides of each size at which a chunk or a search changes its way.
+/// Each word with its inverse frequency.
 const WORDS: [(&str, u32); 7] =
     [("most", 2), ("many", 14), ("some", 40), ("few", 120), ("scarce", 450), ("rare", 700), ("odd", 5000)];
-/// The first has most items; three share a tag, and the last has hardly any.
+/// Each category with its weight.
 const CATEGORIES: [(u32, u32); 5] = [(1, 700), (2, 100), (1 + (1 << 15), 100), (1 + (1 << 16), 97), (9, 3)];
 const SEARCHES: usize = 150;
 
-/// A shop, the same one after its last start, and their items from the oldest on.
+/// A shop, a reloaded copy, and their items in creation order.
 struct Shops {
     both: [Shop; 2],
     items: Vec<Item>,
@@ -43,12 +42,12 @@ impl Shops {
         Shops { both: [grown, Shop::default()], items, random }
     }
 
-    fn start_again(&mut self) {
+    fn reload(&mut self) {
         let grown = &self.both[0];
         self.both[1] = Shop { db: StateMachine::load(grown.db.records()).expect("a state"), ..*grown };
     }
 
-    /// Sells out so many of a hundred items and restocks all others.
+    /// Sells out this share of the items and restocks the others.
     fn sell_out(&mut self, percent: u32) {
         for item in &mut self.items {
             let quantity = u64::from(!self.random.random_ratio(percent, 100)) * shoe().quantity;
@@ -61,24 +60,24 @@ impl Shops {
         }
     }
 
-    /// What a search has to find, each item with its place in the order.
-    fn wanted(&self, search: &Search) -> Vec<(SearchCursor, &Item)> {
-        let mut wanted = Vec::new();
+    /// All results, each with its cursor.
+    fn expected(&self, search: &Search) -> Vec<(SearchCursor, &Item)> {
+        let mut expected = Vec::new();
         for (item, created) in self.items.iter().zip(1..) {
             let is_in_category = search.category.is_none_or(|it| item.id.is_some_and(|id| id.category == it));
             if item.quantity > 0 && is_in_category {
                 let matched =
                     search.keywords.iter().filter(|word| item.keywords.contains(word)).count() as u32;
                 if matched > 0 || search.keywords.is_empty() {
-                    wanted.push((SearchCursor { matched, created }, item));
+                    expected.push((SearchCursor { matched, created }, item));
                 }
             }
         }
-        wanted.sort_by_key(|(place, _)| Reverse((place.matched, place.created)));
-        wanted
+        expected.sort_by_key(|(place, _)| Reverse((place.matched, place.created)));
+        expected
     }
 
-    /// Looks at the first page of searches, their last one, those that lead to fewer matches, and one anywhere.
+    /// Checks the first page, the last, a random one, and those where the number of matches drops.
     fn check(&mut self) {
         assert!(self.both[0].db.indexes().eq(self.both[1].db.indexes()));
         for _ in 0..SEARCHES {
@@ -88,20 +87,25 @@ impl Shops {
             let category = self.random.random_bool(0.6).then(|| CATEGORIES[self.random.random_range(0..5)].0);
             let (limit, anywhere) = (self.random.random_range(1..=100), self.random.random_range(0..ITEMS));
             let search = Search { category, keywords, limit: limit as u32, after: None };
-            let wanted = self.wanted(&search);
-            let tiers = (1..wanted.len()).filter(|at| wanted[at - 1].0.matched != wanted[*at].0.matched);
-            for around in tiers.chain([0, wanted.len(), anywhere % (wanted.len() + 1)]) {
+            let expected = self.expected(&search);
+            let tiers =
+                (1..expected.len()).filter(|at| expected[at - 1].0.matched != expected[*at].0.matched);
+            for around in tiers.chain([0, expected.len(), anywhere % (expected.len() + 1)]) {
                 let from = around.saturating_sub(limit / 2);
-                let to = wanted.len().min(from + limit);
+                let to = expected.len().min(from + limit);
                 let search =
-                    Search { after: wanted[..from].last().map(|(place, _)| *place), ..search.clone() };
+                    Search { after: expected[..from].last().map(|(place, _)| *place), ..search.clone() };
                 for shop in &self.both {
                     let page = shop.page(search.clone());
                     assert!(
-                        page.items.iter().eq(wanted[from..to].iter().map(|(_, item)| *item)),
+                        page.items.iter().eq(expected[from..to].iter().map(|(_, item)| *item)),
                         "{search:?}"
                     );
-                    assert_eq!(page.next_search, (to < wanted.len()).then(|| wanted[to - 1].0), "{search:?}");
+                    assert_eq!(
+                        page.next_search,
+                        (to < expected.len()).then(|| expected[to - 1].0),
+                        "{search:?}"
+                    );
                 }
             }
         }
@@ -113,13 +117,13 @@ fn any_category(random: &mut StdRng) -> u32 {
 }
 
 #[test]
-fn searches_find_what_a_look_at_every_item_finds_while_most_are_sold_out_and_restocked() {
+fn search_agrees_with_a_scan_as_items_sell_out_and_restock() {
     let seed =
         std::env::var("AGORA_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().expect("a seed"));
     println!("AGORA_SEED={seed}");
     let mut shops = Shops::filled(StdRng::seed_from_u64(seed));
     for sold_out in [45, 95, 0] {
-        shops.start_again();
+        shops.reload();
         shops.check();
         shops.sell_out(sold_out);
         shops.check();

@@ -1,4 +1,4 @@
-//! A state out of its records: damaged ones are refused by name.
+//! Loading from records. An error names the corrupt record.
 
 use crate::common::{Shop, id, purchase, shoe, unkeyed};
 use agora_machine::{Record, StateMachine};
@@ -22,7 +22,7 @@ fn of_table(records: &[Record], table: u8) -> usize {
 }
 
 #[test]
-fn a_whole_state_loads_and_is_the_same() {
+fn records_round_trip() {
     let records = records();
     (1..=7).for_each(|table| assert!(of_table(&records, table) < records.len()));
     let loaded = ProductDb::load(records.iter().cloned()).unwrap();
@@ -31,49 +31,49 @@ fn a_whole_state_loads_and_is_the_same() {
 }
 
 #[test]
-fn a_record_cut_short_is_named() {
+fn a_truncated_record_is_named() {
     for (at, record) in records().iter().enumerate() {
         for cut in [record.key.len() - 1, 1] {
-            let mut damaged = records();
-            // The key of the books is nothing but their table.
+            let mut corrupt = records();
+            // The books' key is only the table id.
             if record.key.len() > 1 {
-                damaged[at].key = record.key.slice(..cut);
-                assert_eq!(ProductDb::load(damaged.into_iter()).unwrap_err().key, record.key[..cut]);
+                corrupt[at].key = record.key.slice(..cut);
+                assert_eq!(ProductDb::load(corrupt.into_iter()).unwrap_err().key, record.key[..cut]);
             }
         }
-        let mut damaged = records();
-        damaged[at].value = record.value.slice(..record.value.len() - 1);
-        assert_eq!(ProductDb::load(damaged.into_iter()).unwrap_err().key, record.key);
+        let mut corrupt = records();
+        corrupt[at].value = record.value.slice(..record.value.len() - 1);
+        assert_eq!(ProductDb::load(corrupt.into_iter()).unwrap_err().key, record.key);
     }
 }
 
 #[test]
-fn a_table_that_is_not_known_is_named() {
-    let mut damaged = records();
-    damaged.insert(0, Record { key: vec![0, 1].into(), value: vec![1].into() });
-    assert_eq!(ProductDb::load(damaged.into_iter()).unwrap_err().key, [0, 1]);
+fn an_unknown_table_is_named() {
+    let mut corrupt = records();
+    corrupt.insert(0, Record { key: vec![0, 1].into(), value: vec![1].into() });
+    assert_eq!(ProductDb::load(corrupt.into_iter()).unwrap_err().key, [0, 1]);
 }
 
 #[test]
 fn a_missing_record_is_noticed_where_others_rely_on_it() {
     // The books, the categories, the items, the votes, the reservations.
     for table in [1, 2, 3, 5, 6] {
-        let mut damaged = records();
-        damaged.remove(of_table(&damaged, table));
-        assert!(ProductDb::load(damaged.into_iter()).is_err(), "table {table}");
+        let mut corrupt = records();
+        corrupt.remove(of_table(&corrupt, table));
+        assert!(ProductDb::load(corrupt.into_iter()).is_err(), "table {table}");
     }
 }
 
 #[test]
 fn records_out_of_order_are_refused() {
-    let mut damaged = records();
-    let first = damaged.remove(0);
-    damaged.push(first.clone());
-    assert_eq!(ProductDb::load(damaged.into_iter()).unwrap_err().key, first.key);
+    let mut corrupt = records();
+    let first = corrupt.remove(0);
+    corrupt.push(first.clone());
+    assert_eq!(ProductDb::load(corrupt.into_iter()).unwrap_err().key, first.key);
 }
 
 #[test]
-fn two_items_in_one_place_of_the_order_are_refused() {
+fn duplicate_creation_numbers_are_refused() {
     let items = |number| {
         let mut shop = Shop::default();
         for at in 0..number {
@@ -81,15 +81,15 @@ fn two_items_in_one_place_of_the_order_are_refused() {
         }
         shop.db.records().collect::<Vec<_>>()
     };
-    let mut damaged = items(2);
-    let first = of_table(&damaged, 3);
-    damaged[first + 1].value = damaged[first].value.clone();
-    let key = damaged[first + 1].key.clone();
-    assert_eq!(ProductDb::load(damaged.into_iter()).unwrap_err().key, key);
+    let mut corrupt = items(2);
+    let first = of_table(&corrupt, 3);
+    corrupt[first + 1].value = corrupt[first].value.clone();
+    let key = corrupt[first + 1].key.clone();
+    assert_eq!(ProductDb::load(corrupt.into_iter()).unwrap_err().key, key);
 }
 
 #[test]
-fn of_items_that_are_alike_the_right_one_is_added_to_after_a_load() {
+fn duplicates_merge_by_price_after_a_load() {
     let priced = |price_cents| RegisterItem { price_cents, ..shoe() };
     let mut shop = Shop::default();
     let _ = [300, 100, 200].map(|price| shop.register(priced(price)));

@@ -2,12 +2,12 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may fail")]
 
 mod common;
+mod dedup;
 mod feedback;
 mod items;
 mod large;
 mod load;
 mod model;
-mod once;
 mod reservations;
 mod search;
 mod text;

@@ -1,4 +1,4 @@
-//! A purchase's hold on stock: all lines or none, once, and for a time.
+//! Reservations: atomicity, idempotency and expiry.
 
 use crate::common::{Shop, id, invalid, plain, purchase, refusal, shoe, unkeyed};
 use agora_machine::{StateMachine, Timestamp};
@@ -35,7 +35,7 @@ fn release(shop: &mut Shop, number: u8) -> Body {
     shop.apply(&unkeyed(Do::ReleaseReservation(ReleaseReservation { purchase_id: purchase(number) })))
 }
 
-/// The sold ones that ask to be forgotten.
+/// Committed reservations that are due for deletion.
 fn listed(shop: &Shop, limit: u32) -> Vec<u8> {
     match shop.query(query::Body::ListSold(ListSold { limit })) {
         Body::Sold(sold) => sold.purchase_ids.iter().map(|id| id[0]).collect(),
@@ -43,14 +43,13 @@ fn listed(shop: &Shop, limit: u32) -> Vec<u8> {
     }
 }
 
-/// Their purchases are over.
 fn forget(shop: &mut Shop, numbers: &[u8]) {
     let purchase_ids = numbers.iter().map(|number| purchase(*number)).collect();
     let forgotten = shop.apply(&unkeyed(Do::ForgetSold(ForgetSold { purchase_ids })));
     assert_eq!(forgotten, Body::Done(Done {}));
 }
 
-/// How many reservations are kept.
+/// The number of reservation rows.
 fn kept(shop: &Shop) -> usize {
     shop.db.records().filter(|record| record.key[0] == 6).count()
 }
@@ -99,7 +98,7 @@ fn holds_nothing_if_one_line_falls_short() {
         assert_eq!(refusal(reserve(&mut shop, 1, &lines)), (Code::InsufficientStock, "lines".into()));
     }
     assert_eq!((on_sale(&shop, 1), on_sale(&shop, 2)), (10, 10));
-    assert_eq!(state(&reserve(&mut shop, 1, &[(id(7, 1), 3)])), Held, "the refusal left no mark");
+    assert_eq!(state(&reserve(&mut shop, 1, &[(id(7, 1), 3)])), Held, "the refusal left no tombstone");
 }
 
 #[test]
@@ -117,7 +116,7 @@ fn the_shape_of_lines_is_checked() {
 }
 
 #[test]
-fn reserving_again_answers_as_it_is_now_and_holds_nothing_more() {
+fn a_retried_reservation_returns_its_current_state() {
     let mut shop = shop();
     let of = [(id(7, 1), 3), (id(7, 2), 1)];
     let first = reserve(&mut shop, 1, &of);
@@ -140,7 +139,7 @@ fn committed_units_are_sold_and_count_for_their_sellers_once() {
     assert_eq!((shop.rating(1), shop.rating(2), shop.rating(3)), ((0, 0, 3), (0, 0, 10), (0, 0, 0)));
     let totals = shop.totals();
     assert_eq!((totals.units_sold, totals.units_reserved, totals.reservations_held), (13, 0, 0));
-    assert_eq!(release(&mut shop, 1), first, "what is sold is not released, and who tries is told");
+    assert_eq!(release(&mut shop, 1), first, "a commit is final");
     assert_eq!(shop.totals(), totals);
 }
 
@@ -172,7 +171,7 @@ fn released_units_go_back_on_sale_once() {
 }
 
 #[test]
-fn what_was_released_before_it_was_made_can_not_be_made() {
+fn a_tombstone_blocks_a_late_reservation() {
     let mut shop = shop();
     assert_eq!(refusal(commit(&mut shop, 1)), plain(Code::ReservationNotFound));
     assert_eq!(state(&release(&mut shop, 1)), Released);
@@ -182,7 +181,7 @@ fn what_was_released_before_it_was_made_can_not_be_made() {
 }
 
 #[test]
-fn a_hold_runs_out_at_its_time_whether_or_not_a_sweep_was_there() {
+fn a_hold_expires_on_time_without_a_sweep() {
     let of = [(id(7, 1), 4)];
     let mut shop = shop();
     reserve(&mut shop, 1, &of);
@@ -198,7 +197,7 @@ fn a_hold_runs_out_at_its_time_whether_or_not_a_sweep_was_there() {
 }
 
 #[test]
-fn a_sweep_puts_back_what_ran_out_and_is_asked_for_when_there_is_something() {
+fn an_expired_hold_triggers_a_sweep_that_releases_it() {
     let mut shop = shop();
     assert_eq!(shop.db.maintenance(Timestamp(shop.now)), None);
     reserve(&mut shop, 1, &[(id(7, 1), 4)]);
@@ -214,7 +213,7 @@ fn a_sweep_puts_back_what_ran_out_and_is_asked_for_when_there_is_something() {
 }
 
 #[test]
-fn a_released_reservation_and_a_mark_are_forgotten_when_no_step_can_be_under_way() {
+fn released_reservations_and_tombstones_expire() {
     let mut shop = shop();
     let of = [(id(7, 1), 1)];
     reserve(&mut shop, 1, &of);
@@ -231,18 +230,18 @@ fn a_released_reservation_and_a_mark_are_forgotten_when_no_step_can_be_under_way
 }
 
 #[test]
-fn what_is_sold_is_not_forgotten_by_age_but_when_its_purchase_is_over() {
+fn a_committed_reservation_is_kept_until_its_purchase_ends() {
     let mut shop = shop();
     reserve(&mut shop, 1, &[(id(7, 1), 1)]);
     let Body::Reservation(sold) = commit(&mut shop, 1) else { panic!("refused") };
-    assert!(listed(&shop, 9).is_empty(), "a run may still be under way");
+    assert!(listed(&shop, 9).is_empty(), "a saga may still be in flight");
     forget(&mut shop, &[1]);
     assert_eq!(release(&mut shop, 1), Body::Reservation(sold.clone()));
 
     shop.now += 1000 * DAY_MS;
     shop.sweep();
     assert_eq!(shop.db.maintenance(Timestamp(shop.now)), None, "and no sweep is proposed for it");
-    assert_eq!(release(&mut shop, 1), Body::Reservation(sold), "whoever finishes the purchase is told");
+    assert_eq!(release(&mut shop, 1), Body::Reservation(sold), "recovery still finds it");
 
     assert_eq!(listed(&shop, 9), [1]);
     forget(&mut shop, &[1, 9]);
@@ -253,7 +252,7 @@ fn what_is_sold_is_not_forgotten_by_age_but_when_its_purchase_is_over() {
 }
 
 #[test]
-fn only_what_is_sold_is_listed_and_forgotten_so() {
+fn only_committed_reservations_are_listed_and_forgotten() {
     let mut shop = shop();
     let of = [(id(7, 1), 1)];
     for number in [3, 1, 2] {
@@ -284,20 +283,20 @@ fn lists_of_sold_reservations_are_bounded() {
 }
 
 #[test]
-fn a_flood_of_refused_purchases_clears_away_what_it_left_before() {
+fn new_tombstones_clean_up_expired_ones() {
     let mut shop = shop();
-    let mark = |shop: &mut Shop, number: u128| {
+    let tombstone = |shop: &mut Shop, number: u128| {
         let purchase_id = number.to_be_bytes().to_vec().into();
         shop.apply(&unkeyed(Do::ReleaseReservation(ReleaseReservation { purchase_id })));
     };
-    (0..100).for_each(|number| mark(&mut shop, number));
+    (0..100).for_each(|number| tombstone(&mut shop, number));
     shop.now += KEPT_MS;
-    (100..200).for_each(|number| mark(&mut shop, number));
+    (100..200).for_each(|number| tombstone(&mut shop, number));
     assert_eq!(kept(&shop), 100, "without a sweep");
 }
 
 #[test]
-fn a_sweep_does_a_bounded_piece_and_the_next_goes_on() {
+fn sweeps_are_bounded_and_resume() {
     let mut shop = shop();
     let most = agora_product::bounds::SWEEP_MOST;
     for number in 0..most as u128 + 10 {
@@ -341,7 +340,7 @@ fn released_units_of_a_removed_item_leave_the_market() {
 }
 
 #[test]
-fn reserved_units_keep_their_room() {
+fn reserved_units_count_towards_the_limit() {
     use agora_proto::limits::UNITS_MAX;
 
     let mut shop = shop();

@@ -1,4 +1,4 @@
-//! What a search finds, in which order, and how its pages hang together.
+//! Keyword search: matching, ranking and pagination.
 
 use crate::common::{Shop, id, invalid, refusal, shoe};
 use agora_machine::StateMachine;
@@ -28,7 +28,7 @@ fn shop() -> Shop {
 }
 
 #[test]
-fn any_keyword_matches_more_of_them_come_first_and_the_newest_among_equals() {
+fn results_rank_by_matches_then_by_recency() {
     let shop = shop();
     assert_eq!(shop.found(None, &["red", "blue"], 10), [id(1, 3), id(2, 1), id(1, 2), id(1, 1)]);
     assert_eq!(shop.found(Some(1), &["red", "blue"], 10), [id(1, 3), id(1, 2), id(1, 1)]);
@@ -45,7 +45,7 @@ fn case_makes_no_difference_and_a_repeated_keyword_counts_once() {
 }
 
 #[test]
-fn a_word_is_found_however_it_is_typed_also_after_a_start() {
+fn keywords_are_folded_before_and_after_a_load() {
     let mut shop = Shop::default();
     shop.register(item(1, "a", &["Straße", " lamp", "caf\u{e9}"]));
     shop.register(item(1, "a", &["STRASSE", "lamp", "cafe\u{301}"]));
@@ -75,7 +75,7 @@ fn unknown_keywords_find_nothing_and_harm_nothing() {
 }
 
 #[test]
-fn what_is_sold_out_does_not_show_and_a_restock_does_not_make_it_newer() {
+fn sold_out_items_are_hidden_and_keep_their_rank() {
     let mut shop = shop();
     shop.run(update(id(1, 1), -10));
     assert_eq!(shop.found(Some(1), &["red"], 10), [id(1, 3)]);
@@ -97,25 +97,25 @@ fn pages_of_any_length_make_up_the_whole() {
 }
 
 #[test]
-fn a_cursor_stays_where_it_is_while_items_come_and_go() {
+fn cursors_are_stable_under_inserts_and_removals() {
     let mut shop = shop();
     let search =
         |after| Search { category: None, keywords: vec!["red".into(), "blue".into()], limit: 2, after };
     let first = shop.page(search(None));
     assert_eq!(first.items.len(), 2);
-    // The last item shown goes, newer ones and better ones come: none of them is behind the cursor.
+    // Remove the cursor's item, and add one that ranks before the cursor.
     shop.run(Do::RemoveItem(RemoveItem { seller_id: 1, item: Some(id(2, 1)) }));
     shop.register(item(1, "new", &["red", "blue"]));
     let second = shop.page(search(first.next_search));
     assert_eq!(second.items.iter().filter_map(|item| item.id).collect::<Vec<_>>(), [id(1, 2), id(1, 1)]);
     assert_eq!(second.next_search, None);
-    // One that matches less is, if it is newer than none of those shown in its tier.
+    // A new item with fewer matches ranks after the cursor.
     shop.register(item(5, "newer", &["red"]));
     assert_eq!(shop.page(search(first.next_search)).items[0].id, Some(id(5, 1)));
 }
 
 #[test]
-fn made_up_cursors_are_places_like_any_other() {
+fn arbitrary_cursors_are_valid_positions() {
     let shop = shop();
     let at = |matched, created| {
         let after = Some(SearchCursor { matched, created });
@@ -146,7 +146,7 @@ fn searches_beyond_their_limits_are_refused_by_name() {
 }
 
 #[test]
-fn the_index_is_part_of_what_replicas_are_compared_by() {
+fn the_checksum_covers_the_index() {
     let index = |category, name, word| {
         let mut shop = Shop::default();
         shop.register(item(category, name, &[word]));
@@ -158,25 +158,24 @@ fn the_index_is_part_of_what_replicas_are_compared_by() {
     assert_eq!(list(1, "red", b"red"), list(1, "RED", b"red"));
     let first = 1_u32.to_be_bytes();
     assert!(list(1, "red", &first).is_some() && list(2, "red", &first).is_none());
-    assert_ne!(index(1, "a", "red"), index(1, "b", "red"), "what is kept ready to be shown");
+    assert_ne!(index(1, "a", "red"), index(1, "b", "red"), "the newest items are covered");
 }
 
-/// A rare keyword's items are picked by their tags, and a common one's are met with the category's.
 #[test]
-fn a_category_shows_the_same_while_a_keyword_becomes_common_and_rare_again() {
-    const SHARED: u32 = 1 + (1 << 15);
-    let (mut shop, mut wanted) = (Shop::default(), Vec::new());
-    // Another category with the same tag, and one with another.
-    let categories = [SHARED, SHARED + (1 << 15), 2, 2, 2];
+fn a_category_filter_holds_as_a_keyword_grows_and_shrinks() {
+    const CATEGORY: u32 = 1 + (1 << 15);
+    let (mut shop, mut expected) = (Shop::default(), Vec::new());
+    // The first two categories have the same low bits.
+    let categories = [CATEGORY, CATEGORY + (1 << 15), 2, 2, 2];
     let mut all = Vec::new();
     for (at, category) in categories.into_iter().cycle().take(200).enumerate() {
         all.push(shop.register(item(category, &format!("item {at}"), &["red"])).id.unwrap());
-        wanted.splice(..0, all.last().filter(|id| id.category == SHARED).copied());
-        assert_eq!(shop.found(Some(SHARED), &["red"], 7), wanted);
+        expected.splice(..0, all.last().filter(|id| id.category == CATEGORY).copied());
+        assert_eq!(shop.found(Some(CATEGORY), &["red"], 7), expected);
     }
     for sold_out in all {
         shop.run(update(sold_out, -(shoe().quantity as i64)));
-        wanted.retain(|id| *id != sold_out);
-        assert_eq!(shop.found(Some(SHARED), &["red"], 7), wanted);
+        expected.retain(|id| *id != sold_out);
+        assert_eq!(shop.found(Some(CATEGORY), &["red"], 7), expected);
     }
 }

@@ -81,7 +81,7 @@ fn rank(item: &Item, text: &str) -> Option<usize> {
         .rposition(|is| *is)
 }
 
-/// Large enough for two chunks, every kind of list, an unindexed prefix and an exhausted row budget.
+/// Large enough for every kind of list, an unindexed prefix and an exhausted row budget.
 #[test]
 fn the_index_agrees_with_a_scan_after_edits_and_a_restart() {
     let (mut shop, mut store, random) = (Shop::default(), Store::default(), &mut StdRng::seed_from_u64(2));

@@ -51,7 +51,7 @@ fn wrong_fields_are_named() {
         let refusal = subject.run(Change::CreateAccount(command)).unwrap_err();
         assert_eq!((refusal.code(), refusal.field.as_str()), (Code::InvalidField, field));
     }
-    assert!(substance(&subject.db).is_empty());
+    assert!(business_records(&subject.db).is_empty());
     let longest = CreateAccount { username: "🦀".repeat(32), display_name: "ü".repeat(32), ..good };
     subject.run(Change::CreateAccount(longest)).unwrap();
 }

@@ -1,4 +1,4 @@
-//! Carts: active and saved, and how two sessions get along.
+//! Active and saved carts, and conflicts between sessions.
 
 use super::*;
 use agora_proto::limits::{CART_LINE_UNITS, CART_LINES};
@@ -8,7 +8,7 @@ fn clear(n: u8) -> Change {
 }
 
 #[test]
-fn lines_add_up_and_stand_in_order() {
+fn lines_accumulate_and_stay_sorted() {
     let mut subject = Subject::with_buyer();
     subject.add(1, 9, 1).unwrap();
     subject.add(1, 2, 3).unwrap();
@@ -84,7 +84,7 @@ fn a_saved_cart_comes_back_at_the_next_login() {
 }
 
 #[test]
-fn of_two_sessions_that_save_at_a_time_one_is_told() {
+fn concurrent_saves_conflict() {
     let mut subject = Subject::with_buyer();
     subject.login(1, 2).unwrap();
     subject.add(1, 7, 1).unwrap();
@@ -93,7 +93,7 @@ fn of_two_sessions_that_save_at_a_time_one_is_told() {
     let conflict = subject.save(2, None).unwrap_err();
     assert_eq!(conflict.code(), Code::SavedCartConflict);
     assert!(conflict.detail.contains("version 1"), "{}", conflict.detail);
-    // Having seen what is there, the second one may insist.
+    // The second session overwrites by naming the current version.
     assert_eq!(subject.save(2, Some(1)), Ok(Body::CartSaved(CartSaved { saved_version: 2 })));
     assert_eq!(subject.save(2, None), Ok(Body::CartSaved(CartSaved { saved_version: 3 })));
     assert_eq!(subject.save(1, None).unwrap_err().code(), Code::SavedCartConflict);

@@ -1,13 +1,13 @@
-//! What each rule does, told by example; and, in `random`, all of them against a model.
+//! Example-based tests and their harness. `random` checks against a model.
 
 mod accounts;
 mod carts;
-mod finishing;
+mod dedup;
 mod model;
-mod once;
 mod purchases;
 mod random;
 mod records;
+mod recovery;
 mod security;
 mod sessions;
 mod sweep;
@@ -25,7 +25,7 @@ use crate::CustomerDb;
 
 const PASSWORD_HASH: &str = "$argon2id$v=19$m=19456,t=2,p=1$c2FsdA$aGFzaA";
 
-/// A database with a time of its own, asked in messages and not in bytes.
+/// A database with a manual clock and a typed interface.
 #[derive(Default)]
 struct Subject {
     db: CustomerDb,
@@ -37,7 +37,7 @@ impl Subject {
         Subject { db: CustomerDb::default(), now: 1_000_000 }
     }
 
-    /// With a buyer `1` and a session `token(1)` of theirs.
+    /// With buyer 1 logged in as `token(1)`.
     fn with_buyer() -> Self {
         let mut subject = Subject::new();
         subject.run(account(Role::Buyer, "ada")).unwrap();
@@ -63,7 +63,7 @@ impl Subject {
         self.ask_at(self.now, question)
     }
 
-    /// Asks a node whose clock says this.
+    /// Queries with the given local clock.
     fn ask_at(&self, local_now: u64, question: Question) -> Result<Body, Refusal> {
         let query = Query { body: Some(question) }.encode_to_vec();
         read(&self.db.query(Timestamp(local_now), &query).unwrap())
@@ -77,7 +77,7 @@ impl Subject {
         self.run(login(Role::Buyer, buyer_id, token(n)))
     }
 
-    /// Puts so many of an item into the session's cart.
+    /// Adds to the cart of session `n`.
     fn add(&mut self, n: u8, number: u64, quantity: u32) -> Result<Body, Refusal> {
         self.run(Change::AddToCart(AddToCart {
             token_hash: token(n),
@@ -155,7 +155,7 @@ fn begin(n: u8, purchase: u8) -> Change {
     })
 }
 
-fn go_on(n: u8, purchase: u8) -> Change {
+fn resume(n: u8, purchase: u8) -> Change {
     Change::BeginPurchase(BeginPurchase {
         token_hash: token(n),
         purchase_id: purchase_id(purchase),
@@ -201,7 +201,7 @@ fn settle(purchase: u8) -> Change {
     Change::SettlePurchase(SettlePurchase { purchase_id: purchase_id(purchase) })
 }
 
-/// Claims purchases that were not ended.
+/// Claims purchases in flight.
 fn claim(n: u8, limit: u32) -> Change {
     Change::ClaimPurchases(ClaimPurchases { claim_id: Bytes::copy_from_slice(&[n; 16]), limit, voids: false })
 }
@@ -218,7 +218,7 @@ fn key(n: u8, fingerprint: u8) -> Option<Idempotency> {
     })
 }
 
-/// The state without the time and what is remembered: what a refused command may not change.
-fn substance(db: &CustomerDb) -> Vec<(Bytes, Bytes)> {
+/// The records that a refusal must not change: all but the clock and the deduplication table.
+fn business_records(db: &CustomerDb) -> Vec<(Bytes, Bytes)> {
     db.records().filter(|record| record.key[0] > 2).map(|record| (record.key, record.value)).collect()
 }

@@ -1,4 +1,4 @@
-//! The customer database told again in plain collections, with no thought for speed, bounds on memory or disk.
+//! A naive reference model of the customer database, without size bounds.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use agora_proto::customer::response::Body;
 use agora_proto::customer::*;
 use bytes::Bytes;
 
-/// What a refusal is compared by: its code and the field at fault.
+/// A refusal's code and field.
 pub(super) type Refused = (Code, &'static str);
 pub(super) type Outcome = Result<Body, Refused>;
 
@@ -32,17 +32,16 @@ struct Open {
 struct Answer {
     fingerprint: Bytes,
     at: u64,
-    /// Answers are forgotten in the order in which they came.
+    /// Responses expire in this order.
     number: u64,
     outcome: Outcome,
 }
 
-/// A purchase as it is told, with what else is known of it.
 struct Bought {
-    told: Purchase,
+    purchase: Purchase,
     token: Bytes,
     ended: u64,
-    /// While something is left to do: who is to do it, and until when.
+    /// Holder and expiry, while the purchase is unfinished.
     lease: Option<(Bytes, u64)>,
 }
 
@@ -101,7 +100,7 @@ impl Model {
         self.sessions.get(token).map(|session| session.touched)
     }
 
-    /// One that has not ended, as of the last command.
+    /// Any session that was open at the last command.
     pub(super) fn a_session(&self) -> Option<Bytes> {
         self.sessions.keys().next().cloned()
     }
@@ -121,7 +120,9 @@ impl Model {
                 return refuse(Code::IdempotencyKeyReused);
             }
             return match answer.outcome.clone() {
-                Ok(Body::Purchase(told)) if told.state() != PurchaseState::Aborted => self.execute(change),
+                Ok(Body::Purchase(purchase)) if purchase.state() != PurchaseState::Aborted => {
+                    self.execute(change)
+                }
                 outcome => outcome,
             };
         }
@@ -194,7 +195,7 @@ impl Model {
                 self.forget_answers(usize::MAX);
                 let now = self.now;
                 self.purchases.retain(|_, bought| {
-                    let aborted = bought.told.state() == PurchaseState::Aborted && bought.lease.is_none();
+                    let aborted = bought.purchase.state() == PurchaseState::Aborted && bought.lease.is_none();
                     !aborted || bought.ended + KEPT_MS >= now
                 });
                 Ok(Body::Done(Done {}))
@@ -239,10 +240,10 @@ impl Model {
                 let own = self
                     .history
                     .iter()
-                    .map(|id| &self.purchases[id].told)
-                    .filter(|told| told.buyer_id == buyer);
+                    .map(|id| &self.purchases[id].purchase)
+                    .filter(|purchase| purchase.buyer_id == buyer);
                 let numbered =
-                    own.enumerate().map(|(n, told)| (n as u64 + 1, told.clone())).collect::<Vec<_>>();
+                    own.enumerate().map(|(n, purchase)| (n as u64 + 1, purchase.clone())).collect::<Vec<_>>();
                 let before = after.map_or(u64::MAX, |cursor| cursor.number);
                 let mut left = numbered.into_iter().rev().filter(|(number, _)| *number < before);
                 let page: Vec<_> = left.by_ref().take(*limit as usize).collect();
@@ -250,14 +251,14 @@ impl Model {
                 let account = self.accounts.iter().find(|(r, id, ..)| (*r, *id) == (Role::Buyer, buyer));
                 let next = left.next().and(last);
                 Ok(Body::PurchasePage(PurchasePage {
-                    purchases: page.into_iter().map(|(_, told)| told).collect(),
+                    purchases: page.into_iter().map(|(_, purchase)| purchase).collect(),
                     next,
                     items_purchased: account.map_or(0, |found| found.3),
                 }))
             }
             Question::GetPurchase(GetPurchase { purchase_id }) => {
                 check_hash("purchase_id", purchase_id, 16)?;
-                self.told(purchase_id)
+                self.purchase(purchase_id)
             }
             Question::MatchKey(key) => match self.answers.get(&key.key) {
                 Some(answer) if answer.fingerprint == key.fingerprint => Ok(Body::Done(Done {})),
@@ -271,8 +272,8 @@ impl Model {
             }
             Question::GetOver(GetOver { purchase_ids }) => {
                 purchase_ids.iter().try_for_each(|id| check_hash("purchase_id", id, 16))?;
-                let is_over = |bought: &Bought| match bought.told.state() {
-                    PurchaseState::Completed => bought.told.at_ms + OVER_MS <= self.now,
+                let is_over = |bought: &Bought| match bought.purchase.state() {
+                    PurchaseState::Completed => bought.purchase.at_ms + OVER_MS <= self.now,
                     PurchaseState::Aborted => bought.ended + OVER_MS <= self.now,
                     _ => false,
                 };
@@ -414,10 +415,10 @@ impl Model {
         Ok(Body::Done(Done {}))
     }
 
-    fn told(&self, id: &Bytes) -> Outcome {
+    fn purchase(&self, id: &Bytes) -> Outcome {
         self.purchases
             .get(id)
-            .map(|bought| Body::Purchase(bought.told.clone()))
+            .map(|bought| Body::Purchase(bought.purchase.clone()))
             .ok_or((Code::PurchaseNotFound, ""))
     }
 
@@ -426,18 +427,18 @@ impl Model {
         check_hash("token_hash", token, 32)?;
         check_hash("purchase_id", id, 16)?;
         if let Some(bought) = self.purchases.get(id) {
-            let (of_session, buyer) = (bought.token == *token, bought.told.buyer_id);
+            let (of_session, buyer) = (bought.token == *token, bought.purchase.buyer_id);
             let has_ended = of_session && !self.sessions.contains_key(token);
             if !has_ended && self.buyer(token)?.user != buyer {
                 return refuse(Code::PurchaseConflict);
             }
             let until = self.now + LEASE_MS;
             if let Some(bought) = self.purchases.get_mut(id)
-                && bought.told.state() == PurchaseState::Started
+                && bought.purchase.state() == PurchaseState::Started
             {
                 bought.lease = Some((id.clone(), until));
             }
-            return self.told(id);
+            return self.purchase(id);
         }
         let session = self.buyer(token)?;
         if command.only_go_on {
@@ -447,9 +448,9 @@ impl Model {
         if lines.is_empty() {
             return refuse(Code::CartEmpty);
         }
-        let under_way =
-            |bought: &Bought| bought.told.state() == PurchaseState::Started && bought.token == *token;
-        if self.purchases.values().any(under_way) {
+        let in_flight =
+            |bought: &Bought| bought.purchase.state() == PurchaseState::Started && bought.token == *token;
+        if self.purchases.values().any(in_flight) {
             return refuse(Code::PurchaseConflict);
         }
         let lines = lines.into_iter().map(|(item, quantity)| PurchaseLine {
@@ -457,7 +458,7 @@ impl Model {
             quantity,
             ..Default::default()
         });
-        let told = Purchase {
+        let purchase = Purchase {
             purchase_id: id.clone(),
             buyer_id,
             state: PurchaseState::Started.into(),
@@ -466,17 +467,17 @@ impl Model {
             ..Default::default()
         };
         let lease = Some((id.clone(), self.now + LEASE_MS));
-        self.purchases.insert(id.clone(), Bought { told, token: token.clone(), ended: 0, lease });
+        self.purchases.insert(id.clone(), Bought { purchase, token: token.clone(), ended: 0, lease });
         self.used(token);
-        self.told(id)
+        self.purchase(id)
     }
 
     fn complete(&mut self, command: &CompletePurchase) -> Outcome {
         let id = &command.purchase_id;
         check_hash("purchase_id", id, 16)?;
         let Some(bought) = self.purchases.get_mut(id) else { return refuse(Code::PurchaseNotFound) };
-        match bought.told.state() {
-            PurchaseState::Completed => return self.told(id),
+        match bought.purchase.state() {
+            PurchaseState::Completed => return self.purchase(id),
             PurchaseState::Aborted => return refuse(Code::PurchaseConflict),
             _ => {}
         }
@@ -484,16 +485,16 @@ impl Model {
         lines.sort_by_key(|line| line.item);
         let pairs =
             |lines: &[PurchaseLine]| lines.iter().map(|line| (line.item, line.quantity)).collect::<Vec<_>>();
-        if pairs(&lines) != pairs(&bought.told.lines) {
+        if pairs(&lines) != pairs(&bought.purchase.lines) {
             return Err(field("lines"));
         }
-        bought.told.state = PurchaseState::Completed.into();
+        bought.purchase.state = PurchaseState::Completed.into();
         bought.lease = None;
-        bought.told.at_ms = self.now;
-        bought.told.lines = lines.clone();
-        bought.told.total_cents = command.total_cents;
-        bought.told.authorization_id = command.authorization_id.clone();
-        let (buyer, token) = (bought.told.buyer_id, bought.token.clone());
+        bought.purchase.at_ms = self.now;
+        bought.purchase.lines = lines.clone();
+        bought.purchase.total_cents = command.total_cents;
+        bought.purchase.authorization_id = command.authorization_id.clone();
+        let (buyer, token) = (bought.purchase.buyer_id, bought.token.clone());
         self.history.push(id.clone());
         let account =
             self.accounts.iter_mut().find(|(role, id, ..)| (*role, *id) == (Role::Buyer, buyer)).unwrap();
@@ -513,44 +514,45 @@ impl Model {
                 session.seen = *version;
             }
         }
-        self.told(id)
+        self.purchase(id)
     }
 
     fn abort(&mut self, command: &AbortPurchase) -> Outcome {
         let id = &command.purchase_id;
         check_hash("purchase_id", id, 16)?;
         let Some(bought) = self.purchases.get_mut(id) else { return refuse(Code::PurchaseNotFound) };
-        match bought.told.state() {
+        match bought.purchase.state() {
             PurchaseState::Completed => return refuse(Code::PurchaseConflict),
             PurchaseState::Aborted => {}
             _ => {
-                bought.told.state = PurchaseState::Aborted.into();
-                bought.told.reason = command.reason.clone();
-                bought.told.lines.clear();
-                bought.told.void_owed = command.void_owed || self.now - bought.told.at_ms >= FORGOTTEN_MS;
+                bought.purchase.state = PurchaseState::Aborted.into();
+                bought.purchase.reason = command.reason.clone();
+                bought.purchase.lines.clear();
+                bought.purchase.void_owed =
+                    command.void_owed || self.now - bought.purchase.at_ms >= FORGOTTEN_MS;
                 bought.ended = self.now;
-                if !bought.told.void_owed {
+                if !bought.purchase.void_owed {
                     bought.lease = None;
                 }
             }
         }
-        self.told(id)
+        self.purchase(id)
     }
 
     fn settle(&mut self, command: &SettlePurchase) -> Outcome {
         let id = &command.purchase_id;
         check_hash("purchase_id", id, 16)?;
         let Some(bought) = self.purchases.get_mut(id) else { return refuse(Code::PurchaseNotFound) };
-        if bought.told.state() != PurchaseState::Aborted {
+        if bought.purchase.state() != PurchaseState::Aborted {
             return refuse(Code::PurchaseConflict);
         }
-        (bought.told.void_owed, bought.lease) = (false, None);
-        self.told(id)
+        (bought.purchase.void_owed, bought.lease) = (false, None);
+        self.purchase(id)
     }
 
-    /// When the leases of unfinished purchases run out: of those that were aborted and owe a void, or of those under way.
+    /// Lease expiry times of the purchases that owe a void, or else of those in flight.
     fn leases(&self, voids: bool) -> impl Iterator<Item = (u64, &Bytes)> {
-        let of_kind = self.purchases.iter().filter(move |(_, bought)| bought.told.void_owed == voids);
+        let of_kind = self.purchases.iter().filter(move |(_, bought)| bought.purchase.void_owed == voids);
         of_kind.filter_map(|(id, bought)| Some((bought.lease.as_ref()?.1, id)))
     }
 
@@ -572,7 +574,7 @@ impl Model {
                 self.purchases.get_mut(id).unwrap().lease = lease;
             }
         }
-        let purchases = claimed.iter().map(|id| self.purchases[id].told.clone()).collect();
+        let purchases = claimed.iter().map(|id| self.purchases[id].purchase.clone()).collect();
         Ok(Body::ClaimedPurchases(ClaimedPurchases { purchases }))
     }
 
@@ -581,7 +583,7 @@ impl Model {
         let bought = self.purchases.get(id)?;
         Some(
             bought
-                .told
+                .purchase
                 .lines
                 .iter()
                 .map(|line| (line.item.unwrap_or_default().number, line.quantity))

@@ -51,20 +51,20 @@ fn a_purchase_freezes_the_cart_as_it_is() {
 }
 
 #[test]
-fn who_may_only_go_on_begins_nothing_and_is_told_what_was_answered() {
+fn resuming_never_begins_a_purchase() {
     let mut subject = with_cart(&[(7, 2)]);
     let (first, other) = (key(1, 1), key(2, 1));
-    let refused = subject.run_as(first.clone(), go_on(1, 1)).unwrap_err();
+    let refused = subject.run_as(first.clone(), resume(1, 1)).unwrap_err();
     assert_eq!(refused.code(), Code::InvalidField);
-    assert!(!subject.db.purchases.any_under_way(crate::keys::TokenHash([1; 32])));
+    assert!(!subject.db.purchases.any_in_flight(crate::keys::TokenHash([1; 32])));
     let begun = purchase(subject.run_as(first.clone(), begin(1, 1)));
     assert_eq!(begun.state(), PurchaseState::Started, "that refusal was not kept");
-    assert_eq!(purchase(subject.run_as(first.clone(), go_on(1, 1))), begun);
+    assert_eq!(purchase(subject.run_as(first.clone(), resume(1, 1))), begun);
     let completed = purchase(subject.run(complete(1, &[(7, 2)])));
-    assert_eq!(purchase(subject.run_as(first, go_on(1, 1))), completed);
-    // A refusal to begin is an answer too.
+    assert_eq!(purchase(subject.run_as(first, resume(1, 1))), completed);
+    // The refusal is deduplicated too.
     assert_eq!(subject.run_as(other.clone(), begin(1, 2)).unwrap_err().code(), Code::CartEmpty);
-    assert_eq!(subject.run_as(other, go_on(1, 2)).unwrap_err().code(), Code::CartEmpty);
+    assert_eq!(subject.run_as(other, resume(1, 2)).unwrap_err().code(), Code::CartEmpty);
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn a_completed_purchase_is_in_the_history_and_out_of_the_carts() {
 }
 
 #[test]
-fn a_purchase_of_one_session_is_a_conflict_to_anothers_save_and_never_hidden() {
+fn a_purchase_never_masks_a_saved_cart_conflict() {
     let mut subject = with_cart(&[(7, 2)]);
     subject.save(1, None).unwrap();
     subject.login(1, 2).unwrap();
@@ -128,7 +128,7 @@ fn a_purchase_ends_once() {
 }
 
 #[test]
-fn a_purchase_goes_on_after_its_session_ended() {
+fn a_purchase_outlives_its_session() {
     let mut subject = with_cart(&[(7, 2)]);
     subject.run(begin(1, 1)).unwrap();
     subject.run(Change::CloseSession(CloseSession { token_hash: token(1), everywhere: false })).unwrap();
@@ -140,7 +140,7 @@ fn a_purchase_goes_on_after_its_session_ended() {
 }
 
 #[test]
-fn a_session_has_one_purchase_under_way() {
+fn a_session_has_one_purchase_in_flight() {
     let mut subject = with_cart(&[(7, 2)]);
     assert_eq!(subject.refused(begin(9, 1)), Code::InvalidSession);
     subject.run(begin(1, 1)).unwrap();
@@ -155,7 +155,7 @@ fn a_session_has_one_purchase_under_way() {
 }
 
 #[test]
-fn nobody_gets_anothers_purchase() {
+fn another_buyer_cannot_resume_a_purchase() {
     let mut subject = with_cart(&[(7, 2)]);
     subject.run(begin(1, 1)).unwrap();
     subject.run(account(Role::Buyer, "eve")).unwrap();
@@ -171,7 +171,7 @@ fn wrong_completions_change_nothing() {
     assert_eq!(subject.refused(complete(1, &[(7, 2)])), Code::PurchaseNotFound);
     assert_eq!(subject.refused(abort(1)), Code::PurchaseNotFound);
     subject.run(begin(1, 1)).unwrap();
-    let before = substance(&subject.db);
+    let before = business_records(&subject.db);
     let Change::CompletePurchase(good) = complete(1, &[(7, 2)]) else { panic!() };
     let line = good.lines[0].clone();
     let with_line = |line: PurchaseLine| CompletePurchase { lines: vec![line], ..good.clone() };
@@ -198,7 +198,7 @@ fn wrong_completions_change_nothing() {
         let abort = AbortPurchase { purchase_id: purchase_id(1), reason, void_owed: true };
         assert_eq!(subject.run(Change::AbortPurchase(abort)).unwrap_err().field, "reason");
     }
-    assert_eq!(substance(&subject.db), before);
+    assert_eq!(business_records(&subject.db), before);
     subject.run(Change::CompletePurchase(good)).unwrap();
 }
 

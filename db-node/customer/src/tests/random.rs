@@ -1,5 +1,5 @@
-//! Random commands and queries, compared answer by answer with a model, on machines that are saved, loaded and cloned
-//! on the way. `AGORA_SEED` replays a run.
+//! Random commands and queries against a model, with saves, loads and clones in between. `AGORA_SEED` replays
+//! a run.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,10 @@ use super::*;
 const RUNS: u64 = 40;
 const STEPS: usize = 600;
 
-/// Small numbers, so that commands meet each other.
-struct Chance(StdRng);
+/// Draws from small ranges, so that commands interact.
+struct Generator(StdRng);
 
-impl Chance {
+impl Generator {
     fn below(&mut self, end: u8) -> u8 {
         self.0.random_range(0..end)
     }
@@ -148,8 +148,8 @@ impl Chance {
         }
     }
 
-    /// How far the time moves: mostly little, sometimes past a session's or an answer's end, and sometimes back.
-    fn moved(&mut self, now: u64) -> u64 {
+    /// The next time: usually a small step, sometimes past an expiry, sometimes backwards.
+    fn next_time(&mut self, now: u64) -> u64 {
         match self.below(100) {
             0 => now + 25 * 60 * 60 * 1000,
             1..=3 => now + 5 * 60 * 1000,
@@ -169,19 +169,19 @@ fn same(expected: &Outcome, found: &Result<Body, Refusal>) -> bool {
     }
 }
 
-/// How many commands had an effect, and the hash of all answers and of the state that they have made.
+/// Returns the number of successful commands, and a hash of all responses and the final state.
 fn run(seed: u64) -> (usize, [u8; 32]) {
-    let mut chance = Chance(StdRng::seed_from_u64(seed));
+    let mut generator = Generator(StdRng::seed_from_u64(seed));
     let (mut model, mut db, mut store) = (Model::default(), CustomerDb::default(), BTreeMap::new());
-    let (mut now, mut successes, mut made) = (1_000_000, 0, [0; 32]);
+    let (mut now, mut successes, mut hash) = (1_000_000, 0, [0; 32]);
     for step in 0..STEPS {
-        now = chance.moved(now);
-        let command = chance.command(&model);
+        now = generator.next_time(now);
+        let command = generator.command(&model);
         let expected = model.apply(now, &command);
         let before = db.clone();
         let bytes = command.encode_to_vec();
         let response = db.apply(Timestamp(now), &bytes);
-        made = key_hash(&[&made, &response]);
+        hash = key_hash(&[&hash, &response]);
         let found = read(&response);
         assert!(
             same(&expected, &found),
@@ -189,8 +189,8 @@ fn run(seed: u64) -> (usize, [u8; 32]) {
         );
         if found.is_err() {
             assert_eq!(
-                substance(&before),
-                substance(&db),
+                business_records(&before),
+                business_records(&db),
                 "seed {seed}, step {step}: a refusal changed something"
             );
         }
@@ -203,7 +203,7 @@ fn run(seed: u64) -> (usize, [u8; 32]) {
             "seed {seed}, step {step}: not deterministic"
         );
 
-        let (question, local_now) = (chance.question(), chance.moved(now));
+        let (question, local_now) = (generator.question(), generator.next_time(now));
         let query = Query { body: Some(question.clone()) }.encode_to_vec();
         let answer = read(&db.query(Timestamp(local_now), &query).unwrap());
         let expected = model.answer(local_now, &question);
@@ -212,7 +212,7 @@ fn run(seed: u64) -> (usize, [u8; 32]) {
             "seed {seed}, step {step}: {question:?}\nexpected {expected:?}\nfound {answer:?}"
         );
 
-        if chance.one_in(20) {
+        if generator.one_in(20) {
             for change in db.take_changes().encoded() {
                 match change.value {
                     Some(value) => drop(store.insert(change.key, value)),
@@ -227,12 +227,12 @@ fn run(seed: u64) -> (usize, [u8; 32]) {
             db = CustomerDb::load(records.into_iter()).unwrap();
         }
     }
-    let made = db.records().fold(made, |made, record| key_hash(&[&made, &record.key, &record.value]));
-    (successes, made)
+    let hash = db.records().fold(hash, |hash, record| key_hash(&[&hash, &record.key, &record.value]));
+    (successes, hash)
 }
 
 #[test]
-fn every_answer_is_that_of_the_model() {
+fn responses_match_the_model() {
     if let Ok(seed) = std::env::var("AGORA_SEED") {
         run(seed.parse().expect("AGORA_SEED must be a number"));
         return;
@@ -249,6 +249,6 @@ fn every_answer_is_that_of_the_model() {
 /// Logs of cluster version 2 must replay unchanged for good. The hash may change only with the generated commands.
 #[test]
 fn cluster_version_2_is_applied_as_it_was_released() {
-    let [a, b, c, d, ..] = (0..10).fold([0; 32], |made, seed| key_hash(&[&made, &run(seed).1]));
+    let [a, b, c, d, ..] = (0..10).fold([0; 32], |hash, seed| key_hash(&[&hash, &run(seed).1]));
     assert_eq!((CustomerDb::REPLAYS_FROM, u32::from_be_bytes([a, b, c, d])), (2, 0xdf9f_b964));
 }

@@ -1,4 +1,4 @@
-//! Records: what a state is saved as, and what is refused on the way back.
+//! Saving and loading records, and malformed input.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,7 +33,7 @@ fn records(db: &CustomerDb) -> Vec<Record> {
 }
 
 #[test]
-fn a_state_is_loaded_as_it_was_and_goes_on_alike() {
+fn a_loaded_state_behaves_like_the_original() {
     let mut subject = full();
     let mut loaded = CustomerDb::load(subject.db.records()).unwrap();
     assert_eq!(records(&loaded), records(&subject.db));
@@ -64,7 +64,7 @@ fn changes_make_up_the_state() {
     let mut changed = BTreeSet::new();
     for Written { key, value } in subject.db.take_changes().encoded() {
         assert!(changed.insert(key.clone()), "one change a record");
-        // What came and went in between is a removal.
+        // A row inserted and deleted within the batch appears as a deletion.
         if let Some(value) = value {
             store.insert(key, value);
         }
@@ -85,7 +85,7 @@ fn a_snapshot_does_not_change_with_the_state() {
 }
 
 #[test]
-fn damaged_records_are_refused() {
+fn corrupt_records_are_refused() {
     let good = records(&full().db);
     for (at, record) in good.iter().enumerate() {
         let with = |changed: Record| {
@@ -103,14 +103,14 @@ fn damaged_records_are_refused() {
 }
 
 #[test]
-fn records_that_do_not_fit_together_are_refused() {
+fn inconsistent_records_are_refused() {
     let good = records(&full().db);
     let without = |table: u8| CustomerDb::load(good.iter().filter(|record| record.key[0] != table).cloned());
-    assert!(without(3).unwrap_err().why.contains("session of nobody"));
-    assert!(without(4).unwrap_err().why.contains("cart of no session"));
+    assert!(without(3).unwrap_err().why.contains("session without an account"));
+    assert!(without(4).unwrap_err().why.contains("cart without a session"));
     assert!(without(5).unwrap_err().why.contains("without a cart"));
-    assert!(without(7).unwrap_err().why.contains("not there"));
-    assert!(without(8).unwrap_err().why.contains("nobody would finish"));
+    assert!(without(7).unwrap_err().why.contains("missing purchase"));
+    assert!(without(8).unwrap_err().why.contains("without a lease"));
 
     let mut twice = good.clone();
     let mut account = good.iter().find(|record| record.key[0] == 3).unwrap().clone();
@@ -120,9 +120,9 @@ fn records_that_do_not_fit_together_are_refused() {
 }
 
 #[test]
-fn bytes_that_are_no_command_change_nothing_but_the_time() {
+fn malformed_commands_change_only_the_time() {
     let mut subject = full();
-    let before = substance(&subject.db);
+    let before = business_records(&subject.db);
     let sweep = Some(Change::Sweep(Sweep {}));
     let short_key = Idempotency { key: Bytes::from_static(b"x"), fingerprint: Bytes::new() };
     for garbage in [
@@ -142,7 +142,7 @@ fn bytes_that_are_no_command_change_nothing_but_the_time() {
         assert_eq!(refusal.code(), Code::MalformedRequest);
         assert!(subject.db.query(Timestamp(subject.now), &garbage).is_err());
     }
-    assert_eq!(substance(&subject.db), before);
+    assert_eq!(business_records(&subject.db), before);
 }
 
 proptest::proptest! {

@@ -1,4 +1,4 @@
-//! What cluster version 4 adds, and that version 3 is untouched by it.
+//! The account security of cluster version 4, and its absence in version 3.
 
 use agora_machine::report_command;
 use agora_proto::system::Report;

@@ -1,4 +1,4 @@
-//! Sessions: how they begin, how long they last, how they end.
+//! Login, logout and session expiry.
 
 use agora_proto::limits::SESSION_KNOWN;
 
@@ -15,7 +15,7 @@ fn touch(n: u8) -> Change {
     Change::TouchSession(TouchSession { token_hash: token(n), touched_ms: None })
 }
 
-/// As a frontend does it that was told when the last touch was.
+/// A touch that is conditional on the previous one, as frontends send it.
 fn touch_after(n: u8, touched_ms: u64) -> Change {
     Change::TouchSession(TouchSession { token_hash: token(n), touched_ms: Some(touched_ms) })
 }
@@ -24,7 +24,7 @@ fn session(subject: &Subject, n: u8) -> Session {
     session_at(subject, subject.now, n).unwrap()
 }
 
-/// As a node tells it whose clock says this.
+/// Queries with the given local clock.
 fn session_at(subject: &Subject, local_now: u64, n: u8) -> Result<Session, Refusal> {
     match subject.ask_at(local_now, Question::GetSession(GetSession { token_hash: token(n) }))? {
         Body::Session(session) => Ok(session),
@@ -32,7 +32,7 @@ fn session_at(subject: &Subject, local_now: u64, n: u8) -> Result<Session, Refus
     }
 }
 
-/// Lets time pass, as sweeps do it.
+/// Advances log time with a sweep.
 fn pass(subject: &mut Subject, span_ms: u64) {
     subject.now += span_ms;
     subject.run(Change::Sweep(Sweep {})).unwrap();
@@ -89,8 +89,7 @@ fn a_repeated_login_leaves_the_session_as_it_is() {
     assert_eq!(subject.cart(1).0, [(7, 2)]);
 }
 
-/// What a frontend does at a call, when the node that it asks and the command that it sends go by clocks that are so far
-/// ahead of the real time.
+/// A frontend's session check, with these clock errors at the queried node and in the touch command.
 fn call(subject: &mut Subject, real: u64, [node, command]: [i64; 2]) -> Result<(), Refusal> {
     let session = session_at(subject, real.saturating_add_signed(node), 1)?;
     if session.touch_due {
@@ -104,15 +103,15 @@ fn call(subject: &mut Subject, real: u64, [node, command]: [i64; 2]) -> Result<(
 fn a_session_lasts_five_minutes_from_its_last_use_and_at_most_thirty_seconds_more() {
     let error = i64::try_from(ms(CLOCK_ERROR_MAX)).unwrap();
     let opened = Subject::with_buyer();
-    // Uses at all distances from the last recorded one, with clocks that are wrong as far as they may be. Nothing else is
-    // applied meanwhile: replicated time stays where it was, as in a group that is quiet, or was down.
+    // Try every delay since the last touch, with worst-case clock errors. No other command advances log time,
+    // as in an idle group or after an outage.
     for since_opened in (0..4 * MINUTE_MS).step_by(500) {
         for clocks in [[0, 0, 0], [error, -error, error], [-error, error, error], [-error, -error, error]] {
             let [node, command, later] = clocks;
             let mut subject = Subject { db: opened.db.clone(), now: opened.now };
             let asked = subject.now + since_opened;
             call(&mut subject, asked, [node, command]).unwrap();
-            // The frontend goes by that answer as long as it may.
+            // The frontend caches the session as long as it may.
             let used = asked + ms(SESSION_KNOWN) - 1;
             let mut kept = Subject { db: subject.db.clone(), now: subject.now };
             kept.now = (used + 5 * MINUTE_MS - 1).saturating_add_signed(later);
@@ -126,19 +125,19 @@ fn a_session_lasts_five_minutes_from_its_last_use_and_at_most_thirty_seconds_mor
 }
 
 #[test]
-fn a_touch_that_was_held_up_and_repeated_meanwhile_extends_nothing() {
+fn a_delayed_duplicate_touch_extends_nothing() {
     let mut subject = Subject::with_buyer();
     pass(&mut subject, MINUTE_MS);
-    let held_up = touch_after(1, session(&subject, 1).touched_ms);
-    subject.run(held_up.clone()).unwrap();
+    let delayed = touch_after(1, session(&subject, 1).touched_ms);
+    subject.run(delayed.clone()).unwrap();
     let used = session(&subject, 1).touched_ms;
     pass(&mut subject, MINUTE_MS);
-    subject.run(held_up).unwrap();
+    subject.run(delayed).unwrap();
     assert_eq!(session(&subject, 1).touched_ms, used);
 }
 
 #[test]
-fn the_first_use_after_an_outage_is_recorded_though_replicated_time_lags() {
+fn the_first_use_after_an_outage_is_recorded_though_log_time_lags() {
     let mut subject = Subject::with_buyer();
     let opened = subject.now;
     pass(&mut subject, ms(TOUCH_DUE_AFTER) / 2);
@@ -172,7 +171,7 @@ fn an_expired_session_is_invalid_before_it_is_swept() {
 }
 
 #[test]
-fn commands_keep_a_session_alive_and_reading_tells_when_to() {
+fn commands_touch_a_session_and_reads_report_when_one_is_due() {
     let mut subject = Subject::with_buyer();
     let opened = subject.now;
     pass(&mut subject, ms(TOUCH_DUE_AFTER) - 1);
@@ -200,7 +199,7 @@ fn time_does_not_go_back() {
 }
 
 #[test]
-fn a_user_has_many_sessions_but_not_any_number() {
+fn sessions_per_user_are_bounded() {
     let mut subject = Subject::with_buyer();
     let numbered = |n: usize| {
         let mut token = [0; 32];

@@ -1,4 +1,4 @@
-//! Sweeps: what is over goes, in bounded steps, and time moves on.
+//! Sweeps: bounded garbage collection, and advancing log time.
 
 use super::*;
 use crate::limits::{PURCHASE_KEPT, SWEEP_MAX, TIME_LAG_PROPOSED, ms};
@@ -29,7 +29,7 @@ fn open_sessions_cost_no_writes() {
 }
 
 #[test]
-fn while_a_purchase_is_unfinished_replicated_time_keeps_up() {
+fn an_unfinished_purchase_advances_log_time() {
     let mut subject = Subject::with_buyer();
     subject.add(1, 7, 1).unwrap();
     subject.run(begin(1, 1)).unwrap();
@@ -49,13 +49,13 @@ fn while_a_purchase_is_unfinished_replicated_time_keeps_up() {
 fn a_wrong_local_clock_ends_no_session() {
     let mut subject = Subject::with_buyer();
     let proposed = subject.db.maintenance(Timestamp(subject.now + 24 * HOUR_MS)).unwrap();
-    // The group gives the sweep its own time.
+    // The sweep runs at log time, not at the proposer's.
     subject.db.apply(Timestamp(subject.now + 1), &proposed);
     assert!(subject.is_open(1));
 }
 
 #[test]
-fn each_sweep_is_bounded_and_the_next_one_goes_on() {
+fn sweeps_are_bounded_and_resume() {
     let mut subject = Subject::new();
     let sessions = SWEEP_MAX + 10;
     for n in 0..sessions {
@@ -75,7 +75,7 @@ fn each_sweep_is_bounded_and_the_next_one_goes_on() {
 }
 
 #[test]
-fn answers_go_after_a_day() {
+fn responses_are_swept_after_a_day() {
     let mut subject = Subject::new();
     subject.run_as(key(1, 1), account(Role::Buyer, "ada")).unwrap();
     subject.now += ms(ANSWER_KEPT);
@@ -87,7 +87,7 @@ fn answers_go_after_a_day() {
 }
 
 #[test]
-fn aborted_purchases_go_and_what_is_unfinished_and_the_history_stay() {
+fn only_settled_aborts_are_swept() {
     let mut subject = Subject::with_buyer();
     subject.add(1, 7, 1).unwrap();
     subject.run(begin(1, 1)).unwrap();
@@ -110,7 +110,7 @@ fn aborted_purchases_go_and_what_is_unfinished_and_the_history_stay() {
     assert!(get(&subject, 1).is_ok());
     assert_eq!(get(&subject, 2).unwrap_err().code(), Code::PurchaseNotFound);
     assert!(get(&subject, 3).is_ok(), "its payment is still to be voided");
-    assert!(get(&subject, 4).is_ok(), "it is under way");
+    assert!(get(&subject, 4).is_ok(), "it is in flight");
     assert!(!is_due(&subject, subject.now), "and no sweep is proposed for them");
     subject.run(settle(3)).unwrap();
     assert!(is_due(&subject, subject.now));

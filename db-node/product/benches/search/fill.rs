@@ -1,4 +1,4 @@
-//! A market as markets are: a few categories and words are everywhere, and most are rare (Zipf's law).
+//! A synthetic market whose categories and words follow Zipf's law.
 
 use agora_machine::{StateMachine, Timestamp};
 use agora_product::ProductDb;
@@ -15,10 +15,9 @@ use rand::rngs::StdRng;
 const CATEGORIES: usize = 1_000;
 const WORDS: usize = 50_000;
 const SELLERS: u64 = 10_000;
-/// Each item may have one of these beside its other keywords: common words that never meet in an item.
-pub const APART: [&str; 5] = ["apart-a", "apart-b", "apart-c", "apart-d", "apart-e"];
+/// Common keywords that never share an item. Half of the items have one.
+pub const DISJOINT: [&str; 5] = ["apart-a", "apart-b", "apart-c", "apart-d", "apart-e"];
 
-/// What items are made of.
 pub struct Market {
     categories: Zipf,
     words: Zipf,
@@ -43,7 +42,7 @@ impl Zipf {
         }
     }
 
-    /// A rank from 0, the lower the likelier.
+    /// A zero-based rank. Lower ranks are more likely.
     fn draw(&self, random: &mut StdRng) -> usize {
         let all = self.cumulative.last().copied().unwrap_or(1.0);
         let at = random.random_range(0.0..all);
@@ -81,7 +80,7 @@ impl Market {
     pub fn register(&self, at: u64, random: &mut StdRng) -> Vec<u8> {
         let mut keywords: Vec<String> = (0..random.random_range(1..=4)).map(|_| self.word(random)).collect();
         if random.random_bool(0.5) {
-            keywords.push(APART[random.random_range(0..APART.len())].into());
+            keywords.push(DISJOINT[random.random_range(0..DISJOINT.len())].into());
         }
         let register = RegisterItem {
             seller_id: random.random_range(1..=SELLERS),
@@ -95,7 +94,7 @@ impl Market {
         keyed(at, command::Body::RegisterItem(register))
     }
 
-    /// A command that changes an item's price, sells it out, or puts some of it on sale.
+    /// A command that reprices, sells out or restocks an item.
     pub fn change(&self, at: u64, db: &ProductDb, random: &mut StdRng) -> Vec<u8> {
         let id = ItemId { category: self.category(random), number: random.random_range(1..1000) };
         let found = Query { body: Some(query::Body::GetItems(GetItems { ids: vec![id] })) };

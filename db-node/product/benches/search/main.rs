@@ -1,9 +1,8 @@
-//! How quick the product database's state machine is, with a million items by default: searches of every kind, commands,
-//! loading, and the clone that a snapshot is made of.
+//! Microbenchmarks of the product state machine: searches, commands, loading and cloning.
 //!
-//! `cargo bench -p agora-product --bench search`; `AGORA_ITEMS` and `AGORA_SEED` set the number of items and the randomness.
+//! Run `cargo bench -p agora-product --bench search`. `AGORA_ITEMS` sets the number of items (default: a
+//! million) and `AGORA_SEED` the random seed.
 
-// A benchmark that can't go on stops.
 #![allow(clippy::expect_used, clippy::panic)]
 
 mod fill;
@@ -20,13 +19,13 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use watch::{Elapsed, Watch};
 
-/// Commands that are applied before the changes are taken, as a group does.
+/// Commands applied between two calls of `take_changes`.
 const BATCH: usize = 256;
-/// Commands that are made before they are applied.
-const MADE: u64 = 25_600;
-/// A kind of search is measured so often, or for so long.
+/// Commands generated ahead, outside the measured time.
+const PREGENERATED: u64 = 25_600;
+/// Each kind of search runs this often, or until `TIME_LIMIT`.
 const SEARCHES: u64 = 10_000;
-const LONGEST: Duration = Duration::from_secs(2);
+const TIME_LIMIT: Duration = Duration::from_secs(2);
 
 fn main() {
     let items = setting("AGORA_ITEMS", 1_000_000);
@@ -39,7 +38,7 @@ fn main() {
     let before = resident_bytes();
     applied("register items", &mut db, 1..items + 1, |at, _| market.register(at, random));
     let memory = (resident_bytes() - before) / items as f64;
-    println!("{:<44} {memory:>10.0} bytes of memory an item, its remembered answer included", "");
+    println!("{:<44} {memory:>10.0} bytes of memory an item, with its deduplication entry", "");
     // A clone builds its own text index on first use.
     let (indexed, before, watch) = (db.clone(), resident_bytes(), Watch::of_thread());
     indexed.query(Timestamp(0), &text::query("", None)).expect("a search");
@@ -75,8 +74,8 @@ fn applied(
     mut command: impl FnMut(u64, &ProductDb) -> Vec<u8>,
 ) {
     let (mut all, mut longest) = (Elapsed::default(), Elapsed::default());
-    for start in keys.clone().step_by(MADE as usize) {
-        let made = start..keys.end.min(start + MADE);
+    for start in keys.clone().step_by(PREGENERATED as usize) {
+        let made = start..keys.end.min(start + PREGENERATED);
         let commands: Vec<Vec<u8>> = made.map(|key| command(key, db)).collect();
         for batch in commands.chunks(BATCH) {
             let watch = Watch::of_thread();
@@ -88,7 +87,7 @@ fn applied(
             });
             let elapsed = watch.elapsed();
             all.add(elapsed);
-            if elapsed.processor > longest.processor {
+            if elapsed.cpu > longest.cpu {
                 longest = elapsed;
             }
         }
@@ -101,9 +100,10 @@ fn load(db: &ProductDb) {
     let watch = Watch::of_thread();
     let records: Vec<Record> = db.records().collect();
     watch.elapsed().report("encode all records", records.len());
-    // What is left when the answers are forgotten: the items alone.
+    // Without the deduplication table.
     let items: Vec<Record> = records.iter().filter(|record| record.key[0] != 7).cloned().collect();
-    for (what, records) in [("load all records", records), ("load all records but remembered answers", items)]
+    for (what, records) in
+        [("load all records", records), ("load all records but deduplication entries", items)]
     {
         let (count, watch) = (records.len(), Watch::of_process());
         let loaded = ProductDb::load(records.into_iter()).expect("its own records");
@@ -113,21 +113,21 @@ fn load(db: &ProductDb) {
 }
 
 fn search(db: &ProductDb, market: &fill::Market, random: &mut StdRng) {
-    println!("\n{:<44} {:^23} {:^31}", "search, one page, µs", "on the wall", "processor");
+    println!("\n{:<44} {:^23} {:^31}", "search, one page, µs", "wall", "cpu");
     let quantiles = format!("{:>7} {:>7} {:>7}", "p50", "p99", "max");
     println!("{:<44} {quantiles} {quantiles} {:>7} {:>6}", "", "mean", "items");
     for kind in queries::KINDS {
-        let (wall, processor, items) = searched(db, market, kind, random);
+        let (wall, cpu, items) = searched(db, market, kind, random);
         let row = |latency: &Histogram<u64>| {
             let quantile = |at| latency.value_at_quantile(at) as f64 / 1000.0;
             format!("{:>7.1} {:>7.1} {:>7.1}", quantile(0.5), quantile(0.99), quantile(1.0))
         };
-        let mean = processor.mean() / 1000.0;
-        println!("{:<44} {} {} {mean:>7.1} {items:>6.1}", kind.name, row(&wall), row(&processor));
+        let mean = cpu.mean() / 1000.0;
+        println!("{:<44} {} {} {mean:>7.1} {items:>6.1}", kind.name, row(&wall), row(&cpu));
     }
 }
 
-/// Time on the wall and of the processor, and items a page.
+/// Returns wall time, CPU time and mean items per page.
 fn searched(
     db: &ProductDb,
     market: &fill::Market,
@@ -135,8 +135,8 @@ fn searched(
     random: &mut StdRng,
 ) -> (Histogram<u64>, Histogram<u64>, f64) {
     let histogram = || Histogram::<u64>::new_with_bounds(1, 60_000_000_000, 3).expect("a minute in ns");
-    let (mut wall, mut processor, mut items) = (histogram(), histogram(), 0);
-    let deadline = Instant::now() + LONGEST;
+    let (mut wall, mut cpu, mut items) = (histogram(), histogram(), 0);
+    let deadline = Instant::now() + TIME_LIMIT;
     while wall.len() < SEARCHES && Instant::now() < deadline {
         let mut search = (kind.make)(market, random);
         for _ in 0..kind.pages {
@@ -145,7 +145,7 @@ fn searched(
             let answer = db.query(Timestamp(0), &query).expect("a search");
             let elapsed = watch.elapsed();
             wall.saturating_record(elapsed.wall.as_nanos() as u64);
-            processor.saturating_record(elapsed.processor.as_nanos() as u64);
+            cpu.saturating_record(elapsed.cpu.as_nanos() as u64);
             let page = fill::page(&answer);
             items += page.items.len();
             match page.next_search {
@@ -155,10 +155,10 @@ fn searched(
         }
     }
     let items = items as f64 / wall.len() as f64;
-    (wall, processor, items)
+    (wall, cpu, items)
 }
 
-/// Memory of this process, in bytes; 0 where the system doesn't tell.
+/// The resident set size, or 0 without procfs.
 fn resident_bytes() -> f64 {
     let pages = std::fs::read_to_string("/proc/self/statm").ok();
     let resident = pages.and_then(|text| text.split(' ').nth(1)?.parse::<f64>().ok());

@@ -1,16 +1,15 @@
-//! The kinds of searches that are measured: those that buyers make, and those that someone would make to hurt.
+//! The measured searches: typical ones and worst cases.
 
 use agora_proto::product::{Search, SearchCursor};
 use rand::Rng;
 use rand::rngs::StdRng;
 
-use crate::fill::{APART, Market};
+use crate::fill::{DISJOINT, Market};
 
-/// A kind of search.
 pub struct Kind {
     pub name: &'static str,
     pub make: fn(&Market, &mut StdRng) -> Search,
-    /// How many pages are turned.
+    /// Pages to follow.
     pub pages: usize,
 }
 
@@ -32,25 +31,21 @@ fn rare(count: usize, market: &Market, random: &mut StdRng) -> Vec<String> {
     (0..count).map(|_| market.ranked(random.random_range(10_000..50_000))).collect()
 }
 
-fn apart() -> Vec<String> {
-    APART.map(String::from).to_vec()
+fn disjoint() -> Vec<String> {
+    DISJOINT.map(String::from).to_vec()
 }
 
 pub const KINDS: &[Kind] = &[
     Kind { name: "everything", make: |_, _| search(vec![]), pages: 1 },
     Kind { name: "a category", make: |market, random| within(market.category(random), vec![]), pages: 1 },
+    Kind { name: "1 keyword, Zipf", make: |market, random| search(vec![market.word(random)]), pages: 1 },
     Kind {
-        name: "1 keyword, as buyers choose",
-        make: |market, random| search(vec![market.word(random)]),
-        pages: 1,
-    },
-    Kind {
-        name: "3 keywords, as buyers choose",
+        name: "3 keywords, Zipf",
         make: |market, random| search((0..3).map(|_| market.word(random)).collect()),
         pages: 1,
     },
     Kind {
-        name: "category and 3 keywords, as buyers choose",
+        name: "category and 3 keywords, Zipf",
         make: |market, random| within(market.category(random), (0..3).map(|_| market.word(random)).collect()),
         pages: 1,
     },
@@ -82,18 +77,18 @@ pub const KINDS: &[Kind] = &[
         make: |market, _| within(0, common(5, market)),
         pages: 1,
     },
-    Kind { name: "5 common keywords that never meet", make: |_, _| search(apart()), pages: 1 },
+    Kind { name: "5 common keywords, disjoint", make: |_, _| search(disjoint()), pages: 1 },
     Kind {
         name: "  the same, from anywhere in their order",
         make: |_, random| Search {
             after: Some(SearchCursor { matched: 1, created: random.random_range(0..1_000_000) }),
-            ..search(apart())
+            ..search(disjoint())
         },
         pages: 1,
     },
     Kind {
-        name: "category, 5 common keywords that never meet",
-        make: |market, random| within(market.category(random), apart()),
+        name: "category, 5 common keywords, disjoint",
+        make: |market, random| within(market.category(random), disjoint()),
         pages: 1,
     },
 ];

@@ -42,8 +42,8 @@ impl KeywordIndex {
         let mut keywords = HashMap::<_, Vec<_>, _>::default();
         let mut by_age = Vec::with_capacity(items.len());
         for (key, item) in items.iter() {
-            by_age.push((item.created, key, item.is_shown()));
-            if item.is_shown() {
+            by_age.push((item.created, key, item.is_searchable()));
+            if item.is_searchable() {
                 categories.entry(key.category).or_default().push(item.created);
                 for keyword in item.keywords.folded() {
                     keywords.entry(keyword[..].into()).or_default().push(item.created);
@@ -54,7 +54,7 @@ impl KeywordIndex {
         if let Some(pair) = by_age.windows(2).find(|pair| pair[0].0 == pair[1].0) {
             return Err(pair[1].1);
         }
-        by_age.retain(|(.., is_shown)| *is_shown);
+        by_age.retain(|(.., is_searchable)| *is_searchable);
 
         let all = Posting::from_sorted(&Vec::from_iter(by_age.iter().map(|(created, ..)| *created))).into();
         let mut keys = DenseMap::default();

@@ -1,4 +1,4 @@
-//! The books: running totals over all units, so that anyone can check at any time that none was lost or sold twice.
+//! Running totals over all units, which let an audit verify that none was lost or sold twice.
 
 use agora_proto::product as proto;
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ pub struct Books {
 }
 
 impl Books {
-    /// Units moved; the totals can't overflow before 18 billion largest registrations.
+    /// Records a movement. Overflow would take 18 billion registrations of the maximum quantity.
     pub fn post(&mut self, movement: Movement, offered: bool, units: u64) {
         match movement {
             Movement::List => {

@@ -1,4 +1,4 @@
-//! Units: where they are, and the only way in which they move.
+//! Stock and reservations. Every change in quantity goes through [`ProductDb::move_units`].
 
 mod books;
 mod reservation;
@@ -6,12 +6,12 @@ mod reserve;
 mod sold;
 
 pub use books::Books;
-pub use reservation::{Line, PurchaseId, Reservation, Standing};
+pub use reservation::{Line, PurchaseId, Reservation, Status};
 
 use crate::item::ItemKey;
 use crate::state::ProductDb;
 
-/// A way in which units of an item move.
+/// A transfer of an item's units between states.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Movement {
     /// Into the market, on sale.
@@ -27,14 +27,14 @@ pub enum Movement {
 }
 
 impl ProductDb {
-    /// Moves units of an item, and keeps the books and the search index along with it. The caller has checked that there
-    /// are so many units where they come from, and that there is room for them.
+    /// Moves units, and updates the books and the search index. The caller must have checked that the source
+    /// has enough and that the result is within bounds.
     pub(crate) fn move_units(&mut self, key: ItemKey, movement: Movement, units: u64) {
         let Some(item) = self.items.get(&key) else {
             debug_assert!(false, "units of an item that is not there: {key:?}");
             return;
         };
-        let (was_shown, offered) = (item.is_shown(), item.is_offered());
+        let (was_searchable, offered) = (item.is_searchable(), item.is_offered());
         self.items.update(&key, |item| match movement {
             Movement::List => item.quantity += units,
             Movement::Unlist => item.quantity -= units,
@@ -50,7 +50,7 @@ impl ProductDb {
         });
         self.update_books(|books| books.post(movement, offered, units));
         let Some(item) = self.items.get(&key) else { return };
-        match (was_shown, item.is_shown()) {
+        match (was_searchable, item.is_searchable()) {
             (false, true) => self.search.insert(key, item),
             (true, false) => self.search.remove(key, item),
             _ => {}

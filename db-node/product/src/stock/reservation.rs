@@ -1,4 +1,4 @@
-//! A reservation, as it is kept.
+//! The reservation row.
 
 use agora_proto::limits::RESERVATION_KEPT;
 use agora_proto::product as proto;
@@ -7,13 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::item::ItemKey;
 
-/// What a purchase is known by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PurchaseId(pub [u8; 16]);
 
-/// Where a reservation stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Standing {
+pub enum Status {
     Held,
     Committed,
     Released,
@@ -24,48 +22,46 @@ pub enum Standing {
 pub struct Line {
     pub item: ItemKey,
     pub quantity: u32,
-    /// Price, name and seller as they were when it was reserved: what the buyer pays, and to whom.
+    /// Price, name and seller are frozen at the time of reservation.
     pub price_cents: u64,
     pub name: Box<str>,
     pub seller: u64,
 }
 
-/// A row of the reservations' table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reservation {
     pub buyer: u64,
-    pub standing: Standing,
-    /// None: released before it was made.
+    pub standing: Status,
+    /// Empty in a tombstone, which a release leaves if nothing was reserved yet.
     pub lines: Vec<Line>,
     pub expires_ms: u64,
     /// When it was committed or released.
     pub ended_ms: u64,
-    /// Committed: names the approved payment. Else empty.
+    /// The approved payment. Empty unless committed.
     pub authorization_id: Box<str>,
 }
 
 impl Reservation {
-    /// When something is to be done about it: its hold runs out, or it may be forgotten.
+    /// When the hold expires or, once ended, when the row may be deleted.
     pub fn due_ms(&self) -> u64 {
         match self.standing {
-            Standing::Held => self.expires_ms,
-            // Some minutes are far below 2^64 ms.
-            Standing::Committed | Standing::Released => {
+            Status::Held => self.expires_ms,
+            Status::Committed | Status::Released => {
                 self.ended_ms.saturating_add(RESERVATION_KEPT.as_millis() as u64)
             }
         }
     }
 
-    /// What the buyer pays. At most 100 lines of a million units of a hundred million dollars: below 2^60 cents.
+    /// Cannot overflow: 100 lines of a million units at a hundred million dollars are below 2^60 cents.
     pub fn total_cents(&self) -> u64 {
         self.lines.iter().map(|line| line.price_cents * u64::from(line.quantity)).sum()
     }
 
     pub fn to_proto(&self, id: PurchaseId) -> proto::Reservation {
         let state = match self.standing {
-            Standing::Held => proto::ReservationState::Held,
-            Standing::Committed => proto::ReservationState::Committed,
-            Standing::Released => proto::ReservationState::Released,
+            Status::Held => proto::ReservationState::Held,
+            Status::Committed => proto::ReservationState::Committed,
+            Status::Released => proto::ReservationState::Released,
         };
         let lines = self.lines.iter().map(|line| proto::ReservedLine {
             item: Some(line.item.into()),

@@ -1,9 +1,8 @@
-//! Reservations: a purchase's hold on stock. It is made for all lines or for none, and ends once: committed, released, or
-//! run out.
+//! A reservation holds stock for all lines of a purchase or for none. It ends once, by commit, release or
+//! expiry.
 //!
-//! A hold runs out at the very replicated time that it names: a commit or a repetition that is applied then or later finds
-//! it released, whether or not a sweep has been there, so that when a sweep runs decides nothing. Units that ran out are
-//! back on sale as soon as anybody sweeps or asks for the reservation.
+//! A hold expires exactly at its log time. A commit or retry from then on finds it released, so no outcome
+//! depends on when sweeps run. The units return to sale at the next sweep or access.
 
 use std::sync::Arc;
 
@@ -13,7 +12,7 @@ use agora_proto::limits::{CART_LINE_UNITS, CART_LINES, RESERVATION_HOLD};
 use agora_proto::product::{ReserveLine, response::Body};
 use agora_sabotage::Promise;
 
-use super::{Line, Movement, PurchaseId, Reservation, Standing};
+use super::{Line, Movement, PurchaseId, Reservation, Status};
 use crate::bounds::{FORGET_ALONG, MARKS_MAX, RESERVATIONS_MAX};
 use crate::feedback::Rating;
 use crate::item::ItemKey;
@@ -21,7 +20,7 @@ use crate::state::ProductDb;
 use crate::validate;
 
 impl ProductDb {
-    /// Takes all lines out of the stock. Repeated, it answers with the reservation as it is now.
+    /// Holds all lines. A retry returns the reservation's current state.
     pub(crate) fn reserve(
         &mut self,
         now: Timestamp,
@@ -29,9 +28,9 @@ impl ProductDb {
         buyer: u64,
         lines: &[ReserveLine],
     ) -> Result<Body, Refusal> {
-        let wanted = wanted_lines(lines)?;
-        if let Some(made) = self.reservation_at(now, id) {
-            return made.repeated(buyer, &wanted).map(|()| Body::Reservation(made.to_proto(id)));
+        let wanted = sorted_lines(lines)?;
+        if let Some(existing) = self.reservation_at(now, id) {
+            return existing.check_retry(buyer, &wanted).map(|()| Body::Reservation(existing.to_proto(id)));
         }
         if self.reservations.len() >= RESERVATIONS_MAX {
             return Err(validate::full("reservations"));
@@ -45,7 +44,7 @@ impl ProductDb {
         let expires_ms = now.0.saturating_add(RESERVATION_HOLD.as_millis() as u64);
         let held = Reservation {
             buyer,
-            standing: Standing::Held,
+            standing: Status::Held,
             lines,
             expires_ms,
             ended_ms: 0,
@@ -54,7 +53,7 @@ impl ProductDb {
         Ok(Body::Reservation(self.add_reservation(now, id, held).to_proto(id)))
     }
 
-    /// A line of a new reservation, if there are so many units on sale.
+    /// A line of a new reservation, if the stock suffices.
     fn line(&self, key: ItemKey, quantity: u32) -> Result<Line, Refusal> {
         let id = ItemId::from(key);
         let short =
@@ -70,8 +69,8 @@ impl ProductDb {
         Ok(Line { item: key, quantity, price_cents, name, seller })
     }
 
-    /// The units become sold, and count for their sellers; the approved payment is recorded with it, so that whoever finds
-    /// the reservation committed can complete the purchase. Committed already: so it stays.
+    /// Sells the units and credits their sellers. Idempotent. The payment is recorded too, so that any
+    /// frontend can complete the purchase.
     pub(crate) fn commit_reservation(
         &mut self,
         now: Timestamp,
@@ -79,14 +78,14 @@ impl ProductDb {
         authorization_id: &str,
     ) -> Result<Body, Refusal> {
         validate::authorization_id(authorization_id)?;
-        let reservation = self.reservation_at(now, id).filter(|found| found.standing != Standing::Released);
+        let reservation = self.reservation_at(now, id).filter(|found| found.standing != Status::Released);
         let Some(reservation) = reservation else {
             return Err(Refusal::new(
                 Code::ReservationNotFound,
                 "there is no such reservation, or it was released",
             ));
         };
-        if reservation.standing == Standing::Committed {
+        if reservation.standing == Status::Committed {
             return Ok(Body::Reservation(reservation.to_proto(id)));
         }
         for line in &reservation.lines {
@@ -96,40 +95,40 @@ impl ProductDb {
             });
         }
         let paid = Reservation { authorization_id: authorization_id.into(), ..(*reservation).clone() };
-        Ok(Body::Reservation(self.end_reservation(now, id, &paid, Standing::Committed).to_proto(id)))
+        Ok(Body::Reservation(self.end_reservation(now, id, &paid, Status::Committed).to_proto(id)))
     }
 
-    /// The units go back on sale, unless they are sold. Unknown: leaves a mark, so that it can't be made any more. Ended
-    /// already: so it stays, and the answer tells how it ended.
+    /// Returns held units to sale. An ended reservation is returned unchanged. An unknown id gets a
+    /// tombstone, which blocks a late reservation.
     pub(crate) fn release_reservation(&mut self, now: Timestamp, id: PurchaseId) -> Result<Body, Refusal> {
         let Some(reservation) = self.reservation_at(now, id) else {
-            return self.mark_released(now, id);
+            return self.add_tombstone(now, id);
         };
         match reservation.standing {
-            Standing::Held => Ok(Body::Reservation(self.release(now, id, &reservation).to_proto(id))),
-            Standing::Released | Standing::Committed => Ok(Body::Reservation(reservation.to_proto(id))),
+            Status::Held => Ok(Body::Reservation(self.release(now, id, &reservation).to_proto(id))),
+            Status::Released | Status::Committed => Ok(Body::Reservation(reservation.to_proto(id))),
         }
     }
 
-    fn mark_released(&mut self, now: Timestamp, id: PurchaseId) -> Result<Body, Refusal> {
+    fn add_tombstone(&mut self, now: Timestamp, id: PurchaseId) -> Result<Body, Refusal> {
         if self.reservations.len() >= RESERVATIONS_MAX + MARKS_MAX {
             return Err(validate::full("reservations"));
         }
-        let mark = Reservation {
+        let tombstone = Reservation {
             buyer: 0,
-            standing: Standing::Released,
+            standing: Status::Released,
             lines: Vec::new(),
             expires_ms: 0,
             ended_ms: now.0,
             authorization_id: "".into(),
         };
-        Ok(Body::Reservation(self.add_reservation(now, id, mark).to_proto(id)))
+        Ok(Body::Reservation(self.add_reservation(now, id, tombstone).to_proto(id)))
     }
 
-    /// The reservation as it stands at this time: if its hold ran out, it is released now.
+    /// Looks a reservation up, and releases it first if it has expired.
     fn reservation_at(&mut self, now: Timestamp, id: PurchaseId) -> Option<Arc<Reservation>> {
         let reservation = self.reservations.get(&id)?.clone();
-        if reservation.standing == Standing::Held && reservation.expires_ms <= now.0 {
+        if reservation.standing == Status::Held && reservation.expires_ms <= now.0 {
             return Some(self.release(now, id, &reservation));
         }
         Some(reservation)
@@ -141,7 +140,7 @@ impl ProductDb {
                 self.move_units(line.item, Movement::Unhold, line.quantity.into());
             }
         }
-        self.end_reservation(now, id, held, Standing::Released)
+        self.end_reservation(now, id, held, Status::Released)
     }
 
     fn end_reservation(
@@ -149,41 +148,40 @@ impl ProductDb {
         now: Timestamp,
         id: PurchaseId,
         held: &Reservation,
-        standing: Standing,
+        standing: Status,
     ) -> Arc<Reservation> {
         self.due.remove(&(held.due_ms(), id));
         self.update_books(|books| books.held -= 1);
-        self.keep_reservation(id, Reservation { standing, ended_ms: now.0, ..held.clone() })
+        self.store_reservation(id, Reservation { standing, ended_ms: now.0, ..held.clone() })
     }
 
-    /// Keeps a new one, and does what is due about others.
+    /// Stores a new reservation and sweeps a few old ones.
     fn add_reservation(&mut self, now: Timestamp, id: PurchaseId, new: Reservation) -> Arc<Reservation> {
-        let kept = self.keep_reservation(id, new);
+        let kept = self.store_reservation(id, new);
         self.sweep_reservations(now, FORGET_ALONG);
         kept
     }
 
-    fn keep_reservation(&mut self, id: PurchaseId, reservation: Reservation) -> Arc<Reservation> {
+    fn store_reservation(&mut self, id: PurchaseId, reservation: Reservation) -> Arc<Reservation> {
         let reservation = Arc::new(reservation);
-        let is_sold = reservation.standing == Standing::Committed;
+        let is_sold = reservation.standing == Status::Committed;
         let order = if is_sold { &mut self.sold } else { &mut self.due };
         order.insert((reservation.due_ms(), id));
         self.reservations.insert(id, reservation.clone());
         reservation
     }
 
-    /// Does what is due about reservations, at most `most`: releases those that ran out, forgets those that were released some
-    /// time ago.
+    /// Releases expired holds and deletes old released rows, up to `most` in all.
     pub(crate) fn sweep_reservations(&mut self, now: Timestamp, most: usize) {
         for _ in 0..most {
             let Some((_, id)) = self.due.get_min().copied().filter(|(due_ms, _)| *due_ms <= now.0) else {
                 return;
             };
             let Some(reservation) = self.reservations.get(&id).cloned() else { return };
-            if reservation.standing == Standing::Held {
+            if reservation.standing == Status::Held {
                 self.release(now, id, &reservation);
             } else {
-                debug_assert_eq!(reservation.standing, Standing::Released, "what is sold does not go by age");
+                debug_assert_eq!(reservation.standing, Status::Released, "commits never expire");
                 self.due.remove(&(reservation.due_ms(), id));
                 self.reservations.remove(&id);
             }
@@ -192,8 +190,8 @@ impl ProductDb {
 }
 
 impl Reservation {
-    /// Whether a reservation that is made again is this one.
-    fn repeated(&self, buyer: u64, wanted: &[(ItemKey, u32)]) -> Result<(), Refusal> {
+    /// Checks that a retry has the same buyer and lines.
+    fn check_retry(&self, buyer: u64, wanted: &[(ItemKey, u32)]) -> Result<(), Refusal> {
         let conflict = |detail: &str| Err(Refusal::new(Code::PurchaseConflict, detail));
         if self.lines.is_empty() {
             return conflict("the purchase was released before its stock was reserved");
@@ -207,8 +205,8 @@ impl Reservation {
     }
 }
 
-/// The lines that are wanted, in the order of their items.
-fn wanted_lines(lines: &[ReserveLine]) -> Result<Vec<(ItemKey, u32)>, Refusal> {
+/// Validates the lines and sorts them by item.
+fn sorted_lines(lines: &[ReserveLine]) -> Result<Vec<(ItemKey, u32)>, Refusal> {
     if lines.is_empty() || lines.len() > CART_LINES {
         return Err(Refusal::field("lines", format!("from 1 to {CART_LINES} lines, not {}", lines.len())));
     }

@@ -1,8 +1,8 @@
-//! Committed reservations, and when they are forgotten.
+//! Garbage collection of committed reservations.
 //!
-//! A committed reservation is what tells whoever finishes the purchase that its units are sold. So it never goes by age alone:
-//! everything may have stood still for days just before the purchase was put on record. Frontends ask for those that are old
-//! enough, look in the customer database whether their purchases are over, and say which ones to forget.
+//! Saga recovery relies on a committed reservation to learn that the units are sold. Age alone cannot expire
+//! it, since the cluster may have been down for days before the purchase was recorded. Frontends list the old
+//! ones, check in the customer database that their purchases have ended, and then request deletion.
 
 use agora_machine::Timestamp;
 use agora_proto::common::Refusal;
@@ -14,8 +14,8 @@ use super::PurchaseId;
 use crate::state::ProductDb;
 
 impl ProductDb {
-    /// Those that may be forgotten when their purchases are over, the oldest first. A wrong clock makes it ask early or late;
-    /// nothing is forgotten early by that.
+    /// Candidates for deletion, oldest first. A wrong local clock is harmless, since deletion checks log
+    /// time.
     pub(crate) fn list_sold(&self, local_now: Timestamp, limit: u32) -> Result<Body, Refusal> {
         if !(1..=PURCHASES_AT_ONCE).contains(&limit) {
             return Err(Refusal::field("limit", format!("from 1 to {PURCHASES_AT_ONCE}, not {limit}")));
@@ -25,14 +25,14 @@ impl ProductDb {
         Ok(Body::Sold(Sold { purchase_ids }))
     }
 
-    /// Forgets committed reservations whose purchases are over. Whatever else is named stays.
+    /// Deletes these reservations if they are committed and old enough.
     pub(crate) fn forget_sold(&mut self, now: Timestamp, ids: &[PurchaseId]) -> Result<Body, Refusal> {
         if ids.len() > PURCHASES_AT_ONCE as usize {
             return Err(Refusal::field("purchase_ids", format!("at most {PURCHASES_AT_ONCE}")));
         }
         for id in ids {
-            let Some(place) = self.reservations.get(id).map(|found| (found.due_ms(), *id)) else { continue };
-            if place.0 <= now.0 && self.sold.remove(&place).is_some() {
+            let Some(entry) = self.reservations.get(id).map(|found| (found.due_ms(), *id)) else { continue };
+            if entry.0 <= now.0 && self.sold.remove(&entry).is_some() {
                 self.reservations.remove(id);
             }
         }

@@ -1,5 +1,4 @@
-//! A product database to try things at: commands and queries in, answers out.
-#![allow(dead_code, clippy::expect_used, clippy::panic)]
+//! A test harness around [`ProductDb`].
 
 use std::collections::BTreeMap;
 
@@ -19,16 +18,11 @@ pub fn purchase(number: u8) -> Bytes {
     Bytes::from(vec![number; 16])
 }
 
-/// A command with an idempotency key of its own.
+/// Encodes a command with an idempotency key.
 pub fn keyed(key: u64, body: command::Body) -> Vec<u8> {
     let fingerprint = Command { idempotency: None, body: Some(body.clone()) }.encode_to_vec();
     let idempotency = Some(Idempotency::new("test", &key.to_be_bytes(), &[&fingerprint]));
     Command { idempotency, body: Some(body) }.encode_to_vec()
-}
-
-/// What the machine knows the key of such a command by.
-pub fn key_hash(key: u64) -> Bytes {
-    Idempotency::new("test", &key.to_be_bytes(), &[]).key
 }
 
 pub fn unkeyed(body: command::Body) -> Vec<u8> {
@@ -52,7 +46,7 @@ pub fn shoe() -> RegisterItem {
     }
 }
 
-/// The machine, with a clock of its own and a fresh key for each command. The books are checked after each.
+/// A database with a manual clock. It checks the books after each command.
 #[derive(Default)]
 pub struct Shop {
     pub db: ProductDb,
@@ -86,7 +80,7 @@ impl Shop {
         refusal
     }
 
-    /// All records but the remembered answers.
+    /// All records except the deduplication table.
     fn items_and_books(&self) -> Vec<Record> {
         self.db.records().filter(|record| record.key[0] != 7).collect()
     }
@@ -171,7 +165,7 @@ pub fn plain(code: Code) -> (Code, String) {
     (code, Refusal::new(code, "").field)
 }
 
-/// What a store would hold that took each batch of changes in.
+/// An in-memory store that applies batches of changes.
 #[derive(Default)]
 pub struct Store(pub BTreeMap<Bytes, Bytes>);
 

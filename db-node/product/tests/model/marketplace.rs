@@ -1,5 +1,5 @@
-//! The marketplace's rules on plain collections, the slow and obvious way: every item in one list, every search a scan.
-//! Nothing here is shared with the machine but its bounds.
+//! A naive reference model: one list of items, and a scan for each search. It shares only bounds with the
+//! state machine.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,10 +15,10 @@ use bytes::Bytes;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 const KEPT_MS: u64 = 10 * 60 * 1000;
 
-/// An answer, or the refusal's code and field.
+/// A response, or the refusal's code and field.
 pub type Outcome = Result<Body, (Code, &'static str)>;
 
-struct Thing {
+struct Row {
     id: ItemId,
     seller: u64,
     name: String,
@@ -40,7 +40,7 @@ struct Hold {
 }
 
 impl Hold {
-    /// When time alone does something about it. What is sold stays until somebody says that its purchase is over.
+    /// When it expires. Committed reservations never do.
     fn due(&self) -> Option<u64> {
         match self.state {
             ReservationState::Held => Some(self.expires),
@@ -50,17 +50,16 @@ impl Hold {
     }
 }
 
-/// The whole marketplace.
 #[derive(Default)]
 pub struct Marketplace {
     now: u64,
-    /// All that were ever registered, in that order.
-    things: Vec<Thing>,
+    /// Every item ever registered, in order.
+    rows: Vec<Row>,
     holds: BTreeMap<Vec<u8>, Hold>,
     /// By item and buyer, of all items ever.
     votes: BTreeMap<(ItemId, u64), i32>,
     sold: BTreeMap<u64, u64>,
-    /// By key: the command, its outcome, when it was given, and as which one.
+    /// By key: the command, its outcome, its time and its sequence number.
     answers: BTreeMap<u64, (command::Body, Outcome, u64, u64)>,
     answered: u64,
 }
@@ -74,7 +73,6 @@ fn has_bad_text(text: &str, most: usize) -> bool {
 }
 
 impl Marketplace {
-    /// A command at a time; with a key, or without one.
     pub fn apply(&mut self, now: u64, key: Option<u64>, body: &command::Body) -> Outcome {
         self.now = now;
         let Some(key) = key else { return self.execute(body) };
@@ -91,7 +89,7 @@ impl Marketplace {
         }
     }
 
-    /// The oldest first.
+    /// Deletes expired responses, oldest first.
     fn forget(&mut self, most: usize) {
         let now = self.now;
         let old = self.answers.iter().filter(|(_, (_, _, at, _))| at + DAY_MS < now);
@@ -108,8 +106,8 @@ impl Marketplace {
             command::Body::ChangePrice(change) => self.change_price(change),
             command::Body::UpdateUnits(update) => self.update_units(update),
             command::Body::RemoveItem(remove) => {
-                let thing = self.own(remove.seller_id, remove.item)?;
-                (thing.removed, thing.on_sale) = (true, 0);
+                let row = self.own(remove.seller_id, remove.item)?;
+                (row.removed, row.on_sale) = (true, 0);
                 Ok(Body::Done(Done {}))
             }
             command::Body::GiveFeedback(feedback) => self.vote(feedback),
@@ -135,16 +133,16 @@ impl Marketplace {
         }
     }
 
-    fn thing(&mut self, id: Option<ItemId>) -> Option<&mut Thing> {
-        self.things.iter_mut().find(|thing| Some(thing.id) == id)
+    fn row(&mut self, id: Option<ItemId>) -> Option<&mut Row> {
+        self.rows.iter_mut().find(|row| Some(row.id) == id)
     }
 
-    fn own(&mut self, seller: u64, id: Option<ItemId>) -> Result<&mut Thing, (Code, &'static str)> {
-        match self.thing(id) {
+    fn own(&mut self, seller: u64, id: Option<ItemId>) -> Result<&mut Row, (Code, &'static str)> {
+        match self.row(id) {
             None => Err((Code::ItemNotFound, "")),
-            Some(thing) if thing.removed => Err((Code::ItemNotFound, "")),
-            Some(thing) if thing.seller != seller => Err((Code::NotOwner, "")),
-            Some(thing) => Ok(thing),
+            Some(row) if row.removed => Err((Code::ItemNotFound, "")),
+            Some(row) if row.seller != seller => Err((Code::NotOwner, "")),
+            Some(row) => Ok(row),
         }
     }
 
@@ -170,20 +168,20 @@ impl Marketplace {
         if quantity > UNITS_MAX {
             return bad("quantity");
         }
-        let equal = self.things.iter_mut().find(|thing| {
-            let (a, b) = (lower(&thing.keywords), lower(&keywords));
-            let this = (thing.seller, &thing.name, thing.id.category, thing.condition, thing.price);
-            !thing.removed && a == b && this == (seller_id, &name, category, condition, price_cents)
+        let equal = self.rows.iter_mut().find(|row| {
+            let (a, b) = (lower(&row.keywords), lower(&keywords));
+            let this = (row.seller, &row.name, row.id.category, row.condition, row.price);
+            !row.removed && a == b && this == (seller_id, &name, category, condition, price_cents)
         });
-        if let Some(thing) = equal {
-            if thing.on_sale + thing.reserved + quantity > UNITS_MAX {
+        if let Some(row) = equal {
+            if row.on_sale + row.reserved + quantity > UNITS_MAX {
                 return bad("quantity");
             }
-            thing.on_sale += quantity;
-            let (id, quantity) = (Some(thing.id), thing.on_sale);
+            row.on_sale += quantity;
+            let (id, quantity) = (Some(row.id), row.on_sale);
             return Ok(Body::ItemRegistered(ItemRegistered { id, quantity, merged: true }));
         }
-        let number = self.things.iter().filter(|thing| thing.id.category == category).count() as u64 + 1;
+        let number = self.rows.iter().filter(|row| row.id.category == category).count() as u64 + 1;
         let id = ItemId { category, number };
         let mut distinct: Vec<String> = Vec::new();
         for word in keywords {
@@ -191,7 +189,7 @@ impl Marketplace {
                 distinct.push(word);
             }
         }
-        self.things.push(Thing {
+        self.rows.push(Row {
             id,
             seller: seller_id,
             name,
@@ -206,32 +204,32 @@ impl Marketplace {
     }
 
     fn change_price(&mut self, change: &ChangePrice) -> Outcome {
-        let thing = self.own(change.seller_id, change.item)?;
+        let row = self.own(change.seller_id, change.item)?;
         if change.price_cents == 0 || change.price_cents > PRICE_MAX_CENTS {
             return Err((Code::InvalidField, "price"));
         }
-        thing.price = change.price_cents;
-        let id = thing.id;
-        Ok(Body::Item(self.shown(id)))
+        row.price = change.price_cents;
+        let id = row.id;
+        Ok(Body::Item(self.item(id)))
     }
 
     fn update_units(&mut self, update: &UpdateUnits) -> Outcome {
-        let thing = self.own(update.seller_id, update.item)?;
-        let after = i128::from(thing.on_sale) + i128::from(update.delta);
+        let row = self.own(update.seller_id, update.item)?;
+        let after = i128::from(row.on_sale) + i128::from(update.delta);
         let most = i128::from(UNITS_MAX);
-        if i128::from(update.delta).abs() > most || after + i128::from(thing.reserved) > most {
+        if i128::from(update.delta).abs() > most || after + i128::from(row.reserved) > most {
             return Err((Code::InvalidField, "delta"));
         }
-        thing.on_sale = u64::try_from(after).map_err(|_| (Code::InsufficientStock, "delta"))?;
-        Ok(Body::UnitsUpdated(UnitsUpdated { id: Some(thing.id), quantity: thing.on_sale }))
+        row.on_sale = u64::try_from(after).map_err(|_| (Code::InsufficientStock, "delta"))?;
+        Ok(Body::UnitsUpdated(UnitsUpdated { id: Some(row.id), quantity: row.on_sale }))
     }
 
     fn vote(&mut self, feedback: &GiveFeedback) -> Outcome {
         if !(1..=2).contains(&feedback.vote) {
             return Err((Code::InvalidField, "vote"));
         }
-        let id = match self.thing(feedback.item) {
-            Some(thing) if !thing.removed => thing.id,
+        let id = match self.row(feedback.item) {
+            Some(row) if !row.removed => row.id,
             _ => return Err((Code::ItemNotFound, "")),
         };
         self.votes.insert((id, feedback.buyer_id), feedback.vote);
@@ -267,17 +265,17 @@ impl Marketplace {
             };
         }
         for (id, quantity) in &lines {
-            match self.thing(Some(*id)) {
-                Some(thing) if !thing.removed && thing.on_sale >= u64::from(*quantity) => {}
+            match self.row(Some(*id)) {
+                Some(row) if !row.removed && row.on_sale >= u64::from(*quantity) => {}
                 _ => return Err((Code::InsufficientStock, "lines")),
             }
         }
         let mut reserved = Vec::new();
         for (id, quantity) in lines {
-            let Some(thing) = self.thing(Some(id)) else { continue };
-            thing.on_sale -= u64::from(quantity);
-            thing.reserved += u64::from(quantity);
-            let (price_cents, name, seller_id) = (thing.price, thing.name.clone(), thing.seller);
+            let Some(row) = self.row(Some(id)) else { continue };
+            row.on_sale -= u64::from(quantity);
+            row.reserved += u64::from(quantity);
+            let (price_cents, name, seller_id) = (row.price, row.name.clone(), row.seller);
             reserved.push(ReservedLine { item: Some(id), quantity, price_cents, name, seller_id });
         }
         let expires = self.now + RESERVATION_HOLD.as_millis() as u64;
@@ -318,12 +316,12 @@ impl Marketplace {
         (hold.state, hold.ended) = (state, self.now);
         for line in hold.lines.clone() {
             let units = u64::from(line.quantity);
-            let Some(thing) = self.thing(line.item) else { continue };
-            thing.reserved -= units;
+            let Some(row) = self.row(line.item) else { continue };
+            row.reserved -= units;
             if state == ReservationState::Committed {
                 *self.sold.entry(line.seller_id).or_default() += units;
-            } else if !thing.removed {
-                thing.on_sale += units;
+            } else if !row.removed {
+                row.on_sale += units;
             }
         }
     }
@@ -361,13 +359,13 @@ impl Marketplace {
     }
 
     fn sweep(&mut self) {
-        // Fewer than a sweep does at most, so that none is left to the next.
+        // The model assumes that one sweep is enough.
         assert!(self.holds.len() < SWEEP_MOST);
         self.sweep_holds(SWEEP_MOST);
         self.forget(SWEEP_MOST);
     }
 
-    /// The first that are due go: held ones back on sale, released ones for good.
+    /// Releases expired holds and deletes old released ones, earliest first.
     fn sweep_holds(&mut self, most: usize) {
         let due = self.holds.iter().filter_map(|(id, hold)| Some((hold.due()?, id.clone())));
         let mut due: Vec<_> = due.filter(|(due, _)| *due <= self.now).collect();
@@ -381,7 +379,7 @@ impl Marketplace {
         }
     }
 
-    /// What was sold so long ago that no step of its purchase is under way, unless the purchase was finished late.
+    /// Committed reservations past their retention time.
     fn old_and_sold(&self, now: u64) -> Vec<Bytes> {
         let sold = self.holds.iter().filter(|(_, hold)| hold.state == ReservationState::Committed);
         let mut old: Vec<_> = sold.filter(|(_, hold)| hold.ended + KEPT_MS <= now).collect();
@@ -391,42 +389,42 @@ impl Marketplace {
 
     // ---- queries
 
-    fn shown(&self, id: ItemId) -> Item {
+    fn item(&self, id: ItemId) -> Item {
         let (thumbs_up, thumbs_down) = self.thumbs(|voted| voted == id);
-        let thing = self.things.iter().find(|thing| thing.id == id).expect("it is there");
+        let row = self.rows.iter().find(|row| row.id == id).expect("it is there");
         Item {
             id: Some(id),
-            seller_id: thing.seller,
-            name: thing.name.clone(),
-            keywords: thing.keywords.clone(),
-            condition: thing.condition,
-            price_cents: thing.price,
-            quantity: thing.on_sale,
+            seller_id: row.seller,
+            name: row.name.clone(),
+            keywords: row.keywords.clone(),
+            condition: row.condition,
+            price_cents: row.price,
+            quantity: row.on_sale,
             thumbs_up,
             thumbs_down,
         }
     }
 
     pub fn query(&self, now: u64, body: &query::Body) -> Outcome {
-        let offered = || self.things.iter().filter(|thing| !thing.removed);
+        let offered = || self.rows.iter().filter(|row| !row.removed);
         match body {
             query::Body::GetItems(get) => {
-                let there = |id: &&ItemId| offered().any(|thing| thing.id == **id);
-                let items = get.ids.iter().filter(there).map(|id| self.shown(*id)).collect();
+                let there = |id: &&ItemId| offered().any(|row| row.id == **id);
+                let items = get.ids.iter().filter(there).map(|id| self.item(*id)).collect();
                 Ok(Body::Items(Items { items }))
             }
             query::Body::Search(search) => self.search(search),
             query::Body::ListItemsOfSeller(list) => {
-                let own = offered().filter(|thing| thing.seller == list.seller_id).map(|thing| thing.id);
+                let own = offered().filter(|row| row.seller == list.seller_id).map(|row| row.id);
                 let mut ids: Vec<ItemId> = own.filter(|id| Some(*id) > list.after).collect();
                 ids.sort_unstable();
                 let limit = list.limit as usize;
                 let next_item = if ids.len() > limit { Some(ids[limit - 1]) } else { None };
-                let items = ids.into_iter().take(limit).map(|id| self.shown(id)).collect();
+                let items = ids.into_iter().take(limit).map(|id| self.item(id)).collect();
                 Ok(Body::ItemPage(ItemPage { items, next_search: None, next_item }))
             }
             query::Body::GetSellerRating(get) => {
-                let by = |id| self.things.iter().any(|thing| thing.id == id && thing.seller == get.seller_id);
+                let by = |id| self.rows.iter().any(|row| row.id == id && row.seller == get.seller_id);
                 let (thumbs_up, thumbs_down) = self.thumbs(by);
                 let items_sold = self.sold.get(&get.seller_id).copied().unwrap_or(0);
                 Ok(Body::SellerRating(SellerRating {
@@ -443,12 +441,12 @@ impl Marketplace {
                 Ok(Body::Sold(Sold { purchase_ids }))
             }
             query::Body::GetTotals(_) => {
-                let units_on_sale = self.things.iter().map(|thing| thing.on_sale).sum();
-                let units_reserved = self.things.iter().map(|thing| thing.reserved).sum();
+                let units_on_sale = self.rows.iter().map(|row| row.on_sale).sum();
+                let units_reserved = self.rows.iter().map(|row| row.reserved).sum();
                 let units_sold = self.sold.values().sum();
                 let held = self.holds.values().filter(|hold| hold.state == ReservationState::Held);
                 Ok(Body::Totals(Totals {
-                    items: self.things.len() as u64,
+                    items: self.rows.len() as u64,
                     units_on_sale,
                     units_reserved,
                     units_sold,
@@ -463,13 +461,13 @@ impl Marketplace {
     fn search(&self, search: &Search) -> Outcome {
         let wanted = lower(&search.keywords);
         let mut found: Vec<(Reverse<(u32, u64)>, ItemId)> = Vec::new();
-        for (thing, created) in self.things.iter().zip(1_u64..) {
-            let matched = lower(&thing.keywords).intersection(&wanted).count() as u32;
-            let in_category = search.category.is_none_or(|category| thing.id.category == category);
+        for (row, created) in self.rows.iter().zip(1_u64..) {
+            let matched = lower(&row.keywords).intersection(&wanted).count() as u32;
+            let in_category = search.category.is_none_or(|category| row.id.category == category);
             let place = (matched, created);
             let behind = search.after.is_none_or(|after| place < (after.matched, after.created));
-            if thing.on_sale > 0 && in_category && behind && (matched > 0 || wanted.is_empty()) {
-                found.push((Reverse(place), thing.id));
+            if row.on_sale > 0 && in_category && behind && (matched > 0 || wanted.is_empty()) {
+                found.push((Reverse(place), row.id));
             }
         }
         found.sort_unstable();
@@ -477,7 +475,7 @@ impl Marketplace {
         let last = found.get(limit - 1).filter(|_| found.len() > limit);
         let next_search = last
             .map(|(Reverse((matched, created)), _)| SearchCursor { matched: *matched, created: *created });
-        let items = found.iter().take(limit).map(|(_, id)| self.shown(*id)).collect();
+        let items = found.iter().take(limit).map(|(_, id)| self.item(*id)).collect();
         Ok(Body::ItemPage(ItemPage { items, next_search, next_item: None }))
     }
 }

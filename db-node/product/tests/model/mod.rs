@@ -1,8 +1,8 @@
-//! The machine beside a model of plain collections, through random histories: every answer is the same, page by page; what
-//! the store was told makes up the state; and the books balance at every step.
+//! Model-based tests. Over random histories, responses equal the model's, the stored changes reproduce the
+//! state, and the books balance.
 //!
-//! `AGORA_SEED` replays a run, `PROPTEST_CASES` makes it longer; a failure prints the seed and the smallest history that
-//! shows it.
+//! `AGORA_SEED` replays a run and `PROPTEST_CASES` extends it. A failure prints the seed and a minimal
+//! history.
 
 mod marketplace;
 mod steps;
@@ -19,7 +19,7 @@ use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use prost::Message;
 use steps::Step;
 
-/// Both, and what is between them.
+/// The state machine and its model.
 #[derive(Default)]
 struct Pair {
     /// Each command with its response.
@@ -30,7 +30,7 @@ struct Pair {
     now: u64,
     keys: u64,
     next_search: Option<SearchCursor>,
-    /// The hash of all answers to commands.
+    /// A running hash of the responses to commands.
     answered: [u8; 32],
 }
 
@@ -42,10 +42,10 @@ impl Pair {
                 self.keys += 1;
                 self.command(Some(1000 + self.keys), &body);
             }
-            Step::Again(key, body) => self.command(Some(key), &body),
+            Step::Retry(key, body) => self.command(Some(key), &body),
             Step::Unkeyed(body) => self.command(None, &body),
             Step::Query(body) => drop(self.query(body)),
-            Step::GoOn(search) => {
+            Step::NextPage(search) => {
                 let after = self.next_search;
                 self.next_search = self.search(Search { after, ..search });
             }
@@ -82,7 +82,7 @@ impl Pair {
         }
     }
 
-    /// The store holds the state, and the state that it makes up answers on.
+    /// Reloads from the store, and checks that records and indexes are unchanged.
     fn restart(&mut self) {
         self.store.commit(&mut self.db);
         assert!(self.db.take_changes().is_empty());
@@ -94,11 +94,11 @@ impl Pair {
     }
 }
 
-/// The queries of a history, with bytes that are none where it waits.
+/// The queries of a history, with a malformed one for each wait.
 fn queries_of(history: &[Step]) -> Vec<Vec<u8>> {
     let query = |step: &Step| match step {
         Step::Query(body) => Some(Query { body: Some(body.clone()) }),
-        Step::GoOn(search) | Step::Walk(search) => {
+        Step::NextPage(search) | Step::Walk(search) => {
             Some(Query { body: Some(query::Body::Search(search.clone())) })
         }
         Step::Wait(_) => Some(Query { body: None }),
@@ -118,7 +118,7 @@ fn assert_same(real: &Body, model: &Outcome) {
 }
 
 #[test]
-fn every_answer_is_the_models_and_the_store_holds_the_state() {
+fn responses_and_stored_state_match_the_model() {
     let seed = std::env::var("AGORA_SEED")
         .ok()
         .and_then(|text| text.parse().ok())
@@ -151,48 +151,48 @@ fn cluster_version_2_is_applied_as_it_was_released() {
     use proptest::strategy::{Strategy, ValueTree};
 
     let mut runner = TestRunner::deterministic();
-    let mut made = [0; 32];
+    let mut hash = [0; 32];
     for _ in 0..40 {
         let history = steps::steps().new_tree(&mut runner).expect("a history").current();
         let mut pair = Pair::default();
         history.into_iter().for_each(|step| pair.step(step));
-        made = pair.db.records().fold(key_hash(&[&made, &pair.answered]), |made, record| {
-            key_hash(&[&made, &record.key, &record.value])
+        hash = pair.db.records().fold(key_hash(&[&hash, &pair.answered]), |hash, record| {
+            key_hash(&[&hash, &record.key, &record.value])
         });
     }
-    let [a, b, c, d, ..] = made;
+    let [a, b, c, d, ..] = hash;
     assert_eq!((ProductDb::REPLAYS_FROM, u32::from_be_bytes([a, b, c, d])), (2, 0xb689_8353));
 }
 
-/// Histories reach what they are for; otherwise the comparison above would be of refusals.
+/// Guards against histories that consist mostly of refusals.
 #[test]
-fn histories_sell_merge_and_run_out() {
+fn histories_cover_sales_merges_and_expiry() {
     use proptest::strategy::{Strategy, ValueTree};
 
     let mut runner = TestRunner::deterministic();
-    let (mut sold, mut merged, mut ran_out, mut pages) = (0, 0, 0, 0);
+    let (mut sold, mut merged, mut expired, mut pages) = (0, 0, 0, 0);
     for _ in 0..100 {
         let history = steps::steps().new_tree(&mut runner).expect("a history").current();
         let mut pair = Pair::default();
         for step in history {
             if let Step::Command(body) = &step {
-                let outcome = pair.model_would(body);
+                let outcome = pair.dry_run(body);
                 merged += usize::from(matches!(outcome, Some(Body::ItemRegistered(item)) if item.merged));
             }
             pair.step(step);
             pages += usize::from(pair.next_search.is_some());
-            ran_out += usize::from(pair.db.maintenance(Timestamp(pair.now)).is_some());
+            expired += usize::from(pair.db.maintenance(Timestamp(pair.now)).is_some());
         }
         if let Body::Totals(totals) = pair.query(query::Body::GetTotals(GetTotals {})) {
             sold += totals.units_sold;
         }
     }
-    assert!(sold > 20 && merged > 20 && ran_out > 20 && pages > 20, "{sold} {merged} {ran_out} {pages}");
+    assert!(sold > 20 && merged > 20 && expired > 20 && pages > 20, "{sold} {merged} {expired} {pages}");
 }
 
 impl Pair {
-    /// What a command would be answered: tried on a clone.
-    fn model_would(&self, body: &command::Body) -> Option<Body> {
+    /// Applies a command to a clone. `None` if it is refused.
+    fn dry_run(&self, body: &command::Body) -> Option<Body> {
         let body = answer(self.db.clone().apply(Timestamp(self.now), &keyed(u64::MAX, body.clone())));
         let refused = matches!(&body, Body::Refusal(refusal) if refusal.code() != Code::Unspecified);
         (!refused).then_some(body)

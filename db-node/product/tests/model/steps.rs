@@ -1,4 +1,4 @@
-//! What may happen in a marketplace: commands and queries out of pools that are small enough for things to meet.
+//! Generates histories. Values come from small pools, so that commands interact.
 
 use agora_proto::common::{ClaimKey, ItemId};
 use agora_proto::limits::{PRICE_MAX_CENTS, UNITS_MAX};
@@ -7,25 +7,23 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-/// One step.
 #[derive(Clone, Debug)]
 pub enum Step {
-    /// Time goes on by so many ms.
+    /// Advances time, in milliseconds.
     Wait(u64),
-    /// A command with a key of its own.
+    /// A command with a fresh key.
     Command(command::Body),
-    /// A command with a key out of a few, which may have been used.
-    Again(u64, command::Body),
+    /// A command with one of a few keys, possibly reused.
+    Retry(u64, command::Body),
     /// A step of a purchase, or maintenance.
     Unkeyed(command::Body),
-    /// A query; a search may go on where the last one's page ended.
     Query(query::Body),
-    GoOn(Search),
-    /// Go through all pages.
+    NextPage(Search),
+    /// Reads all pages.
     Walk(Search),
-    /// The store takes in what changed.
+    /// Writes the changes to the store.
     Commit,
-    /// The process starts again from the store.
+    /// Reloads from the store.
     Restart,
 }
 
@@ -43,11 +41,11 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         4 => wait.prop_map(Step::Wait),
         36 => sellers().prop_map(Step::Command),
-        6 => (0..4_u64, sellers()).prop_map(|(key, body)| Step::Again(key, body)),
+        6 => (0..4_u64, sellers()).prop_map(|(key, body)| Step::Retry(key, body)),
         24 => purchases().prop_map(Step::Unkeyed),
         2 => Just(Step::Unkeyed(command::Body::Sweep(Sweep {}))),
         8 => queries().prop_map(Step::Query),
-        8 => search().prop_map(Step::GoOn),
+        8 => search().prop_map(Step::NextPage),
         6 => search().prop_map(Step::Walk),
         3 => Just(Step::Commit),
         1 => Just(Step::Restart),
@@ -83,7 +81,7 @@ fn sellers() -> impl Strategy<Value = command::Body> {
     let quantity = prop_oneof![19 => 0..6_u64, 1 => select(vec![UNITS_MAX, UNITS_MAX + 1])];
     let register = (seller(), name, category(), keywords, 0..=2_i32, price(), quantity).prop_map(
         |(seller_id, name, category, keywords, condition, price_cents, quantity)| {
-            // Seldom no condition.
+            // Occasionally invalid.
             let (name, condition) = (name.to_string(), if category == 7 { condition } else { 1 });
             command::Body::RegisterItem(RegisterItem {
                 seller_id,

@@ -90,13 +90,16 @@ impl TextIndex {
 impl Lists {
     /// In order of age, so that each list is only appended to.
     fn build(items: &DenseMap<ItemKey, Item>) -> Self {
-        let mut shown: Vec<_> =
-            items.iter().filter(|(_, item)| item.is_shown()).map(|(_, item)| (item.created, item)).collect();
-        shown.sort_unstable_by_key(|(created, _)| *created);
+        let mut rows: Vec<_> = items
+            .iter()
+            .filter(|(_, item)| item.is_searchable())
+            .map(|(_, item)| (item.created, item))
+            .collect();
+        rows.sort_unstable_by_key(|(created, _)| *created);
         let mut words: [HashMap<Word, Posting, RandomState>; 2] = Default::default();
         let mut lengths = BTreeMap::<_, Posting>::new();
-        let mut ahead = shown.iter().skip(PREFETCHED);
-        for &(created, item) in &shown {
+        let mut ahead = rows.iter().skip(PREFETCHED);
+        for &(created, item) in &rows {
             ahead.next().inspect(|(_, later)| prefetch(*later));
             let length = each_term(item, |field, word| {
                 words[field as usize].entry(word.into()).or_default().insert(created)

@@ -1,4 +1,4 @@
-//! A command takes effect once, and bad bytes take none.
+//! Deduplication and malformed input.
 
 use crate::common::{Shop, answer, id, keyed, plain, refusal, shoe, unkeyed};
 use agora_machine::{StateMachine, Timestamp};
@@ -22,7 +22,7 @@ fn refused(answer: Body) -> Option<Code> {
 }
 
 #[test]
-fn a_repeated_command_is_answered_as_at_first_and_changes_nothing() {
+fn a_retry_replays_the_response_and_changes_nothing() {
     let mut shop = Shop::default();
     let register = keyed(900, Do::RegisterItem(shoe()));
     let first = shop.apply(&register);
@@ -34,12 +34,12 @@ fn a_repeated_command_is_answered_as_at_first_and_changes_nothing() {
 }
 
 #[test]
-fn a_refusal_is_remembered_too() {
+fn refusals_are_deduplicated() {
     let mut shop = Shop::default();
     let early = keyed(900, add(5));
     assert_eq!(refusal(shop.apply(&early)), plain(Code::ItemNotFound));
     shop.register(shoe());
-    assert_eq!(refusal(shop.apply(&early)), plain(Code::ItemNotFound), "told no, it stays no");
+    assert_eq!(refusal(shop.apply(&early)), plain(Code::ItemNotFound), "the refusal is replayed");
     assert_eq!(shop.item(id(7, 1)).unwrap().quantity, 10);
 }
 
@@ -53,7 +53,7 @@ fn a_key_with_another_request_is_refused() {
 }
 
 #[test]
-fn answers_are_remembered_for_a_day_and_then_swept_away() {
+fn responses_expire_after_a_day() {
     let mut shop = Shop::default();
     shop.register(shoe());
     let more = keyed(900, add(5));
@@ -69,7 +69,7 @@ fn answers_are_remembered_for_a_day_and_then_swept_away() {
 }
 
 #[test]
-fn a_full_memory_refuses_rather_than_forgets() {
+fn a_full_table_refuses_instead_of_evicting() {
     let mut shop = Shop { db: ProductDb::with_answers_bytes_max(1_000), ..Shop::default() };
     shop.register(shoe());
     let full = (900..1_000).find(|key| refused(shop.apply(&keyed(*key, add(1)))) == Some(Code::RateLimited));
@@ -85,7 +85,7 @@ fn a_full_memory_refuses_rather_than_forgets() {
 }
 
 #[test]
-fn a_busy_machine_forgets_without_a_sweep() {
+fn commands_expire_responses_without_a_sweep() {
     let mut shop = Shop::default();
     shop.register(shoe());
     (0..10).for_each(|key| drop(shop.apply(&keyed(1000 + key, add(1)))));
@@ -107,8 +107,8 @@ fn a_clients_command_without_its_key_is_malformed() {
     assert!(ProductDb::check(&keyed(1, add(1))).is_ok());
 }
 
-/// Commands that decode, but are none.
-fn misshapen() -> Vec<Vec<u8>> {
+/// Valid protobuf that is not a valid command.
+fn malformed() -> Vec<Vec<u8>> {
     let with = |key: usize, fingerprint: usize, body| {
         let idempotency = Idempotency { key: vec![1; key].into(), fingerprint: vec![1; fingerprint].into() };
         Command { idempotency: Some(idempotency), body }.encode_to_vec()
@@ -134,9 +134,9 @@ fn misshapen() -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn what_is_no_command_is_refused_before_the_log_and_behind_it() {
+fn malformed_commands_fail_both_check_and_apply() {
     let mut db = ProductDb::default();
-    for bytes in misshapen() {
+    for bytes in malformed() {
         assert!(ProductDb::check(&bytes).is_err(), "{bytes:02x?}");
         assert_eq!(refusal(answer(db.apply(Timestamp(1), &bytes))), plain(Code::MalformedRequest));
     }
@@ -145,7 +145,7 @@ fn what_is_no_command_is_refused_before_the_log_and_behind_it() {
 }
 
 #[test]
-fn what_is_no_query_is_malformed() {
+fn malformed_queries_are_rejected() {
     let db = ProductDb::default();
     let huge = Query { body: Some(query::Body::GetItems(GetItems { ids: vec![id(1, 1); COMMAND_BYTES] })) };
     for bytes in [vec![], vec![0xff; 9], huge.encode_to_vec()] {
@@ -156,9 +156,9 @@ fn what_is_no_query_is_malformed() {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Noise, and commands with flipped, cut or doubled bytes: an answer to each, and books that balance.
+    /// Random, corrupted and truncated commands each get a response and leave the books balanced.
     #[test]
-    fn no_bytes_do_harm(noise in prop::collection::vec(any::<u8>(), 0..200), at: usize, flip: u8, cut: usize) {
+    fn arbitrary_bytes_leave_a_valid_state(noise in prop::collection::vec(any::<u8>(), 0..200), at: usize, flip: u8, cut: usize) {
         let mut shop = Shop::default();
         shop.register(shoe());
         let mut flipped = keyed(900, Do::RegisterItem(shoe()));

@@ -1,12 +1,12 @@
-//! Each command with an idempotency key takes effect once: the one place where repeats are recognised.
+//! Deduplication: a command with an idempotency key takes effect at most once.
 //!
-//! Answers are remembered, refusals by the rules among them, because a repeat must not find other rules broken than the
-//! first call did. Not remembered is what is no answer to the command: that it was malformed or that a bound was reached, and
-//! that its session has ended, for without a session nobody may fill the memory.
+//! Responses are stored, including refusals by business rules, so that a retry sees the same outcome.
+//! Refusals for malformed input or a full table are not. Nor are those for an invalid session, since
+//! anonymous callers could otherwise fill the table.
 //!
-//! Of a purchase it is remembered only that it was begun: it may have come further when a repeat asks, and its own id keeps that
-//! from doing anything twice. One that was aborted stays so, and is dropped some time later: of it the answer is kept, in
-//! which `void_owed` may be out of date.
+//! For a purchase, only a marker is stored: a retry needs its current state, and the purchase id already
+//! makes it idempotent. An aborted purchase is final and its row expires, so its whole response is stored, in
+//! which `void_owed` may become stale.
 
 use agora_machine::{Call, Lookup, System, Timestamp};
 use agora_proto::common::{Code, Idempotency, Refusal, Role};
@@ -22,10 +22,10 @@ use crate::limits::{DROPPED_PER_ADDED, ms};
 use crate::state::CustomerDb;
 use crate::validate;
 
-/// What is remembered of a purchase that was begun. No answer is empty.
+/// The marker for a purchase that was begun. Real responses are never empty.
 const BEGUN: &[u8] = &[];
 
-/// An idempotency key and the fingerprint of the request that it serves for, of the right lengths.
+/// A validated idempotency key and request fingerprint.
 struct Key {
     key: [u8; 32],
     fingerprint: [u8; 32],
@@ -47,15 +47,15 @@ impl Key {
     }
 }
 
-/// The key that a command is remembered by, and the one that it claims.
-pub(crate) struct Once {
+/// A command's own key, and another that it claims.
+pub(crate) struct DedupKeys {
     own: Key,
     claim: Option<Key>,
 }
 
-impl Once {
+impl DedupKeys {
     pub(crate) fn new(own: &Idempotency, claim: Option<&Idempotency>) -> Result<Self, Refusal> {
-        Ok(Once { own: Key::new(own)?, claim: claim.map(Key::new).transpose()? })
+        Ok(DedupKeys { own: Key::new(own)?, claim: claim.map(Key::new).transpose()? })
     }
 }
 
@@ -63,7 +63,7 @@ impl CustomerDb {
     pub(crate) fn execute_once(
         &mut self,
         now: Timestamp,
-        once: &Once,
+        once: &DedupKeys,
         header: Header,
         change: Change,
     ) -> Bytes {
@@ -75,16 +75,16 @@ impl CustomerDb {
             Lookup::Reused => reused(),
             Lookup::Expired => respond(Err(System::expired())),
             Lookup::Full if self.system.has_client_sessions() => respond(Err(System::over_budget())),
-            Lookup::Full => no_room(),
-            Lookup::New if self.is_down_to_reserve() && !may_take_the_last_room(&change) => no_room(),
+            Lookup::Full => table_full(),
+            Lookup::New if self.is_down_to_reserve() && !has_priority(&change) => table_full(),
             Lookup::New if claim.is_some_and(|claim| self.look_up(now, &claim) == Lookup::Reused) => reused(),
             Lookup::New => {
                 let outcome = self.execute(now, change);
-                let is_answer = outcome.as_ref().map_or_else(is_answer, |_| true);
+                let is_final = outcome.as_ref().map_or_else(is_final, |_| true);
                 let may_change =
                     matches!(&outcome, Ok(Body::Purchase(p)) if p.state() != PurchaseState::Aborted);
                 let response = respond(outcome);
-                if is_answer {
+                if is_final {
                     let kept = if may_change { BEGUN } else { &response };
                     self.system.record(&mut self.answers, now, &own, kept);
                     claim.iter().for_each(|claim| self.claim(now, claim));
@@ -94,10 +94,10 @@ impl CustomerDb {
         }
     }
 
-    /// Logins, logouts and purchases have a share of their own: who has used up the other can still buy.
+    /// Logins, logouts and purchases have a separate quota, so a user who exhausts the other can still buy.
     pub(crate) fn header(&self, command: &[u8], change: &Change) -> Header {
         let header = System::header(command, || self.user_of(change).unwrap_or(0));
-        if may_take_the_last_room(change) { Header { owner: !header.owner, ..header } } else { header }
+        if has_priority(change) { Header { owner: !header.owner, ..header } } else { header }
     }
 
     fn user_of(&self, change: &Change) -> Option<u64> {
@@ -135,7 +135,7 @@ impl CustomerDb {
         !self.system.has_client_sessions() && self.answers.is_nearly_full()
     }
 
-    /// Remembers the key as [`Change::ClaimKey`] would, if there is room.
+    /// Records the key as [`Change::ClaimKey`] would, capacity permitting.
     fn claim(&mut self, now: Timestamp, call: &Call) {
         if self.look_up(now, call) == Lookup::New && !self.is_down_to_reserve() {
             self.system.record(&mut self.answers, now, call, &respond(Ok(Body::Done(Done {}))));
@@ -150,13 +150,13 @@ fn reused() -> Bytes {
     )))
 }
 
-fn no_room() -> Bytes {
+fn table_full() -> Bytes {
     respond(Err(Refusal::new(Code::RateLimited, "too many answers are being remembered: try again later")))
 }
 
-/// All users share the memory, so one who fills it with changes of a cart, say, must not keep others from logging in and
-/// buying what they have in theirs. A purchase's other steps have no key, and need no room.
-fn may_take_the_last_room(change: &Change) -> bool {
+/// Commands that must still work when cart updates, say, have filled the shared table. A purchase's later
+/// steps have no key and need no entry.
+fn has_priority(change: &Change) -> bool {
     matches!(
         change,
         Change::OpenSession(_)
@@ -167,8 +167,8 @@ fn may_take_the_last_room(change: &Change) -> bool {
     )
 }
 
-/// Whether a refusal answers the command, and is not about the circumstances.
-fn is_answer(refusal: &Refusal) -> bool {
+/// Whether a refusal is the command's final outcome, and is therefore stored.
+fn is_final(refusal: &Refusal) -> bool {
     !matches!(
         refusal.code(),
         Code::Unspecified

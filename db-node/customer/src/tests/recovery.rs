@@ -1,12 +1,12 @@
-//! Unfinished purchases: leased to one at a time, and found by others when the lease has run out.
+//! Saga recovery: leases, claims and voids.
 
 use super::*;
 use agora_proto::limits::{PURCHASE_LEASE, PURCHASES_AT_ONCE, RESERVATION_KEPT};
 
 use crate::limits::ms;
 
-/// Two buyers, each with a purchase `n` under way in a session `n`.
-fn two_under_way() -> Subject {
+/// Two buyers, each with purchase `n` in flight in session `n`.
+fn two_in_flight() -> Subject {
     let mut subject = Subject::new();
     for n in [1, 2] {
         subject.run(account(Role::Buyer, &format!("buyer {n}"))).unwrap();
@@ -18,14 +18,16 @@ fn two_under_way() -> Subject {
     subject
 }
 
-/// The purchases that a claim is given, by the first byte of their ids.
+/// The claimed purchases, by the first byte of their ids.
 fn claimed(subject: &mut Subject, n: u8, limit: u32) -> Vec<u8> {
     leased(subject, claim(n, limit))
 }
 
 fn leased(subject: &mut Subject, claim: Change) -> Vec<u8> {
     match subject.run(claim).unwrap() {
-        Body::ClaimedPurchases(claimed) => claimed.purchases.iter().map(|told| told.purchase_id[0]).collect(),
+        Body::ClaimedPurchases(claimed) => {
+            claimed.purchases.iter().map(|response| response.purchase_id[0]).collect()
+        }
         other => panic!("{other:?}"),
     }
 }
@@ -38,8 +40,8 @@ fn unfinished(subject: &Subject) -> (u64, bool) {
 }
 
 #[test]
-fn a_purchase_is_left_to_whoever_began_it_until_the_lease_runs_out() {
-    let mut subject = two_under_way();
+fn a_purchase_cannot_be_claimed_until_its_lease_expires() {
+    let mut subject = two_in_flight();
     subject.now += ms(PURCHASE_LEASE) - 3;
     subject.run(Change::Sweep(Sweep {})).unwrap();
     assert_eq!(unfinished(&subject), (2, false));
@@ -54,8 +56,8 @@ fn a_purchase_is_left_to_whoever_began_it_until_the_lease_runs_out() {
 }
 
 #[test]
-fn a_repeated_claim_is_given_the_same_purchases_and_another_claim_none_of_them() {
-    let mut subject = two_under_way();
+fn claims_are_idempotent_and_exclusive() {
+    let mut subject = two_in_flight();
     subject.now += ms(PURCHASE_LEASE);
     assert_eq!(claimed(&mut subject, 8, 1), [1], "the one that has waited longest");
     assert_eq!(claimed(&mut subject, 8, 16), [1]);
@@ -66,8 +68,8 @@ fn a_repeated_claim_is_given_the_same_purchases_and_another_claim_none_of_them()
 }
 
 #[test]
-fn a_client_that_repeats_its_purchase_has_the_lease_again() {
-    let mut subject = two_under_way();
+fn a_retried_purchase_renews_its_lease() {
+    let mut subject = two_in_flight();
     subject.now += ms(PURCHASE_LEASE) - 3;
     subject.run(begin(1, 1)).unwrap();
     subject.now += 5;
@@ -78,9 +80,9 @@ fn a_client_that_repeats_its_purchase_has_the_lease_again() {
 
 #[test]
 fn an_aborted_purchase_is_unfinished_until_it_is_settled() {
-    let mut subject = two_under_way();
-    let Body::Purchase(told) = subject.run(abort_owing(1)).unwrap() else { panic!() };
-    assert!(told.void_owed);
+    let mut subject = two_in_flight();
+    let Body::Purchase(response) = subject.run(abort_owing(1)).unwrap() else { panic!() };
+    assert!(response.void_owed);
     subject.run(abort(2)).unwrap();
     assert_eq!(unfinished(&subject), (1, false), "the second one owes nothing");
     subject.run(abort(1)).unwrap();
@@ -88,26 +90,26 @@ fn an_aborted_purchase_is_unfinished_until_it_is_settled() {
     subject.now += ms(PURCHASE_LEASE);
     assert!(claimed(&mut subject, 7, 16).is_empty(), "it has ended");
     assert_eq!(leased(&mut subject, claim_voids(8, 16)), [1]);
-    let Body::Purchase(told) = subject.run(settle(1)).unwrap() else { panic!() };
-    assert!(!told.void_owed && told.state() == PurchaseState::Aborted);
-    assert_eq!(subject.run(settle(1)), Ok(Body::Purchase(told)));
+    let Body::Purchase(response) = subject.run(settle(1)).unwrap() else { panic!() };
+    assert!(!response.void_owed && response.state() == PurchaseState::Aborted);
+    assert_eq!(subject.run(settle(1)), Ok(Body::Purchase(response)));
     assert_eq!(unfinished(&subject), (0, false));
     assert!(leased(&mut subject, claim_voids(9, 16)).is_empty());
 }
 
 #[test]
-fn who_can_not_know_any_more_whether_a_payment_was_asked_for_owes_a_void() {
-    let mut subject = two_under_way();
+fn a_late_abort_always_owes_a_void() {
+    let mut subject = two_in_flight();
     subject.run(abort(2)).unwrap();
     assert_eq!(unfinished(&subject).0, 1);
     subject.now += ms(RESERVATION_KEPT);
-    let Body::Purchase(told) = subject.run(abort(1)).unwrap() else { panic!() };
-    assert!(told.void_owed);
+    let Body::Purchase(response) = subject.run(abort(1)).unwrap() else { panic!() };
+    assert!(response.void_owed);
     assert_eq!(leased(&mut subject, claim_voids(8, 16)), [1]);
 }
 
 #[test]
-fn what_was_not_ended_never_queues_behind_payments_that_are_to_be_voided() {
+fn purchases_in_flight_never_queue_behind_voids() {
     let mut subject = Subject::with_buyer();
     subject.add(1, 7, 1).unwrap();
     for n in 1..=40 {
@@ -118,11 +120,11 @@ fn what_was_not_ended_never_queues_behind_payments_that_are_to_be_voided() {
     subject.run(begin(1, 50)).unwrap();
     subject.now += ms(PURCHASE_LEASE);
     assert_eq!(claimed(&mut subject, 100, 16), [50]);
-    let Body::Unfinished(told) = subject.ask(Question::GetUnfinished(GetUnfinished {})).unwrap() else {
+    let Body::Unfinished(response) = subject.ask(Question::GetUnfinished(GetUnfinished {})).unwrap() else {
         panic!()
     };
-    assert_eq!((told.purchases, told.due, told.voids_due), (41, false, true));
-    // Whoever finishes it aborts it; it keeps its lease, and then it waits with the others.
+    assert_eq!((response.purchases, response.due, response.voids_due), (41, false, true));
+    // An abort keeps the lease and moves the purchase to the void queue.
     subject.run(abort_owing(50)).unwrap();
     let voids = |subject: &mut Subject, n| leased(subject, claim_voids(n, 16));
     assert_eq!(voids(&mut subject, 101), (1..=16).collect::<Vec<_>>(), "the longest waiting first");
@@ -136,8 +138,8 @@ fn what_was_not_ended_never_queues_behind_payments_that_are_to_be_voided() {
 }
 
 #[test]
-fn a_purchase_is_over_when_its_end_is_so_long_ago_that_no_run_of_it_goes_on() {
-    let mut subject = two_under_way();
+fn a_purchase_is_over_one_retention_time_after_its_end() {
+    let mut subject = two_in_flight();
     let over = |subject: &Subject, ids: &[u8]| {
         let purchase_ids = ids.iter().map(|n| purchase_id(*n)).collect();
         match subject.ask(Question::GetOver(GetOver { purchase_ids })).unwrap() {
@@ -145,7 +147,7 @@ fn a_purchase_is_over_when_its_end_is_so_long_ago_that_no_run_of_it_goes_on() {
             other => panic!("{other:?}"),
         }
     };
-    // Everything stands still for days before the first one is completed.
+    // A long outage precedes the completion.
     subject.now += 100 * 24 * 60 * 60 * 1000;
     subject.run(complete(1, &[(7, 1)])).unwrap();
     assert_eq!(over(&subject, &[1, 2, 3]), [3], "what was never begun, or was forgotten, is over");
@@ -170,7 +172,7 @@ fn a_purchase_is_over_when_its_end_is_so_long_ago_that_no_run_of_it_goes_on() {
 
 #[test]
 fn a_completed_purchase_is_finished() {
-    let mut subject = two_under_way();
+    let mut subject = two_in_flight();
     subject.run(complete(1, &[(7, 1)])).unwrap();
     assert_eq!(unfinished(&subject).0, 1);
     subject.now += ms(PURCHASE_LEASE);
@@ -179,7 +181,7 @@ fn a_completed_purchase_is_finished() {
 
 #[test]
 fn only_an_aborted_purchase_can_be_settled() {
-    let mut subject = two_under_way();
+    let mut subject = two_in_flight();
     assert_eq!(subject.refused(settle(9)), Code::PurchaseNotFound);
     assert_eq!(subject.refused(settle(1)), Code::PurchaseConflict);
     subject.run(complete(1, &[(7, 1)])).unwrap();
@@ -188,20 +190,20 @@ fn only_an_aborted_purchase_can_be_settled() {
 
 #[test]
 fn wrong_claims_lease_nothing() {
-    let mut subject = two_under_way();
+    let mut subject = two_in_flight();
     subject.now += ms(PURCHASE_LEASE);
-    let before = substance(&subject.db);
+    let before = business_records(&subject.db);
     let short = ClaimPurchases { claim_id: Bytes::from_static(b"short"), limit: 1, voids: false };
     assert_eq!(subject.run(Change::ClaimPurchases(short)).unwrap_err().field, "claim_id");
     for limit in [0, 17, u32::MAX] {
         assert_eq!(subject.run(claim(8, limit)).unwrap_err().field, "limit");
     }
-    assert_eq!(substance(&subject.db), before);
+    assert_eq!(business_records(&subject.db), before);
 }
 
 #[test]
-fn while_something_is_unfinished_replicated_time_keeps_up() {
-    let mut subject = two_under_way();
+fn pending_leases_advance_log_time() {
+    let mut subject = two_in_flight();
     for n in [1, 2] {
         subject.run(Change::CloseSession(CloseSession { token_hash: token(n), everywhere: false })).unwrap();
     }

@@ -1,5 +1,5 @@
-//! Who finishes what others left: claims of unfinished purchases, the note that nothing is left to do, and which purchases
-//! nobody will go on with.
+//! Saga recovery: claiming abandoned purchases, settling voids, and reporting which purchases have ended for
+//! good.
 
 use agora_machine::Timestamp;
 use agora_proto::common::{Code, Refusal};
@@ -12,7 +12,7 @@ use crate::limits::ms;
 use crate::purchase_records::Outcome;
 use crate::purchases::purchase_not_found;
 use crate::state::CustomerDb;
-use crate::unfinished::Left;
+use crate::unfinished::Pending;
 use crate::validate;
 
 impl CustomerDb {
@@ -25,9 +25,9 @@ impl CustomerDb {
         if !(1..=PURCHASES_CLAIMED).contains(&command.limit) {
             return Err(Refusal::field("limit", format!("must be 1 to {PURCHASES_CLAIMED}")));
         }
-        let left = if command.voids { Left::Void } else { Left::End };
-        let claimed = self.purchases.unfinished.claim(claim, left, now, command.limit as usize);
-        let purchases = claimed.into_iter().filter_map(|id| self.purchases.told(id)).collect();
+        let pending = if command.voids { Pending::Void } else { Pending::End };
+        let claimed = self.purchases.unfinished.claim(claim, pending, now, command.limit as usize);
+        let purchases = claimed.into_iter().filter_map(|id| self.purchases.get(id)).collect();
         Ok(Body::ClaimedPurchases(ClaimedPurchases { purchases }))
     }
 
@@ -47,24 +47,24 @@ impl CustomerDb {
         let now = self.clock.now();
         Body::Unfinished(customer::Unfinished {
             purchases: u64::try_from(unfinished.rows.len()).unwrap_or(u64::MAX),
-            due: unfinished.any_due(Left::End, now),
-            voids_due: unfinished.any_due(Left::Void, now),
+            due: unfinished.any_due(Pending::End, now),
+            voids_due: unfinished.any_due(Pending::Void, now),
         })
     }
 
-    /// A purchase that is not known was forgotten some time after it was aborted: it was begun before anything was reserved for
-    /// it. That an end was long ago is told by replicated time alone: a run that began before it must be over, too.
+    /// The purchases that ended so long ago, in log time, that no saga can still be running for them. A
+    /// purchase is recorded before it reserves stock, so an unknown one was aborted and has expired.
     pub(crate) fn get_over(&self, query: &GetOver) -> Result<Body, Refusal> {
         if query.purchase_ids.len() > PURCHASES_AT_ONCE as usize {
             return Err(Refusal::field("purchase_ids", format!("must be at most {PURCHASES_AT_ONCE}")));
         }
         let now = self.clock.now();
         let mut purchase_ids = Vec::new();
-        for told in &query.purchase_ids {
-            let row = self.purchases.rows.get(&validate::purchase_id(told)?);
+        for id in &query.purchase_ids {
+            let row = self.purchases.rows.get(&validate::purchase_id(id)?);
             let is_over = |ended_ms: u64| ended_ms.saturating_add(ms(RESERVATION_KEPT)) <= now.0;
             if row.is_none_or(|row| row.ended_ms().is_some_and(is_over)) {
-                purchase_ids.push(told.clone());
+                purchase_ids.push(id.clone());
             }
         }
         Ok(Body::Over(Over { purchase_ids }))

@@ -1,4 +1,4 @@
-//! Idempotency keys: one effect, one answer.
+//! Deduplication by idempotency key.
 
 use super::*;
 use agora_machine::ANSWER_OVERHEAD_BYTES;
@@ -11,7 +11,7 @@ fn add(quantity: u32) -> Change {
 }
 
 #[test]
-fn a_repeat_has_the_first_answer_and_no_effect() {
+fn a_retry_replays_the_response_and_changes_nothing() {
     let mut subject = Subject::with_buyer();
     let first = subject.run_as(key(1, 1), add(2)).unwrap();
     subject.run_as(key(2, 2), add(1)).unwrap();
@@ -30,7 +30,7 @@ fn a_key_belongs_to_one_request() {
 }
 
 #[test]
-fn refusals_by_the_rules_are_answers_too() {
+fn business_refusals_are_deduplicated() {
     let mut subject = Subject::with_buyer();
     subject.add(1, 7, 99).unwrap();
     assert_eq!(subject.run_as(key(1, 1), add(2)).unwrap_err().code(), Code::InsufficientStock);
@@ -61,7 +61,7 @@ fn a_refused_addition_stays_refused_whatever_the_stock_is_at_the_repeat() {
 }
 
 #[test]
-fn what_is_no_answer_is_not_remembered() {
+fn invalid_requests_are_not_recorded() {
     let mut subject = Subject::with_buyer();
     let later = AddToCart { token_hash: token(2), item: item(7), quantity: 1, available: Some(1) };
     let later = Change::AddToCart(later);
@@ -73,7 +73,7 @@ fn what_is_no_answer_is_not_remembered() {
 }
 
 #[test]
-fn a_repeated_purchase_is_told_how_far_it_is() {
+fn a_retried_purchase_returns_its_current_state() {
     let mut subject = Subject::with_buyer();
     assert_eq!(subject.run_as(key(9, 9), begin(1, 9)).unwrap_err().code(), Code::CartEmpty);
     subject.add(1, 7, 1).unwrap();
@@ -110,12 +110,12 @@ fn an_aborted_purchase_stays_so_for_a_day_after_each_repeat() {
 }
 
 #[test]
-fn answers_are_kept_for_a_day_and_make_room_for_new_ones() {
+fn responses_expire_after_a_day() {
     let mut subject = Subject::with_buyer();
     subject.run_as(key(1, 1), account(Role::Buyer, "a")).unwrap();
     subject.now += ms(ANSWER_KEPT);
     subject.run_as(key(2, 2), account(Role::Buyer, "b")).unwrap();
-    assert!(subject.run_as(key(1, 1), account(Role::Buyer, "a")).is_ok(), "remembered for a whole day");
+    assert!(subject.run_as(key(1, 1), account(Role::Buyer, "a")).is_ok(), "stored for a whole day");
     assert_eq!(subject.db.answers.len(), 2);
     subject.now += 1;
     subject.run_as(key(3, 3), account(Role::Buyer, "c")).unwrap();
@@ -124,7 +124,7 @@ fn answers_are_kept_for_a_day_and_make_room_for_new_ones() {
 }
 
 #[test]
-fn the_last_room_is_for_logins_and_purchases() {
+fn logins_and_purchases_have_reserved_capacity() {
     let db = CustomerDb::with_answers_bytes_max(20 * ANSWER_OVERHEAD_BYTES);
     let mut subject = Subject { db, now: 1 };
     subject.run(account(Role::Buyer, "ada")).unwrap();
@@ -140,7 +140,7 @@ fn the_last_room_is_for_logins_and_purchases() {
 }
 
 #[test]
-fn a_full_memory_refuses_rather_than_forgets() {
+fn a_full_table_refuses_instead_of_evicting() {
     let mut subject = Subject { db: CustomerDb::with_answers_bytes_max(2 * ANSWER_OVERHEAD_BYTES), now: 1 };
     subject.run_as(key(1, 1), account(Role::Buyer, "a")).unwrap();
     subject.run_as(key(2, 2), account(Role::Buyer, "b")).unwrap();
@@ -151,29 +151,29 @@ fn a_full_memory_refuses_rather_than_forgets() {
 }
 
 #[test]
-fn what_is_done_in_the_name_of_a_session_ends_with_it_and_so_does_its_repeat() {
+fn a_session_bound_retry_fails_once_the_session_ends() {
     let mut subject = Subject::with_buyer();
     let key = |n| key(n, 1);
-    let in_its_name = |n, change| Command {
+    let in_session = |n, change| Command {
         idempotency: key(n),
         session: token(1),
         body: Some(change),
         ..Command::default()
     };
-    let first = subject.command(&in_its_name(1, add(2))).unwrap();
+    let first = subject.command(&in_session(1, add(2))).unwrap();
     subject.now += 4 * 60_000;
-    assert_eq!(subject.command(&in_its_name(1, add(2))).unwrap(), first);
+    assert_eq!(subject.command(&in_session(1, add(2))).unwrap(), first);
     subject.now += 80_000;
-    let late = subject.command(&in_its_name(1, add(2))).unwrap_err();
+    let late = subject.command(&in_session(1, add(2))).unwrap_err();
     assert_eq!(late.code(), Code::InvalidSession, "a copy that was held up kept nothing alive");
     subject.login(1, 1).unwrap();
     subject.run(Change::CloseSession(CloseSession { token_hash: token(1), everywhere: false })).unwrap();
-    assert_eq!(subject.command(&in_its_name(1, add(2))).unwrap_err().code(), Code::InvalidSession);
-    subject.run_as(key(1), add(2)).expect("the answer is still remembered");
+    assert_eq!(subject.command(&in_session(1, add(2))).unwrap_err().code(), Code::InvalidSession);
+    subject.run_as(key(1), add(2)).expect("the response is still stored");
 }
 
 #[test]
-fn a_key_that_a_command_claims_serves_for_nothing_else() {
+fn a_claimed_key_cannot_be_reused() {
     let mut subject = Subject::with_buyer();
     let claiming = |own, claimed| Command {
         idempotency: key(own, 1),
@@ -194,7 +194,7 @@ fn a_key_that_a_command_claims_serves_for_nothing_else() {
 }
 
 #[test]
-fn who_finds_no_room_to_claim_a_key_is_served_all_the_same() {
+fn a_command_succeeds_without_capacity_for_its_claim() {
     let db = CustomerDb::with_answers_bytes_max(20 * ANSWER_OVERHEAD_BYTES);
     let mut subject = Subject { db, now: 1 };
     subject.run(account(Role::Buyer, "ada")).unwrap();
