@@ -5,13 +5,14 @@
 use agora_machine::{Malformed, Timestamp};
 use agora_proto::common::{Code, Refusal};
 use agora_proto::customer::command::Body as Change;
-use agora_proto::customer::{Command, Done, Response, response::Body};
+use agora_proto::customer::{Command, Done, response::Body};
 use agora_proto::limits::COMMAND_BYTES;
 use bytes::Bytes;
 use prost::Message;
 
 use crate::dedup::DedupKeys;
 use crate::keys::TokenHash;
+use crate::response::respond;
 use crate::state::CustomerDb;
 use crate::validate;
 
@@ -38,11 +39,6 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Parsed, Malformed> {
     let change =
         command.body.ok_or_else(|| Malformed("a command without a body, or of a later version".into()))?;
     Ok(Parsed { session, once, change })
-}
-
-pub(crate) fn respond(outcome: Result<Body, Refusal>) -> Bytes {
-    let body = outcome.unwrap_or_else(Body::Refusal);
-    Response { body: Some(body) }.encode_to_vec().into()
 }
 
 fn needs_edits(change: &Change) -> bool {

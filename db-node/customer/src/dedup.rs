@@ -17,8 +17,8 @@ use agora_proto::limits::ANSWER_KEPT;
 use agora_proto::system::Header;
 use bytes::Bytes;
 
-use crate::commands::respond;
 use crate::limits::{DROPPED_PER_ADDED, ms};
+use crate::response::respond;
 use crate::state::CustomerDb;
 use crate::validate;
 

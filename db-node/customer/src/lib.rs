@@ -16,24 +16,23 @@
 
 mod accounts;
 mod carts;
-mod clock;
 mod commands;
 mod dedup;
 mod keys;
 mod limits;
 mod login;
-mod purchase_records;
+mod machine;
 mod purchases;
 mod queries;
 mod recovery;
+mod response;
 mod sales;
 mod scan;
 mod security;
 mod sessions;
 mod state;
 mod sweep;
-mod throttle;
-mod unfinished;
+mod tables;
 mod validate;
 
 #[cfg(test)]

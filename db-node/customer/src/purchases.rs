@@ -11,11 +11,11 @@ use agora_proto::limits::{
     AUTHORIZATION_ID_CHARS, CART_LINES, ITEM_NAME_CHARS, PAGE_ITEMS_MAX, PRICE_MAX_CENTS,
 };
 
-use crate::carts::Line;
 use crate::keys::{PurchaseKey, TokenHash, UserKey};
 use crate::limits::{PAGE_LINES_MAX, PURCHASES_MAX, REASON_CHARS};
-use crate::purchase_records::{BoughtLine, Outcome, PurchaseRow, Reason};
 use crate::state::CustomerDb;
+use crate::tables::carts::Line;
+use crate::tables::purchases::{BoughtLine, Outcome, PurchaseRow, Reason};
 use crate::validate;
 
 impl CustomerDb {

@@ -7,7 +7,7 @@ use agora_proto::limits::COMMAND_BYTES;
 use bytes::Bytes;
 use prost::Message;
 
-use crate::commands::respond;
+use crate::response::respond;
 use crate::state::CustomerDb;
 
 impl CustomerDb {

@@ -9,10 +9,10 @@ use agora_proto::customer::{
 use agora_proto::limits::{PURCHASES_AT_ONCE, PURCHASES_CLAIMED, RESERVATION_KEPT};
 
 use crate::limits::ms;
-use crate::purchase_records::Outcome;
 use crate::purchases::purchase_not_found;
 use crate::state::CustomerDb;
-use crate::unfinished::Pending;
+use crate::tables::purchases::Outcome;
+use crate::tables::unfinished::Pending;
 use crate::validate;
 
 impl CustomerDb {

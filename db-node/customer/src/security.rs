@@ -1,48 +1,19 @@
 //! Account security: password changes, closed and disabled accounts, and the key that signs JWTs.
 
-use agora_machine::{Changes, Record, Table, Timestamp};
+use agora_machine::Timestamp;
 use agora_proto::common::Refusal;
 use agora_proto::customer::{
     ChangePassword, CloseAccount, Done, GetAccount, SetDisabled, SigningKey, Withdrawals, response::Body,
 };
 
-use crate::keys::{Role, UserKey};
+use crate::keys::Role;
 use crate::state::CustomerDb;
-use crate::throttle::Throttle;
 use crate::validate;
 
 /// Longer than a request takes, so that no item is listed after the last withdrawal.
 const WITHDRAWAL_DELAY_MS: u64 = 20_000;
 const WITHDRAWALS_LISTED: usize = 100;
 const SIGNING_KEY_BYTES: usize = 256;
-
-/// The tables of cluster version 4.
-#[derive(Clone, Debug)]
-pub(crate) struct Security {
-    pub throttle: Throttle,
-    /// Where each account has logged in from, newest first.
-    pub sources: Table<UserKey, Vec<u64>>,
-    pub disabled: Table<UserKey, ()>,
-    /// Closed sellers who may still have items on sale, and when to take those off.
-    pub withdrawals: Table<u64, u64>,
-    pub signing_key: Table<(), Vec<u8>>,
-}
-
-impl Security {
-    pub(crate) fn take_changes(&mut self, changes: &mut Changes) {
-        self.throttle.rows.take_changes(changes);
-        self.sources.take_changes(changes);
-        self.disabled.take_changes(changes);
-        self.withdrawals.take_changes(changes);
-        self.signing_key.take_changes(changes);
-    }
-
-    pub(crate) fn records(&self) -> impl Iterator<Item = Record> + '_ {
-        let logins =
-            self.throttle.rows.records().chain(self.sources.records()).chain(self.disabled.records());
-        logins.chain(self.withdrawals.records()).chain(self.signing_key.records())
-    }
-}
 
 impl CustomerDb {
     pub(crate) fn change_password(

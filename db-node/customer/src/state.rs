@@ -1,20 +1,17 @@
 //! The state: its tables, their ids on disk, and loading.
 
 use agora_machine::{
-    ANSWERS_BYTES_MAX, Answers, AnswersLoader, Changes, CorruptRecord, Malformed, Record, StateMachine,
-    Summary, System, Table, TableId, Timestamp,
+    ANSWERS_BYTES_MAX, Answers, AnswersLoader, CorruptRecord, Record, System, Table, TableId,
 };
-use bytes::Bytes;
 
-use crate::accounts::Accounts;
-use crate::carts::Carts;
-use crate::clock::Clock;
-use crate::commands;
 use crate::keys::Role;
-use crate::purchase_records::Purchases;
-use crate::security::Security;
-use crate::sessions::Sessions;
-use crate::throttle::Throttle;
+use crate::tables::accounts::Accounts;
+use crate::tables::carts::Carts;
+use crate::tables::clock::Clock;
+use crate::tables::purchases::Purchases;
+use crate::tables::security::Security;
+use crate::tables::sessions::Sessions;
+use crate::tables::throttle::Throttle;
 
 const CLOCK: TableId = TableId(1);
 const ANSWERS: TableId = TableId(2);
@@ -70,6 +67,22 @@ impl CustomerDb {
         }
     }
 
+    pub(crate) fn from_records(records: impl Iterator<Item = Record>) -> Result<Self, CorruptRecord> {
+        let mut state = CustomerDb::default();
+        let mut answers = AnswersLoader::new(ANSWERS, ANSWERS_BYTES_MAX);
+        for record in records {
+            if record.table()? == ANSWERS { answers.load(&record)? } else { state.load_record(&record)? }
+        }
+        state.answers = answers.finish()?;
+        state.accounts.index()?;
+        state.sessions.index();
+        state.security.throttle.index();
+        state.system.index();
+        state.purchases.index()?;
+        state.check()?;
+        Ok(state)
+    }
+
     /// Loads a record of any table but the deduplication table.
     fn load_record(&mut self, record: &Record) -> Result<(), CorruptRecord> {
         match record.table()? {
@@ -116,79 +129,5 @@ impl CustomerDb {
             }
         }
         Ok(())
-    }
-}
-
-impl StateMachine for CustomerDb {
-    const RULES: u32 = 3;
-    const REPLAYS_FROM: u32 = 2;
-
-    fn system(&self) -> Option<Summary> {
-        Some(self.system.summary(&self.answers))
-    }
-
-    fn check(command: &[u8]) -> Result<(), Malformed> {
-        commands::parse(command).map(drop)
-    }
-
-    fn apply(&mut self, now: Timestamp, command: &[u8]) -> Bytes {
-        self.apply_command(now, command)
-    }
-
-    fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
-        self.answer(self.system.uptime(local_now), query)
-    }
-
-    fn maintenance(&self, local_now: Timestamp) -> Option<Bytes> {
-        self.sweep_due(self.system.uptime(local_now))
-    }
-
-    fn take_changes(&mut self) -> Changes {
-        let mut changes = Changes::default();
-        self.clock.rows.take_changes(&mut changes);
-        self.answers.take_changes(&mut changes);
-        self.accounts.rows.take_changes(&mut changes);
-        self.sessions.rows.take_changes(&mut changes);
-        self.carts.active.take_changes(&mut changes);
-        self.carts.saved.take_changes(&mut changes);
-        self.purchases.rows.take_changes(&mut changes);
-        self.purchases.unfinished.rows.take_changes(&mut changes);
-        self.purchases.dates.take_changes(&mut changes);
-        self.security.take_changes(&mut changes);
-        self.system.take_changes(&mut changes);
-        changes
-    }
-
-    fn records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
-        let clock = self.clock.rows.records();
-        let carts = self.carts.active.records().chain(self.carts.saved.records());
-        Box::new(
-            clock
-                .chain(self.answers.records())
-                .chain(self.accounts.rows.records())
-                .chain(self.sessions.rows.records())
-                .chain(carts)
-                .chain(self.purchases.rows.records())
-                .chain(self.purchases.unfinished.rows.records())
-                .chain(self.purchases.dates.records())
-                .chain(self.security.records())
-                .chain(self.system.records()),
-        )
-    }
-
-    fn load(records: impl Iterator<Item = Record>) -> Result<Self, CorruptRecord> {
-        let mut state = CustomerDb::default();
-        let mut answers = AnswersLoader::new(ANSWERS, ANSWERS_BYTES_MAX);
-        for record in records {
-            if record.table()? == ANSWERS { answers.load(&record)? } else { state.load_record(&record)? }
-        }
-        state.answers = answers.finish()?;
-        state.accounts.index()?;
-        state.sessions.index();
-        state.security.throttle.index();
-        state.system.index();
-        state.purchases.index()?;
-        state.check()?;
-        Ok(state)
     }
 }

@@ -6,10 +6,10 @@ use std::collections::HashMap;
 use agora_machine::CorruptRecord;
 use agora_proto::limits::{CART_LINE_UNITS, CART_LINES, CATEGORY_MAX, PRICE_MAX_CENTS, UNITS_MAX};
 
-use crate::feedback::Vote;
-use crate::item::{Item, ItemKey};
+use crate::rows::item::{Item, ItemKey};
+use crate::rows::rating::Vote;
+use crate::rows::reservation::{Reservation, Status};
 use crate::state::ProductDb;
-use crate::stock::{Reservation, Status};
 
 /// An item's counters, recomputed from reservations and votes.
 #[derive(Clone, Copy, Default)]

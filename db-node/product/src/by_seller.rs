@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 
 use agora_machine::DenseMap;
 
-use crate::item::{Item, ItemKey};
+use crate::rows::item::{Item, ItemKey};
 
 /// Not a persistent set, which has no bulk load and would slow startup. Clones mostly serve snapshots, so
 /// they rebuild it on first use.

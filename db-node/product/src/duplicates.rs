@@ -9,7 +9,7 @@ use std::hash::{BuildHasher, Hash, RandomState};
 
 use agora_machine::DenseMap;
 
-use crate::item::{Item, ItemKey};
+use crate::rows::item::{Item, ItemKey};
 
 /// The offered items by content hash. Clones mostly serve snapshots, so they rebuild it on first use.
 #[derive(Debug, Default)]

@@ -3,37 +3,13 @@
 use agora_proto::common::Refusal;
 use agora_proto::product as proto;
 use agora_proto::product::response::Body;
-use serde::{Deserialize, Serialize};
 
 use crate::bounds::VOTES_MAX;
-use crate::item::ItemKey;
 use crate::items::not_found;
+use crate::rows::item::ItemKey;
+use crate::rows::rating::{Rating, Vote};
 use crate::state::ProductDb;
 use crate::validate;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Vote {
-    Up,
-    Down,
-}
-
-/// A seller's totals. Removing an item does not reduce them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rating {
-    pub thumbs_up: u64,
-    pub thumbs_down: u64,
-    /// Units sold.
-    pub items_sold: u64,
-}
-
-impl Vote {
-    fn count<'a>(self, up: &'a mut u64, down: &'a mut u64) -> &'a mut u64 {
-        match self {
-            Vote::Up => up,
-            Vote::Down => down,
-        }
-    }
-}
 
 impl ProductDb {
     /// Records the buyer's vote, replacing any earlier one.

@@ -6,9 +6,9 @@ use agora_proto::product as proto;
 use agora_proto::product::response::Body;
 
 use crate::bounds::{CATEGORIES_MAX, ITEMS_MAX, SWEEP_MOST};
-use crate::item::{Item, ItemKey, Listing};
+use crate::rows::books::Movement;
+use crate::rows::item::{Item, ItemKey, Listing};
 use crate::state::ProductDb;
-use crate::stock::Movement;
 use crate::validate;
 
 pub fn not_found(key: ItemKey) -> Refusal {

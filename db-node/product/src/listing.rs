@@ -5,7 +5,7 @@ use agora_proto::limits::{PAGE_ITEMS_MAX, SEARCH_TEXT_CHARS};
 use agora_proto::product as proto;
 use agora_proto::product::response::Body;
 
-use crate::item::ItemKey;
+use crate::rows::item::ItemKey;
 use crate::search::{KeywordQuery, Match, TextQuery};
 use crate::state::ProductDb;
 use crate::validate;

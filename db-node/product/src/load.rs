@@ -9,9 +9,9 @@ use agora_machine::{ANSWERS_BYTES_MAX, AnswersLoader, CorruptRecord, Record, Sys
 
 use crate::by_seller::BySeller;
 use crate::duplicates::Duplicates;
+use crate::rows::reservation::Status;
 use crate::search::SearchIndex;
 use crate::state::{ProductDb, table};
-use crate::stock::Status;
 
 /// The records must be in key order, as in a snapshot or a store.
 pub fn load(records: impl Iterator<Item = Record>) -> Result<ProductDb, CorruptRecord> {

@@ -9,8 +9,8 @@ use agora_proto::product::{
 };
 use prost::Message;
 
-use crate::item::ItemKey;
-use crate::stock::PurchaseId;
+use crate::rows::item::ItemKey;
+use crate::rows::reservation::PurchaseId;
 
 /// Identifies a command for deduplication.
 pub struct Identity {

@@ -10,10 +10,11 @@ use imbl::OrdSet;
 
 use crate::by_seller::BySeller;
 use crate::duplicates::Duplicates;
-use crate::feedback::{Rating, Vote};
-use crate::item::{Item, ItemKey};
+use crate::rows::books::Books;
+use crate::rows::item::{Item, ItemKey};
+use crate::rows::rating::{Rating, Vote};
+use crate::rows::reservation::{PurchaseId, Reservation};
 use crate::search::SearchIndex;
-use crate::stock::{Books, PurchaseId, Reservation};
 
 /// Table ids, which are part of the disk format.
 pub mod table {

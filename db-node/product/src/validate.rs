@@ -8,8 +8,8 @@ use agora_proto::limits::{
 use agora_proto::product as proto;
 use agora_proto::text::is_blank;
 
-use crate::item::Condition;
-use crate::keywords::Keywords;
+use crate::rows::item::Condition;
+use crate::rows::keywords::Keywords;
 
 pub fn name(name: &str) -> Result<(), Refusal> {
     text("name", name, ITEM_NAME_CHARS)

@@ -10,8 +10,8 @@ use smallstr::SmallString;
 
 use super::posting::Posting;
 use super::ranked::{Match, top_k};
-use crate::item::{Item, ItemKey};
-use crate::keywords::Keywords;
+use crate::rows::item::{Item, ItemKey};
+use crate::rows::keywords::Keywords;
 
 /// A folded keyword.
 type Keyword = SmallString<[u8; 16]>;

@@ -12,7 +12,7 @@ mod text;
 
 use agora_machine::DenseMap;
 
-use crate::item::{Item, ItemKey};
+use crate::rows::item::{Item, ItemKey};
 use keyword::KeywordIndex;
 pub use keyword::KeywordQuery;
 pub use ranked::Match;

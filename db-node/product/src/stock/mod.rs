@@ -1,30 +1,11 @@
 //! Stock and reservations. Every change in quantity goes through [`ProductDb::move_units`].
 
-mod books;
-mod reservation;
 mod reserve;
 mod sold;
 
-pub use books::Books;
-pub use reservation::{Line, PurchaseId, Reservation, Status};
-
-use crate::item::ItemKey;
+use crate::rows::books::Movement;
+use crate::rows::item::ItemKey;
 use crate::state::ProductDb;
-
-/// A transfer of an item's units between states.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Movement {
-    /// Into the market, on sale.
-    List,
-    /// Out of the market, from what is on sale.
-    Unlist,
-    /// From on sale to reserved.
-    Hold,
-    /// From reserved back on sale; if the item was removed meanwhile, out of the market.
-    Unhold,
-    /// From reserved to sold.
-    Sell,
-}
 
 impl ProductDb {
     /// Moves units, and updates the books and the search index. The caller must have checked that the source

@@ -12,10 +12,11 @@ use agora_proto::limits::{CART_LINE_UNITS, CART_LINES, RESERVATION_HOLD};
 use agora_proto::product::{ReserveLine, response::Body};
 use agora_sabotage::Promise;
 
-use super::{Line, Movement, PurchaseId, Reservation, Status};
 use crate::bounds::{FORGET_ALONG, MARKS_MAX, RESERVATIONS_MAX};
-use crate::feedback::Rating;
-use crate::item::ItemKey;
+use crate::rows::books::Movement;
+use crate::rows::item::ItemKey;
+use crate::rows::rating::Rating;
+use crate::rows::reservation::{Line, PurchaseId, Reservation, Status};
 use crate::state::ProductDb;
 use crate::validate;
 

@@ -10,7 +10,7 @@ use agora_proto::limits::PURCHASES_AT_ONCE;
 use agora_proto::product::{Done, Sold, response::Body};
 use bytes::Bytes;
 
-use super::PurchaseId;
+use crate::rows::reservation::PurchaseId;
 use crate::state::ProductDb;
 
 impl ProductDb {

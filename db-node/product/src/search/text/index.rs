@@ -8,7 +8,7 @@ use agora_machine::{DenseMap, prefetch};
 use foldhash::fast::RandomState;
 
 use super::words::{Word, each_variant, each_word};
-use crate::item::{Item, ItemKey};
+use crate::rows::item::{Item, ItemKey};
 use crate::search::posting::Posting;
 
 /// Rows lie in the order of their categories, so a build fetches this many ahead.

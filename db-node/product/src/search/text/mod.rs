@@ -13,7 +13,7 @@ use agora_machine::DenseMap;
 use super::keyword::{KeywordIndex, KeywordQuery};
 use super::posting::{SEGMENT, descending, difference, segments};
 use super::ranked::Match;
-use crate::item::{Condition, Item, ItemKey};
+use crate::rows::item::{Condition, Item, ItemKey};
 pub use index::TextIndex;
 use plan::{Plan, Rank, Term};
 

@@ -2,7 +2,7 @@
 
 use super::index::{Field, Lists, each_term};
 use super::words::{Word, each_word, forms};
-use crate::item::Item;
+use crate::rows::item::Item;
 use crate::search::posting::{Offsets, Posting, union};
 
 /// Lists that the prefixes of one query expand to. Further prefixes are checked against the rows.

@@ -8,10 +8,10 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use crate::carts::Line;
 use crate::keys::{ItemKey, PurchaseKey, SaleKey, TokenHash};
 use crate::limits::{PURCHASE_KEPT, ms};
-use crate::unfinished::{Pending, Unfinished};
+use crate::tables::carts::Line;
+use crate::tables::unfinished::{Pending, Unfinished};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PurchaseRow {

@@ -6,7 +6,7 @@ use agora_proto::product as proto;
 use serde::{Deserialize, Serialize};
 use smallstr::SmallString;
 
-use crate::keywords::Keywords;
+use crate::rows::keywords::Keywords;
 
 /// Ordered like item ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

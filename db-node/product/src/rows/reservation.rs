@@ -5,7 +5,7 @@ use agora_proto::product as proto;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::item::ItemKey;
+use crate::rows::item::ItemKey;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PurchaseId(pub [u8; 16]);

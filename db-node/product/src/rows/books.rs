@@ -3,7 +3,20 @@
 use agora_proto::product as proto;
 use serde::{Deserialize, Serialize};
 
-use super::Movement;
+/// A transfer of an item's units between states.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Movement {
+    /// Into the market, on sale.
+    List,
+    /// Out of the market, from what is on sale.
+    Unlist,
+    /// From on sale to reserved.
+    Hold,
+    /// From reserved back on sale; if the item was removed meanwhile, out of the market.
+    Unhold,
+    /// From reserved to sold.
+    Sell,
+}
 
 /// Totals over all items that were ever registered. `listed = on_sale + reserved + sold`, always.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
