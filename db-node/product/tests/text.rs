@@ -3,6 +3,7 @@
 use agora_machine::{StateMachine, report_command};
 use agora_product::ProductDb;
 use agora_proto::common::Code;
+use agora_proto::key_hash;
 use agora_proto::product::response::Body;
 use agora_proto::product::*;
 use agora_proto::system::Report;
@@ -100,6 +101,9 @@ fn the_index_agrees_with_a_scan_after_edits_and_a_restart() {
     store.commit(&mut shop.db);
     let loaded = Shop { db: ProductDb::load(store.records()).unwrap(), ..Shop::default() };
     assert!(loaded.db.indexes().eq(shop.db.indexes()));
+    let [a, b, c, d, ..] =
+        shop.db.indexes().fold([0; 32], |hash, record| key_hash(&[&hash, &record.key, &record.value]));
+    assert_eq!(u32::from_be_bytes([a, b, c, d]), 1_299_023_616, "the checksum must match released builds");
     let items: Vec<_> = shop.db.scan_items().collect();
     for (text, least) in [("w", 67_900), ("w9", 0), ("w77", 0), ("w3 w20", 0), ("w w500", 9), ("w4321", 0)] {
         let priced = items.iter().filter(|item| item.price_cents >= least);
