@@ -1,4 +1,4 @@
-//! What the requests of one frontend share, and what each of them carries along.
+//! A frontend's shared state, and the per-request context with its deadline and authentication.
 
 use std::convert::Infallible;
 use std::ops::Deref;
@@ -24,62 +24,56 @@ use crate::rest::token::{Token, bearer, credential, invalid_session};
 use crate::server::connections::Peer;
 use crate::server::health;
 use crate::server::observe::AccessLog;
-use crate::server::places::Places;
-use crate::server::rates::{Client, Rates};
-use crate::server::sessions::Sessions;
+use crate::server::places::ConcurrencyLimit;
+use crate::server::rates::{Client, RateLimiter};
+use crate::server::sessions::SessionCache;
 
-/// How long a request may take that has to wait for more than the databases: a purchase.
-pub const REQUEST_TIME: Duration = Duration::from_secs(10);
+/// The deadline of requests that wait for more than the databases, such as purchases.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// One in so many requests may be a purchase. When payments take long, purchases must not leave the others without a place.
+/// Limits purchases to a share of the request permits, so that slow payments cannot starve other requests.
 const REQUESTS_PER_PURCHASE: usize = 2;
 
 /// Per address. Each takes a thread and megabytes of memory.
 const IMPORTS_IN_FLIGHT: usize = 2;
 
-/// How long one try to pay may take. Several fit into a request.
+/// Per attempt. Several attempts fit into a request.
 const PAYMENT_TIMEOUTS: PaymentTimeouts =
     PaymentTimeouts { connect: Duration::from_secs(1), request: Duration::from_secs(2) };
 
-/// A frontend: no state but its connections.
+/// State shared by all requests. None of it needs to survive a restart.
 pub struct App {
-    /// Whose frontend this is.
     pub role: Role,
-    /// Both databases.
     pub databases: Databases,
-    /// The hashing of passwords.
     pub passwords: Passwords,
     /// The shortest new password, in characters.
     pub min_password_length: usize,
     /// The cluster's JWT key, fetched on first use.
     pub signer: OnceCell<Signer>,
-    /// The financial service. Only buyers pay, but any frontend finishes purchases that were left.
+    /// Seller frontends need it too, because they also recover abandoned purchases.
     pub payments: PaymentClient,
-    /// For requests under way.
-    pub admission: Arc<Places>,
-    /// For purchases under way, also of clients who have left.
-    pub tills: Arc<Places>,
-    /// For spreadsheets being checked.
-    pub imports: Arc<Places>,
-    /// How many more requests each client may make just now.
-    pub rates: Rates,
-    /// Sessions that were looked up lately, and whose they are.
-    pub sessions: Sessions,
-    /// Whether the databases answer.
-    pub readiness: health::Shared<Result<(), Problem>>,
+    /// Requests in flight.
+    pub request_limit: Arc<ConcurrencyLimit>,
+    /// Purchases in flight, including those whose client has disconnected.
+    pub purchase_limit: Arc<ConcurrencyLimit>,
+    /// Spreadsheets being checked.
+    pub import_limit: Arc<ConcurrencyLimit>,
+    pub rates: RateLimiter,
+    pub sessions: SessionCache,
+    /// The result of the latest `/readyz` check.
+    pub readiness: health::SingleFlight<Result<(), Problem>>,
     /// How long the databases may take to answer a request.
-    pub patience: Duration,
-    /// Purchases under way or being finished: they go on when their client leaves, and a stopping frontend waits for them.
+    pub database_timeout: Duration,
+    /// Saga tasks. They outlive their request, and graceful shutdown waits for them.
     pub purchases: TaskTracker,
-    /// Whether requests are logged.
     pub access_log: AccessLog,
 }
 
 impl App {
-    /// A frontend of this cluster. Connects lazily.
+    /// Connects lazily.
     ///
     /// # Errors
-    /// The password hashing or the payment client can't be set up.
+    /// The password hasher or the payment client can't be set up.
     pub fn new(
         role: Role,
         cluster: &ClusterFile,
@@ -112,23 +106,25 @@ impl App {
             signer: OnceCell::new(),
             passwords: Passwords::new(cluster.admission.password_hashes)?,
             payments: PaymentClient::with_dialer(bank, PAYMENT_TIMEOUTS, &dialer(CertRole::Financial))?,
-            admission: Places::new(cluster.admission.frontend_requests),
-            tills: Places::new(cluster.admission.frontend_requests / REQUESTS_PER_PURCHASE),
-            imports: Places::new(IMPORTS_IN_FLIGHT),
-            rates: Rates::new(cluster.admission.client_requests_per_s),
-            sessions: Sessions::default(),
-            readiness: health::Shared::default(),
-            patience: Duration::from_millis(cluster.admission.answer_within_ms),
+            request_limit: ConcurrencyLimit::new(cluster.admission.frontend_requests),
+            purchase_limit: ConcurrencyLimit::new(
+                cluster.admission.frontend_requests / REQUESTS_PER_PURCHASE,
+            ),
+            import_limit: ConcurrencyLimit::new(IMPORTS_IN_FLIGHT),
+            rates: RateLimiter::new(cluster.admission.client_requests_per_s),
+            sessions: SessionCache::default(),
+            readiness: health::SingleFlight::default(),
+            database_timeout: Duration::from_millis(cluster.admission.answer_within_ms),
             purchases: TaskTracker::new(),
             access_log: AccessLog(cluster.http.access_log),
         }))
     }
 }
 
-/// After so long without an answer callers go elsewhere.
-const CALLERS_LISTEN: Duration = Duration::from_secs(5);
+/// Clients fail over after this long without a response.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// When a request arrived. Put into the request.
+/// A request extension with the time of admission.
 #[derive(Clone, Copy, Debug)]
 pub struct Arrival(pub Instant);
 
@@ -137,27 +133,26 @@ pub struct Arrival(pub Instant);
 pub struct Context {
     app: Arc<App>,
     arrival: Instant,
-    /// When it must have been answered.
     pub deadline: Instant,
-    /// From whose address it came.
+    /// The client's address.
     pub address: Client,
 }
 
 impl Context {
-    /// For a request that has to wait for more than the databases.
-    pub fn patient(self) -> Self {
-        Context { deadline: self.arrival + REQUEST_TIME, ..self }
+    /// For requests that wait for more than the databases.
+    pub fn extend_deadline(self) -> Self {
+        Context { deadline: self.arrival + REQUEST_TIMEOUT, ..self }
     }
 
-    /// With as much time from now on as there was at first, as long as the caller listens: for what follows a wait that has a bound
-    /// of its own, as for the request's body, or for a password's hash.
-    pub fn afresh(&self) -> Self {
-        let deadline = (Instant::now() + self.patience).min(self.arrival + CALLERS_LISTEN);
+    /// Restarts the database timeout, up to `CLIENT_TIMEOUT` after arrival. Use it after a wait with its own
+    /// bound, such as for the body or a password hash.
+    pub fn renew_deadline(&self) -> Self {
+        let deadline = (Instant::now() + self.database_timeout).min(self.arrival + CLIENT_TIMEOUT);
         Context { deadline, ..self.clone() }
     }
 
-    /// With half of the time that is left, for what must not take the request's own.
-    pub fn hurried(&self) -> Self {
+    /// Halves the remaining time, for best-effort calls that must not exhaust it.
+    pub fn halve_deadline(&self) -> Self {
         let now = Instant::now();
         Context { deadline: now + self.deadline.saturating_duration_since(now) / 2, ..self.clone() }
     }
@@ -165,12 +160,12 @@ impl Context {
     /// The cluster's JWT key.
     ///
     /// # Errors
-    /// It is not cached yet, and the customer database does not give it.
+    /// It is not cached, and fetching it from the customer database failed.
     pub async fn signer(&self) -> Result<&Signer, Problem> {
         self.signer.get_or_try_init(|| Signer::fetch(&self.databases, self.deadline)).await
     }
 
-    /// The frontend, for what outlives the request.
+    /// For tasks that outlive the request.
     pub fn app(&self) -> &Arc<App> {
         &self.app
     }
@@ -190,16 +185,15 @@ impl FromRequestParts<Arc<App>> for Context {
     async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Infallible> {
         let arrival = parts.extensions.get::<Arrival>().map_or_else(Instant::now, |arrival| arrival.0);
         let address = Peer::client(&parts.extensions);
-        Ok(Context { app: Arc::clone(app), arrival, deadline: arrival + app.patience, address })
+        Ok(Context { app: Arc::clone(app), arrival, deadline: arrival + app.database_timeout, address })
     }
 }
 
-/// Who is calling.
+/// An authenticated buyer or seller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
-    /// The id of the buyer or seller.
     pub id: u64,
-    /// Within which its idempotency keys are its own.
+    /// The namespace of the user's idempotency keys.
     pub scope: Scope,
 }
 
@@ -210,20 +204,20 @@ impl User {
 }
 
 impl Context {
-    /// Whose session this is. Its use is on record before the caller gets to do anything, because only recorded use keeps a
-    /// session alive; that costs a write at most once in a while.
+    /// Authenticates a token against the customer database. If a touch is due, it is written before
+    /// returning, because only recorded activity keeps a session alive.
     ///
     /// # Errors
-    /// `invalid_session`, `wrong_role`, or the customer database does not answer.
+    /// `invalid_session`, `wrong_role`, or the customer database is unavailable.
     pub async fn user(&self, token: &Token) -> Result<User, Problem> {
-        let asked = Instant::now();
-        let question = query::Body::GetSession(GetSession { token_hash: token.hash() });
-        let answer = self.databases.ask_customer(self.deadline, question).await;
-        let session = expected!(customer::Session, answer.map_err(of_session)?)?;
+        let checked = Instant::now();
+        let query = query::Body::GetSession(GetSession { token_hash: token.hash() });
+        let answer = self.databases.query_customer(self.deadline, query).await;
+        let session = expected!(customer::Session, answer.map_err(session_problem)?)?;
         let is_ours = session.role() == self.role;
         let user = is_ours.then_some(session.user_id);
-        // Nobody goes by it before this use is on record, if it is to be.
-        self.sessions.saw(token, user.filter(|_| !session.touch_due), asked);
+        // Don't cache the user until a due touch is written.
+        self.sessions.insert(token, user.filter(|_| !session.touch_due), checked);
         if !is_ours {
             let ours = if self.role == Role::Buyer { "buyer" } else { "seller" };
             return Err(Problem::new(
@@ -234,58 +228,49 @@ impl Context {
         if session.touch_due {
             let touch = TouchSession { token_hash: token.hash(), touched_ms: Some(session.touched_ms) };
             let touch = command::Body::TouchSession(touch);
-            self.databases.change_customer(self.deadline, None, touch).await.map_err(of_touch)?;
-            self.sessions.saw(token, user, asked);
+            self.databases.change_customer(self.deadline, None, touch).await.map_err(touch_problem)?;
+            self.sessions.insert(token, user, checked);
         }
         Ok(User::new(self.role, session.user_id))
     }
 
-    /// Whose session this is now that the whole request is there, and as much time for what it wants as if it had just come.
-    ///
-    /// # Errors
-    /// Those of [`Context::user`].
-    pub async fn user_afresh(&self, token: &Token) -> Result<(Self, User), Problem> {
-        let user = self.afresh().user(token).await?;
-        Ok((self.afresh(), user))
+    /// Authenticates after the body has arrived. Renews the deadline before and after.
+    pub async fn user_after_body(&self, token: &Token) -> Result<(Self, User), Problem> {
+        let user = self.renew_deadline().user(token).await?;
+        Ok((self.renew_deadline(), user))
     }
 
-    /// Whose session this is, and an answer that does not depend on it: both are looked up at the same time. Without a session the
-    /// answer is thrown away, be it an error or not.
-    ///
-    /// # Errors
-    /// Those of [`Context::user`], then those of the answer.
+    /// Authenticates concurrently with `work`, which must not depend on the user. An authentication error
+    /// takes precedence over its result.
     pub async fn user_and<T>(
         &self,
         token: &Token,
-        answer: impl Future<Output = Result<T, Problem>>,
+        work: impl Future<Output = Result<T, Problem>>,
     ) -> Result<(User, T), Problem> {
-        let (user, answer) = tokio::join!(self.user(token), answer);
+        let (user, answer) = tokio::join!(self.user(token), work);
         Ok((user?, answer?))
     }
 
-    /// An answer of the customer database that depends on the session, which is therefore not looked up if it was a moment ago.
-    ///
-    /// # Errors
-    /// Those of [`Context::user`], then those of the answer.
-    pub async fn within<T>(
+    /// Runs a query in which the customer database checks the session itself, so a cached session needs no
+    /// lookup. An authentication error takes precedence.
+    pub async fn in_session<T>(
         &self,
         token: &Token,
-        answer: impl Future<Output = Result<T, Problem>>,
+        work: impl Future<Output = Result<T, Problem>>,
     ) -> Result<T, Problem> {
         if self.sessions.user(token, Instant::now()).is_none() {
-            return self.user_and(token, answer).await.map(|(_, answer)| answer);
+            return self.user_and(token, work).await.map(|(_, answer)| answer);
         }
-        match answer.await {
+        match work.await {
             Ok(answer) => Ok(answer),
-            Err(problem) => Err(self.unless_ended(token, problem).await),
+            Err(problem) => Err(self.auth_error_or(token, problem).await),
         }
     }
 
-    /// Who is calling, and for what, to have the customer database [do](Context::act) it. That looks at the session by itself, so one that
-    /// was looked up here a moment ago is not looked up before. Only for a request that is wrong it is: who has no session is told just that.
+    /// Identifies the caller and validates the request, in preparation for [`Context::execute_as`].
     ///
-    /// # Errors
-    /// Those of [`Context::user`], then those of the request.
+    /// That command checks the session itself, so a cached session is looked up only if the request is
+    /// invalid: an authentication error takes precedence.
     pub async fn caller<T>(
         &self,
         token: Token,
@@ -297,26 +282,24 @@ impl Context {
         };
         match request.await {
             Ok(request) => Ok((Caller { token, user: User::new(self.role, id) }, request)),
-            Err(problem) => Err(self.unless_ended(&token, problem).await),
+            Err(problem) => Err(self.auth_error_or(&token, problem).await),
         }
     }
 
-    /// What a caller is told whose session nobody has looked up for this request: that it has ended, or else this.
-    pub async fn unless_ended(&self, token: &Token, problem: Problem) -> Problem {
-        // A database that can't answer, or has no room, is not asked again for that.
+    /// For a request that skipped the session lookup: returns the authentication error if there is one, else
+    /// `problem`.
+    pub async fn auth_error_or(&self, token: &Token, problem: Problem) -> Problem {
+        // Don't add load to an unreachable or overloaded database.
         if problem.code() == "unavailable" {
             return problem;
         }
-        // What was tried may have taken all of the time.
-        let deadline = self.deadline.max(self.afresh().deadline);
+        // The failed call may have used up the deadline.
+        let deadline = self.deadline.max(self.renew_deadline().deadline);
         Context { deadline, ..self.clone() }.user(token).await.err().unwrap_or(problem)
     }
 
-    /// Has the customer database do something in the caller's name, if the session has not ended.
-    ///
-    /// # Errors
-    /// See [`Failure`].
-    pub async fn act(
+    /// Executes a customer command on the condition that the caller's session is still valid.
+    pub async fn execute_as(
         &self,
         caller: &Caller,
         keyed: Keyed,
@@ -329,35 +312,33 @@ impl Context {
         };
         let done = self.databases.command_customer(self.deadline, &keyed, command).await;
         if matches!(&done, Err(Failure::Refused(refusal)) if refusal.code() == Code::InvalidSession) {
-            self.sessions.forget(&caller.token);
+            self.sessions.remove(&caller.token);
         }
         done
     }
 }
 
-fn of_session(failure: Failure) -> Problem {
+fn session_problem(failure: Failure) -> Problem {
     match failure {
         Failure::Refused(refusal) if refusal.code() == Code::InvalidSession => invalid_session(),
         other => other.into(),
     }
 }
 
-/// Whether a touch took effect matters to nobody: of what the caller wanted, nothing happened.
-fn of_touch(failure: Failure) -> Problem {
+/// An unknown outcome of the touch is harmless: the caller's own operation has not started.
+fn touch_problem(failure: Failure) -> Problem {
     match failure {
         Failure::Call(error @ agora_db_client::CallError::OutcomeUnknown(_)) => {
             tracing::warn!(%error, "could not record the use of a session");
             Problem::unavailable("the customer database can't be reached now; nothing happened")
         }
-        other => of_session(other),
+        other => session_problem(other),
     }
 }
 
-/// Who is calling, and by which session.
+/// A user and their session.
 pub struct Caller {
-    /// What the caller showed.
     pub token: Token,
-    /// Who it is.
     pub user: User,
 }
 
@@ -376,7 +357,7 @@ impl FromRequestParts<Arc<App>> for Token {
     }
 }
 
-/// The session is looked up before anything else of the request is looked at.
+/// Authenticates before later extractors validate the request.
 impl FromRequestParts<Arc<App>> for Caller {
     type Rejection = Problem;
 

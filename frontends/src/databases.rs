@@ -1,4 +1,4 @@
-//! Calls to the two databases: a response of the expected kind, or why there is none.
+//! Calls to the two databases, with refusals turned into errors.
 
 use std::time::{Duration, Instant};
 
@@ -9,25 +9,25 @@ use agora_proto::{customer, product};
 
 use crate::problem::Problem;
 
-/// Why a database did not do, or not tell, what it was asked.
+/// A failed database call.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Failure {
-    /// Its rules forbid it. Nothing happened.
+    /// The state machine rejected it. Nothing happened.
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// The account had too many wrong passwords. Nothing happened.
     #[error("too many wrong passwords")]
     Throttled(Duration),
-    /// It did not answer.
+    /// There was no response.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// It answered with something else. For people: what was expected.
+    /// The response was not of the named kind.
     #[error("the database's response is not {0}")]
     Unexpected(&'static str),
 }
 
 impl Failure {
-    /// For a command whose effect the caller did not ask for, so that its outcome may stay unknown.
+    /// Reports an unknown outcome as `unavailable`. For commands that the caller did not request.
     pub fn harmless(self) -> Problem {
         match self {
             Failure::Call(CallError::OutcomeUnknown(why)) => CallError::Unavailable(why).into(),
@@ -55,9 +55,9 @@ impl From<Failure> for Problem {
 pub struct Keyed {
     /// The hashes of its key and of the request.
     pub hashes: Idempotency,
-    /// Whose record it is, and the caller's client session if the key names one.
+    /// The record's owner, and the caller's client session if the key names one.
     pub header: Header,
-    /// Whether the caller has the key, and may retry. If not, a session of this frontend serves.
+    /// Whether the caller chose the key, and so may retry. If not, the frontend's own client session is used.
     pub is_given: bool,
 }
 
@@ -76,27 +76,20 @@ impl Keyed {
     }
 }
 
-/// Both databases, for one request: every call ends at its deadline, and at once when a database has too much under way, so
-/// that the caller is told to come back.
+/// Clients of both databases. Calls fail fast on overload, which passes backpressure on to the caller.
 #[derive(Clone)]
 pub struct Databases {
-    /// The customer database.
     pub customer: Database<Customer>,
-    /// The product database.
     pub product: Database<Product>,
 }
 
 impl Databases {
-    /// The same, for what was begun and must not be left half done: an overloaded database is waited for until the deadline.
+    /// Clients that retry on overload until the deadline, for work that must not stop halfway.
     #[must_use]
     pub fn patient(&self) -> Self {
         Databases { customer: self.customer.patient(), product: self.product.patient() }
     }
 
-    /// Changes the customer database.
-    ///
-    /// # Errors
-    /// See [`Failure`].
     pub async fn change_customer(
         &self,
         deadline: Instant,
@@ -110,10 +103,7 @@ impl Databases {
         }
     }
 
-    /// The same by a command that says more than what to change.
-    ///
-    /// # Errors
-    /// See [`Failure`].
+    /// Like [`Self::change_customer`], for a command that also carries a session or a key claim.
     pub async fn command_customer(
         &self,
         deadline: Instant,
@@ -124,11 +114,7 @@ impl Databases {
         customer_body(keyed.execute(&self.customer, &command, deadline).await?)
     }
 
-    /// Asks the customer database.
-    ///
-    /// # Errors
-    /// See [`Failure`].
-    pub async fn ask_customer(
+    pub async fn query_customer(
         &self,
         deadline: Instant,
         body: customer::query::Body,
@@ -136,10 +122,6 @@ impl Databases {
         customer_body(self.customer.query(&customer::Query { body: Some(body) }, deadline).await?)
     }
 
-    /// Changes the product database.
-    ///
-    /// # Errors
-    /// See [`Failure`].
     pub async fn change_product(
         &self,
         deadline: Instant,
@@ -154,11 +136,7 @@ impl Databases {
         })
     }
 
-    /// Asks the product database.
-    ///
-    /// # Errors
-    /// See [`Failure`].
-    pub async fn ask_product(
+    pub async fn query_product(
         &self,
         deadline: Instant,
         body: product::query::Body,
@@ -186,7 +164,7 @@ fn product_body(response: product::Response) -> Result<product::response::Body, 
     }
 }
 
-/// Takes a response of one kind out of all kinds: `expected!(customer::Cart, response)`.
+/// Unwraps one variant of a response: `expected!(customer::Cart, response)`.
 macro_rules! expected {
     ($database:ident :: $kind:ident, $body:expr) => {
         match $body {

@@ -1,7 +1,7 @@
 //! The stateless frontends: REST for buyers and sellers, the purchase saga, and the financial service.
 //!
-//! A frontend keeps nothing: what it knows it has read from the databases for the request at hand, and what it changes is
-//! replicated before it answers. Any of them can die at any moment, and any other one can go on with a repeated request.
+//! A frontend reads its state from the databases on each request, and responds only after a change is
+//! replicated. It may crash at any time: any other frontend can serve the retry.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -27,12 +27,12 @@ mod withdrawals;
 pub use financial::financial_main;
 pub use financial::ledger::dump as ledger_dump;
 
-/// A buyer frontend, until it is told to stop.
+/// Runs a buyer frontend until a shutdown signal.
 pub fn buyer_main(args: Vec<OsString>) -> ExitCode {
     server::run(Role::Buyer, args)
 }
 
-/// A seller frontend, until it is told to stop.
+/// Runs a seller frontend until a shutdown signal.
 pub fn seller_main(args: Vec<OsString>) -> ExitCode {
     server::run(Role::Seller, args)
 }

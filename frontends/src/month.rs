@@ -1,4 +1,4 @@
-//! Months, by which payment cards expire.
+//! Card expiry dates.
 
 /// A year and a month.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -16,7 +16,7 @@ impl Month {
         Month { year: u16::try_from(now.year()).unwrap_or(0), month: now.month().into() }
     }
 
-    /// What a card says: `07/2031`.
+    /// Parses `MM/YYYY`.
     pub fn read(text: &str) -> Option<Self> {
         let (month, year) = text.split_once('/')?;
         if !digits(month, 2) || !digits(year, 4) {

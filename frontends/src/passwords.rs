@@ -1,14 +1,12 @@
-//! Passwords: hashed with argon2id, away from the async workers, a few at a time and with a bounded queue.
+//! Password hashing with Argon2id, on a dedicated thread pool behind a bounded, fair queue.
 //!
-//! A run costs 7 MiB and some 15 ms on purpose, and there is one for each new account and each login.
-//! Whoever finds the queue full is told to come back at once: that is better than to make
-//! everybody wait. An unknown user costs a run too, so that the time an answer takes tells nobody whether there is such a user.
-//! Addresses take turns, so that whoever sends many passwords does not make others wait for all of them.
+//! A hash deliberately costs 7 MiB and about 15 ms. A full queue rejects at once instead of slowing everyone
+//! down, and addresses take turns, so one cannot starve the others. Unknown users also cost a hash, so timing
+//! does not reveal which accounts exist.
 //!
-//! What a run gives is kept on no disk: SHA-256 makes of it, under one name, the verifier
-//! that is kept, and under another, with the key of a login, the secret behind that login's token. Neither tells anything of the
-//! other, as long as SHA-256 can't be inverted: whoever reads the verifier on a disk and knows the key still has to guess the
-//! password, at a run for each guess.
+//! The Argon2 output is never stored. Domain-separated SHA-256 derives two values from it: the stored
+//! verifier and, with a login's idempotency key, the secret behind its token. Neither reveals the other, so
+//! an attacker with the verifier and the key must still guess the password, at one hash per guess.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -28,28 +26,27 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::problem::Problem;
-use crate::server::places::{Place, Places};
+use crate::server::places::{ConcurrencyLimit, Permit};
 use crate::server::rates::Client;
 
-/// 7 MiB, five passes, one lane. The OWASP cheat sheet has it among five settings that protect equally well, and it takes half as long as
-/// the one with 19 MiB and two passes: more of it is in a processor's cache.
+/// 7 MiB, five passes and one lane is one of OWASP's five equivalent settings. It takes half as long as 19
+/// MiB with two passes, because more of it fits in the CPU cache.
 const MEMORY_KIB: u32 = 7 * 1024;
 const PASSES: u32 = 5;
 const LANES: u32 = 1;
-/// The function's name in a PHC string: what is kept is not argon2id's own output, and must not be taken for it.
-const FUNCTION: Ident<'static> = Ident::new_unwrap("argon2id-sha256");
-/// How many may wait for each that is being hashed.
+/// The PHC algorithm id. It differs from `argon2id` because the verifier is not Argon2's raw output.
+const ALGORITHM: Ident<'static> = Ident::new_unwrap("argon2id-sha256");
+/// Queue capacity per thread.
 const WAITING_PER_HASH: usize = 64;
-/// Whoever has waited for so long is told to come back. Callers who get no answer within some five seconds go elsewhere, and what is
-/// done for them then is in vain: a busy machine would hash for ever, and nobody would log in.
+/// Bounds the queueing time. Clients fail over after about five seconds, so without it a busy machine would
+/// hash only for clients that have left.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// A password as its owner typed it. Never shown.
+/// A plaintext password. `Debug` redacts it.
 #[derive(Clone)]
 pub struct Password(String);
 
 impl Password {
-    /// This text.
     pub fn new(text: String) -> Self {
         Password(text)
     }
@@ -61,25 +58,26 @@ impl fmt::Debug for Password {
     }
 }
 
-/// Hashes passwords, so many at a time.
+/// The hashing pool.
 pub struct Passwords {
     argon2: Argon2<'static>,
     /// At normal priority: a lower one starves logins on a busy host. Their number bounds their CPU share.
     threads: ThreadPool,
-    rooms: Rooms,
-    at_a_time: usize,
+    buffers: BufferPool,
+    concurrency: usize,
     running: Arc<Semaphore>,
-    /// Of each address no more wait for a core than could run; the others wait here.
-    turns: Mutex<HashMap<Client, Weak<Semaphore>>>,
-    admitted: Arc<Places>,
-    /// What an unknown user's password is compared with.
-    nobody: String,
+    /// Fairness: an address may hold or await at most `concurrency` permits of `running`. The rest queue
+    /// here.
+    queues: Mutex<HashMap<Client, Weak<Semaphore>>>,
+    admitted: Arc<ConcurrencyLimit>,
+    /// Verified in place of an unknown user's hash.
+    dummy_hash: String,
 }
 
-/// What somebody gets whose password is the right one.
+/// The result of verifying a correct password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Proven {
-    /// What the new session's token is made of, the same for every repeat of the login.
+    /// The source of the session token. It is the same for every retry of a login.
     pub secret: [u8; 16],
 }
 
@@ -90,54 +88,55 @@ impl fmt::Debug for Proven {
 }
 
 impl Passwords {
-    /// So many at a time, and a bounded number waiting.
+    /// Starts `concurrency` threads.
     ///
     /// # Errors
-    /// The parameters are none that argon2 takes, or the system gives no threads.
-    pub fn new(at_a_time: usize) -> anyhow::Result<Self> {
+    /// Argon2 rejects the parameters, or a thread can't be spawned.
+    pub fn new(concurrency: usize) -> anyhow::Result<Self> {
         let params = Params::new(MEMORY_KIB, PASSES, LANES, None).map_err(anyhow::Error::msg)?;
         let argon2 = Argon2::new(Algorithm::Argon2id, Version::V0x13, params);
-        let at_a_time = at_a_time.clamp(1, 1024);
-        let rooms = Rooms::default();
+        let concurrency = concurrency.clamp(1, 1024);
+        let buffers = BufferPool::default();
         let (password, salt) = (Uuid::new_v4(), Uuid::new_v4().into_bytes());
-        let nobody = Stretched::new(&argon2, &rooms, password.as_bytes(), &salt)
+        let dummy_hash = Stretched::new(&argon2, &buffers, password.as_bytes(), &salt)
             .and_then(|stretched| stretched.phc(&argon2, &salt))
             .map_err(anyhow::Error::msg)?;
         let threads = ThreadPoolBuilder::new()
-            .num_threads(at_a_time)
+            .num_threads(concurrency)
             .thread_name(|_| "password-hash".to_owned())
-            // Who waits is told; the thread lives on.
+            // The caller sees a closed channel, and the thread survives.
             .panic_handler(drop)
             .build()?;
         Ok(Passwords {
             argon2,
             threads,
-            rooms,
-            at_a_time,
-            running: Arc::new(Semaphore::new(at_a_time)),
-            turns: Mutex::default(),
-            admitted: Places::new(at_a_time * (1 + WAITING_PER_HASH)),
-            nobody,
+            buffers,
+            concurrency,
+            running: Arc::new(Semaphore::new(concurrency)),
+            queues: Mutex::default(),
+            admitted: ConcurrencyLimit::new(concurrency * (1 + WAITING_PER_HASH)),
+            dummy_hash,
         })
     }
 
-    /// The PHC string of a password, for whoever is at this address.
+    /// Hashes a password into a PHC string.
     ///
     /// # Errors
-    /// `unavailable`: too many wait already.
+    /// `unavailable`: the queue is full or too slow.
     pub async fn hash(&self, address: Client, password: Password, salt: [u8; 16]) -> Result<String, Problem> {
-        let (argon2, rooms) = (self.argon2.clone(), self.rooms.clone());
+        let (argon2, buffers) = (self.argon2.clone(), self.buffers.clone());
         let hash = move || {
-            Stretched::new(&argon2, &rooms, prepare_password(&password.0).as_bytes(), &salt)?
+            Stretched::new(&argon2, &buffers, prepare_password(&password.0).as_bytes(), &salt)?
                 .phc(&argon2, &salt)
         };
         self.run(address, hash).await
     }
 
-    /// What is behind the PHC string, for the login with this idempotency key, if this is its password. Without a PHC string, it never is.
+    /// Verifies a password against a PHC string, for the login with this idempotency key. Returns `None` if
+    /// it is wrong or `expected` is `None`.
     ///
     /// # Errors
-    /// `unavailable`: too many wait already.
+    /// `unavailable`: the queue is full or too slow.
     pub async fn prove(
         &self,
         address: Client,
@@ -146,15 +145,15 @@ impl Passwords {
         key: &[u8],
     ) -> Result<Option<Proven>, Problem> {
         let known = expected.is_some();
-        let expected = expected.unwrap_or_else(|| self.nobody.clone());
-        let (rooms, key) = (self.rooms.clone(), key.to_vec());
+        let expected = expected.unwrap_or_else(|| self.dummy_hash.clone());
+        let (buffers, key) = (self.buffers.clone(), key.to_vec());
         let verify = move || {
             let prepared = prepare_password(&password.0);
             // Older accounts have the hash of the password as it was typed.
             let typed = (password.0 != prepared).then_some(password.0);
             for form in [prepared].into_iter().chain(typed) {
-                let stretched = Stretched::as_in(&expected, &rooms, form.as_bytes())?;
-                if stretched.is_behind(&expected)? && known {
+                let stretched = Stretched::with_params_of(&expected, &buffers, form.as_bytes())?;
+                if stretched.matches(&expected)? && known {
                     return Ok(Some(Proven { secret: stretched.secret(&key) }));
                 }
             }
@@ -169,16 +168,16 @@ impl Passwords {
         F: FnOnce() -> Result<T, HashError> + Send + 'static,
     {
         let full = || Problem::unavailable("too many logins in flight; nothing happened");
-        let admitted = self.admitted.take(address).ok_or_else(full)?;
+        let admitted = self.admitted.try_acquire(address).ok_or_else(full)?;
         let permits = async {
-            let turn = self.turns_of(address).acquire_owned().await?;
+            let turn = self.queue_of(address).acquire_owned().await?;
             Ok::<_, AcquireError>([turn, Arc::clone(&self.running).acquire_owned().await?])
         };
         let permits = timeout(WAIT_MAX, permits).await.map_err(|_| full())?.map_err(|_| full())?;
-        // The permits go with the work: a caller who leaves does not free a core.
+        // The job owns the permits, because cancelling the caller does not free the thread.
         let (done, result) = oneshot::channel();
         self.threads.spawn(move || {
-            let _permits: (Place, [OwnedSemaphorePermit; 2]) = (admitted, permits);
+            let _permits: (Permit, [OwnedSemaphorePermit; 2]) = (admitted, permits);
             done.send(work()).ok();
         });
         match result.await {
@@ -194,86 +193,87 @@ impl Passwords {
         }
     }
 
-    fn turns_of(&self, address: Client) -> Arc<Semaphore> {
-        let mut turns = self.turns.lock();
-        if let Some(its) = turns.get(&address).and_then(Weak::upgrade) {
-            return its;
+    fn queue_of(&self, address: Client) -> Arc<Semaphore> {
+        let mut queues = self.queues.lock();
+        if let Some(queue) = queues.get(&address).and_then(Weak::upgrade) {
+            return queue;
         }
-        turns.retain(|_, its| its.strong_count() > 0);
-        let its = Arc::new(Semaphore::new(self.at_a_time));
-        turns.insert(address, Arc::downgrade(&its));
-        its
+        queues.retain(|_, queue| queue.strong_count() > 0);
+        let queue = Arc::new(Semaphore::new(self.concurrency));
+        queues.insert(address, Arc::downgrade(&queue));
+        queue
     }
 }
 
-/// The memory of runs, kept from one to the next: what is got from the system page by page, and given back, takes time, and breaks
-/// up the memory of all others. There are no more than there are runs at a time.
+/// Argon2's working memory, at most one buffer per thread. Reuse avoids page faults and heap fragmentation.
 #[derive(Clone, Default)]
-struct Rooms(Arc<Mutex<Vec<Vec<Block>>>>);
+struct BufferPool(Arc<Mutex<Vec<Vec<Block>>>>);
 
-impl Rooms {
-    /// Does something in a room of at least so many blocks, whatever they hold.
+impl BufferPool {
+    /// Lends a buffer of `blocks` blocks with arbitrary contents.
     fn with<T>(&self, blocks: usize, work: impl FnOnce(&mut [Block]) -> T) -> T {
-        let mut room = self.0.lock().pop().unwrap_or_default();
-        if room.len() < blocks {
-            room.resize(blocks, Block::default());
+        let mut buffer = self.0.lock().pop().unwrap_or_default();
+        if buffer.len() < blocks {
+            buffer.resize(blocks, Block::default());
         }
-        let done = work(&mut room[..blocks]);
-        self.0.lock().push(room);
+        let done = work(&mut buffer[..blocks]);
+        self.0.lock().push(buffer);
         done
     }
 }
 
-/// What argon2id makes of a password. It has as many bytes as the hash that goes over it, so no part of it is more secret than
-/// another.
+/// The Argon2id output. It is as long as the SHA-256 digests derived from it.
 struct Stretched([u8; 32]);
 
 impl Stretched {
-    fn new(argon2: &Argon2<'_>, rooms: &Rooms, password: &[u8], salt: &[u8]) -> Result<Self, HashError> {
+    fn new(
+        argon2: &Argon2<'_>,
+        buffers: &BufferPool,
+        password: &[u8],
+        salt: &[u8],
+    ) -> Result<Self, HashError> {
         let mut stretched = [0; 32];
-        rooms.with(argon2.params().block_count(), |room| {
-            argon2.hash_password_into_with_memory(password, salt, &mut stretched, room)
+        buffers.with(argon2.params().block_count(), |buffer| {
+            argon2.hash_password_into_with_memory(password, salt, &mut stretched, buffer)
         })?;
         Ok(Stretched(stretched))
     }
 
-    /// With the parameters and the salt of this PHC string.
-    fn as_in(phc: &str, rooms: &Rooms, password: &[u8]) -> Result<Self, HashError> {
+    /// Uses the parameters and salt of a PHC string.
+    fn with_params_of(phc: &str, buffers: &BufferPool, password: &[u8]) -> Result<Self, HashError> {
         let phc = PasswordHash::new(phc)?;
-        if phc.algorithm != FUNCTION {
+        if phc.algorithm != ALGORITHM {
             return Err(HashError::Algorithm);
         }
         let mut salt = [0; Salt::MAX_LENGTH];
         let salt = phc.salt.ok_or(HashError::PhcStringField)?.decode_b64(&mut salt)?;
         let argon2 = Argon2::new(Algorithm::Argon2id, Version::V0x13, Params::try_from(&phc)?);
-        Self::new(&argon2, rooms, password, salt)
+        Self::new(&argon2, buffers, password, salt)
     }
 
-    /// The string that is kept, with what it was made with.
+    /// The stored form: the verifier with its parameters and salt.
     fn phc(&self, argon2: &Argon2<'_>, salt: &[u8]) -> Result<String, HashError> {
         let salt = SaltString::encode_b64(salt)?;
-        let kept = PasswordHash {
-            algorithm: FUNCTION,
+        let stored = PasswordHash {
+            algorithm: ALGORITHM,
             version: Some(Version::V0x13.into()),
             params: ParamsString::try_from(argon2.params())?,
             salt: Some(salt.as_salt()),
             hash: Some(self.verifier()?),
         };
-        Ok(kept.to_string())
+        Ok(stored.to_string())
     }
 
-    /// What is kept of it.
     fn verifier(&self) -> Result<Output, HashError> {
         Output::new(&key_hash(&[b"verifier", &self.0]))
     }
 
-    /// How long this takes tells nothing of how much of it is right.
-    fn is_behind(&self, phc: &str) -> Result<bool, HashError> {
+    fn matches(&self, phc: &str) -> Result<bool, HashError> {
         // Outputs are compared in constant time.
         Ok(PasswordHash::new(phc)?.hash == Some(self.verifier()?))
     }
 
-    /// What is never kept, nor anything that it could be computed from.
+    /// Never stored, and not derivable from anything stored.
     fn secret(&self, key: &[u8]) -> [u8; 16] {
         let digest = key_hash(&[b"token", &self.0, key]);
         let mut secret = [0; 16];
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_password_is_known_again_and_another_is_not() {
+    async fn only_the_correct_password_verifies() {
         let passwords = Passwords::new(1).unwrap();
         let hash = passwords.hash(here(), password("open sesame"), [7; 16]).await.unwrap();
         assert!(hash.starts_with("$argon2id-sha256$v=19$m=7168,t=5,p=1$"), "{hash}");
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_secret_is_that_of_password_and_key_at_any_frontend() {
+    async fn the_secret_depends_on_password_salt_and_key_only() {
         let (one, other) = (Passwords::new(1).unwrap(), Passwords::new(1).unwrap());
         let secret = async |at: &Passwords, text: &str, salt, key: &[u8]| {
             let hash = one.hash(here(), password(text), salt).await.unwrap();
@@ -330,18 +330,18 @@ mod tests {
     }
 
     #[test]
-    fn neither_what_argon2_gives_nor_a_secret_is_in_what_is_kept_or_follows_from_it() {
+    fn the_verifier_reveals_neither_the_argon2_output_nor_the_secret() {
         let params = Params::new(8, 1, 1, None).unwrap();
         let argon2 = Argon2::new(Algorithm::Argon2id, Version::V0x13, params);
-        let rooms = Rooms::default();
-        let stretched = Stretched::new(&argon2, &rooms, b"open sesame", &[7; 16]).unwrap();
-        // Whatever the run before has left there.
-        let again = Stretched::new(&argon2, &rooms, b"open sesame", &[7; 16]).unwrap();
-        let kept = again.phc(&argon2, &[7; 16]).unwrap();
+        let buffers = BufferPool::default();
+        let stretched = Stretched::new(&argon2, &buffers, b"open sesame", &[7; 16]).unwrap();
+        // Reuses the dirty buffer.
+        let again = Stretched::new(&argon2, &buffers, b"open sesame", &[7; 16]).unwrap();
+        let stored = again.phc(&argon2, &[7; 16]).unwrap();
         let verifier = *stretched.verifier().unwrap().as_bytes().first_chunk::<32>().unwrap();
-        assert!(kept.ends_with(&Output::new(&verifier).unwrap().to_string()), "{kept}");
+        assert!(stored.ends_with(&Output::new(&verifier).unwrap().to_string()), "{stored}");
         assert_ne!(verifier, stretched.0);
-        // All that whoever reads a disk and guesses the key can put in the place of what argon2 gave.
+        // The stored verifier must not work in place of the Argon2 output.
         let guessed = Stretched(verifier);
         assert_ne!(guessed.secret(b"key"), stretched.secret(b"key"));
         assert_ne!(verifier[..16], stretched.secret(b"key"));
@@ -351,7 +351,7 @@ mod tests {
     async fn passwords_are_normalized_and_older_hashes_still_match() {
         let (passwords, typed) = (Passwords::new(1).unwrap(), "cafe\u{301}\u{a0}noir");
         let new = passwords.hash(here(), password(typed), [7; 16]).await.unwrap();
-        let old = Stretched::new(&passwords.argon2, &passwords.rooms, typed.as_bytes(), &[7; 16]).unwrap();
+        let old = Stretched::new(&passwords.argon2, &passwords.buffers, typed.as_bytes(), &[7; 16]).unwrap();
         let old = old.phc(&passwords.argon2, &[7; 16]).unwrap();
         for (text, hash) in [("café noir", &new), (typed, &new), (typed, &old)] {
             assert!(
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_plain_argon2_string_is_none_of_ours() {
+    async fn a_plain_argon2_hash_is_rejected() {
         let plain =
             "$argon2id$v=19$m=8,t=1,p=1$c2FsdHNhbHQ$c2FsdHNhbHRzYWx0c2FsdHNhbHRzYWx0c2FsdHNhbHQ".to_owned();
         let passwords = Passwords::new(1).unwrap();
@@ -370,44 +370,44 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_finds_the_queue_full_is_sent_away_at_once() {
+    async fn a_full_queue_rejects_immediately() {
         let passwords = Passwords::new(1).unwrap();
         let hold = Arc::clone(&passwords.running).acquire_owned().await.unwrap();
-        let filled: Vec<_> = std::iter::from_fn(|| passwords.admitted.take(here())).collect();
+        let filled: Vec<_> = std::iter::from_fn(|| passwords.admitted.try_acquire(here())).collect();
         let refused = passwords.hash(here(), password("p"), [0; 16]).await.unwrap_err();
         assert_eq!(refused.code(), "unavailable");
         let mut elsewhere = Box::pin(passwords.hash(Client::of("elsewhere"), password("p"), [0; 16]));
-        assert!(poll_immediate(&mut elsewhere).await.is_none(), "others have places left, and wait");
+        assert!(poll_immediate(&mut elsewhere).await.is_none(), "other addresses can still queue");
         drop((hold, filled));
         elsewhere.await.unwrap();
         passwords.hash(here(), password("p"), [0; 16]).await.unwrap();
     }
 
     #[tokio::test(start_paused = true)]
-    async fn nobody_waits_for_long() {
+    async fn queueing_time_is_bounded() {
         let passwords = Passwords::new(1).unwrap();
         let hold = Arc::clone(&passwords.running).acquire_owned().await.unwrap();
         let begun = tokio::time::Instant::now();
         let refused = passwords.hash(here(), password("p"), [0; 16]).await.unwrap_err();
         assert_eq!((refused.code(), begun.elapsed().as_secs()), ("unavailable", WAIT_MAX.as_secs()));
         drop(hold);
-        assert_eq!(passwords.running.available_permits(), 1, "nothing is done for whoever was sent away");
+        assert_eq!(passwords.running.available_permits(), 1, "a rejected job does not run");
     }
 
     #[tokio::test]
-    async fn whoever_sends_many_does_not_make_others_wait_for_all_of_them() {
+    async fn the_queue_is_fair_between_addresses() {
         let passwords = Passwords::new(1).unwrap();
         let hold = Arc::clone(&passwords.running).acquire_owned().await.unwrap();
         let order = Mutex::new(Vec::new());
         let hash = async |who| {
-            // On a busy machine the last ones may be told to come back.
+            // On a busy machine, the last ones may time out.
             if passwords.hash(Client::of(who), password("p"), [0; 16]).await.is_ok() {
                 order.lock().push(who);
             }
         };
         let all = join_all(["greedy", "greedy", "greedy", "greedy", "other"].map(&hash));
         tokio::join!(all, async { drop(hold) });
-        // The first two may be noted in any order.
+        // The first two may finish in either order.
         assert!(order.lock()[..2].contains(&"other"), "{:?}", order.lock());
     }
 
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_does_not_show_itself() {
+    fn debug_output_redacts_the_password() {
         assert_eq!(format!("{:?}", password("secret")), "Password(…)");
     }
 }

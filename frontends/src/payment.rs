@@ -1,7 +1,7 @@
-//! The client of the financial service, as the purchase saga uses it.
+//! A client of the financial service.
 //!
-//! What matters to a saga is not what went wrong but what may have happened: see [`PaymentError`]. Both calls are idempotent
-//! by transaction id, so that they can be repeated until the outcome is known.
+//! [`PaymentError`] classifies failures by whether the call may have taken effect. Both calls are idempotent
+//! by transaction id, so they can be retried until the outcome is known.
 
 use std::fmt;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use reqwest::header::CONTENT_TYPE;
 use crate::financial::xml::Element;
 use crate::financial::{last_four, soap};
 
-/// What is on a payment card. It shows nothing of itself, so that it gets into no log.
+/// A payment card. `Debug` redacts it, to keep it out of logs.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Card {
     /// The holder's name.
@@ -55,44 +55,44 @@ impl fmt::Debug for Card {
 /// A payment to be authorized.
 #[derive(Clone, Copy, Debug)]
 pub struct Payment<'a> {
-    /// What makes it one payment, however often it is asked for. The same id with another card or amount is refused, or
-    /// declined if the first one was declined or is void.
+    /// Deduplicates retries. Reusing an id with another card or amount is refused, or declined if the first
+    /// payment was declined or voided.
     pub transaction_id: &'a str,
     /// The card to charge.
     pub card: &'a Card,
-    /// How much to charge; more than nothing.
+    /// The amount to charge. Must be positive.
     pub amount: Cents,
 }
 
 /// The service's decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authorization {
-    /// Whether the payment is made.
+    /// Whether the card was charged.
     pub approved: bool,
-    /// Names an approved payment; empty when declined.
+    /// Identifies an approved payment; empty when declined.
     pub authorization_id: String,
 }
 
-/// Why there is no decision.
+/// A call that produced no decision.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PaymentError {
-    /// The service did not get the request, or turned it away: certainly nothing was done. Repeating may help.
+    /// The request was not delivered, or was shed. Nothing happened, and a retry may succeed.
     #[error("the financial service can't be reached: {0}")]
     NotDone(String),
-    /// The service found the request wrong, and did nothing. Repeating it is useless.
+    /// The request is invalid. Nothing happened, and a retry would fail too.
     #[error("the financial service refused the request: {0}")]
     Refused(String),
-    /// It may have been done, or may yet be: repeat it, or void the transaction.
+    /// The call may have taken effect, or still may. Retry it, or void the transaction.
     #[error("the financial service gave no clear answer: {0}")]
     Unknown(String),
 }
 
-/// How long the client waits.
+/// The timeouts of a [`PaymentClient`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PaymentTimeouts {
-    /// For a connection.
+    /// The time to connect.
     pub connect: Duration,
-    /// For an answer, the connection included.
+    /// The time for a whole call, including connecting.
     pub request: Duration,
 }
 
@@ -110,7 +110,7 @@ pub struct PaymentClient {
 }
 
 impl PaymentClient {
-    /// A client of the service at this base URL, `http://127.0.0.1:7019`, say. It connects when it is first used.
+    /// Creates a client for a base URL such as `http://127.0.0.1:7019`. Connects lazily.
     ///
     /// # Errors
     /// The HTTP client can't be set up.
@@ -162,17 +162,18 @@ impl PaymentClient {
         Ok(Authorization { approved, authorization_id })
     }
 
-    /// Makes sure that nothing is, or ever will be, charged for a transaction; true when that is so.
+    /// Voids a transaction, even before it is authorized. Returns true once nothing is or can be charged for
+    /// it.
     ///
     /// # Errors
-    /// There is no answer; the error tells what may have happened.
+    /// The void is unconfirmed; the error tells what may have happened.
     pub async fn void(&self, transaction_id: &str) -> Result<bool, PaymentError> {
         let reply = self.call("VoidPayment", &[("transaction_id", transaction_id)]).await?;
         let [voided] = read_reply(&reply, "VoidPaymentResponse", &["voided"])?;
         boolean(&voided)
     }
 
-    /// Sends an operation, and returns the body of the reply if it is no fault.
+    /// Sends an operation and returns the reply's body. A fault becomes an error.
     async fn call(&self, operation: &str, parameters: &[(&str, &str)]) -> Result<Element, PaymentError> {
         let span = Span::client(|| operation.to_owned());
         let mut request = self
@@ -233,7 +234,7 @@ fn boolean(text: &str) -> Result<bool, PaymentError> {
 
 /// Without a connection nothing was sent; anything later may have reached the service.
 fn not_sent_or_unknown(error: &reqwest::Error) -> PaymentError {
-    // The text of reqwest's errors names the URL and nothing of the request's content.
+    // reqwest's errors include the URL, but not the request body.
     let cause = std::iter::successors(std::error::Error::source(error), |cause| cause.source()).last();
     let why = cause.map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"));
     if error.is_connect() || error.is_builder() {
@@ -270,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_tells_cards_apart_and_nothing_of_the_security_code() {
+    fn the_mark_covers_only_scope_name_and_last_four_digits() {
         let mark = card().mark(b"k");
         assert_eq!(mark, Card { security_code: "321".into(), ..card() }.mark(b"k"));
         assert_eq!(mark, Card { number: "4111119876541111".into(), ..card() }.mark(b"k"), "hidden digits");
@@ -280,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_card_shows_nothing_of_itself() {
+    fn debug_output_redacts_the_card() {
         let card = card();
         let payment = Payment { transaction_id: "t", card: &card, amount: Cents(5) };
         let shown = format!("{payment:?}");

@@ -1,4 +1,4 @@
-//! How a frontend says no: problem details (RFC 9457) with a stable `code`, and the field at fault where one is.
+//! Error responses: problem details (RFC 9457) with a stable `code` and, if one is at fault, a `field`.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -14,10 +14,10 @@ use uuid::Uuid;
 
 /// The media type of problem documents.
 pub const PROBLEM_JSON: &str = "application/problem+json";
-/// When to come back, if there is no better guess.
+/// The default `Retry-After`.
 pub const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// Why a request was not done. Its body never says more than the caller may know.
+/// An error response. It must not reveal internal details.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     status: StatusCode,
@@ -35,18 +35,18 @@ pub struct ProblemBody {
     #[serde(rename = "type")]
     #[schema(example = "urn:agora:problem:insufficient_stock")]
     kind: String,
-    /// The kind of problem, for people.
+    /// A human-readable summary.
     #[schema(example = "Insufficient stock")]
     title: String,
     /// The HTTP status.
     #[schema(example = 409)]
     status: u16,
-    /// What was wrong this time, and what to do.
+    /// What went wrong, and how to fix it.
     detail: String,
-    /// The kind of problem, for programs. Stable.
+    /// A stable, machine-readable error code.
     #[schema(example = "insufficient_stock")]
     code: String,
-    /// The field at fault, where one is.
+    /// The invalid field, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     field: Option<String>,
 }
@@ -63,40 +63,40 @@ impl Problem {
         }
     }
 
-    /// A problem that only HTTP knows, or that nobody should see.
+    /// A problem whose code is not a database [`Code`].
     fn of_http(status: StatusCode, code: &'static str, detail: impl Into<String>) -> Self {
         Problem { status, code: Cow::Borrowed(code), detail: detail.into(), field: None, retry_after: None }
     }
 
-    /// `invalid_field`: the field, and what it must be.
+    /// `invalid_field`.
     pub fn field(field: impl Into<String>, detail: impl Into<String>) -> Self {
         Problem { field: Some(field.into()), ..Problem::new(Code::InvalidField, detail) }
     }
 
-    /// `malformed_request`: it can't even be read.
+    /// `malformed_request`: the request can't be parsed.
     pub fn malformed(detail: impl Into<String>) -> Self {
         Problem::new(Code::MalformedRequest, detail)
     }
 
-    /// `unavailable`: nothing happened; come back.
+    /// `unavailable`: nothing happened, and the client may retry.
     pub fn unavailable(detail: impl Into<String>) -> Self {
         Problem::new(Code::Unavailable, detail)
     }
 
-    /// `purchase_failed`: something was out of order each time that this key was tried, and nothing was bought. Not `unavailable`, which
-    /// clients answer by trying the same key again.
+    /// `purchase_failed`: the key has used up its attempts. Not `unavailable`, which clients retry with the
+    /// same key.
     pub fn purchase_failed() -> Self {
         let detail = "this purchase failed too often; nothing was bought: use a new Idempotency-Key";
         Problem::of_http(StatusCode::CONFLICT, "purchase_failed", detail)
     }
 
-    /// `rate_limited`: this caller asks too often; nothing happened.
+    /// `rate_limited`: nothing happened.
     pub fn rate_limited(wait: Duration) -> Self {
         let detail = "too many requests from this client; nothing happened";
         Problem { retry_after: Some(wait), ..Problem::new(Code::RateLimited, detail) }
     }
 
-    /// `rate_limited`: the password was not judged.
+    /// `rate_limited`: the password was not checked.
     pub fn throttled(wait: Duration) -> Self {
         let detail = "too many wrong passwords for this account; try again in a few seconds".into();
         Problem { detail, ..Problem::rate_limited(wait) }
@@ -110,24 +110,20 @@ impl Problem {
         )
     }
 
-    /// Nothing is there.
     pub fn not_found() -> Self {
         Problem::of_http(StatusCode::NOT_FOUND, "not_found", "there is nothing at this path")
     }
 
-    /// Something is there, but not for this method.
     pub fn method_not_allowed() -> Self {
         let detail = "method not allowed for this path; see the Allow header";
         Problem::of_http(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", detail)
     }
 
-    /// The body is too large.
     pub fn payload_too_large(limit: usize) -> Self {
         let detail = format!("the body may have at most {limit} bytes");
         Problem::of_http(StatusCode::PAYLOAD_TOO_LARGE, "payload_too_large", detail)
     }
 
-    /// The request line and the headers are longer, or the headers more, than anything that is asked for here.
     pub fn headers_too_large() -> Self {
         let status = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
         Problem::of_http(
@@ -137,26 +133,24 @@ impl Problem {
         )
     }
 
-    /// The body is of another kind.
     pub fn unsupported_media_type() -> Self {
         let detail = "the body must be JSON, with the header \"Content-Type: application/json\"";
         Problem::of_http(StatusCode::UNSUPPORTED_MEDIA_TYPE, "unsupported_media_type", detail)
     }
 
-    /// The caller was too slow to send its request. Nothing happened.
     pub fn request_timeout() -> Self {
         let detail = "the body did not arrive in time; nothing happened";
         Problem::of_http(StatusCode::REQUEST_TIMEOUT, "request_timeout", detail)
     }
 
-    /// A defect of this program. The cause goes to the log and not to the caller.
+    /// A bug. The cause is logged, not returned.
     pub fn internal() -> Self {
         let detail = "internal error; search the frontend's log for this response's X-Request-Id";
         Problem::of_http(StatusCode::INTERNAL_SERVER_ERROR, "internal_error", detail)
     }
 
-    /// As the last answer on a connection, whole, for when there is no request that it could be an answer to.
-    pub fn on_the_wire(self) -> Bytes {
+    /// A complete HTTP response that closes the connection, for input that hyper could not parse.
+    pub fn into_raw_response(self) -> Bytes {
         let status = self.status;
         let body = self.document();
         let head = format!(
@@ -169,9 +163,9 @@ impl Problem {
         [head.as_bytes(), &body].concat().into()
     }
 
-    /// The document alone, for an answer that many get.
+    /// The serialized body.
     pub fn document(self) -> Bytes {
-        // Nothing in it can fail to be written as JSON.
+        // Serializing strings and integers cannot fail.
         serde_json::to_vec(&self.into_body()).unwrap_or_default().into()
     }
 
@@ -191,7 +185,6 @@ impl Problem {
         &self.code
     }
 
-    /// The field at fault, where one is.
     #[cfg(test)]
     pub fn at_fault(&self) -> Option<&str> {
         self.field.as_deref()
@@ -243,7 +236,7 @@ impl From<Refusal> for Problem {
 impl From<CallError> for Problem {
     fn from(error: CallError) -> Self {
         match error {
-            // How nodes of earlier builds word a call that they do not have.
+            // Older nodes report an unsupported call with these messages.
             CallError::Malformed(detail)
                 if detail.contains("of a later version") || detail.contains("that is known") =>
             {
@@ -269,7 +262,7 @@ impl From<CallError> for Problem {
     }
 }
 
-/// `insufficient_stock` as people write it.
+/// Turns `insufficient_stock` into `Insufficient stock`.
 fn title_of(code: &str) -> String {
     let mut letters = code.replace('_', " ");
     if let Some(first) = letters.get_mut(..1) {
@@ -291,7 +284,7 @@ impl IntoResponse for Problem {
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(PROBLEM_JSON));
         if let Some(after) = retry_after {
-            // The header counts whole seconds, and 0 would invite a storm.
+            // Round up to whole seconds: 0 would cause a retry storm.
             headers.insert(
                 header::RETRY_AFTER,
                 HeaderValue::from(after.as_millis().div_ceil(1000).max(1) as u64),
@@ -330,7 +323,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_is_told_to_come_back_is_told_when() {
+    async fn retryable_problems_carry_retry_after() {
         let after = CallError::Overloaded { retry_after: Duration::from_millis(50) };
         let (status, headers, _) = body(after.into()).await;
         assert_eq!(
@@ -353,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn every_code_has_a_status_of_its_own_kind() {
+    fn every_code_maps_to_an_error_status_other_than_500() {
         for number in 1.. {
             let Ok(code) = Code::try_from(number) else { break };
             assert!(

@@ -33,7 +33,7 @@ pub async fn run(databases: Databases) {
 async fn drain(databases: &Databases) -> Result<(), Failure> {
     let deadline = || Instant::now() + POLL_INTERVAL;
     let list = customer::query::Body::ListWithdrawals(ListWithdrawals {});
-    let due = expected!(customer::Withdrawals, databases.ask_customer(deadline(), list).await?)?;
+    let due = expected!(customer::Withdrawals, databases.query_customer(deadline(), list).await?)?;
     for seller_id in &due.seller_ids {
         withdraw(databases, deadline(), *seller_id).await?;
     }

@@ -1,4 +1,4 @@
-//! A REST client that hides nothing: any method, path, header and body, and the answer as it came.
+//! A raw REST client that sends any request and returns the response unchanged.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 
-/// How long it may take to have a user who is logged in, on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Bounds account creation and login on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// One frontend, as one user sees it.
 #[derive(Clone)]
@@ -22,7 +22,7 @@ pub struct Api {
     token: Option<String>,
 }
 
-/// What came back.
+/// A response.
 #[derive(Debug)]
 pub struct Answer {
     pub status: u16,
@@ -30,7 +30,7 @@ pub struct Answer {
     pub body: Value,
 }
 
-/// Something to send.
+/// A request builder.
 pub struct Call {
     request: reqwest::RequestBuilder,
     what: String,
@@ -51,7 +51,7 @@ impl Api {
         Api { http: http.build().unwrap(), ..self.clone() }
     }
 
-    /// The same user over a new connection for each request: one that was kept may lead to a frontend that has died since.
+    /// Disables keep-alive, because a pooled connection may lead to a frontend that was killed.
     pub fn over_new_connections(&self) -> Self {
         let http = reqwest::Client::builder().no_proxy().pool_max_idle_per_host(0);
         Api { http: http.build().unwrap(), ..self.clone() }
@@ -150,19 +150,18 @@ impl Call {
 }
 
 impl Answer {
-    /// Whether there was no room, or no time: whoever asks again may be luckier.
-    fn says_come_back(&self) -> bool {
+    fn is_retryable(&self) -> bool {
         matches!(self.status, 429 | 503 | 504)
     }
 
-    /// Checks the status, and gives the body.
+    /// Asserts the status and returns the body.
     #[track_caller]
     pub fn ok(self, status: u16) -> Value {
         assert_eq!(self.status, status, "{self:?}");
         self.body
     }
 
-    /// Checks that it is a problem of this kind, in every detail that the contract has.
+    /// Asserts a well-formed problem document with this status and code.
     #[track_caller]
     pub fn problem(&self, status: u16, code: &str) {
         assert_eq!((self.status, self.body["code"].as_str()), (status, Some(code)), "{self:?}");
@@ -175,7 +174,7 @@ impl Answer {
         assert!(self.headers.contains_key("x-request-id"), "{self:?}");
     }
 
-    /// Checks that it is about this field.
+    /// Asserts `invalid_field` for this field.
     #[track_caller]
     pub fn at_fault(&self, field: &str) {
         self.problem(422, "invalid_field");
@@ -183,7 +182,7 @@ impl Answer {
     }
 }
 
-/// A text that nobody else uses.
+/// A string that no other test uses.
 pub fn unique(prefix: &str) -> String {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     format!("{prefix}-{}", NEXT.fetch_add(1, Ordering::Relaxed))
@@ -215,11 +214,11 @@ impl User {
     async fn new(cluster: &Arc<Cluster>, base: &str, role: &str) -> Self {
         let (api, began) = (Api::new(base), Instant::now());
         let (username, created) = loop {
-            // A new one each time: it may be taken though nobody could say so in time.
+            // Use a new name each time, because an attempt that timed out may have taken the last one.
             let username = unique(role);
             let account = json!({"username": username, "password": "secret", "display_name": "Somebody"});
             let answer = api.post(&format!("/{role}s"), account).await;
-            if !answer.says_come_back() || began.elapsed() > PATIENCE {
+            if !answer.is_retryable() || began.elapsed() > TIMEOUT {
                 break (username, answer.ok(201));
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -229,13 +228,13 @@ impl User {
         user.log_in().await
     }
 
-    /// The same user in a session of its own.
+    /// Opens another session for this user.
     pub async fn log_in(&self) -> Self {
         let login = json!({"username": self.username, "password": "secret"});
         let began = Instant::now();
         let session = loop {
             let answer = self.api.without_token().post("/sessions", login.clone()).await;
-            if !answer.says_come_back() || began.elapsed() > PATIENCE {
+            if !answer.is_retryable() || began.elapsed() > TIMEOUT {
                 break answer.ok(201);
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -244,13 +243,13 @@ impl User {
         User { api, id: self.id, username: self.username.clone(), cluster: Arc::clone(&self.cluster) }
     }
 
-    /// Puts an item on sale, and gives its id.
-    pub async fn offers(&self, item: Value) -> String {
+    /// Puts an item on sale and returns its id.
+    pub async fn sell(&self, item: Value) -> String {
         self.api.post("/items", item).await.ok(201)["item_id"].as_str().unwrap().to_owned()
     }
 
     /// Puts units of an item into the cart.
-    pub async fn wants(&self, item_id: &str, quantity: u32) -> Value {
+    pub async fn add_to_cart(&self, item_id: &str, quantity: u32) -> Value {
         self.api.post("/cart/items", json!({"item_id": item_id, "quantity": quantity})).await.ok(200)
     }
 }
@@ -261,7 +260,7 @@ pub fn lamp(category: u32) -> Value {
            "quantity": 10})
 }
 
-/// How to pay.
+/// A valid purchase body.
 pub fn card() -> Value {
     json!({"card": {"name": "Ada Example", "number": "4111111111111111", "expiry": "12/2099", "security_code": "737"}})
 }

@@ -1,7 +1,7 @@
-//! A small real cluster for tests: database nodes, frontends and a financial service, each a process, on free ports.
+//! A small cluster of real processes on free ports.
 //!
-//! The frontends and the financial service are this crate's own programs. A database node is this very test program, started
-//! again to run the one "test" that is a node.
+//! The frontends and the financial service are this crate's binaries. A database node is this test binary,
+//! re-executed to run [`node`].
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -17,24 +17,24 @@ use agora_process::{
 };
 use tempfile::TempDir;
 
-/// Set for a test program that is to be a node: its arguments, one a line.
+/// The variable with a node's arguments, one per line.
 const NODE_ARGUMENTS: &str = "AGORA_TEST_NODE_ARGUMENTS";
 /// How long a cluster may take to be ready, on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// More than any cluster here has processes.
+/// More than the processes of any test cluster.
 const PORTS: u16 = 32;
-/// How often a cluster is started anew because somebody else took a port.
+/// Attempts to start, in case another process takes a port.
 const STARTS: usize = 5;
 
-/// How many of each, and how it is tuned.
+/// A cluster's size and settings.
 #[derive(Clone, Copy, Debug)]
 pub struct Shape {
     pub nodes: usize,
     pub frontends: usize,
     pub approval_rate: f64,
     pub admission: fn() -> Admission,
-    /// Where processes tell of their crash points.
+    /// The crash point listener.
     pub crash_points: Option<SocketAddr>,
 }
 
@@ -43,13 +43,13 @@ impl Shape {
     pub const SMALL: Shape =
         Shape { nodes: 1, frontends: 2, approval_rate: 1.0, admission: Shape::patient, crash_points: None };
 
-    /// On a busy machine the nodes of a test may stand still for longer than in earnest.
+    /// A long database timeout, because nodes may stall on a busy machine.
     pub fn patient() -> Admission {
         Admission { answer_within_ms: 10_000, ..Admission::default() }
     }
 }
 
-/// A running cluster. Ends with its last user.
+/// A running cluster. Dropping it kills the processes.
 pub struct Cluster {
     pub file: ClusterFile,
     pub buyers: Vec<String>,
@@ -57,7 +57,7 @@ pub struct Cluster {
     processes: Mutex<Vec<(String, Child)>>,
     crash_points: Option<SocketAddr>,
     directory: TempDir,
-    /// A process that was killed is to find its port free when it is started again.
+    /// Keeps the ports reserved across restarts.
     _ports: FreePorts,
 }
 
@@ -71,7 +71,7 @@ fn node() {
     }
 }
 
-/// The cluster that all tests share that ask nothing special of it.
+/// The cluster shared by tests that need no special settings.
 pub fn shared() -> Arc<Cluster> {
     static SHARED: Mutex<Weak<Cluster>> = Mutex::new(Weak::new());
     let mut shared = SHARED.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
@@ -125,7 +125,7 @@ impl Cluster {
         frontends.chain([format!("http://{}/healthz", self.file.financial.address)]).collect()
     }
 
-    /// Waits until all of it is ready; false if a process could not have its port.
+    /// Waits for readiness. Returns false if a port was taken.
     fn is_up(&self) -> bool {
         let began = Instant::now();
         let lacks_a_port = || {
@@ -137,18 +137,18 @@ impl Cluster {
                 if lacks_a_port() {
                     return false;
                 }
-                if began.elapsed() > PATIENCE {
+                if began.elapsed() > TIMEOUT {
                     return true;
                 }
                 std::thread::sleep(Duration::from_millis(20));
             }
         }
-        // Whoever has the port may have answered in its place.
+        // The process that took the port may have answered the probe.
         !lacks_a_port()
     }
 
-    /// Has processes that are started from now on let in so much, and wait for so long.
-    pub fn admit(&self, admission: Admission) {
+    /// Changes the admission settings of processes started from now on.
+    pub fn set_admission(&self, admission: Admission) {
         let file = ClusterFile { admission, ..self.file.clone() };
         std::fs::write(self.directory.path().join("cluster.toml"), file.to_toml().unwrap()).unwrap();
     }
@@ -158,7 +158,7 @@ impl Cluster {
         self.spawn_process(name, self.command(name));
     }
 
-    /// Starts a process that may have so many files open: at first, and at most.
+    /// Starts a process with these limits on open files.
     pub fn run_with_open_files(&self, name: &str, soft: u32, hard: u32) {
         let command = self.command(name);
         let mut limited = Command::new("bash");
@@ -211,7 +211,7 @@ impl Cluster {
         Database::connect(addresses(&self.file.product), Options::default()).patient()
     }
 
-    /// Kills a process as the operating system would.
+    /// Sends SIGKILL and waits for the exit.
     pub fn kill(&self, name: &str) {
         let mut processes = self.processes.lock().unwrap();
         let at = processes.iter().position(|(n, _)| n == name).unwrap();
@@ -220,18 +220,17 @@ impl Cluster {
         child.wait().unwrap();
     }
 
-    /// Tells a process to stop.
+    /// Sends SIGTERM.
     pub fn terminate(&self, name: &str) {
         self.signal(name, "TERM");
     }
 
-    /// Sends a signal to a process.
     pub fn signal(&self, name: &str, signal: &str) {
         let id = self.processes.lock().unwrap().iter().find(|(n, _)| n == name).unwrap().1.id();
         assert!(Command::new("kill").args(["-s", signal, &id.to_string()]).status().unwrap().success());
     }
 
-    /// Waits until a process that was told to stop has ended.
+    /// Waits for a process to exit.
     pub fn ended(&self, name: &str) -> ExitStatus {
         let mut processes = self.processes.lock().unwrap();
         let at = processes.iter().position(|(n, _)| n == name).unwrap();
@@ -242,12 +241,12 @@ impl Cluster {
         self.directory.path().join(format!("{name}.log"))
     }
 
-    /// What a process has logged.
+    /// A process's log.
     pub fn logged(&self, name: &str) -> String {
         std::fs::read_to_string(self.log(name)).unwrap()
     }
 
-    /// Waits until a database node takes part again.
+    /// Waits until a database node is ready.
     pub async fn wait_for_node(&self, name: &str) {
         let (customers, products) = (self.customers(), self.products());
         let index = |nodes: &[Endpoint]| nodes.iter().position(|node| node.name == name);
@@ -257,7 +256,7 @@ impl Cluster {
         };
         let began = Instant::now();
         while !is_ready().await {
-            assert!(began.elapsed() < PATIENCE, "{name} is not ready\n{}", self.logged(name));
+            assert!(began.elapsed() < TIMEOUT, "{name} is not ready\n{}", self.logged(name));
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -266,7 +265,7 @@ impl Cluster {
     pub fn wait_for(&self, url: &str) {
         let began = Instant::now();
         let mut answer = String::new();
-        while began.elapsed() < PATIENCE {
+        while began.elapsed() < TIMEOUT {
             match get(url) {
                 Ok((200, _)) => return,
                 Ok((status, body)) => answer = format!("{status} {body}"),
@@ -301,7 +300,7 @@ fn program(path: &str, name: &str, config: &str) -> Command {
     command
 }
 
-/// A GET without a client library: tests that wait are not asynchronous.
+/// A blocking GET, for synchronous callers.
 fn get(url: &str) -> std::io::Result<(u16, String)> {
     use std::io::{Read, Write};
     let (host, path) = url.trim_start_matches("http://").split_once('/').unwrap();

@@ -1,6 +1,4 @@
-//! The financial service as its clients find it: a real service on a free port, with its ledger in a directory.
-
-// The lint spares tests, but not what tests share.
+//! The financial service over HTTP, with a real ledger on disk.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -21,8 +19,8 @@ use crate::cluster::{Cluster, Shape};
 const ALL: Decisions = Decisions { approval_rate: 1.0, seed: 1 };
 const NONE: Decisions = Decisions { approval_rate: 0.0, seed: 1 };
 
-/// Only guards against waiting for ever: a busy disk takes its time.
-const PATIENT: PaymentTimeouts =
+/// Only guards against hangs, since a busy disk can be slow.
+const LONG_TIMEOUTS: PaymentTimeouts =
     PaymentTimeouts { connect: Duration::from_secs(60), request: Duration::from_secs(60) };
 
 struct Service {
@@ -50,7 +48,7 @@ impl Service {
     }
 
     fn client(&self) -> PaymentClient {
-        PaymentClient::new(self.url(), PATIENT).unwrap()
+        PaymentClient::new(self.url(), LONG_TIMEOUTS).unwrap()
     }
 
     async fn stop(self) {
@@ -83,7 +81,7 @@ async fn authorize(client: &PaymentClient, id: &str, cents: u64) -> Result<Autho
 }
 
 #[tokio::test]
-async fn a_decision_stands_over_a_restart_and_another_approval_rate() {
+async fn a_decision_survives_a_restart_with_another_approval_rate() {
     let data = tempfile::tempdir().unwrap();
     let service = Service::start(data.path(), ALL).await;
     let first = authorize(&service.client(), "t-1", 1234).await.unwrap();
@@ -119,13 +117,13 @@ async fn voids_balance_the_books() {
 }
 
 #[tokio::test]
-async fn many_payments_at_a_time_are_all_decided_and_once() {
+async fn concurrent_payments_are_decided_once() {
     let data = tempfile::tempdir().unwrap();
     let service = Service::start(data.path(), Decisions { approval_rate: 0.5, seed: 7 }).await;
     let client = service.client();
     let calls = (0..200).map(|n| {
         let client = client.clone();
-        // Each transaction is asked for twice, at the same time.
+        // Each transaction is sent twice, concurrently.
         tokio::spawn(async move { (n / 2, authorize(&client, &format!("t-{}", n / 2), 10).await.unwrap()) })
     });
     let answers = futures::future::join_all(calls).await;
@@ -185,7 +183,7 @@ async fn wrong_requests_are_refused_and_leave_no_trace() {
 }
 
 #[tokio::test]
-async fn the_description_names_the_address_under_which_it_was_found() {
+async fn the_wsdl_advertises_the_requested_host() {
     let data = tempfile::tempdir().unwrap();
     let service = Service::start(data.path(), ALL).await;
     let response = reqwest::get(format!("{}/?wsdl", service.url())).await.unwrap();
@@ -200,7 +198,7 @@ async fn the_description_names_the_address_under_which_it_was_found() {
 }
 
 #[tokio::test]
-async fn who_comes_to_the_wrong_place_or_in_the_wrong_way_is_told_where_to_go() {
+async fn a_wrong_path_or_method_gets_a_hint() {
     let data = tempfile::tempdir().unwrap();
     let service = Service::start(data.path(), ALL).await;
     let http = reqwest::Client::new();
@@ -229,22 +227,22 @@ async fn answering(bytes: &'static [u8]) -> String {
 }
 
 #[tokio::test]
-async fn the_client_tells_what_was_not_done_from_what_may_have_been() {
+async fn the_client_distinguishes_failures_from_unknown_outcomes() {
     let outcome = async |url: String, timeouts: PaymentTimeouts| {
         authorize(&PaymentClient::new(url, timeouts).unwrap(), "t", 5).await.unwrap_err()
     };
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let soon = PaymentTimeouts { request: Duration::from_millis(200), ..PATIENT };
+    let soon = PaymentTimeouts { request: Duration::from_millis(200), ..LONG_TIMEOUTS };
     let unanswered = outcome(format!("http://{}", silent.local_addr().unwrap()), soon).await;
     assert!(matches!(unanswered, PaymentError::Unknown(_)), "accepted, never answered: {unanswered}");
-    // It has a port and does not listen there, so that nobody else can.
+    // Bound but not listening, so that no other process can take the port.
     let nobody = TcpSocket::new_v4().unwrap();
     nobody.bind(([127, 0, 0, 1], 0).into()).unwrap();
-    let refused = outcome(format!("http://{}", nobody.local_addr().unwrap()), PATIENT).await;
+    let refused = outcome(format!("http://{}", nobody.local_addr().unwrap()), LONG_TIMEOUTS).await;
     assert!(matches!(refused, PaymentError::NotDone(_)), "connection refused: {refused}");
 
     let url = answering(b"HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\n\r\n").await;
-    let overloaded = outcome(url, PATIENT).await;
+    let overloaded = outcome(url, LONG_TIMEOUTS).await;
     assert!(matches!(overloaded, PaymentError::NotDone(_)), "{overloaded}");
     for garbage in [
         &b""[..],
@@ -256,14 +254,14 @@ async fn the_client_tells_what_was_not_done_from_what_may_have_been() {
           <AuthorizePaymentResponse xmlns='urn:agora:financial:v1'><approved>perhaps</approved><authorization_id/>\
           </AuthorizePaymentResponse></e:Body></e:Envelope>",
     ] {
-        let unknown = outcome(answering(garbage).await, PATIENT).await;
+        let unknown = outcome(answering(garbage).await, LONG_TIMEOUTS).await;
         assert!(matches!(unknown, PaymentError::Unknown(_)), "{}: {unknown}", String::from_utf8_lossy(garbage));
     }
 }
 
 #[tokio::test]
-async fn a_stock_soap_client_needs_only_the_description() {
-    // AGORA_PYTHON names an interpreter that has zeep, as in CI. Where nobody names one, there may be nothing to try it with.
+async fn a_stock_soap_client_needs_only_the_wsdl() {
+    // AGORA_PYTHON names an interpreter with zeep, as in CI. Without it, the test may be skipped.
     let named = std::env::var("AGORA_PYTHON").ok();
     let python = named.clone().unwrap_or_else(|| "python3".into());
     let has_zeep = tokio::process::Command::new(&python).args(["-c", "import zeep"]).output().await;
@@ -283,7 +281,7 @@ async fn a_ledger_corrupted_after_kill_9_is_refused_and_a_snapshot_restores_it()
     let cluster = Cluster::start(Shape { frontends: 1, ..Shape::SMALL });
     let (url, data) =
         (format!("http://{}", cluster.file.financial.address), cluster.file.data_of("financial"));
-    let client = || PaymentClient::new(url.clone(), PATIENT).unwrap();
+    let client = || PaymentClient::new(url.clone(), LONG_TIMEOUTS).unwrap();
     let kept = authorize(&client(), "kept", 700).await.unwrap();
     let voided = authorize(&client(), "voided", 50).await.unwrap();
     client().void("voided").await.unwrap();

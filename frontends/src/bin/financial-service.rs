@@ -1,4 +1,4 @@
-//! The financial service as a program of its own.
+//! The financial service as a standalone binary.
 
 use std::process::ExitCode;
 

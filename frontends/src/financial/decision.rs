@@ -1,20 +1,20 @@
-//! Which payments are approved. A draw from the seed and the transaction id, so that a run can be repeated.
+//! Pseudorandom approval, derived from the seed and the transaction id so that runs are reproducible.
 
 use sha2::{Digest, Sha256};
 
-/// How decisions are made.
+/// The approval policy.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Decisions {
     /// The share of payments that are approved, 0 to 1.
     pub approval_rate: f64,
-    /// Other seeds approve other transactions.
+    /// Determines which transaction ids are approved.
     pub seed: u64,
 }
 
 impl Decisions {
     /// Whether a new transaction is approved.
     pub(crate) fn approves(&self, transaction_id: &str) -> bool {
-        // The upper 53 bits make a float in [0, 1), evenly.
+        // The upper 53 bits give a uniform float in [0, 1).
         let draw = (self.draw(transaction_id, b"decision") >> 11) as f64 / (1_u64 << 53) as f64;
         draw < self.approval_rate
     }
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rate_is_kept_and_the_seed_decides_which() {
+    fn approvals_match_the_rate_and_depend_on_the_seed() {
         let approved = |approval_rate, seed| -> Vec<bool> {
             let decisions = Decisions { approval_rate, seed };
             (0..10_000).map(|n| decisions.approves(&format!("t-{n}"))).collect()

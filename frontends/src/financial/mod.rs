@@ -1,14 +1,14 @@
-//! The financial service: it approves payments, and voids them, over SOAP 1.1.
+//! The financial service, which authorizes and voids payments over SOAP 1.1.
 //!
-//! It stands for a bank, outside of the marketplace: it knows transactions and cards, and neither buyers nor carts.
+//! It simulates an external bank: it knows transactions and cards, but not buyers or carts.
 
-mod clerk;
 mod decision;
 pub(crate) mod ledger;
 mod operations;
 mod service;
 mod snapshots;
 pub(crate) mod soap;
+mod writer;
 mod wsdl;
 pub(crate) mod xml;
 
@@ -27,21 +27,20 @@ use tokio_util::sync::CancellationToken;
 pub use decision::Decisions;
 pub(crate) use operations::last_four;
 
-use clerk::Clerk;
+use writer::Writer;
 
-use crate::server::connections::{Connections, Patience};
+use crate::server::connections::{Connections, Timeouts};
 
-/// Connections at a time; more wait until one is closed.
-const CONNECTIONS: usize = 1024;
-const PATIENCE: Patience = Patience { idle: Duration::from_secs(120), request: Duration::from_secs(30) };
-/// How long requests under way may take when the service stops.
-const STOP_TIME_MAX: Duration = Duration::from_secs(5);
+/// Further connections wait in the listen backlog.
+const CONNECTIONS_MAX: usize = 1024;
+const TIMEOUTS: Timeouts = Timeouts { idle: Duration::from_secs(120), request: Duration::from_secs(30) };
+/// How long graceful shutdown waits for requests in flight.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The financial service of an Agora cluster: authorizes and voids payments over SOAP 1.1.
 ///
-/// The description for SOAP clients is at /?wsdl, the books (counts and sums, as JSON) at /ledger, and /healthz says
-/// whether it works. What was decided on a transaction id is kept in its data directory: the same id gets the same answer,
-/// also after a restart.
+/// It serves its WSDL at /?wsdl, the ledger's totals at /ledger, and its health at /healthz. Decisions are
+/// stored in the data directory, so a transaction id gets the same answer after a restart.
 #[derive(Debug, Parser)]
 #[command(name = "financial-service", version)]
 struct Arguments {
@@ -51,10 +50,10 @@ struct Arguments {
     /// The cluster file
     #[arg(long)]
     config: PathBuf,
-    /// The share of payments to approve, 0 to 1 [default: as the cluster file says]
+    /// The share of payments to approve, 0 to 1 [default: from the cluster file]
     #[arg(long, value_parser = approval_rate)]
     approval_rate: Option<f64>,
-    /// What decisions are drawn from, with the transaction id [default: as the cluster file says]
+    /// The seed that decides which transactions are approved [default: from the cluster file]
     #[arg(long)]
     seed: Option<u64>,
 }
@@ -64,7 +63,7 @@ fn approval_rate(text: &str) -> Result<f64, String> {
     if (0.0..=1.0).contains(&rate) { Ok(rate) } else { Err("must be 0 to 1".into()) }
 }
 
-/// Runs the financial service until it is told to stop. The first argument is the name of the program.
+/// Runs the financial service until a shutdown signal. `args` starts with the program name.
 pub fn financial_main(args: Vec<OsString>) -> ExitCode {
     run_program(args, run)
 }
@@ -87,10 +86,10 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     })
 }
 
-/// Serves on a listener, with a ledger in this directory, until told to stop; then finishes what is under way.
+/// Serves the ledger in `data` until `stop` is cancelled, then shuts down gracefully.
 ///
 /// # Errors
-/// The ledger can't be opened, or can't be written any more.
+/// The ledger can't be opened or written.
 pub async fn serve(
     listener: TcpListener,
     data: PathBuf,
@@ -108,23 +107,23 @@ async fn serve_on(
     decisions: Decisions,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
-    let (clerk, thread) = tokio::task::spawn_blocking(move || Clerk::start(&data, decisions)).await??;
-    let connections = Connections::new(server.listener, connections_possible(CONNECTIONS), PATIENCE)
+    let (writer, thread) = tokio::task::spawn_blocking(move || Writer::start(&data, decisions)).await??;
+    let connections = Connections::new(server.listener, connections_possible(CONNECTIONS_MAX), TIMEOUTS)
         .secured(server.acceptor);
     if let Some(listener) = server.metrics {
-        tokio::spawn(agora_telemetry::serve(listener, service::probes().with_state(clerk.clone())));
+        tokio::spawn(agora_telemetry::serve(listener, service::probes().with_state(writer.clone())));
     }
-    let patience = async {
+    let drain_timeout = async {
         stop.cancelled().await;
-        tokio::time::sleep(STOP_TIME_MAX).await;
+        tokio::time::sleep(DRAIN_TIMEOUT).await;
     };
     tokio::select! {
-        () = connections.serve(service::router(clerk.clone()), &stop) => {}
-        () = patience => tracing::warn!("requests took too long to finish: stopping without them"),
-        // It takes a new start, by a supervisor or by hand; by then the disk may have room.
-        () = clerk.ended() => {}
+        () = connections.serve(service::router(writer.clone()), &stop) => {}
+        () = drain_timeout => tracing::warn!("requests took too long to finish: stopping without them"),
+        // The disk failed. Exit, so that a supervisor or an operator restarts the service.
+        () = writer.ended() => {}
     }
-    clerk.stop().await;
+    writer.stop().await;
     let ended = tokio::task::spawn_blocking(move || thread.join()).await?;
     ended.map_err(|_| anyhow::anyhow!("the ledger's thread panicked"))??;
     Ok(())

@@ -1,4 +1,4 @@
-//! The operations, with their parameters checked.
+//! The SOAP operations, and validation of their parameters.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,7 +12,7 @@ const TRANSACTION_ID_CHARS: usize = 128;
 /// Longest name on a card, in characters.
 const CARD_NAME_CHARS: usize = 128;
 
-/// What the service can be asked for.
+/// A validated request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
     Authorize(AuthorizePayment),
@@ -25,12 +25,11 @@ pub(crate) struct AuthorizePayment {
     pub transaction_id: String,
     pub card_name: String,
     pub card_number: String,
-    /// Whether the card's last month is over.
     pub expired: bool,
     pub amount_cents: u64,
 }
 
-/// Without what is on the card, so that it gets into no log.
+/// Omits the card, to keep it out of logs.
 impl fmt::Debug for AuthorizePayment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AuthorizePayment")
@@ -41,10 +40,10 @@ impl fmt::Debug for AuthorizePayment {
 }
 
 impl Operation {
-    /// The operation that the body of an envelope asks for, in this month.
+    /// Parses the body of an envelope. `now` decides whether the card has expired.
     ///
     /// # Errors
-    /// A fault says which parameter is wrong, and what it must be. It never repeats what was given.
+    /// The fault names the invalid parameter and its rule, but never echoes its value.
     pub(crate) fn read(element: &Element, now: Month) -> Result<Self, Fault> {
         if element.namespace != FINANCIAL_NAMESPACE {
             return Err(Fault::client(format!("operations are in the namespace {FINANCIAL_NAMESPACE}")));
@@ -73,7 +72,7 @@ fn authorize(element: &Element, now: Month) -> Result<AuthorizePayment, Fault> {
     }
     let last =
         Month::read(&expiry).ok_or_else(|| Fault::client("expiry must be a month and a year, MM/YYYY"))?;
-    // Checked, and then forgotten: a security code may not be kept in any form.
+    // Validated and dropped: a security code must not be stored in any form.
     if !digits(&security_code, 3, 4) {
         return Err(Fault::client("security_code must have 3 or 4 digits"));
     }
@@ -92,10 +91,10 @@ fn transaction_id(parameters: &mut BTreeMap<String, String>) -> Result<String, F
     Ok(id)
 }
 
-fn text(name: &str, value: &str, most: usize) -> Result<(), Fault> {
-    if value.is_empty() || value.chars().count() > most || value.chars().any(char::is_control) {
+fn text(name: &str, value: &str, max: usize) -> Result<(), Fault> {
+    if value.is_empty() || value.chars().count() > max || value.chars().any(char::is_control) {
         return Err(Fault::client(format!(
-            "{name} must have 1 to {most} characters, none of them a control character"
+            "{name} must have 1 to {max} characters, none of them a control character"
         )));
     }
     Ok(())
@@ -107,8 +106,8 @@ pub(crate) fn last_four(card_number: &str) -> &[u8] {
     &card_number.as_bytes()[card_number.len().saturating_sub(4)..]
 }
 
-fn digits(value: &str, least: usize, most: usize) -> bool {
-    (least..=most).contains(&value.len()) && value.bytes().all(|byte| byte.is_ascii_digit())
+fn digits(value: &str, min: usize, max: usize) -> bool {
+    (min..=max).contains(&value.len()) && value.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 #[cfg(test)]
@@ -135,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_right_payment_is_read_and_shows_no_card() {
+    fn debug_output_omits_the_card() {
         let operation = read("AuthorizePayment", &GOOD).unwrap();
         let shown = format!("{operation:?}");
         assert!(shown.contains("t-1") && shown.contains("1234"), "{shown}");
@@ -143,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn each_wrong_parameter_is_named_and_not_repeated() {
+    fn invalid_parameters_are_named_but_not_echoed() {
         let long = "9".repeat(200);
         for (name, wrong) in [
             ("transaction_id", vec!["", "   ", &long, "a\u{85}b"]),
@@ -186,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_card_is_good_to_the_end_of_its_month() {
+    fn a_card_is_valid_through_its_expiry_month() {
         let expired = |expiry| match with("expiry", expiry).unwrap() {
             Operation::Authorize(payment) => payment.expired,
             Operation::Void { .. } => panic!("no authorization"),

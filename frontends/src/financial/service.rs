@@ -1,4 +1,4 @@
-//! The service over HTTP: SOAP at `POST /`, its description at `/?wsdl`, health, books and metrics for machines.
+//! The HTTP routes: SOAP at `POST /`, the WSDL, the ledger, health and metrics.
 
 use std::time::Duration;
 
@@ -15,27 +15,26 @@ use axum::{Extension, Json, Router};
 use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::timeout::TimeoutLayer;
 
-use super::clerk::{Clerk, ClerkError};
 use super::ledger::{LedgerError, TRANSACTIONS_MAX, dump};
 use super::operations::Operation;
 use super::snapshots;
 use super::soap::{self, CONTENT_TYPE, Fault, MESSAGE_BYTES_MAX};
+use super::writer::{Writer, WriterError};
 use super::wsdl::wsdl;
 use crate::crash;
 use crate::month::Month;
 
-/// Longest time for one request, a slow sender's included.
+/// Includes the time to receive the body.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
-/// Longest host name that the description is given for.
+/// The longest `Host` header that the WSDL reflects.
 const HOST_BYTES_MAX: usize = 255;
-/// What a browser is told.
+/// The response to a wrong method, such as a browser's GET.
 const HINT: &str = "This is a SOAP 1.1 service: POST envelopes to /. Its description is at /?wsdl\n";
 
-/// The routes of the service.
-pub(crate) fn router(clerk: Clerk) -> Router {
+pub(crate) fn router(writer: Writer) -> Router {
     Router::new()
         .route("/", get(describe).post(call))
-        .route("/ledger", get(books))
+        .route("/ledger", get(totals))
         .route(dump::PATH, snapshots::route())
         .route_layer(from_fn(authorize))
         .merge(probes())
@@ -44,11 +43,11 @@ pub(crate) fn router(clerk: Clerk) -> Router {
         .layer(DefaultBodyLimit::max(MESSAGE_BYTES_MAX))
         .layer(TimeoutLayer::with_status_code(StatusCode::REQUEST_TIMEOUT, REQUEST_TIME_MAX))
         .layer(CatchPanicLayer::new())
-        .with_state(clerk)
+        .with_state(writer)
 }
 
-/// What needs no role.
-pub(crate) fn probes() -> Router<Clerk> {
+/// Routes that need no role.
+pub(crate) fn probes() -> Router<Writer> {
     Router::new().route("/healthz", get(health)).route("/readyz", get(health)).route("/metrics", get(metrics))
 }
 
@@ -70,7 +69,7 @@ async fn describe(
     if !query.is_some_and(|query| query.eq_ignore_ascii_case("wsdl")) {
         return (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "POST")], HINT).into_response();
     }
-    // Callers are told the name under which they found the service; whatever else is in the header is ignored.
+    // Advertise the host that the caller used, if it is well-formed.
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).filter(|host| is_host(host));
     let scheme = if caller == Caller::Unauthenticated { "http" } else { "https" };
     let description = wsdl(&format!("{scheme}://{}/", host.unwrap_or("localhost")));
@@ -78,7 +77,7 @@ async fn describe(
 }
 
 /// In Prometheus' text format.
-async fn metrics(State(clerk): State<Clerk>) -> String {
+async fn metrics(State(writer): State<Writer>) -> String {
     format!(
         "# HELP agora_financial_syncs_total Group commits of the ledger\n\
          # TYPE agora_financial_syncs_total counter\nagora_financial_syncs_total {}\n\
@@ -86,8 +85,8 @@ async fn metrics(State(clerk): State<Clerk>) -> String {
          # TYPE agora_financial_transactions gauge\nagora_financial_transactions {}\n\
          # HELP agora_financial_transactions_limit Capacity of the ledger\n\
          # TYPE agora_financial_transactions_limit gauge\nagora_financial_transactions_limit {TRANSACTIONS_MAX}\n",
-        clerk.syncs(),
-        clerk.totals().transactions()
+        writer.syncs(),
+        writer.totals().transactions()
     ) + &agora_telemetry::render()
 }
 
@@ -97,7 +96,7 @@ fn is_host(host: &str) -> bool {
 }
 
 async fn call(
-    State(clerk): State<Clerk>,
+    State(writer): State<Writer>,
     headers: HeaderMap,
     message: Result<Bytes, BytesRejection>,
 ) -> Response {
@@ -112,17 +111,17 @@ async fn call(
         }
     };
     match soap::read_body(&message).and_then(|body| Operation::read(&body, Month::now())) {
-        Ok(operation) => serve(&clerk, operation).await,
+        Ok(operation) => serve(&writer, operation).await,
         Err(wrong) => fault(&wrong),
     }
 }
 
-async fn serve(clerk: &Clerk, operation: Operation) -> Response {
+async fn serve(writer: &Writer, operation: Operation) -> Response {
     match operation {
         Operation::Authorize(payment) => {
             let (transaction_id, amount_cents) = (payment.transaction_id.clone(), payment.amount_cents);
             crash::point("asked", &transaction_id).await;
-            let decided = clerk.authorize(payment).await;
+            let decided = writer.authorize(payment).await;
             crash::point("decided", &transaction_id).await;
             match decided {
                 Ok(decision) => {
@@ -136,7 +135,7 @@ async fn serve(clerk: &Clerk, operation: Operation) -> Response {
             }
         }
         Operation::Void { transaction_id } => {
-            let voided = clerk.void(transaction_id.clone()).await;
+            let voided = writer.void(transaction_id.clone()).await;
             crash::point("made-void", &transaction_id).await;
             match voided {
                 Ok(()) => {
@@ -153,36 +152,36 @@ fn reply(name: &str, parameters: &[(&str, &str)]) -> Response {
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], soap::write_message(name, parameters)).into_response()
 }
 
-/// A fault, with the status that SOAP 1.1 gives to all of them.
+/// SOAP 1.1 requires status 500 for faults.
 fn fault(fault: &Fault) -> Response {
     let status = StatusCode::INTERNAL_SERVER_ERROR;
     (status, [(header::CONTENT_TYPE, CONTENT_TYPE)], soap::write_fault(fault)).into_response()
 }
 
-fn failed(error: &ClerkError) -> Response {
+fn failed(error: &WriterError) -> Response {
     match error {
-        ClerkError::Ledger(LedgerError::OtherPayment) => fault(&Fault::client(error.to_string())),
-        // 503 says what a fault does not: certainly nothing was done, and it is worth trying again.
-        ClerkError::Overloaded | ClerkError::Ledger(LedgerError::Full) => {
+        WriterError::Ledger(LedgerError::OtherPayment) => fault(&Fault::client(error.to_string())),
+        // Unlike a plain fault, 503 tells the client that nothing happened and that a retry may succeed.
+        WriterError::Overloaded | WriterError::Ledger(LedgerError::Full) => {
             let headers = [(header::CONTENT_TYPE, CONTENT_TYPE), (header::RETRY_AFTER, "1")];
             let message = soap::write_fault(&Fault::server(error.to_string()));
             (StatusCode::SERVICE_UNAVAILABLE, headers, message).into_response()
         }
-        // Where the ledger is on the disk is nobody's business outside.
-        ClerkError::Closed | ClerkError::Ledger(LedgerError::Storage { .. }) => {
+        // Don't reveal the ledger's path.
+        WriterError::Closed | WriterError::Ledger(LedgerError::Storage { .. }) => {
             fault(&Fault::server("the ledger can't be written"))
         }
     }
 }
 
-async fn health(State(clerk): State<Clerk>) -> Response {
-    if clerk.is_working() {
+async fn health(State(writer): State<Writer>) -> Response {
+    if writer.is_working() {
         "ok\n".into_response()
     } else {
         (StatusCode::SERVICE_UNAVAILABLE, "the ledger can't be written\n").into_response()
     }
 }
 
-async fn books(State(clerk): State<Clerk>) -> Response {
-    Json(clerk.totals()).into_response()
+async fn totals(State(writer): State<Writer>) -> Response {
+    Json(writer.totals()).into_response()
 }

@@ -18,7 +18,7 @@ pub(crate) const CONTENT_TYPE: &str = "text/xml; charset=utf-8";
 /// Longest message that is read, in bytes.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 64 * 1024;
 
-/// Who is at fault, in the terms of SOAP 1.1.
+/// The fault codes of SOAP 1.1, section 4.4.1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FaultCode {
     VersionMismatch,
@@ -38,22 +38,22 @@ impl fmt::Display for FaultCode {
     }
 }
 
-/// An answer that is an error.
+/// An error response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{code}: {text}")]
 pub(crate) struct Fault {
     pub code: FaultCode,
-    /// For people.
+    /// The human-readable `faultstring`.
     pub text: String,
 }
 
 impl Fault {
-    /// The message is wrong.
+    /// The request is invalid.
     pub(crate) fn client(text: impl Into<String>) -> Self {
         Fault { code: FaultCode::Client, text: text.into() }
     }
 
-    /// The message is right, but can't be served now.
+    /// The request is valid, but can't be served now.
     pub(crate) fn server(text: impl Into<String>) -> Self {
         Fault { code: FaultCode::Server, text: text.into() }
     }
@@ -93,16 +93,16 @@ pub(crate) fn read_body(message: &[u8]) -> Result<Element, Fault> {
     }
 }
 
-/// No header is known here, so that none may insist on being understood.
+/// The service understands no headers, so it rejects any mandatory one addressed to it.
 fn check_headers(header: &Element) -> Result<(), Fault> {
     for entry in &header.children {
-        let insists = |(name, value): &(String, String)| {
+        let mandatory = |(name, value): &(String, String)| {
             name.ends_with(":mustUnderstand") && matches!(value.trim_ascii(), "1" | "true")
         };
         let is_for_another = |(name, actor): &(String, String)| {
             name.ends_with(":actor") && !matches!(actor.trim_ascii(), "" | NEXT_ACTOR)
         };
-        if entry.attributes.iter().any(insists) && !entry.attributes.iter().any(is_for_another) {
+        if entry.attributes.iter().any(mandatory) && !entry.attributes.iter().any(is_for_another) {
             let text = format!("the header {} is not understood", entry.name);
             return Err(Fault { code: FaultCode::MustUnderstand, text });
         }
@@ -110,7 +110,8 @@ fn check_headers(header: &Element) -> Result<(), Fault> {
     Ok(())
 }
 
-/// The parameters of an operation or a reply: elements with text only, each once and all of them known.
+/// Reads the children of an operation or reply. They must be exactly `known`, each once, and contain only
+/// text.
 pub(crate) fn read_parameters(element: &Element, known: &[&str]) -> Result<BTreeMap<String, String>, Fault> {
     if !element.text.trim_ascii().is_empty() {
         return Err(Fault::client(format!("{} must have elements, and no text beside them", element.name)));
@@ -137,7 +138,7 @@ pub(crate) fn read_parameters(element: &Element, known: &[&str]) -> Result<BTree
     Ok(parameters)
 }
 
-/// An envelope around an element of the financial service with these parameters.
+/// Encodes an operation or reply in an envelope.
 pub(crate) fn write_message(name: &str, parameters: &[(&str, &str)]) -> String {
     let mut content = format!("<fin:{name} xmlns:fin=\"{FINANCIAL_NAMESPACE}\">");
     for (parameter, value) in parameters {
@@ -147,7 +148,7 @@ pub(crate) fn write_message(name: &str, parameters: &[(&str, &str)]) -> String {
     write_envelope(&content)
 }
 
-/// An envelope around a fault.
+/// Encodes a fault in an envelope.
 pub(crate) fn write_fault(fault: &Fault) -> String {
     let Fault { code, text } = fault;
     let text = escape(text.as_str());
@@ -171,7 +172,7 @@ fn write_envelope(content: &str) -> String {
     )
 }
 
-/// The fault that an element is, if it is one: its code without the prefix, and its text.
+/// If the element is a fault, returns its unprefixed code and its text.
 pub(crate) fn as_fault(element: &Element) -> Option<(String, String)> {
     if !element.is(ENVELOPE_NAMESPACE, "Fault") {
         return None;
@@ -221,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn messages_and_faults_round_trip() {
         let message = write_message("VoidPayment", &[("transaction_id", "a<b>&\"c\"")]);
         let body = read_body(message.as_bytes()).unwrap();
         assert!(body.is(FINANCIAL_NAMESPACE, "VoidPayment"));
@@ -250,17 +251,17 @@ mod tests {
     }
 
     #[test]
-    fn soap_1_2_and_headers_that_insist_have_faults_of_their_own() {
+    fn soap_1_2_and_mandatory_headers_have_their_own_fault_codes() {
         let newer = "<e:Envelope xmlns:e='http://www.w3.org/2003/05/soap-envelope'><e:Body><a/></e:Body></e:Envelope>";
         assert_eq!(fault(newer).code, FaultCode::VersionMismatch);
-        let insists = envelope("<e:Header><h e:mustUnderstand='1'/></e:Header><e:Body><a/></e:Body>");
-        assert_eq!(fault(&insists).code, FaultCode::MustUnderstand);
-        let does_not = envelope("<e:Header><h e:mustUnderstand='0'/></e:Header><e:Body><a/></e:Body>");
-        assert!(read_body(does_not.as_bytes()).is_ok());
+        let mandatory = envelope("<e:Header><h e:mustUnderstand='1'/></e:Header><e:Body><a/></e:Body>");
+        assert_eq!(fault(&mandatory).code, FaultCode::MustUnderstand);
+        let optional = envelope("<e:Header><h e:mustUnderstand='0'/></e:Header><e:Body><a/></e:Body>");
+        assert!(read_body(optional.as_bytes()).is_ok());
     }
 
     #[test]
-    fn parameters_are_each_given_once_and_none_is_made_up() {
+    fn missing_duplicate_and_unknown_parameters_are_rejected() {
         let read = |content: &str| {
             let body = read_body(
                 envelope(&format!("<e:Body><o xmlns='{FINANCIAL_NAMESPACE}'>{content}</o></e:Body>"))

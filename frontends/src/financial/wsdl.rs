@@ -1,4 +1,4 @@
-//! The description of the service that a stock SOAP client is made from.
+//! The WSDL from which SOAP clients are generated.
 
 use quick_xml::escape::escape;
 

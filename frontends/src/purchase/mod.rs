@@ -1,33 +1,31 @@
-//! A purchase: a saga over both databases and the financial service.
+//! The purchase saga, which spans both databases and the financial service.
 //!
 //! ```text
 //! begin ── reserve ── authorize ── commit ── complete
 //!             │           │          │
-//!             └───────────┴──────────┴──── release ── abort ── void ── settle
+//!             └───────────┴──────────┴──── release ── abort ── void ── settle    (compensation)
 //! ```
 //!
-//! The purchase's id comes from the buyer's idempotency key, and each step is idempotent by that id. So whoever repeats the
-//! request, through whatever frontend, goes on from where it stands, and any number who do so at the same time do no harm.
-//! What nobody goes on with, a [finisher](finish) in any frontend finds and ends; and what is sold and over, it has forgotten.
+//! The purchase id derives from the buyer's idempotency key, and every step is idempotent by that id. A retry
+//! through any frontend therefore resumes the saga, and concurrent runs are safe. The [finisher] recovers
+//! abandoned purchases.
 //!
-//! What decides is the reservation: it is committed or released, once, and never both. It is committed only when the payment
-//! was approved, and with the approval's id in it, so that from then on anybody can complete the purchase, without a card. It
-//! is released for good: a purchase is aborted only after that, and what may have been charged for it is owed a void, on
-//! record, until the financial service has confirmed it. So an approved payment ends with its stock taken and its purchase
-//! in the history, or void.
+//! Invariants:
+//! - The reservation is the commit point: it is either committed or released, exactly once.
+//! - Commit requires an approved payment and stores its authorization id, so completing needs no card.
+//! - Abort requires a release. If the card may have been charged, the purchase owes a void until the
+//!   financial service confirms one. Every approved payment thus ends as a completed purchase or is voided.
+//! - The reservation fixes the total. If it differs from the expected total, no payment is requested.
+//! - A completed purchase id stays completed, even after its key expires: see `docs/guarantees.md`.
 //!
-//! A purchase that came to nothing because something was out of order ends as aborted, with `unavailable` for its reason. That
-//! is no answer to keep: a repeat with the same key tries again, as a purchase with an id of its own.
-//!
-//! What it costs is certain once the stock is reserved. If that is not what the buyer expects, no payment is asked for.
-//!
-//! An id that has bought something has done so for good, however old the key is by now: see `docs/guarantees.md`.
+//! A transient failure aborts the purchase with `unavailable`. That response is not final: a retry with the
+//! same key starts a new attempt under a new purchase id.
 
-pub mod finish;
+pub mod counters;
+pub mod finisher;
+mod gc;
 mod run;
-mod sold;
 mod steps;
-pub mod tally;
 
 use agora_proto::Cents;
 use agora_proto::common::Code;
@@ -42,20 +40,18 @@ use crate::payment::Card;
 use crate::problem::Problem;
 use crate::rest::key::IdempotencyKey;
 
-/// How often one idempotency key is tried, counting only tries that came to nothing because something was out of order.
-const TRIES: u8 = 16;
+/// Attempts per idempotency key. Only transient failures lead to another attempt.
+const ATTEMPTS_MAX: u8 = 16;
 
-/// What a buyer wants: the session's cart, paid with this card.
+/// A request to buy the session's cart.
 pub struct Order {
-    /// Who buys, and by which session, whose cart it is.
     pub caller: Caller,
-    /// What the purchase's id comes from.
+    /// Determines the purchase id.
     pub key: IdempotencyKey,
-    /// How it is paid.
     pub card: Card,
-    /// What is said of a card that has expired, unless the purchase was begun before.
+    /// Set if the card has expired. Such a card can resume a purchase, but not begin one.
     pub expired: Option<Problem>,
-    /// What all of it may cost, neither more nor less; none: whatever it costs.
+    /// If set, the total must match exactly.
     pub expected_total: Option<Cents>,
 }
 
@@ -68,17 +64,17 @@ fn uuid(id: &[u8]) -> Uuid {
     Uuid::from_slice(id).unwrap_or_default()
 }
 
-/// Buys the cart, or goes on with buying it, or tells how it ended.
+/// Starts or resumes the purchase, or replays its outcome.
 ///
 /// # Errors
-/// The reason why it came to nothing; or `outcome_unknown`, and a repeat with the same key finds out.
+/// The reason for the abort, or `outcome_unknown`, which a retry with the same key resolves.
 pub async fn make(context: Context, order: Order) -> Result<customer::Purchase, Problem> {
-    for number in 0..TRIES {
-        let purchase = begin(&context, &order, number).await?;
+    for attempt in 0..ATTEMPTS_MAX {
+        let purchase = begin(&context, &order, attempt).await?;
         crash::point("begun", uuid(&purchase.purchase_id)).await;
         match purchase.state() {
             PurchaseState::Completed => return Ok(purchase),
-            PurchaseState::Aborted if may_be_tried_again(&purchase) => {}
+            PurchaseState::Aborted if is_retryable(&purchase) => {}
             PurchaseState::Aborted => return outcome(purchase),
             PurchaseState::Started | PurchaseState::Unspecified => {
                 return outcome(run::run(&context, &order, purchase).await?);
@@ -88,8 +84,8 @@ pub async fn make(context: Context, order: Order) -> Result<customer::Purchase, 
     Err(Problem::purchase_failed())
 }
 
-async fn begin(context: &Context, order: &Order, number: u8) -> Result<customer::Purchase, Problem> {
-    let id = order.key.derive(&order.caller.user.scope, &[b"purchase", &[number][..]].concat());
+async fn begin(context: &Context, order: &Order, attempt: u8) -> Result<customer::Purchase, Problem> {
+    let id = order.key.derive(&order.caller.user.scope, &[b"purchase", &[attempt][..]].concat());
     let id = Builder::from_custom_bytes(id).into_uuid();
     let command = customer::command::Body::BeginPurchase(BeginPurchase {
         token_hash: order.caller.token.hash(),
@@ -98,14 +94,14 @@ async fn begin(context: &Context, order: &Order, number: u8) -> Result<customer:
     });
     let key = order.key.bytes();
     let mut begun =
-        context.act(&order.caller, keyed(order, number, order.card.mark(key)), command.clone()).await;
+        context.execute_as(&order.caller, keyed(order, attempt, order.card.mark(key)), command.clone()).await;
     // A retry across the upgrade from 70edfea must get its first answer, or the buyer would pay again with a new key.
     if matches!(&begun, Err(Failure::Refused(refusal)) if refusal.code() == Code::IdempotencyKeyReused) {
-        // Asked as a query first, so that no new legacy mark reaches the WAL.
-        let legacy = keyed(order, number, order.card.legacy_mark(key));
-        let question = customer::query::Body::MatchKey(legacy.hashes.clone());
-        match context.databases.ask_customer(context.deadline, question).await {
-            Ok(_) => begun = context.act(&order.caller, legacy, command).await,
+        // Query first, so that no new legacy mark reaches the WAL.
+        let legacy = keyed(order, attempt, order.card.legacy_mark(key));
+        let query = customer::query::Body::MatchKey(legacy.hashes.clone());
+        match context.databases.query_customer(context.deadline, query).await {
+            Ok(_) => begun = context.execute_as(&order.caller, legacy, command).await,
             Err(Failure::Refused(_)) => {}
             Err(failure) => return Err(failure.into()),
         }
@@ -118,24 +114,24 @@ async fn begin(context: &Context, order: &Order, number: u8) -> Result<customer:
     }
 }
 
-fn keyed(order: &Order, number: u8, card_mark: [u8; 2]) -> Keyed {
+fn keyed(order: &Order, attempt: u8, card_mark: [u8; 2]) -> Keyed {
     let scope = &order.caller.user.scope;
     let expected_total = order.expected_total.map(|total| total.0.to_be_bytes());
     let mut request = vec![&b"make purchase"[..], &card_mark[..]];
-    // Only where it is given: a request without it stays the same to those that remember it.
+    // Appended only if present, so that stored fingerprints of requests without it still match.
     request.extend(expected_total.iter().map(|total| &total[..]));
-    match number {
+    match attempt {
         0 => order.key.idempotency(scope, &request),
-        _ => order.key.idempotency(&scope.within("try", number.into()), &request),
+        _ => order.key.idempotency(&scope.within("try", attempt.into()), &request),
     }
 }
 
-fn may_be_tried_again(aborted: &customer::Purchase) -> bool {
-    let passing = |code| matches!(code, Code::Unavailable | Code::RateLimited);
-    aborted.reason.as_ref().is_some_and(|reason| passing(reason.code()))
+fn is_retryable(aborted: &customer::Purchase) -> bool {
+    let is_transient = |code| matches!(code, Code::Unavailable | Code::RateLimited);
+    aborted.reason.as_ref().is_some_and(|reason| is_transient(reason.code()))
 }
 
-/// What the buyer is told of a purchase that has ended.
+/// The response for a completed or aborted purchase.
 fn outcome(ended: customer::Purchase) -> Result<customer::Purchase, Problem> {
     match ended.reason {
         None if ended.state() == PurchaseState::Completed => Ok(ended),

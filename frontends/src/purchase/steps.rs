@@ -1,4 +1,4 @@
-//! The steps of a purchase. Each is idempotent by the purchase's id, and can be taken by anybody who knows it.
+//! The saga's steps. Each is idempotent by purchase id, so any frontend may run it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,35 +20,33 @@ use crate::databases::{Databases, Failure, expected};
 use crate::payment::{Card, Payment, PaymentError};
 use crate::purchase::{id_text, uuid};
 
-/// Between two tries to reach the financial service: from, up to.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+/// Initial and maximum backoff between calls to the financial service.
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
-/// What has become of the payment, as far as whoever turns back knows.
+/// Whether the card may have been charged, which decides if compensation owes a void.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Charge {
-    /// It was declined, or never asked for and can't be any more.
+    /// The payment was declined, or was never requested and no longer can be.
     Impossible,
-    /// This run could reserve nothing, so it is asked for only if another run of the same purchase reserves later.
+    /// This run failed to reserve, so only a concurrent run that succeeds can charge.
     IfReserved,
-    /// It may have been approved, by this run or by an earlier one.
+    /// This run or an earlier one may have obtained an approval.
     Possible,
 }
 
-/// What came of asking for the payment.
+/// The result of [`Steps::authorize`].
 pub enum Authorized {
     Approved(String),
     Declined,
     /// There was no decision in time.
-    Unclear,
+    Unknown,
 }
 
-/// Why a step was not taken. The purchase stands where it stood.
+/// A failure to settle. The void is still owed.
 #[derive(Debug, thiserror::Error)]
-pub enum Stuck {
-    /// A database did not do its part.
+pub enum SettleError {
     #[error("{0}")]
     Database(#[from] Failure),
-    /// The financial service did not confirm a void.
     #[error("{0}")]
     Payment(#[from] PaymentError),
 }
@@ -57,23 +55,22 @@ pub enum Stuck {
 #[derive(Clone)]
 pub struct Steps {
     app: Arc<App>,
-    /// What was begun is seen through: turning back costs an overloaded database more than going on.
+    /// Waits out overload, because compensating would cost the database more than continuing.
     databases: Databases,
     id: Bytes,
 }
 
 impl Steps {
-    /// Of the purchase with this id.
     pub fn new(app: &Arc<App>, id: &Bytes) -> Self {
         Steps { app: Arc::clone(app), databases: app.databases.patient(), id: id.clone() }
     }
 
-    /// The purchase's id, and that of its payment.
+    /// The purchase id, which is also the payment's transaction id.
     pub fn id_text(&self) -> String {
         id_text(&self.id)
     }
 
-    /// Takes the stock out of the shelves, and fixes its prices.
+    /// Holds the stock and fixes its prices.
     pub async fn reserve(
         &self,
         purchase: &customer::Purchase,
@@ -89,27 +86,27 @@ impl Steps {
         self.product(command, deadline, "reserved").await
     }
 
-    /// Asks for the payment until there is an answer. Asking twice is safe: the financial service knows it by its id.
+    /// Requests the payment until it is decided. The financial service deduplicates retries by id.
     ///
-    /// It is not asked for after the deadline: a run that stood still for minutes may hold a second reservation, since its purchase
-    /// has ended without it and the first one is forgotten.
+    /// Sends nothing after the deadline. A run that stalled for minutes may hold a second reservation, made
+    /// after its purchase ended and the first one was garbage-collected.
     pub async fn authorize(&self, card: &Card, amount: Cents, deadline: Instant) -> Authorized {
         let transaction_id = self.id_text();
         let payment = Payment { transaction_id: &transaction_id, card, amount };
-        let mut tries = Tries::until(deadline);
+        let mut backoff = Backoff::until(deadline);
         let authorized = loop {
             if Instant::now() >= deadline {
                 tracing::warn!(purchase = transaction_id, "the payment deadline has passed");
-                break Authorized::Unclear;
+                break Authorized::Unknown;
             }
             match self.app.payments.authorize(&payment).await {
                 Ok(answer) if answer.approved => break Authorized::Approved(answer.authorization_id),
                 Ok(_) => break Authorized::Declined,
                 Err(PaymentError::Refused(why)) => {
                     tracing::warn!(why, purchase = transaction_id, "the financial service refuses a payment");
-                    break Authorized::Unclear;
+                    break Authorized::Unknown;
                 }
-                Err(error) if !tries.again(&error).await => break Authorized::Unclear,
+                Err(error) if !backoff.wait(&error).await => break Authorized::Unknown,
                 Err(_) => {}
             }
         };
@@ -117,7 +114,7 @@ impl Steps {
         authorized
     }
 
-    /// The stock is sold, and paid by this approved payment.
+    /// Commits the reservation, which sells the stock.
     pub async fn commit(&self, authorization_id: String, deadline: Instant) -> Result<Reservation, Failure> {
         let command = product::command::Body::CommitReservation(CommitReservation {
             purchase_id: self.id.clone(),
@@ -126,7 +123,7 @@ impl Steps {
         self.product(command, deadline, "committed").await
     }
 
-    /// Puts a purchase whose stock is sold into the history.
+    /// Records a committed purchase in the buyer's history.
     pub async fn complete(
         &self,
         sold: Reservation,
@@ -134,16 +131,16 @@ impl Steps {
     ) -> Result<customer::Purchase, Failure> {
         let command = customer::command::Body::CompletePurchase(CompletePurchase {
             purchase_id: self.id.clone(),
-            lines: sold.lines.into_iter().map(bought).collect(),
+            lines: sold.lines.into_iter().map(purchase_line).collect(),
             total_cents: sold.total_cents,
             authorization_id: sold.authorization_id,
         });
         self.customer(command, deadline, "completed").await
     }
 
-    /// Ends the purchase without its goods: first the reservation, which decides, and then what hangs on it. If the stock was
-    /// sold after all, by somebody else or by an attempt whose answer was lost, the purchase is completed.
-    pub async fn turn_back(
+    /// Releases the reservation, then aborts the purchase. Completes it instead if the reservation was
+    /// already committed, by another run or by a call whose response was lost.
+    pub async fn compensate(
         &self,
         reason: Refusal,
         charge: Charge,
@@ -157,7 +154,7 @@ impl Steps {
         }
         let void_owed = match charge {
             Charge::Impossible => false,
-            // What was never reserved is only marked as released, without lines, and can't be reserved any more.
+            // Releasing an unknown id leaves a tombstone without lines, which rejects a later reserve.
             Charge::IfReserved => !reservation.lines.is_empty(),
             Charge::Possible => true,
         };
@@ -169,17 +166,17 @@ impl Steps {
         self.customer(command, deadline, "aborted").await
     }
 
-    /// Makes sure that nothing is or will be charged for an aborted purchase, and puts that on record.
-    pub async fn settle(&self, deadline: Instant) -> Result<customer::Purchase, Stuck> {
+    /// Voids the payment of an aborted purchase, and records the void.
+    pub async fn settle(&self, deadline: Instant) -> Result<customer::Purchase, SettleError> {
         let transaction_id = self.id_text();
-        let mut tries = Tries::until(deadline);
+        let mut backoff = Backoff::until(deadline);
         loop {
             let error = match self.app.payments.void(&transaction_id).await {
                 Ok(true) => break,
                 Ok(false) => PaymentError::Unknown("it says that the payment is not void".into()),
                 Err(error) => error,
             };
-            if !tries.again(&error).await {
+            if !backoff.wait(&error).await {
                 return Err(error.into());
             }
         }
@@ -193,14 +190,14 @@ impl Steps {
         &self,
         command: product::command::Body,
         deadline: Instant,
-        done: &'static str,
+        crash_point: &'static str,
     ) -> Result<Reservation, Failure> {
         let answer = self.databases.change_product(deadline, None, command).await;
         if matches!(answer, Err(Failure::Refused(_))) {
             crash::point("refused", uuid(&self.id)).await;
         }
         let reservation = answer?;
-        crash::point(done, uuid(&self.id)).await;
+        crash::point(crash_point, uuid(&self.id)).await;
         expected!(product::Reservation, reservation)
     }
 
@@ -208,45 +205,45 @@ impl Steps {
         &self,
         command: customer::command::Body,
         deadline: Instant,
-        done: &'static str,
+        crash_point: &'static str,
     ) -> Result<customer::Purchase, Failure> {
         let purchase = self.databases.change_customer(deadline, None, command).await?;
-        crash::point(done, uuid(&self.id)).await;
+        crash::point(crash_point, uuid(&self.id)).await;
         expected!(customer::Purchase, purchase)
     }
 }
 
-/// Whether anything is left to do for a purchase.
+/// Whether the purchase needs no further step.
 pub fn is_settled(purchase: &customer::Purchase) -> bool {
     purchase.state() == PurchaseState::Completed
         || purchase.state() == PurchaseState::Aborted && !purchase.void_owed
 }
 
-/// Tries to reach the financial service, with growing pauses in between.
-struct Tries {
+/// Exponential backoff with jitter, up to a deadline.
+struct Backoff {
     deadline: Instant,
     pause: Duration,
 }
 
-impl Tries {
+impl Backoff {
     fn until(deadline: Instant) -> Self {
-        Tries { deadline, pause: PAUSES.0 }
+        Backoff { deadline, pause: BACKOFF.0 }
     }
 
-    /// After a try that failed: waits, and says whether there is time for another one.
-    async fn again(&mut self, error: &PaymentError) -> bool {
+    /// Sleeps before the next attempt, or returns false if there is no time for one.
+    async fn wait(&mut self, error: &PaymentError) -> bool {
         if Instant::now() + self.pause >= self.deadline {
             tracing::warn!(%error, "giving up on the financial service");
             return false;
         }
         tracing::debug!(%error, "retrying the call to the financial service");
         tokio::time::sleep(self.pause.mul_f64(rand::random_range(0.5..1.0))).await;
-        self.pause = (self.pause * 2).min(PAUSES.1);
+        self.pause = (self.pause * 2).min(BACKOFF.1);
         true
     }
 }
 
-fn bought(line: ReservedLine) -> PurchaseLine {
+fn purchase_line(line: ReservedLine) -> PurchaseLine {
     PurchaseLine {
         item: line.item,
         quantity: line.quantity,
@@ -266,7 +263,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn no_payment_is_asked_for_after_the_deadline() {
+    async fn no_payment_is_requested_after_the_deadline() {
         let financial = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = financial.local_addr().unwrap();
         let app = App::new(Role::Buyer, &standard_cluster("unused".into(), || address), None).unwrap();
@@ -278,7 +275,7 @@ mod tests {
             security_code: "1".into(),
         };
         let authorized = async |deadline| steps.authorize(&card, Cents(5), deadline).await;
-        assert!(matches!(authorized(Instant::now()).await, Authorized::Unclear));
+        assert!(matches!(authorized(Instant::now()).await, Authorized::Unknown));
         assert!(financial.accept().now_or_never().is_none(), "it was asked");
         tokio::select! {
             asked = financial.accept() => drop(asked.unwrap()),

@@ -19,10 +19,10 @@ use crate::rest::key::{IdempotencyKey, Scope};
 /// An account to be created.
 #[derive(ToSchema)]
 pub struct NewAccount {
-    /// Unique among the buyers, or among the sellers, whatever its case, width and spacing.
+    /// Unique within the role, ignoring case, width and spacing.
     #[schema(min_length = 1, max_length = 32)]
     username: String,
-    /// Only a hash of it is kept, made by argon2id and SHA-256.
+    /// Stored only as a hash (Argon2id and SHA-256).
     #[schema(min_length = 1, max_length = 128, value_type = String, format = Password)]
     password: Password,
     /// The name that others see.
@@ -88,10 +88,10 @@ pub async fn create_seller(
 
 async fn create(context: &Context, key: &IdempotencyKey, account: NewAccount) -> Result<u64, Problem> {
     let scope = Scope::new_accounts(context.role, context.address);
-    // The same for a repeat, so that its hash is the same too, and the repeat is known for one.
+    // A retry derives the same salt, so its hash and its fingerprint match.
     let salt = key.derive(&scope, format!("salt:{}", account.username).as_bytes());
     let password_hash = context.passwords.hash(context.address, account.password, salt).await?;
-    let context = &context.afresh();
+    let context = &context.renew_deadline();
     let (username, display_name) = (account.username, account.display_name);
     let idempotency = key.idempotency(
         &scope,
@@ -102,7 +102,7 @@ async fn create(context: &Context, key: &IdempotencyKey, account: NewAccount) ->
     let created =
         context.databases.change_customer(context.deadline, Some(idempotency.clone()), command).await?;
     let user = expected!(customer::AccountCreated, created)?.user_id;
-    // Only now there is somebody whose key it can be.
+    // The key can be claimed only once the user exists.
     context.claim_if_possible(key, user, &idempotency).await?;
     Ok(user)
 }

@@ -1,5 +1,5 @@
-//! The active cart of a buyer's session. The customer database has its lines; names, prices and stock are looked up in the
-//! product database each time it is shown.
+//! A session's cart. The customer database stores its lines; names, prices and stock are read from the
+//! product database for each response.
 
 use std::collections::HashMap;
 
@@ -22,8 +22,8 @@ use crate::rest::query::{NoQuery, RawQuery};
 use crate::rest::search;
 use crate::rest::token::Token;
 
-/// The name of what was taken off sale: nobody knows any more what it was called.
-const NO_LONGER: &str = "(no longer available)";
+/// Shown for a removed item, whose name is no longer stored.
+const REMOVED_ITEM_NAME: &str = "(no longer available)";
 
 /// A cart as it would be bought now.
 #[derive(Debug, Serialize, ToSchema)]
@@ -33,7 +33,7 @@ pub struct Cart {
     /// At current prices, excluding items that are off sale.
     #[schema(example = "24.68")]
     pub total: String,
-    /// The version of the saved cart; 0: it was never saved.
+    /// The version of the saved cart, or 0 if none was saved.
     pub saved_version: u64,
 }
 
@@ -43,7 +43,7 @@ pub struct CartLine {
     /// The item.
     #[schema(example = "3-17")]
     pub item_id: String,
-    /// What it is called; "(no longer available)" if it was taken off sale.
+    /// The item's name; "(no longer available)" if it was taken off sale.
     pub name: String,
     /// The price of a unit now; "0.00" if it was taken off sale.
     #[schema(example = "12.34")]
@@ -54,7 +54,7 @@ pub struct CartLine {
     pub available: u64,
 }
 
-/// What to put into the cart.
+/// Units to add to the cart.
 #[derive(ToSchema)]
 pub struct CartAddition {
     #[schema(value_type = String, example = "3-17")]
@@ -83,14 +83,13 @@ pub async fn show(
     token: Token,
     query: Result<NoQuery, Problem>,
 ) -> Result<Json<Cart>, Problem> {
-    let question = customer::query::Body::GetCart(GetCart { token_hash: token.hash() });
+    let get = customer::query::Body::GetCart(GetCart { token_hash: token.hash() });
     let cart = async {
         query?;
-        let cart =
-            expected!(customer::Cart, context.databases.ask_customer(context.deadline, question).await?)?;
+        let cart = expected!(customer::Cart, context.databases.query_customer(context.deadline, get).await?)?;
         with_items(&context, &context.databases, cart, None).await
     };
-    context.within(&token, cart).await.map(Json)
+    context.in_session(&token, cart).await.map(Json)
 }
 
 /// Put units of an item into the cart: no more than are in stock.
@@ -107,7 +106,7 @@ pub async fn add(
     key: Result<IdempotencyKey, Problem>,
     fields: Result<Fields, Problem>,
 ) -> Result<Json<Cart>, Problem> {
-    let (context, fields) = (context.afresh(), arrived(fields)?);
+    let (context, fields) = (context.renew_deadline(), arrived(fields)?);
     let stock = async {
         let (key, addition) = (key?, CartAddition::read(fields?)?);
         let item = search::item(&context, addition.item_id).await?;
@@ -121,10 +120,10 @@ pub async fn add(
         token_hash: caller.token.hash(),
         item: Some(addition.item_id),
         quantity: addition.quantity,
-        // What is not on sale is sent all the same: a repeat gets the first answer, whatever is on sale by then.
+        // Sent even for a missing item, so that a retry gets the first response.
         available: item.as_ref().map(|item| item.quantity),
     });
-    let added = context.act(&caller, idempotency, command).await?;
+    let added = context.execute_as(&caller, idempotency, command).await?;
     changed(&context, expected!(customer::Cart, added)?, item).await
 }
 
@@ -163,7 +162,7 @@ pub async fn remove(
         item: Some(item),
         quantity,
     });
-    let removed = context.act(&caller, idempotency, command).await?;
+    let removed = context.execute_as(&caller, idempotency, command).await?;
     changed(&context, expected!(customer::Cart, removed)?, None).await
 }
 
@@ -181,12 +180,13 @@ pub async fn clear(
     let (caller, key) = context.caller(token, async { query.and(body).and(key) }).await?;
     let idempotency = key.idempotency(&caller.user.scope, &[b"clear cart"]);
     let command = command::Body::ClearCart(ClearCart { token_hash: caller.token.hash() });
-    let done = context.act(&caller, idempotency, command).await?;
+    let done = context.execute_as(&caller, idempotency, command).await?;
     expected!(customer::Done, done)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// A cart that was changed just now: if it can't be shown, nobody may be told that nothing happened. So that is waited for.
+/// Renders the cart after a mutation. It has taken effect, so this waits out overload and never reports that
+/// nothing happened.
 async fn changed(
     context: &Context,
     cart: customer::Cart,
@@ -198,7 +198,8 @@ async fn changed(
         .map_err(|_| Problem::outcome_unknown())
 }
 
-/// A cart with what is on sale of it. Nobody is asked for the item that this very request has seen: most carts have only that one.
+/// Joins the cart with its items. `seen` was already read by this request, which saves the query for most
+/// carts.
 async fn with_items(
     context: &Context,
     databases: &Databases,
@@ -209,9 +210,9 @@ async fn with_items(
     let is_seen = |id: &ItemId| items.iter().any(|item| item.id.as_ref() == Some(id));
     let ids: Vec<ItemId> = cart.lines.iter().filter_map(|line| line.item).filter(|id| !is_seen(id)).collect();
     if !ids.is_empty() {
-        let question = product::query::Body::GetItems(GetItems { ids });
+        let query = product::query::Body::GetItems(GetItems { ids });
         items.extend(
-            expected!(product::Items, databases.ask_product(context.deadline, question).await?)?.items,
+            expected!(product::Items, databases.query_product(context.deadline, query).await?)?.items,
         );
     }
     Ok(join(cart, items))
@@ -228,7 +229,7 @@ fn join(cart: customer::Cart, items: Vec<product::Item>) -> Cart {
         total.0 = total.0.saturating_add(price.0.saturating_mul(line.quantity.into()));
         CartLine {
             item_id: id.to_string(),
-            name: item.map_or_else(|| NO_LONGER.to_owned(), |item| item.name.clone()),
+            name: item.map_or_else(|| REMOVED_ITEM_NAME.to_owned(), |item| item.name.clone()),
             price: price.to_string(),
             quantity: line.quantity,
             available: item.map_or(0, |item| item.quantity),
@@ -243,7 +244,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_taken_off_sale_stays_in_the_cart_but_counts_for_nothing() {
+    fn a_removed_item_stays_in_the_cart_but_not_in_the_total() {
         let id = |number| Some(ItemId { category: 3, number });
         let line = |number, quantity| customer::CartLine { item: id(number), quantity };
         let cart = customer::Cart { lines: vec![line(1, 2), line(2, 5)], saved_version: 4 };

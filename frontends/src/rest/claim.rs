@@ -1,9 +1,9 @@
-//! One key, one request, though there are two databases that don't ask each other.
+//! Key claims, which detect reuse of an idempotency key across the two independent databases.
 //!
-//! A user's keys are at home in the database that executes most of what the user asks for: a buyer's in the customer database,
-//! a seller's in the product database. A request that is executed elsewhere claims its key at home, and so do logins, logouts and the
-//! creation of accounts, which are remembered apart from what a user does. A key that [says what it is for](agora_proto::Purpose)
-//! needs no claim, nor does that of a client session.
+//! A user's keys have a home database: customer for buyers, product for sellers. A request executed in the
+//! other one also claims its key at home. So do logins, logouts and account creation, which are deduplicated
+//! in separate scopes. Keys with a [purpose prefix](agora_proto::Purpose) and keys of client sessions need no
+//! claim.
 
 use agora_db_client::CallError;
 use agora_proto::common::{ClaimKey, Code, Role};
@@ -15,17 +15,17 @@ use crate::problem::Problem;
 use crate::rest::key::{IdempotencyKey, Scope};
 
 impl Context {
-    /// Has a buyer's key serve for this request alone, if the session has not ended.
+    /// Claims a buyer's key for this request, and checks the session.
     ///
     /// # Errors
-    /// `invalid_session`, `idempotency_key_reused`, or the database at home can't take it now; nothing happened.
+    /// `invalid_session`, `idempotency_key_reused`, or the home database is unavailable. Nothing happened.
     pub async fn claim(&self, key: &IdempotencyKey, caller: &Caller, request: &Keyed) -> Result<(), Problem> {
-        let Some(claim) = self.at_home(key, caller.user.id, request) else {
+        let Some(claim) = self.home_claim(key, caller.user.id, request) else {
             return self.user(&caller.token).await.map(drop);
         };
-        let claimed = self.act(caller, claim, customer::command::Body::ClaimKey(ClaimKey {})).await;
+        let claimed = self.execute_as(caller, claim, customer::command::Body::ClaimKey(ClaimKey {})).await;
         claimed.map(drop).map_err(|failure| match failure {
-            // A claim that did take effect is there for a repeat, and changes nothing else.
+            // An applied claim is harmless: a retry matches it.
             Failure::Call(CallError::OutcomeUnknown(_)) => {
                 Problem::unavailable("the database can't be reached now; nothing happened")
             }
@@ -33,24 +33,24 @@ impl Context {
         })
     }
 
-    /// The same for what begins or ends a session. Nobody is to be kept from that because the database at home is full or can't be
-    /// reached: then the key stays unclaimed. A buyer's is claimed by the command itself, which is to be given what this returns.
+    /// A best-effort claim for a command that opens or ends sessions, which an unavailable home database must
+    /// not block. A buyer's claim is returned, to be piggybacked on the command.
     ///
     /// # Errors
     /// `idempotency_key_reused`.
-    pub async fn claim_along(
+    pub async fn claim_for_session(
         &self,
         key: &IdempotencyKey,
         user: u64,
         request: &Keyed,
     ) -> Result<Option<Keyed>, Problem> {
         if self.role == Role::Buyer {
-            return Ok(self.at_home(key, user, request));
+            return Ok(self.home_claim(key, user, request));
         }
         self.claim_if_possible(key, user, request).await.map(|()| None)
     }
 
-    /// Has the key serve for this request alone, unless the database at home is full or can't be reached.
+    /// Claims the key, unless the home database is full or unreachable.
     ///
     /// # Errors
     /// `idempotency_key_reused`.
@@ -60,8 +60,8 @@ impl Context {
         user: u64,
         request: &Keyed,
     ) -> Result<(), Problem> {
-        let Some(claim) = self.at_home(key, user, request) else { return Ok(()) };
-        let deadline = self.hurried().deadline;
+        let Some(claim) = self.home_claim(key, user, request) else { return Ok(()) };
+        let deadline = self.halve_deadline().deadline;
         let claimed = if self.role == Role::Buyer {
             let body = customer::command::Body::ClaimKey(ClaimKey {});
             self.databases.change_customer(deadline, Some(claim), body).await.map(drop)
@@ -77,10 +77,10 @@ impl Context {
         }
     }
 
-    /// What the user's key is known by at home, if it needs a claim there.
-    fn at_home(&self, key: &IdempotencyKey, user: u64, request: &Keyed) -> Option<Keyed> {
+    /// The claim for the home database, if the key needs one.
+    fn home_claim(&self, key: &IdempotencyKey, user: u64, request: &Keyed) -> Option<Keyed> {
         let mut claim = key.idempotency(&Scope::user(self.role, user), &[]);
         claim.hashes.fingerprint = request.hashes.fingerprint.clone();
-        key.may_serve_others().then_some(claim)
+        key.needs_claim().then_some(claim)
     }
 }

@@ -30,9 +30,11 @@ pub fn new_password(context: &Context, fields: &mut Fields, name: &str) -> Resul
 /// For the account of this username or, if that is empty, of this id.
 pub async fn challenge(context: &Context, username: &str, user_id: u64) -> Result<Challenge, Failure> {
     let (role, source) = (context.role.into(), context.address.owner());
-    let question =
-        query::Body::GetChallenge(GetChallenge { role, username: username.into(), user_id, source });
-    expected!(customer::Challenge, context.databases.ask_customer(context.afresh().deadline, question).await?)
+    let query = query::Body::GetChallenge(GetChallenge { role, username: username.into(), user_id, source });
+    expected!(
+        customer::Challenge,
+        context.databases.query_customer(context.renew_deadline().deadline, query).await?
+    )
 }
 
 /// Runs Argon2. The caller must not reveal the result before the database has seen the proof.

@@ -1,8 +1,8 @@
-//! Opaque cursors: where the next page of a listing begins.
+//! Opaque pagination cursors.
 //!
-//! A cursor is hex of: version, kind of listing, position (two numbers), and a check over these and over what the listing was
-//! asked for. The check is no secret: it tells a cursor of this listing from one of another, and from a mistyped one. A
-//! forged one gains nothing, because a cursor only says where to go on in what the caller may see anyway.
+//! A cursor is the hex of a version, the kind of listing, a position, and a checksum over these and the
+//! listing's filter. The checksum catches typos and cursors of other listings. It is not a MAC: a forged
+//! cursor only seeks within results that the caller may read anyway.
 
 use agora_proto::key_hash;
 
@@ -25,16 +25,16 @@ pub enum Listing {
     Sales = 4,
 }
 
-/// Where a listing goes on: two numbers, whose sense each listing knows.
+/// A sort key, which each listing interprets.
 pub type Position = (u64, u64);
 
-/// The text of a cursor. `asked_for` is what the listing's pages must have in common.
-pub fn encode(listing: Listing, asked_for: &[u8], position: Position) -> String {
+/// `filter` identifies the query, and must be the same for all of its pages.
+pub fn encode(listing: Listing, filter: &[u8], position: Position) -> String {
     let mut bytes = Vec::with_capacity(BYTES);
     bytes.extend([VERSION, listing as u8]);
     bytes.extend(position.0.to_be_bytes());
     bytes.extend(position.1.to_be_bytes());
-    let check = key_hash(&[b"cursor", &bytes, asked_for]);
+    let check = key_hash(&[b"cursor", &bytes, filter]);
     bytes.extend(&check[..CHECK_BYTES]);
     let mut text = String::with_capacity(2 * BYTES);
     for byte in bytes {
@@ -45,13 +45,10 @@ pub fn encode(listing: Listing, asked_for: &[u8], position: Position) -> String 
     text
 }
 
-/// The position that a cursor stands for.
-///
-/// # Errors
-/// It is no cursor of this listing, asked for like this.
-pub fn decode(listing: Listing, asked_for: &[u8], text: &str) -> Result<Position, Problem> {
+/// Fails unless the cursor was encoded with the same listing and filter.
+pub fn decode(listing: Listing, filter: &[u8], text: &str) -> Result<Position, Problem> {
     read(text)
-        .filter(|position| encode(listing, asked_for, *position) == text)
+        .filter(|position| encode(listing, filter, *position) == text)
         .ok_or_else(|| Problem::field("cursor", "this is not the next_cursor of a page of this listing"))
 }
 
@@ -73,8 +70,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_cursor_leads_back_to_its_position(a: u64, b: u64, n in 0_usize..3, asked: Vec<u8>) {
-            prop_assert_eq!(decode(LISTINGS[n], &asked, &encode(LISTINGS[n], &asked, (a, b))), Ok((a, b)));
+        fn a_cursor_round_trips(a: u64, b: u64, n in 0_usize..3, filter: Vec<u8>) {
+            prop_assert_eq!(decode(LISTINGS[n], &filter, &encode(LISTINGS[n], &filter, (a, b))), Ok((a, b)));
         }
 
         #[test]
@@ -95,8 +92,8 @@ mod tests {
     #[test]
     fn a_cursor_of_another_listing_or_another_search_is_refused() {
         let cursor = encode(Listing::Search, b"lamps", (1, 2));
-        for (listing, asked) in [(Listing::OwnItems, &b"lamps"[..]), (Listing::Search, b"chairs")] {
-            let problem = decode(listing, asked, &cursor).unwrap_err();
+        for (listing, filter) in [(Listing::OwnItems, &b"lamps"[..]), (Listing::Search, b"chairs")] {
+            let problem = decode(listing, filter, &cursor).unwrap_err();
             assert_eq!((problem.code(), problem.at_fault()), ("invalid_field", Some("cursor")));
         }
     }

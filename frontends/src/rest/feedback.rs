@@ -1,4 +1,4 @@
-//! `PUT /items/{item_id}/feedback`: a buyer's standing vote on an item.
+//! `PUT /items/{item_id}/feedback`: one replaceable vote per buyer and item.
 
 use agora_proto::product::{GiveFeedback, Vote, command};
 use axum::Json;
@@ -20,12 +20,12 @@ pub struct NewVote {
     vote: Vote,
 }
 
-/// All standing votes on an item.
+/// An item's vote totals.
 #[derive(Serialize, ToSchema)]
 pub struct ItemVotes {
-    /// Buyers who like it.
+    /// The number of up votes.
     thumbs_up: u64,
-    /// Buyers who do not.
+    /// The number of down votes.
     thumbs_down: u64,
 }
 
@@ -43,8 +43,8 @@ pub async fn give(
     key: Result<IdempotencyKey, Problem>,
     fields: Result<Fields, Problem>,
 ) -> Result<Json<ItemVotes>, Problem> {
-    // Time anew, now that the body is there. The claim looks at the session.
-    let (context, fields) = (context.afresh(), arrived(fields)?);
+    // Restart the deadline now that the body has arrived. The claim below checks the session.
+    let (context, fields) = (context.renew_deadline(), arrived(fields)?);
     let request = async {
         let (key, mut fields, item) = (key?, fields?, path.item()?);
         let new = NewVote { vote: fields.one_of("vote", &[("up", Vote::Up), ("down", Vote::Down)])? };
@@ -56,7 +56,7 @@ pub async fn give(
     let request: [&[u8]; 3] = [b"give feedback", text.as_bytes(), new.vote.as_str_name().as_bytes()];
     let idempotency = key.idempotency(&caller.user.scope, &request);
     context.claim(&key, &caller, &idempotency).await?;
-    let context = context.afresh();
+    let context = context.renew_deadline();
     let command = command::Body::GiveFeedback(GiveFeedback {
         buyer_id: caller.user.id,
         item: Some(item),

@@ -19,7 +19,7 @@ use crate::rest::query::RawQuery;
 
 const FILE_BYTES: usize = 4 << 20;
 
-/// What importing a file takes.
+/// The calls that would import a file.
 #[derive(Serialize, ToSchema)]
 pub struct ImportPlan {
     /// The items to register, in the file's order. Empty if there are problems.
@@ -67,8 +67,8 @@ pub async fn plan_import(
     body: Body,
 ) -> Result<Response, Problem> {
     let busy = || Problem::unavailable("too many imports in flight; nothing happened");
-    let admitted =
-        caller.and_then(|caller| Ok((caller, context.imports.take(context.address).ok_or_else(busy)?)));
+    let admitted = caller
+        .and_then(|caller| Ok((caller, context.import_limit.try_acquire(context.address).ok_or_else(busy)?)));
     // A rejected upload is drained, so that its sender sees the response instead of a reset.
     let file = receive_up_to(body, if admitted.is_ok() { FILE_BYTES } else { 0 }).await;
     let ((caller, permit), file, mut query) = (admitted?, file?, query.read()?);
@@ -77,7 +77,7 @@ pub async fn plan_import(
         _ => LongNames::Refuse,
     };
     query.finish()?;
-    let listed = listed(&context.patient(), caller.user.id).await?;
+    let listed = listed(&context.extend_deadline(), caller.user.id).await?;
     let planning = tokio::task::spawn_blocking(move || {
         let _permit = permit;
         let catalog = Catalog::read(&file, long_names).map_err(Problem::malformed)?;
@@ -109,7 +109,7 @@ async fn listed(context: &Context, seller_id: u64) -> Result<Listings, Problem> 
         let list =
             query::Body::ListItemsOfSeller(ListItemsOfSeller { seller_id, limit: PAGE_ITEMS_MAX, after });
         let page =
-            expected!(product::ItemPage, context.databases.ask_product(context.deadline, list).await?)?;
+            expected!(product::ItemPage, context.databases.query_product(context.deadline, list).await?)?;
         listings.extend(page.items.into_iter().map(|item| (item.id.unwrap_or_default(), row(item))));
         after = page.next_item;
         if after.is_none() {

@@ -1,7 +1,7 @@
-//! A seller's items: put on sale, listed, re-priced, restocked, taken off sale.
+//! A seller's operations on items.
 //!
-//! The product database knows no sessions. So the session of whoever changes anything is looked up here, once the whole request is
-//! there: its body may come long after its head, and after a logout.
+//! The product database knows no sessions, so mutations authenticate here. They do so after the body has
+//! arrived, because a slow body may arrive after a logout.
 
 use agora_proto::Cents;
 use agora_proto::common::ItemId;
@@ -25,8 +25,8 @@ use crate::rest::cursor::{self, Listing};
 use crate::rest::key::IdempotencyKey;
 use crate::rest::path::PathId;
 use crate::rest::query::{NoQuery, RawQuery};
-use crate::rest::shapes::{CONDITIONS, Item, ItemPage, ItemUnits, Keyword};
 use crate::rest::token::Token;
+use crate::rest::types::{CONDITIONS, Item, ItemPage, ItemUnits, Keyword};
 
 const MOST_UNITS: i64 = UNITS_MAX.cast_signed();
 
@@ -37,7 +37,7 @@ pub struct NewItem {
     name: String,
     #[schema(maximum = 2_147_483_647)]
     category: u32,
-    /// Search keywords: at most five, of at most eight characters each. Neither case nor order tells items apart.
+    /// At most five search keywords of at most eight characters each. Case and order are ignored.
     #[schema(max_items = 5, value_type = Vec<Keyword>)]
     keywords: Vec<String>,
     #[schema(value_type = String)]
@@ -127,13 +127,15 @@ impl ItemEdit {
 /// A change of the number of units on sale.
 #[derive(ToSchema)]
 pub struct UnitsChange {
-    /// Units to add; below 0: to take away.
+    /// Units to add, or to remove if negative.
     #[schema(example = -3, minimum = -1_000_000_000, maximum = 1_000_000_000)]
     delta: i64,
 }
 
-/// Put an item on sale. One that equals one of yours in name, category, keywords, condition and price is added to that one;
-/// keywords are equal whatever their case and order.
+/// Put an item on sale.
+///
+/// If you already sell one with the same name, category, keywords, condition and price, the units are added
+/// to it. The case and order of keywords are ignored.
 #[utoipa::path(post, path = "/v1/items", operation_id = "register_item", tag = "items",
     security(("session" = [])), request_body = NewItem, responses(
     (status = 201, description = "It is on sale", body = ItemUnits),
@@ -146,7 +148,7 @@ pub async fn register(
     fields: Result<Fields, Problem>,
 ) -> Result<(StatusCode, Json<ItemUnits>), Problem> {
     let fields = arrived(fields)?;
-    let (context, user) = context.user_afresh(&token).await?;
+    let (context, user) = context.user_after_body(&token).await?;
     let (key, item) = (key?, NewItem::read(fields?)?);
     let keywords: Vec<&[u8]> = item.keywords.iter().map(String::as_bytes).collect();
     let request: [&[u8]; 7] = [
@@ -184,10 +186,8 @@ pub async fn list(context: Context, caller: Caller, query: RawQuery) -> Result<J
     let limit = query.limit()?;
     let after = query.one("cursor")?.map(|text| item_of(&text)).transpose()?;
     query.finish()?;
-    let question =
-        query::Body::ListItemsOfSeller(ListItemsOfSeller { seller_id: caller.user.id, limit, after });
-    let page =
-        expected!(product::ItemPage, context.databases.ask_product(context.deadline, question).await?)?;
+    let query = query::Body::ListItemsOfSeller(ListItemsOfSeller { seller_id: caller.user.id, limit, after });
+    let page = expected!(product::ItemPage, context.databases.query_product(context.deadline, query).await?)?;
     let next =
         page.next_item.map(|id| cursor::encode(Listing::OwnItems, b"", (id.category.into(), id.number)));
     Ok(Json(ItemPage { items: page.items.into_iter().map(Item::from).collect(), next_cursor: next }))
@@ -215,7 +215,7 @@ pub async fn edit(
     fields: Result<Fields, Problem>,
 ) -> Result<Json<Item>, Problem> {
     let fields = arrived(fields)?;
-    let (context, user) = context.user_afresh(&token).await?;
+    let (context, user) = context.user_after_body(&token).await?;
     let (key, fields, item) = (key?, fields?, path.item()?);
     let (idempotency, command) = ItemEdit::read(fields)?.command(&key, &user, item)?;
     let changed = context.databases.change_product(context.deadline, Some(idempotency), command).await?;
@@ -238,7 +238,7 @@ pub async fn update_units(
     fields: Result<Fields, Problem>,
 ) -> Result<Json<ItemUnits>, Problem> {
     let fields = arrived(fields)?;
-    let (context, user) = context.user_afresh(&token).await?;
+    let (context, user) = context.user_after_body(&token).await?;
     let (key, mut fields, item) = (key?, fields?, path.item()?);
     let wanted = UnitsChange { delta: fields.integer("delta", -MOST_UNITS..=MOST_UNITS)? };
     fields.finish()?;
@@ -268,7 +268,7 @@ pub async fn remove(
     fields: Result<NoFields, Problem>,
 ) -> Result<StatusCode, Problem> {
     let fields = arrived(fields)?;
-    let (context, user) = context.user_afresh(&token).await?;
+    let (context, user) = context.user_after_body(&token).await?;
     let (NoQuery, key, NoFields) = (query?, key?, fields?);
     let item = path.item()?;
     let idempotency = key.idempotency(&user.scope, &[b"take off sale", item.to_string().as_bytes()]);

@@ -1,4 +1,4 @@
-//! `Idempotency-Key`: what makes a repeated mutation take effect once.
+//! The `Idempotency-Key` header, which makes a retried mutation take effect once.
 
 use agora_proto::common::{Code, Idempotency, Role};
 use agora_proto::limits::IDEMPOTENCY_KEY_CHARS;
@@ -13,21 +13,20 @@ use crate::problem::Problem;
 use crate::rest::token::Token;
 use crate::server::rates::Client;
 
-/// The header's name, as problems name it.
 pub const HEADER: &str = "Idempotency-Key";
 
-/// The caller's key, or one made up for this request: then only what the frontend itself repeats is a repeat.
+/// The caller's key or, if there is none, a random one that deduplicates only the frontend's own retries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdempotencyKey {
     key: Vec<u8>,
     given: bool,
 }
 
-/// Within whom keys are told apart: two users may well use the same one.
+/// A namespace of keys, so that two users can use the same key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scope {
     name: String,
-    /// Whose share of the deduplication budget they take. 0: the database finds the user.
+    /// The owner whose deduplication budget is charged. If 0, the database resolves the user.
     owner: u64,
 }
 
@@ -37,22 +36,22 @@ impl Scope {
         Scope { name: format!("{}:{id}", role.as_str_name()), owner: role.owner(id) }
     }
 
-    /// The keys for new accounts: whose an account will be nobody knows yet, so all who create one share them.
+    /// Shared by all account creations of a role, because the user does not exist yet.
     pub fn new_accounts(role: Role, address: Client) -> Self {
         Scope { name: format!("new accounts:{}", role.as_str_name()), owner: address.owner() }
     }
 
-    /// What a user's logins are remembered by.
+    /// A user's logins.
     pub fn logins(role: Role, user_id: u64) -> Self {
         Scope { name: format!("logins:{}:{user_id}", role.as_str_name()), owner: role.owner(user_id) }
     }
 
-    /// A numbered part of this scope, for keys that nobody gave.
+    /// A numbered sub-scope, for keys that the frontend derives.
     pub fn within(&self, part: &str, number: u64) -> Self {
         Scope { name: format!("{}:{part}:{number}", self.name), owner: self.owner }
     }
 
-    /// The keys of a session, which outlive it: its end can be repeated.
+    /// A session's keys. They outlive it, so that a logout can be retried.
     pub fn session(token: &Token) -> Self {
         let digits: String = token.hash().iter().map(|byte| format!("{byte:02x}")).collect();
         Scope { name: format!("session:{digits}"), owner: 0 }
@@ -75,7 +74,7 @@ impl<S: Send + Sync> FromRequestParts<S> for IdempotencyKey {
     }
 }
 
-/// What is asked for, if keys can say that they are for it.
+/// The route's purpose, if it has a reserved key prefix.
 fn purpose(request: &Parts) -> Option<Purpose> {
     match (request.method.as_str(), request.extensions.get::<MatchedPath>()?.as_str()) {
         ("POST", "/v1/sessions") => Some(Purpose::Login),
@@ -96,7 +95,7 @@ fn read(headers: &HeaderMap) -> Result<IdempotencyKey, Problem> {
     if values.next().is_some() {
         return wrong("may be given once");
     }
-    // Any text will do, also one that is not ASCII; what is not UTF-8 has as many characters as bytes, as in Latin-1.
+    // Any text is allowed. Invalid UTF-8 counts as Latin-1.
     let chars = std::str::from_utf8(key).map_or(key.len(), |text| text.chars().count());
     if !(1..=IDEMPOTENCY_KEY_CHARS).contains(&chars) {
         return wrong(&format!("must have 1 to {IDEMPOTENCY_KEY_CHARS} characters"));
@@ -129,13 +128,13 @@ impl IdempotencyKey {
         self.given
     }
 
-    /// Whether a request of another operation may come with it, too.
-    pub fn may_serve_others(&self) -> bool {
+    /// Whether the caller could reuse this key for another operation.
+    pub fn needs_claim(&self) -> bool {
         self.given && Purpose::of_key(&self.key).is_none() && Sequence::of_key(&self.key).is_none()
     }
 
-    /// What the databases remember the command by. `request` is the operation and what the caller asked for: only what
-    /// the caller itself gave, because a repeat through another frontend computes everything else anew.
+    /// The command's deduplication key and fingerprint. `request` must hold only the operation and the
+    /// caller's input, because anything else may differ on a retry.
     pub fn idempotency(&self, scope: &Scope, request: &[&[u8]]) -> Keyed {
         Keyed {
             hashes: Idempotency::new(&scope.name, &self.key, request),
@@ -144,7 +143,7 @@ impl IdempotencyKey {
         }
     }
 
-    /// Bytes that are the same for every repeat, and tell nothing of the key.
+    /// Derives bytes that are stable across retries and do not reveal the key.
     pub fn derive(&self, scope: &Scope, purpose: &[u8]) -> [u8; 16] {
         let digest = key_hash(&[purpose, scope.name.as_bytes(), &self.key]);
         let mut bytes = [0; 16];
@@ -180,13 +179,13 @@ mod tests {
     }
 
     #[test]
-    fn without_a_key_each_request_is_its_own() {
+    fn a_missing_key_is_generated_per_request() {
         let (one, other) = (read(&HeaderMap::new()).unwrap(), read(&HeaderMap::new()).unwrap());
         assert!(!one.is_given() && one != other);
     }
 
     #[test]
-    fn keys_of_two_users_and_two_requests_do_not_meet() {
+    fn scopes_and_fingerprints_do_not_collide() {
         let key = of(b"k").unwrap();
         let (buyer, seller) = (Scope::user(Role::Buyer, 1), Scope::user(Role::Seller, 1));
         assert_eq!(key.idempotency(&buyer, &[b"a"]), key.idempotency(&buyer, &[b"a"]));

@@ -1,8 +1,10 @@
-//! The REST interface: one file per group of resources, and one per thing that requests are made of.
+//! The REST API: one module per group of resources, and the extractors that they share.
 //!
-//! What every operation keeps to: whether the caller may ask is told before what is wrong with what it asks; a mutation
-//! happens only after both were found right; only what the caller itself gave makes up a request's fingerprint; and nothing
-//! of that is overlooked: what an operation does not know, in the query or the body, is refused.
+//! Every operation follows these rules:
+//! - Authentication errors take precedence over validation errors, so handlers take extractors as `Result`s.
+//! - Nothing changes until both checks have passed.
+//! - A request's fingerprint covers only the caller's input.
+//! - Unknown fields and query parameters are rejected.
 
 use std::sync::Arc;
 
@@ -34,8 +36,8 @@ mod sales;
 mod saved_cart;
 mod search;
 mod sessions;
-mod shapes;
 pub mod token;
+mod types;
 
 pub use constraints::constrain;
 pub use openapi::describe;

@@ -1,4 +1,4 @@
-//! `/openapi.json`: what the operations' own annotations say, and what holds for all of them.
+//! `/openapi.json`: the handlers' annotations, plus the parts that all operations share.
 
 use agora_proto::common::Role;
 use agora_proto::limits::IDEMPOTENCY_KEY_CHARS;
@@ -10,7 +10,7 @@ use utoipa::openapi::{ContentBuilder, OpenApi, Ref, Required, ResponseBuilder};
 
 use crate::problem::ProblemBody;
 use crate::rest::key;
-use crate::rest::shapes::Keyword;
+use crate::rest::types::Keyword;
 
 #[derive(utoipa::OpenApi)]
 #[openapi(components(schemas(ProblemBody, Keyword)))]
@@ -130,9 +130,9 @@ mod tests {
         );
     }
 
-    /// Programs that are made from the description call the operations by these names.
+    /// Generated clients use these as method names.
     #[test]
-    fn every_operation_has_a_name_of_its_own_that_says_what_it_does() {
+    fn operation_ids_are_unique_and_descriptive() {
         for role in [Role::Seller, Role::Buyer] {
             let json = description(role);
             let paths = json["paths"].as_object().unwrap();
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn every_reference_leads_somewhere_and_every_mutation_takes_a_key() {
+    fn references_resolve_and_mutations_take_a_key() {
         for role in [Role::Seller, Role::Buyer] {
             let json = description(role);
             let text = json.to_string();
@@ -164,16 +164,16 @@ mod tests {
         }
     }
 
-    /// The least and the most that a number, a text's length or a list's length may be.
+    /// The minimum and maximum of a value or length.
     fn bounds(schema: &Value) -> (f64, f64) {
         let bound = |names: [&str; 3]| names.iter().find_map(|name| schema[name].as_f64());
         let most = bound(["maximum", "maxLength", "maxItems"]);
         (bound(["minimum", "minLength", "minItems"]).unwrap_or(0.0), most.unwrap())
     }
 
-    /// Annotations can hold nothing but literals.
+    /// Annotations accept only literals, so they can drift from the constants.
     #[test]
-    fn what_the_annotations_say_of_limits_is_what_is_enforced() {
+    fn annotated_limits_match_the_constants() {
         let (sellers, buyers) = (description(Role::Seller), description(Role::Buyer));
         let units = UNITS_MAX as f64;
         for (api, schema, field, least, most) in [

@@ -46,7 +46,7 @@ pub async fn change_password(
     fields: Result<Fields, Problem>,
 ) -> Result<StatusCode, Problem> {
     let fields = arrived(fields)?;
-    let (context, user) = context.user_afresh(&token).await?;
+    let (context, user) = context.user_after_body(&token).await?;
     let (key, mut fields) = (key?, fields?);
     let change = PasswordChange {
         current_password: password(&mut fields, "current_password")?,
@@ -61,10 +61,10 @@ pub async fn change_password(
     let (current, new) =
         tokio::try_join!(hash(change.current_password, b"current"), hash(change.new_password, b"new"))?;
     let (context, keyed) = (
-        context.afresh(),
+        context.renew_deadline(),
         key.idempotency(&scope, &[b"change password", current.as_bytes(), new.as_bytes()]),
     );
-    let claim = context.claim_along(&key, user.id, &keyed).await?;
+    let claim = context.claim_for_session(&key, user.id, &keyed).await?;
     let change = ChangePassword { token_hash: token.hash(), proof, new_password_hash: new };
     change_session(&context, keyed, claim, command::Body::ChangePassword(change)).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -88,7 +88,7 @@ pub async fn close_account(
         Ok((key?, closure.password))
     });
     let may_be_retry = request.as_ref().is_ok_and(|(key, _)| key.is_given());
-    let user = match context.afresh().user(&token).await {
+    let user = match context.renew_deadline().user(&token).await {
         Err(problem) if may_be_retry && problem == invalid_session() => None,
         user => Some(user?.id),
     };
@@ -99,12 +99,12 @@ pub async fn close_account(
     let (mut proof, mut claim) = (None, None);
     if let Some(user) = user {
         proof = Some(check(&context, &key, user, password).await?);
-        claim = context.afresh().claim_along(&key, user, &keyed).await?;
+        claim = context.renew_deadline().claim_for_session(&key, user, &keyed).await?;
     }
-    let (context, close) = (context.afresh(), CloseAccount { token_hash: token.hash(), proof });
+    let (context, close) = (context.renew_deadline(), CloseAccount { token_hash: token.hash(), proof });
     change_session(&context, keyed, claim, command::Body::CloseAccount(close)).await?;
     if let Some(seller) = user.filter(|_| context.role == Role::Seller)
-        && let Err(error) = withdraw(&context.databases, context.hurried().deadline, seller).await
+        && let Err(error) = withdraw(&context.databases, context.halve_deadline().deadline, seller).await
     {
         tracing::info!(%error, seller, "a closed seller's items will be withdrawn later");
     }

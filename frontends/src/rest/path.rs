@@ -1,4 +1,4 @@
-//! Ids in paths, `/items/3-17` and `/sellers/4/rating`. Reading is put off until an operation asks, as with query strings.
+//! Ids in paths, as in `/items/3-17`. Parsing is deferred, so that authentication errors come first.
 
 use std::convert::Infallible;
 use std::fmt::Display;
@@ -9,7 +9,7 @@ use axum::http::request::Parts;
 
 use crate::problem::Problem;
 
-/// The one variable part of a path, decoded; none if it is not UTF-8.
+/// The decoded path parameter, or `None` if it is not UTF-8.
 #[derive(Debug)]
 pub struct PathId(Option<String>);
 
@@ -23,19 +23,11 @@ impl<S: Send + Sync> FromRequestParts<S> for PathId {
 }
 
 impl PathId {
-    /// An item's id.
-    ///
-    /// # Errors
-    /// `malformed_request`: not UTF-8. `invalid_field`: no item id.
     pub fn item(&self) -> Result<ItemId, Problem> {
         let text = self.text()?;
         text.parse().map_err(|error: agora_proto::ParseItemIdError| wrong("item_id", error))
     }
 
-    /// A seller's id.
-    ///
-    /// # Errors
-    /// `malformed_request`: not UTF-8. `invalid_field`: no number.
     pub fn seller(&self) -> Result<u64, Problem> {
         let text = self.text()?;
         let digits = text.bytes().all(|byte| byte.is_ascii_digit());
@@ -57,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_that_is_none_is_told_by_its_field() {
+    fn an_invalid_id_names_its_field() {
         let at_fault = |problem: Problem| problem.at_fault().map(str::to_owned);
         for text in ["", "x", "-1", "3-", "99999999999999999999", "+1"] {
             let id = PathId(Some(text.to_owned()));

@@ -1,4 +1,4 @@
-//! `POST /purchases` and `GET /purchases`: buying the cart, and what was bought.
+//! `POST /purchases` and `GET /purchases`: checkout and purchase history.
 
 use agora_proto::Cents;
 use agora_proto::customer::{self, ListPurchases, PurchaseCursor};
@@ -43,7 +43,7 @@ pub struct PaymentCard {
     name: String,
     #[schema(pattern = "^[0-9]{13,19}$")]
     number: String,
-    /// Not past.
+    /// `MM/YYYY`; this month or later.
     #[schema(pattern = "^(0[1-9]|1[0-2])/[0-9]{4}$", example = "07/2031")]
     expiry: String,
     #[schema(pattern = "^[0-9]{3,4}$")]
@@ -53,11 +53,11 @@ pub struct PaymentCard {
 /// A purchase that was just made.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct PurchaseMade {
-    /// Its id.
+    /// The purchase id.
     purchase_id: String,
-    /// What was bought.
+    /// The items bought.
     lines: Vec<PurchaseLine>,
-    /// What was paid.
+    /// The amount paid.
     #[schema(example = "24.68")]
     total: String,
 }
@@ -65,14 +65,14 @@ pub struct PurchaseMade {
 /// A purchase.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Purchase {
-    /// Its id.
+    /// The purchase id.
     purchase_id: String,
-    /// When it was made: RFC 3339.
+    /// The time of purchase, in RFC 3339 format.
     #[schema(example = "2031-07-04T12:34:56.789Z")]
     at: String,
-    /// What was bought.
+    /// The items bought.
     lines: Vec<PurchaseLine>,
-    /// What was paid.
+    /// The amount paid.
     #[schema(example = "24.68")]
     total: String,
 }
@@ -83,14 +83,14 @@ pub struct PurchaseLine {
     /// The item.
     #[schema(example = "3-17")]
     item_id: String,
-    /// What it was called.
+    /// The item's name at the time of purchase.
     name: String,
-    /// Who sold it.
+    /// The seller.
     seller_id: u64,
-    /// What a unit cost.
+    /// The unit price paid.
     #[schema(example = "12.34")]
     price: String,
-    /// How many units.
+    /// The number of units.
     quantity: u32,
 }
 
@@ -99,9 +99,9 @@ pub struct PurchaseLine {
 pub struct PurchasePage {
     /// The newest first.
     purchases: Vec<Purchase>,
-    /// Give it back as `cursor` for the next page. Null: this was the last.
+    /// The `cursor` of the next page. Null on the last page.
     next_cursor: Option<String>,
-    /// All units that were ever bought, on whatever page.
+    /// The number of units bought, across all pages.
     items_purchased: u64,
 }
 
@@ -162,16 +162,16 @@ pub async fn make(
         Ok((key, expected_total, card::read(fields, Month::now())?))
     };
     let (caller, (key, expected_total, Shown { card, expired })) =
-        context.afresh().caller(token, request).await?;
-    let context = context.patient();
-    let Some(till) = context.tills.take(context.address) else {
+        context.renew_deadline().caller(token, request).await?;
+    let context = context.extend_deadline();
+    let Some(permit) = context.purchase_limit.try_acquire(context.address) else {
         return Err(Problem::unavailable("too many purchases in flight; nothing happened"));
     };
     let order = Order { caller, key, card, expired, expected_total };
-    // A task of its own: a client that hangs up must not leave a purchase half done, nor its place before it is done.
+    // Spawned, so that a disconnect neither cancels the saga nor releases its permit early.
     let purchase = context.purchases.clone().spawn(agora_telemetry::in_current_trace(async move {
         let made = purchase::make(context, order).await;
-        drop(till);
+        drop(permit);
         made
     }));
     let purchase = purchase.await.map_err(|error| {
@@ -195,14 +195,14 @@ pub async fn list(context: Context, token: Token, query: RawQuery) -> Result<Jso
             query.one("cursor")?.map(|text| cursor::decode(Listing::Purchases, b"", &text)).transpose()?;
         query.finish()?;
         let after = after.map(|(number, _)| PurchaseCursor { number });
-        let question = ListPurchases { token_hash: token.hash(), limit, after };
-        let question = customer::query::Body::ListPurchases(question);
+        let query = ListPurchases { token_hash: token.hash(), limit, after };
+        let query = customer::query::Body::ListPurchases(query);
         Ok::<_, Problem>(expected!(
             customer::PurchasePage,
-            context.databases.ask_customer(context.deadline, question).await?
+            context.databases.query_customer(context.deadline, query).await?
         )?)
     };
-    let page = context.within(&token, page).await?;
+    let page = context.in_session(&token, page).await?;
     let next_cursor = page.next.map(|next| cursor::encode(Listing::Purchases, b"", (next.number, 0)));
     Ok(Json(PurchasePage {
         purchases: page.purchases.into_iter().map(Purchase::from).collect(),

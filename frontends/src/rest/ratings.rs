@@ -1,4 +1,4 @@
-//! What buyers make of a seller: `GET /rating` and `GET /sellers/{id}/rating`.
+//! `GET /rating` and `GET /sellers/{id}/rating`.
 
 use agora_proto::common::Role;
 use agora_proto::customer::{self, GetAccount};
@@ -14,12 +14,12 @@ use crate::rest::path::PathId;
 use crate::rest::query::NoQuery;
 use crate::rest::token::Token;
 
-/// What is known of a seller.
+/// A seller's rating.
 #[derive(Serialize, ToSchema)]
 pub struct Rating {
     /// The seller.
     seller_id: u64,
-    /// What the seller is called.
+    /// The seller's display name.
     display_name: String,
     /// Current votes up, over all of the seller's items.
     thumbs_up: u64,
@@ -57,14 +57,15 @@ pub async fn of_seller(
     Ok(Json(rating))
 }
 
-/// Two questions that don't wait for each other. The product database rates anybody: it does not know who is a seller.
+/// Only the customer database knows whether the seller exists. The product database returns a rating for any
+/// id.
 async fn rating(context: &Context, seller_id: u64) -> Result<Rating, Problem> {
     let account =
         customer::query::Body::GetAccount(GetAccount { role: Role::Seller.into(), user_id: seller_id });
     let votes = product::query::Body::GetSellerRating(GetSellerRating { seller_id });
     let (account, votes) = tokio::join!(
-        context.databases.ask_customer(context.deadline, account),
-        context.databases.ask_product(context.deadline, votes),
+        context.databases.query_customer(context.deadline, account),
+        context.databases.query_product(context.deadline, votes),
     );
     let account = expected!(customer::Account, account?)?;
     let votes = expected!(product::SellerRating, votes?)?;

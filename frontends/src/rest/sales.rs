@@ -1,4 +1,4 @@
-//! `GET /sales`: what a seller has to ship.
+//! `GET /sales`: a seller's sales history.
 
 use agora_proto::Cents;
 use agora_proto::customer::{self, ListSales, SaleCursor, query};
@@ -68,9 +68,9 @@ pub async fn list_sales(
     let after = query.one("cursor")?.map(|text| cursor::decode(Listing::Sales, b"", &text)).transpose()?;
     query.finish()?;
     let after = after.map(|(time, tiebreak)| SaleCursor { time, tiebreak });
-    let question = query::Body::ListSales(ListSales { seller_id: caller.user.id, limit, after });
+    let query = query::Body::ListSales(ListSales { seller_id: caller.user.id, limit, after });
     let page =
-        expected!(customer::SalePage, context.databases.ask_customer(context.deadline, question).await?)?;
+        expected!(customer::SalePage, context.databases.query_customer(context.deadline, query).await?)?;
     let next_cursor = page.next.map(|next| cursor::encode(Listing::Sales, b"", (next.time, next.tiebreak)));
     Ok(Json(SalePage { sales: page.sales.into_iter().map(Sale::from).collect(), next_cursor }))
 }

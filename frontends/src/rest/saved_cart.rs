@@ -12,10 +12,10 @@ use crate::rest::body::{OptionalFields, arrived};
 use crate::rest::key::IdempotencyKey;
 use crate::rest::token::Token;
 
-/// Which saved cart is to be overwritten.
+/// The precondition for overwriting the saved cart.
 #[derive(ToSchema)]
 pub struct SavedCartExpected {
-    /// The version that the caller last saw. Left out: the one that this session last saw.
+    /// The version to overwrite. Defaults to the one that this session last saw.
     expected_version: Option<u64>,
 }
 
@@ -38,7 +38,7 @@ pub async fn save(
     key: Result<IdempotencyKey, Problem>,
     fields: Result<OptionalFields, Problem>,
 ) -> Result<Json<SavedCart>, Problem> {
-    let (context, fields) = (context.afresh(), arrived(fields)?);
+    let (context, fields) = (context.renew_deadline(), arrived(fields)?);
     let request = async {
         let (key, OptionalFields(mut fields)) = (key?, fields?);
         let expected = SavedCartExpected { expected_version: fields.optional_number("expected_version")? };
@@ -52,6 +52,6 @@ pub async fn save(
         token_hash: caller.token.hash(),
         expected_version: expected.expected_version,
     });
-    let saved = context.act(&caller, idempotency, command).await?;
+    let saved = context.execute_as(&caller, idempotency, command).await?;
     Ok(Json(SavedCart { saved_version: expected!(customer::CartSaved, saved)?.saved_version }))
 }

@@ -1,4 +1,4 @@
-//! What a buyer finds: search by text, category and keywords, and one item by its id.
+//! Search by text, category and keywords, and lookup of one item.
 
 use agora_proto::Cents;
 use agora_proto::common::{Code, ItemId};
@@ -13,15 +13,16 @@ use crate::problem::{Problem, ProblemBody};
 use crate::rest::cursor::{self, Listing};
 use crate::rest::path::PathId;
 use crate::rest::query::{NoQuery, Parameters, RawQuery};
-use crate::rest::shapes::{CONDITIONS, Item, ItemPage, Keyword};
 use crate::rest::token::Token;
+use crate::rest::types::{CONDITIONS, Item, ItemPage, Keyword};
 
-/// The database bounds the work of a text search. One that found nothing yet is continued this often.
+/// The database bounds each scan of a text search. An empty page is continued up to this many times.
 const SCANS_MAX: usize = 32;
 
-/// Search for items on sale: those of the category that have any of the keywords, those with the most first, then the newest.
+/// Search for items on sale.
 ///
-/// With `q`, a price or a condition, keywords only filter, and the best text match comes first.
+/// Returns the category's items with any of the keywords: most matches first, then newest. With `q`, a price
+/// or a condition, keywords only filter, and the best text match comes first.
 #[utoipa::path(get, path = "/v1/items", operation_id = "search_items", tag = "search", security(("session" = [])), params(
     ("q" = Option<String>, Query, max_length = 128,
         description = "Words or word prefixes that must all occur in the name or the keywords"),
@@ -40,14 +41,14 @@ pub async fn search(context: Context, token: Token, query: RawQuery) -> Result<J
 }
 
 async fn find(context: &Context, query: &RawQuery) -> Result<ItemPage, Problem> {
-    let (mut question, asked_for) = read(query)?;
+    let (mut query, cursor_filter) = read(query)?;
     let mut page = product::ItemPage::default();
     for _ in 0..SCANS_MAX {
         page = expected!(
             product::ItemPage,
-            context.databases.ask_product(context.deadline, question.clone()).await?
+            context.databases.query_product(context.deadline, query.clone()).await?
         )?;
-        match &mut question {
+        match &mut query {
             query::Body::TextSearch(TextSearch { search: Some(search), .. })
                 if page.items.is_empty() && page.next_search.is_some() =>
             {
@@ -58,11 +59,11 @@ async fn find(context: &Context, query: &RawQuery) -> Result<ItemPage, Problem> 
     }
     let next = page
         .next_search
-        .map(|at| cursor::encode(Listing::Search, &asked_for, (at.matched.into(), at.created)));
+        .map(|at| cursor::encode(Listing::Search, &cursor_filter, (at.matched.into(), at.created)));
     Ok(ItemPage { items: page.items.into_iter().map(Item::from).collect(), next_cursor: next })
 }
 
-/// The search, and what its pages have in common.
+/// Returns the database query, and the filter that its cursors are bound to.
 fn read(query: &RawQuery) -> Result<(query::Body, Vec<u8>), Problem> {
     let mut query = query.read()?;
     let category = query.number("category", 0..=CATEGORY_MAX)?;
@@ -73,19 +74,19 @@ fn read(query: &RawQuery) -> Result<(query::Body, Vec<u8>), Problem> {
     if !keywords.iter().all(|keyword| (1..=KEYWORD_CHARS).contains(&keyword.chars().count())) {
         return Err(Problem::field("keyword", format!("a keyword has 1 to {KEYWORD_CHARS} characters")));
     }
-    let (text, mut asked_for) = (read_text(&mut query)?, asked_for(category, &keywords));
+    let (text, mut cursor_filter) = (read_text(&mut query)?, cursor_filter(category, &keywords));
     if let Some(text) = &text {
-        query::Body::TextSearch(text.clone()).encode(&mut asked_for);
+        query::Body::TextSearch(text.clone()).encode(&mut cursor_filter);
     }
     let limit = query.limit()?;
-    let after = query.one("cursor")?.map(|text| position(&asked_for, &text)).transpose()?;
+    let after = query.one("cursor")?.map(|text| position(&cursor_filter, &text)).transpose()?;
     query.finish()?;
     let search = Search { category, keywords, limit, after };
-    let question = match text {
+    let query = match text {
         Some(text) => query::Body::TextSearch(TextSearch { search: Some(search), ..text }),
         None => query::Body::Search(search),
     };
-    Ok((question, asked_for))
+    Ok((query, cursor_filter))
 }
 
 /// What only a text search has, if any of it is given.
@@ -106,15 +107,15 @@ fn read_text(query: &mut Parameters) -> Result<Option<TextSearch>, Problem> {
     Ok((search != TextSearch::default()).then_some(search))
 }
 
-fn asked_for(category: Option<u32>, keywords: &[String]) -> Vec<u8> {
+fn cursor_filter(category: Option<u32>, keywords: &[String]) -> Vec<u8> {
     let mut keywords: Vec<_> = keywords.iter().map(|keyword| folded(keyword)).collect();
     keywords.sort();
     keywords.dedup();
     format!("{category:?} {keywords:?}").into_bytes()
 }
 
-fn position(asked_for: &[u8], text: &str) -> Result<SearchCursor, Problem> {
-    let (matched, created) = cursor::decode(Listing::Search, asked_for, text)?;
+fn position(cursor_filter: &[u8], text: &str) -> Result<SearchCursor, Problem> {
+    let (matched, created) = cursor::decode(Listing::Search, cursor_filter, text)?;
     let matched = u32::try_from(matched).map_err(|_| Problem::field("cursor", "invalid cursor"))?;
     Ok(SearchCursor { matched, created })
 }
@@ -140,17 +141,13 @@ pub async fn show(
     Ok(Json(item.into()))
 }
 
-/// An item, if it is on sale.
-///
-/// # Errors
-/// The product database does not answer.
+/// Returns the item if it is on sale.
 pub async fn item(context: &Context, id: ItemId) -> Result<Option<product::Item>, Problem> {
-    let question = query::Body::GetItems(GetItems { ids: vec![id] });
-    let found = context.databases.ask_product(context.deadline, question).await?;
+    let query = query::Body::GetItems(GetItems { ids: vec![id] });
+    let found = context.databases.query_product(context.deadline, query).await?;
     Ok(expected!(product::Items, found)?.items.into_iter().next())
 }
 
-/// There is no such item, or no more.
 pub fn not_on_sale(id: ItemId) -> Problem {
     Problem::new(Code::ItemNotFound, format!("no item {id} is on sale"))
 }
@@ -160,10 +157,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pages_belong_to_one_search_whatever_the_order_and_case_of_its_keywords() {
+    fn the_cursor_filter_ignores_keyword_order_and_case() {
         let keywords = |texts: [&str; 2]| texts.map(str::to_owned);
-        assert_eq!(asked_for(Some(3), &keywords(["a", "B"])), asked_for(Some(3), &keywords(["b", "A"])));
-        assert_ne!(asked_for(Some(3), &keywords(["a", "b"])), asked_for(None, &keywords(["a", "b"])));
-        assert_ne!(asked_for(None, &keywords(["a b", "c"])), asked_for(None, &keywords(["a", "b c"])));
+        assert_eq!(
+            cursor_filter(Some(3), &keywords(["a", "B"])),
+            cursor_filter(Some(3), &keywords(["b", "A"]))
+        );
+        assert_ne!(cursor_filter(Some(3), &keywords(["a", "b"])), cursor_filter(None, &keywords(["a", "b"])));
+        assert_ne!(
+            cursor_filter(None, &keywords(["a b", "c"])),
+            cursor_filter(None, &keywords(["a", "b c"]))
+        );
     }
 }

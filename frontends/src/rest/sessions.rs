@@ -65,7 +65,7 @@ impl Login {
 /// A buyer's new session.
 #[derive(Serialize, ToSchema)]
 pub struct BuyerSession {
-    /// Proves, in every later call, who is calling: `Authorization: Bearer TOKEN`. A secret.
+    /// The secret to send with later calls, as `Authorization: Bearer TOKEN`.
     token: String,
     buyer_id: u64,
     /// The session ends when it is not used for this long.
@@ -78,7 +78,7 @@ pub struct BuyerSession {
 /// A seller's new session.
 #[derive(Serialize, ToSchema)]
 pub struct SellerSession {
-    /// Proves, in every later call, who is calling: `Authorization: Bearer TOKEN`. A secret.
+    /// The secret to send with later calls, as `Authorization: Bearer TOKEN`.
     token: String,
     seller_id: u64,
     /// The session ends when it is not used for this long.
@@ -122,12 +122,12 @@ fn created(session: impl Serialize) -> Response {
 
 /// Returns the user's id and the token.
 async fn open(context: &Context, key: &IdempotencyKey, login: Login) -> Result<(u64, String), Problem> {
-    let fresh = context.afresh();
+    let fresh = context.renew_deadline();
     let signer =
         if login.token_format == Some(TokenFormat::Jwt) { Some(fresh.signer().await?) } else { None };
     let challenge = login_challenge(context, &login.username).await?;
     let (proof, proven) = prove(context, key, &challenge, login.password).await?;
-    let context = &context.afresh();
+    let context = &context.renew_deadline();
     let (Some(Credentials { user_id, .. }), Some(Proven { secret })) = (challenge.credentials, proven) else {
         if let Some(failed) = challenge.attempt.map(command::Body::FailLogin) {
             context
@@ -138,10 +138,10 @@ async fn open(context: &Context, key: &IdempotencyKey, login: Login) -> Result<(
         }
         return Err(Problem::new(Code::BadCredentials, "wrong username or password"));
     };
-    // Neither the name, which is the scope's, nor the password: a wrong one does not get here.
+    // The fingerprint needs no credentials: the scope identifies the user, and the password was verified.
     let request: &[u8] = if signer.is_some() { b"log in for a JWT" } else { b"log in" };
     let idempotency = key.idempotency(&Scope::logins(context.role, user_id), &[request]);
-    let claim = context.claim_along(key, user_id, &idempotency).await?;
+    let claim = context.claim_for_session(key, user_id, &idempotency).await?;
     let session = |token: Token| OpenSession { role: context.role.into(), user_id, token_hash: token.hash() };
     let open = if challenge.attempt.is_some() {
         let nonce = rand::random::<[u8; 16]>().to_vec();
@@ -151,8 +151,8 @@ async fn open(context: &Context, key: &IdempotencyKey, login: Login) -> Result<(
         command::Body::OpenSession(session(Token::of(secret)))
     };
     let (token, at_ms) = token_of(change_session(context, idempotency, claim, open).await?, secret)?;
-    // If this is a repeat, it was no recorded use.
-    context.sessions.saw(&token, None, Instant::now());
+    // Don't cache the user: a replayed login does not touch the session.
+    context.sessions.insert(&token, None, Instant::now());
     let jwt = signer.map(|signer| signer.sign(context.role, user_id, &token.reveal(), at_ms));
     Ok((user_id, jwt.transpose()?.unwrap_or_else(|| token.reveal())))
 }
@@ -177,13 +177,13 @@ async fn login_challenge(context: &Context, username: &str) -> Result<Challenge,
         Err(Failure::Call(CallError::Malformed(_))) => {}
         answer => return Ok(answer?),
     }
-    Ok(Challenge { attempt: None, credentials: credentials(&context.afresh(), username).await? })
+    Ok(Challenge { attempt: None, credentials: credentials(&context.renew_deadline(), username).await? })
 }
 
 async fn credentials(context: &Context, username: &str) -> Result<Option<Credentials>, Problem> {
     let role = Role::into(context.role);
-    let question = query::Body::GetCredentials(GetCredentials { role, username: username.to_owned() });
-    match context.databases.ask_customer(context.deadline, question).await {
+    let query = query::Body::GetCredentials(GetCredentials { role, username: username.to_owned() });
+    match context.databases.query_customer(context.deadline, query).await {
         Ok(known) => Ok(Some(expected!(customer::Credentials, known)?)),
         Err(Failure::Refused(refusal)) if refusal.code() == Code::BadCredentials => Ok(None),
         Err(failure) => Err(failure.into()),
@@ -225,15 +225,15 @@ async fn close(
     everywhere: bool,
 ) -> Result<StatusCode, Problem> {
     let request: &[u8] = if everywhere { b"log out everywhere" } else { b"log out" };
-    // Where a seller's key needs a claim, that is made elsewhere, and only by who has a session.
-    let is_claimed = context.role == Role::Seller && key.as_ref().is_ok_and(IdempotencyKey::may_serve_others);
+    // A seller's claim goes to the product database, which can't check the session. So bypass the cache.
+    let is_claimed = context.role == Role::Seller && key.as_ref().is_ok_and(IdempotencyKey::needs_claim);
     let known = context.sessions.user(&token, Instant::now()).filter(|_| !is_claimed);
     let (user, key) = match (known, key) {
-        // Whether it has ended since, the command finds out.
+        // The command checks that the session is still valid.
         (Some(user), Ok(key)) => (Some(user), key),
         (_, key) => match (context.user(&token).await, key) {
             (Ok(user), key) => (Some(user.id), key?),
-            // It may be this very call that ended the session, and now it is repeated.
+            // This may be a retry of the logout that ended the session.
             (Err(problem), Ok(key)) if problem.code() == "invalid_session" && key.is_given() => (None, key),
             (Err(problem), _) => return Err(problem),
         },
@@ -242,7 +242,7 @@ async fn close(
     let claim = match user {
         Some(user) => {
             let of_this_session = key.idempotency(&scope, &[request, &token.hash()]);
-            context.claim_along(&key, user, &of_this_session).await?
+            context.claim_for_session(&key, user, &of_this_session).await?
         }
         None => None,
     };
@@ -251,7 +251,7 @@ async fn close(
     match change_session(&context, idempotency, claim, close).await {
         Ok(_) => Ok(StatusCode::NO_CONTENT),
         Err(Failure::Refused(refusal)) if refusal.code() == Code::IdempotencyKeyReused => {
-            Err(context.unless_ended(&token, refusal.into()).await)
+            Err(context.auth_error_or(&token, refusal.into()).await)
         }
         Err(failure) => Err(failure.into()),
     }

@@ -1,4 +1,4 @@
-//! Session tokens: UUIDs that clients carry, and that the databases know by their SHA-256 alone.
+//! Session tokens. Clients hold a UUID, and the databases store only its SHA-256.
 
 use std::fmt;
 
@@ -13,12 +13,12 @@ use agora_proto::key_hash;
 use crate::jwt;
 use crate::problem::Problem;
 
-/// What a caller shows to prove its session. Its debug form does not show it.
+/// A bearer token. `Debug` redacts it.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Token(Uuid);
 
 impl Token {
-    /// The token behind which there is this secret of a password: see [`Passwords`](crate::passwords::Passwords).
+    /// The token for a secret derived from a password.
     pub fn of(secret: [u8; 16]) -> Self {
         Token(Builder::from_custom_bytes(secret).into_uuid())
     }
@@ -29,12 +29,12 @@ impl Token {
         Token::of(std::array::from_fn(|at| digest[at]))
     }
 
-    /// What the databases know it by.
+    /// The session's key in the customer database.
     pub fn hash(&self) -> Bytes {
         Bytes::copy_from_slice(&Sha256::digest(self.0.as_bytes()))
     }
 
-    /// As its owner gets it, once.
+    /// The plaintext, for the login response only.
     pub fn reveal(&self) -> String {
         self.0.to_string()
     }
@@ -46,10 +46,10 @@ impl fmt::Debug for Token {
     }
 }
 
-/// The session that `Authorization: Bearer TOKEN` names. A JWT's signature is not checked here.
+/// Parses `Authorization: Bearer TOKEN`. A JWT's signature is not checked here.
 ///
 /// # Errors
-/// `missing_token`: there is none. `invalid_session`: it can't be a token of ours.
+/// `missing_token`, or `invalid_session` if it is malformed.
 pub fn bearer(headers: &HeaderMap) -> Result<Token, Problem> {
     let text = credential(headers)?;
     Uuid::try_parse(text)
@@ -75,7 +75,6 @@ pub fn credential(headers: &HeaderMap) -> Result<&str, Problem> {
     Ok(token.trim())
 }
 
-/// The session is not, or no more.
 pub fn invalid_session() -> Problem {
     Problem::new(Code::InvalidSession, "the session is unknown, expired or logged out; log in again")
 }
@@ -91,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_has_one_token_which_is_known_in_a_header() {
+    fn a_token_is_deterministic_and_round_trips_through_the_header() {
         let token = Token::of([7; 16]);
         assert_eq!(token, Token::of([7; 16]));
         assert_ne!(token, Token::of([8; 16]));
@@ -100,13 +99,13 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_not_shown_by_accident() {
+    fn debug_output_redacts_the_token() {
         let token = Token::of([7; 16]);
         assert!(!format!("{token:?}").contains(&token.reveal()));
     }
 
     #[test]
-    fn what_is_no_token_is_missing_or_invalid() {
+    fn a_malformed_header_is_a_missing_token_or_an_invalid_session() {
         assert_eq!(bearer(&HeaderMap::new()).unwrap_err().code(), "missing_token");
         for header in ["", "Bearer", "Bearer ", "Basic dXNlcjpwYXNz", "nonsense"] {
             assert_eq!(of(header).unwrap_err().code(), "missing_token", "{header}");

@@ -1,15 +1,14 @@
-//! Who is let in, and how long that may take.
+//! Admission control: rate limiting and load shedding.
 //!
-//! The door stands before everything else that is done for a request: its route is not looked up, its body is not read, nothing
-//! is asked of a database. Who is sent away there costs little more than to read the head of a request and to write a few
-//! prepared bytes. So a frontend that is asked for several times of what can be done still has its time for those it let in.
+//! It runs before routing, reading the body or any database call. A rejection only parses the request head
+//! and writes a prepared body, so an overloaded frontend keeps its CPU for admitted requests.
 //!
-//! When many are inside, those who come are served by threads that let the door's go first. Else whoever is sent away would wait
-//! behind all whose answers have come from a database in one go.
+//! Under load, admitted requests run on a lower-priority runtime. Otherwise rejections would queue behind
+//! bursts of database responses.
 //!
-//! Sessions pay for their requests themselves, so that users behind one address do not hurt each other. A token that is not known
-//! here pays from an account of its address until the databases say that it is a session's; that one gets its price back.
-//! So only tokens that are none use the account up, however many somebody makes up.
+//! Rates are limited per session, so users behind one address are independent. An uncached token is charged
+//! to a bucket of its address, and refunded if it proves valid. Only invalid tokens drain that bucket,
+//! however many a client invents.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -28,70 +27,71 @@ use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
 use tower::Service;
 
-use crate::app::{App, Arrival, REQUEST_TIME};
+use crate::app::{App, Arrival, REQUEST_TIMEOUT};
 use crate::problem::{PROBLEM_JSON, Problem, RETRY_AFTER};
 use crate::rest::token::{Token, bearer};
 use crate::server::connections::Peer;
 use crate::server::observe;
 use crate::server::rates::Client;
 
-/// Where accounts and sessions are made: whoever guesses passwords shows a session that fits each guess.
-const NEED_NO_SESSION: [&str; 3] = ["/v1/sessions", "/v1/buyers", "/v1/sellers"];
-/// What those ask for who look after the frontend, and clients that wait for an answer: whether it lives. They are always let in.
-const OWN: [&str; 4] = ["/openapi.json", "/healthz", "/readyz", "/metrics"];
-/// What an operation that ends at its deadline may take beyond it to say so.
+/// Always limited by address, or a password guesser could send a different token with each guess.
+const ANONYMOUS_PATHS: [&str; 3] = ["/v1/sessions", "/v1/buyers", "/v1/sellers"];
+/// Always admitted, because operators and waiting clients use them to check liveness.
+const EXEMPT_PATHS: [&str; 4] = ["/openapi.json", "/healthz", "/readyz", "/metrics"];
+/// Extra time for a handler to report its own timeout.
 const GRACE: Duration = Duration::from_millis(500);
 
-/// So many requests are served by the thread of their connection: to hand them over would take longer than they wait for each other.
-const FEW: usize = 32;
+/// Up to this many requests run on their connection's task, where queueing costs less than switching
+/// runtimes.
+const INLINE_MAX: usize = 32;
 
-/// Sends away at once who asks too often or finds the frontend full.
+/// Middleware that rejects requests over the rate limit (429) or the concurrency limit (503).
 #[derive(Clone)]
-pub struct Door<S> {
+pub struct AdmissionControl<S> {
     app: Arc<App>,
-    full: Refusal,
-    too_often: Refusal,
-    inside: S,
-    crowd: Handle,
+    full: Rejection,
+    rate_limited: Rejection,
+    inner: S,
+    overflow: Handle,
 }
 
-impl<S> Door<S> {
-    /// A door of this frontend. Beyond a few requests at a time, others are served on the crowd's runtime.
-    pub fn new(app: Arc<App>, inside: S, crowd: Handle) -> Self {
+impl<S> AdmissionControl<S> {
+    /// Requests beyond `INLINE_MAX` run on the `overflow` runtime.
+    pub fn new(app: Arc<App>, inner: S, overflow: Handle) -> Self {
         let full = Problem::unavailable("this frontend is overloaded; nothing happened");
-        Door {
+        AdmissionControl {
             app,
-            full: Refusal::new(StatusCode::SERVICE_UNAVAILABLE, full),
-            too_often: Refusal::new(StatusCode::TOO_MANY_REQUESTS, Problem::rate_limited(RETRY_AFTER)),
-            inside,
-            crowd,
+            full: Rejection::new(StatusCode::SERVICE_UNAVAILABLE, full),
+            rate_limited: Rejection::new(StatusCode::TOO_MANY_REQUESTS, Problem::rate_limited(RETRY_AFTER)),
+            inner,
+            overflow,
         }
     }
 }
 
-/// What many are told, written once.
+/// A pre-serialized error response.
 #[derive(Clone)]
-struct Refusal {
+struct Rejection {
     status: StatusCode,
     document: Bytes,
 }
 
-impl Refusal {
+impl Rejection {
     fn new(status: StatusCode, problem: Problem) -> Self {
-        Refusal { status, document: problem.document() }
+        Rejection { status, document: problem.document() }
     }
 
     fn response(&self) -> Response {
         let mut response = Response::new(Body::from(self.document.clone()));
         *response.status_mut() = self.status;
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(PROBLEM_JSON));
-        // Rates are counted in seconds, and nobody has to wait for longer than one.
+        // A bucket refills within a second.
         response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
         response
     }
 }
 
-impl<S> Service<Request> for Door<S>
+impl<S> Service<Request> for AdmissionControl<S>
 where
     S: Service<Request, Response = Response, Error = Infallible> + Clone + Send + 'static,
     S::Future: Send + 'static,
@@ -102,92 +102,92 @@ where
         Either<Ready<Result<Response, Infallible>>, BoxFuture<'static, Result<Response, Infallible>>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        self.inside.poll_ready(cx)
+        self.inner.poll_ready(cx)
     }
 
     fn call(&mut self, mut request: Request) -> Self::Future {
-        if OWN.contains(&request.uri().path()) {
-            return Either::Right(self.inside.call(request).boxed());
+        if EXEMPT_PATHS.contains(&request.uri().path()) {
+            return Either::Right(self.inner.call(request).boxed());
         }
-        let away = |why: &Refusal| {
-            Either::Left(ready(Ok(observe::sent_away(self.app.access_log, &request, why.response()))))
+        let reject = |why: &Rejection| {
+            Either::Left(ready(Ok(observe::rejected(self.app.access_log, &request, why.response()))))
         };
         let (address, session) = (Peer::client(request.extensions()), session(&request));
-        let known = session.as_ref().is_some_and(|session| self.app.sessions.knows(session));
-        let payer = match &session {
+        let known = session.as_ref().is_some_and(|session| self.app.sessions.contains(session));
+        let bucket = match &session {
             Some(_) if !known => address.with_unknown_sessions(),
             Some(session) => Client::of(session),
             None => address,
         };
         let unknown = session.filter(|_| !known);
         let now = Instant::now();
-        if self.app.rates.pass(payer, now).is_err() {
-            return away(&self.too_often);
+        if self.app.rates.check(bucket, now).is_err() {
+            return reject(&self.rate_limited);
         }
-        let Some(place) = self.app.admission.take(address) else {
-            // No database was asked whether there is such a session.
+        let Some(permit) = self.app.request_limit.try_acquire(address) else {
+            // The token caused no session lookup.
             if unknown.is_some() {
-                self.app.rates.give_back(payer);
+                self.app.rates.refund(bucket);
             }
-            return away(&self.full);
+            return reject(&self.full);
         };
         request.extensions_mut().insert(Arrival(now));
-        let answer = if place.number() <= FEW {
-            Either::Left(self.inside.call(request))
+        let answer = if permit.in_use() <= INLINE_MAX {
+            Either::Left(self.inner.call(request))
         } else {
-            Either::Right(served_in(self.crowd.clone(), self.inside.clone(), request))
+            Either::Right(serve_on(self.overflow.clone(), self.inner.clone(), request))
         };
         let app = Arc::clone(&self.app);
-        let keeps_its_place = async move {
+        let holding_permit = async move {
             let answer = answer.await;
-            drop(place);
-            if unknown.is_some_and(|session| app.sessions.knows(&session)) {
-                app.rates.give_back(payer);
+            drop(permit);
+            if unknown.is_some_and(|session| app.sessions.contains(&session)) {
+                app.rates.refund(bucket);
             }
             answer
         };
-        Either::Right(keeps_its_place.boxed())
+        Either::Right(holding_permit.boxed())
     }
 }
 
-/// Serves a request on another runtime, for as long as somebody waits for the answer.
-async fn served_in<S>(runtime: Handle, mut inside: S, request: Request) -> Result<Response, Infallible>
+/// Serves a request on another runtime. Dropping the future cancels it.
+async fn serve_on<S>(runtime: Handle, mut inner: S, request: Request) -> Result<Response, Infallible>
 where
     S: Service<Request, Response = Response, Error = Infallible> + Send + 'static,
     S::Future: Send + 'static,
 {
-    let changes_nothing = request.method().is_safe();
-    let served = runtime.spawn(async move { inside.call(request).await });
+    let is_read_only = request.method().is_safe();
+    let served = runtime.spawn(async move { inner.call(request).await });
     match AbortOnDropHandle::new(served).await {
         Ok(answer) => answer,
-        // It ended in the middle of it: with the runtime, or by a defect.
+        // The runtime shut down, or the task panicked.
         Err(error) => {
             tracing::error!(%error, "a request task failed");
-            Ok(unanswered(changes_nothing, "the request was interrupted"))
+            Ok(interrupted(is_read_only, "the request was interrupted"))
         }
     }
 }
 
-/// Answers for a request that misses the last deadline. Only those that were let in by the door have one.
-pub async fn in_time(request: Request, next: Next) -> Response {
+/// Enforces the hard deadline. Requests that are exempt from admission control have none.
+pub async fn with_deadline(request: Request, next: Next) -> Response {
     let Some(Arrival(at)) = request.extensions().get().copied() else { return next.run(request).await };
-    let changes_nothing = request.method().is_safe();
-    match tokio::time::timeout_at((at + REQUEST_TIME + GRACE).into(), next.run(request)).await {
+    let is_read_only = request.method().is_safe();
+    match tokio::time::timeout_at((at + REQUEST_TIMEOUT + GRACE).into(), next.run(request)).await {
         Ok(response) => response,
-        Err(_) => unanswered(changes_nothing, "the request took too long"),
+        Err(_) => interrupted(is_read_only, "the request took too long"),
     }
 }
 
-/// What is said instead of an answer that does not come.
-fn unanswered(changes_nothing: bool, why: &str) -> Response {
-    let problem = if changes_nothing { Problem::unavailable(why) } else { Problem::outcome_unknown() };
+/// The response for a request that was cut off. A mutation may have taken effect.
+fn interrupted(is_read_only: bool, why: &str) -> Response {
+    let problem = if is_read_only { Problem::unavailable(why) } else { Problem::outcome_unknown() };
     problem.into_response()
 }
 
-/// The session that a request shows, if it shows what can be one, and does not want a new one.
+/// The request's token, unless it is malformed or the route is anonymous.
 fn session(request: &Request) -> Option<Token> {
-    let needs_none = request.method() == Method::POST && NEED_NO_SESSION.contains(&request.uri().path());
-    if needs_none { None } else { bearer(request.headers()).ok() }
+    let is_anonymous = request.method() == Method::POST && ANONYMOUS_PATHS.contains(&request.uri().path());
+    if is_anonymous { None } else { bearer(request.headers()).ok() }
 }
 
 #[cfg(test)]
@@ -207,33 +207,34 @@ mod tests {
 
     use super::*;
 
-    /// A frontend that never asks its databases.
+    /// A frontend that never connects to its databases.
     fn app(admission: Admission) -> Arc<App> {
         let mut cluster = standard_cluster("nowhere".into(), || ([127, 0, 0, 1], 1).into());
         cluster.admission = admission;
         App::new(Role::Buyer, &cluster, None).unwrap()
     }
 
-    /// What is behind the door of a test: it answers when it may, and counts who came in.
+    /// An inner service that counts requests, and responds when notified.
     #[derive(Clone, Default)]
-    struct Inside {
-        came: Arc<AtomicUsize>,
+    struct Inner {
+        arrived: Arc<AtomicUsize>,
         may_answer: Arc<Notify>,
     }
 
-    impl Inside {
-        fn door(&self, admission: Admission) -> Door<Router> {
+    impl Inner {
+        fn service(&self, admission: Admission) -> AdmissionControl<Router> {
             let this = self.clone();
             let slow = async move || {
-                this.came.fetch_add(1, Ordering::Relaxed);
+                this.arrived.fetch_add(1, Ordering::Relaxed);
                 this.may_answer.notified().await;
             };
-            let own = OWN.iter().fold(Router::new(), |router, path| router.route(path, get(async || ())));
-            Door::new(app(admission), own.fallback(slow), Handle::current())
+            let own =
+                EXEMPT_PATHS.iter().fold(Router::new(), |router, path| router.route(path, get(async || ())));
+            AdmissionControl::new(app(admission), own.fallback(slow), Handle::current())
         }
 
-        fn came(&self) -> usize {
-            self.came.load(Ordering::Relaxed)
+        fn arrived(&self) -> usize {
+            self.arrived.load(Ordering::Relaxed)
         }
     }
 
@@ -258,14 +259,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_frontend_says_so_without_looking_at_the_request_and_has_room_again_after_an_answer() {
-        let inside = Inside::default();
-        let door = inside.door(Admission { frontend_requests: 1, ..Admission::default() });
-        let mut first = tokio::spawn(door.clone().oneshot(request("/v1/items")));
-        while inside.came() < 1 {
+    async fn a_full_frontend_sheds_before_routing_and_recovers() {
+        let inner = Inner::default();
+        let service = inner.service(Admission { frontend_requests: 1, ..Admission::default() });
+        let mut first = tokio::spawn(service.clone().oneshot(request("/v1/items")));
+        while inner.arrived() < 1 {
             tokio::task::yield_now().await;
         }
-        let refused = door.clone().oneshot(request("/v1/no-such-thing")).await.unwrap();
+        let refused = service.clone().oneshot(request("/v1/no-such-thing")).await.unwrap();
         assert_eq!(refused.status(), StatusCode::SERVICE_UNAVAILABLE);
         assert_eq!(refused.headers()[header::RETRY_AFTER], "1");
         assert_eq!(refused.headers()[header::CONTENT_TYPE], "application/problem+json");
@@ -273,70 +274,73 @@ mod tests {
         let body = json(refused).await;
         assert_eq!((&body["code"], &body["status"]), (&"unavailable".into(), &503.into()));
         assert!(body["detail"].as_str().unwrap().contains("nothing happened"), "{body}");
-        assert_eq!(inside.came(), 1, "nobody inside has heard of it");
-        for path in OWN {
-            let own = door.clone().oneshot(request(path)).await.unwrap();
-            assert_eq!(own.status(), StatusCode::OK, "{path} can be asked all the same");
+        assert_eq!(inner.arrived(), 1, "the inner service was not called");
+        for path in EXEMPT_PATHS {
+            let own = service.clone().oneshot(request(path)).await.unwrap();
+            assert_eq!(own.status(), StatusCode::OK, "{path} is exempt");
         }
 
-        inside.may_answer.notify_one();
+        inner.may_answer.notify_one();
         assert_eq!((&mut first).await.unwrap().unwrap().status(), StatusCode::OK);
-        let second = tokio::spawn(door.clone().oneshot(request("/v1/items")));
-        while inside.came() < 2 {
+        let second = tokio::spawn(service.clone().oneshot(request("/v1/items")));
+        while inner.arrived() < 2 {
             assert!(!second.is_finished(), "{second:?}");
             tokio::task::yield_now().await;
         }
         second.abort();
         assert!(second.await.unwrap_err().is_cancelled());
-        inside.may_answer.notify_one();
-        let third = door.oneshot(request("/v1/items")).await.unwrap();
-        assert_eq!(third.status(), StatusCode::OK, "whoever went away has left its place");
+        inner.may_answer.notify_one();
+        let third = service.oneshot(request("/v1/items")).await.unwrap();
+        assert_eq!(third.status(), StatusCode::OK, "cancellation releases the permit");
     }
 
     #[tokio::test]
-    async fn who_asks_too_often_is_told_that_also_by_a_full_frontend() {
-        let inside = Inside::default();
-        let door =
-            inside.door(Admission { frontend_requests: 1, client_requests_per_s: 1, ..Admission::default() });
-        let _first = tokio::spawn(door.clone().oneshot(request("/v1/items")));
-        while inside.came() < 1 {
+    async fn the_rate_limit_is_checked_before_the_concurrency_limit() {
+        let inner = Inner::default();
+        let service = inner.service(Admission {
+            frontend_requests: 1,
+            client_requests_per_s: 1,
+            ..Admission::default()
+        });
+        let _first = tokio::spawn(service.clone().oneshot(request("/v1/items")));
+        while inner.arrived() < 1 {
             tokio::task::yield_now().await;
         }
-        // As if it had asked for an hour: however long this test stands still, the next request is one too many.
-        door.app.rates.pass(Client::of(()), Instant::now() + Duration::from_secs(3600)).unwrap();
-        let often = door.clone().oneshot(request("/v1/items")).await.unwrap();
+        // Exhaust the bucket for an hour, so that a stall of this test cannot refill it.
+        service.app.rates.check(Client::of(()), Instant::now() + Duration::from_secs(3600)).unwrap();
+        let often = service.clone().oneshot(request("/v1/items")).await.unwrap();
         assert_eq!(often.status(), StatusCode::TOO_MANY_REQUESTS);
         assert_eq!(often.headers()[header::RETRY_AFTER], "1");
         assert_eq!(often.headers()[header::CONTENT_TYPE], "application/problem+json");
         assert_eq!(often.headers()["x-request-id"], "this-one");
         assert_eq!(json(often).await["code"], "rate_limited");
-        let other = door.oneshot(with_token(Uuid::new_v4(), request("/v1/items"))).await.unwrap();
+        let other = service.oneshot(with_token(Uuid::new_v4(), request("/v1/items"))).await.unwrap();
         assert_eq!(other.status(), StatusCode::SERVICE_UNAVAILABLE, "another client may ask, but it is full");
     }
 
     #[tokio::test]
-    async fn one_address_leaves_places_for_others() {
-        let inside = Inside::default();
-        let door = inside.door(Admission { frontend_requests: 2, ..Admission::default() });
-        let ask = |address| door.clone().oneshot(from(address, request("/v1/items")));
+    async fn one_address_leaves_permits_for_others() {
+        let inner = Inner::default();
+        let service = inner.service(Admission { frontend_requests: 2, ..Admission::default() });
+        let ask = |address| service.clone().oneshot(from(address, request("/v1/items")));
         let _slow = [(); 2].map(|()| tokio::spawn(ask([10, 0, 0, 1])));
-        while inside.came() < 2 {
+        while inner.arrived() < 2 {
             tokio::task::yield_now().await;
         }
         assert_eq!(ask([10, 0, 0, 1]).await.unwrap().status(), StatusCode::SERVICE_UNAVAILABLE);
         let other = tokio::spawn(ask([10, 0, 0, 2]));
-        while inside.came() < 3 {
+        while inner.arrived() < 3 {
             assert!(!other.is_finished(), "{other:?}");
             tokio::task::yield_now().await;
         }
     }
 
     #[test]
-    fn a_crowd_is_served_by_threads_of_its_own_for_as_long_as_somebody_waits() {
-        let crowd = agora_process::crowd_runtime().unwrap();
-        let (came, left) = (Arc::new(Notify::new()), CancellationToken::new());
-        let (comes, leaves) = (Arc::clone(&came), left.clone());
-        let inside = Router::new()
+    fn overflow_runs_on_its_own_runtime_and_is_cancelled_on_drop() {
+        let overflow = agora_process::crowd_runtime().unwrap();
+        let (arrived, left) = (Arc::new(Notify::new()), CancellationToken::new());
+        let (comes, leaves) = (Arc::clone(&arrived), left.clone());
+        let inner = Router::new()
             .route("/thread", get(async || thread::current().name().unwrap_or_default().to_owned()))
             .route("/waits", get(async || std::future::pending::<()>().await))
             .route(
@@ -348,21 +352,21 @@ mod tests {
                 }),
             );
         let served = async {
-            let door = Door::new(app(Admission::default()), inside, crowd.handle().clone());
+            let service = AdmissionControl::new(app(Admission::default()), inner, overflow.handle().clone());
             let thread = async || {
-                let answer = door.clone().oneshot(request("/thread")).await.unwrap();
+                let answer = service.clone().oneshot(request("/thread")).await.unwrap();
                 axum::body::to_bytes(answer.into_body(), 100).await.unwrap()
             };
             assert_ne!(thread().await, "crowd");
             let mut wait: Vec<_> =
-                (0..FEW).map(|_| Box::pin(door.clone().oneshot(request("/waits")))).collect();
+                (0..INLINE_MAX).map(|_| Box::pin(service.clone().oneshot(request("/waits")))).collect();
             for waits in &mut wait {
                 assert!(poll_immediate(waits).await.is_none());
             }
             assert_eq!(thread().await, "crowd");
-            let mut watched = Box::pin(door.clone().oneshot(request("/watched")));
+            let mut watched = Box::pin(service.clone().oneshot(request("/watched")));
             assert!(poll_immediate(&mut watched).await.is_none());
-            came.notified().await;
+            arrived.notified().await;
             assert!(!left.is_cancelled());
             drop(watched);
             left.cancelled().await;
@@ -370,39 +374,39 @@ mod tests {
             assert_ne!(thread().await, "crowd", "there are few again");
         };
         let ends = async { tokio::time::timeout(Duration::from_secs(60), served).await };
-        agora_process::runtime().unwrap().block_on(ends).expect("who has left is still served");
+        agora_process::runtime().unwrap().block_on(ends).expect("a dropped request was not cancelled");
     }
 
     #[tokio::test]
-    async fn who_is_cut_off_is_told_whether_something_may_have_happened() {
+    async fn an_interrupted_mutation_has_an_unknown_outcome() {
         for (method, code) in [(Method::GET, "unavailable"), (Method::POST, "outcome_unknown")] {
-            let crowd = agora_process::crowd_runtime().unwrap();
-            let inside = Router::new().fallback(async || std::future::pending::<()>().await);
+            let overflow = agora_process::crowd_runtime().unwrap();
+            let inner = Router::new().fallback(async || std::future::pending::<()>().await);
             let request = Request::builder().method(method).body(Body::empty()).unwrap();
-            let mut served = Box::pin(served_in(crowd.handle().clone(), inside, request));
+            let mut served = Box::pin(serve_on(overflow.handle().clone(), inner, request));
             assert!(poll_immediate(&mut served).await.is_none());
-            crowd.shutdown_background();
+            overflow.shutdown_background();
             assert_eq!(json(served.await.unwrap()).await["code"], code);
         }
     }
 
     #[tokio::test]
-    async fn made_up_tokens_are_counted_together_and_cost_nobody_a_session() {
+    async fn invalid_tokens_share_a_bucket_that_valid_ones_do_not_drain() {
         let app = app(Admission { client_requests_per_s: 20, ..Admission::default() });
         let sessions = Arc::clone(&app);
-        let inside = Router::new().fallback(async move |token: Token| {
-            // As if the databases knew the tokens that end so.
+        let inner = Router::new().fallback(async move |token: Token| {
+            // Treat tokens that end in 0 as valid.
             if token.reveal().ends_with('0') {
-                sessions.sessions.saw(&token, None, Instant::now());
+                sessions.sessions.insert(&token, None, Instant::now());
             }
         });
-        let door = Door::new(Arc::clone(&app), inside.with_state(app), Handle::current());
+        let service = AdmissionControl::new(Arc::clone(&app), inner.with_state(app), Handle::current());
         let ask = async |address, token| {
             let request = from(address, with_token(token, request("/v1/items")));
-            door.clone().oneshot(request).await.unwrap().status()
+            service.clone().oneshot(request).await.unwrap().status()
         };
         let session = || Uuid::from_u128(rand::random::<u128>() & !0xf);
-        let made_up = || Uuid::from_u128(rand::random::<u128>() | 1);
+        let invalid = || Uuid::from_u128(rand::random::<u128>() | 1);
 
         let (here, elsewhere, known) = ([10, 0, 0, 1], [10, 0, 0, 2], session());
         assert_eq!(ask(here, known).await, StatusCode::OK);
@@ -410,11 +414,11 @@ mod tests {
             assert_eq!(ask(here, session()).await, StatusCode::OK, "sessions do not count");
         }
         let mut passed = 0;
-        while ask(here, made_up()).await == StatusCode::OK {
+        while ask(here, invalid()).await == StatusCode::OK {
             passed += 1;
         }
         assert!((20..1_000).contains(&passed), "{passed}");
-        assert_eq!(ask(here, known).await, StatusCode::OK, "who was here before has its own account");
-        assert_eq!(ask(elsewhere, made_up()).await, StatusCode::OK, "and so has another address");
+        assert_eq!(ask(here, known).await, StatusCode::OK, "a cached session has its own bucket");
+        assert_eq!(ask(elsewhere, invalid()).await, StatusCode::OK, "and so has another address");
     }
 }

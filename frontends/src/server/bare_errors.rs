@@ -1,15 +1,17 @@
-//! The HTTP library below us answers what it can't read — garbage, a request line or headers beyond all measure — by a bare
-//! status, before any of our code sees a request. On its way out such an answer is exchanged for a problem document.
+//! Replaces hyper's own error responses with problem documents.
+//!
+//! hyper answers a malformed or oversized request head with an empty body, and never calls the service. So
+//! the response is rewritten on its way to the socket.
 
 use bytes::Bytes;
 
 use crate::problem::Problem;
 
-/// What every answer of ours has, and none of the library's own.
+/// Present in all of our responses, and in none of hyper's.
 const OURS: &[u8] = b"x-request-id";
 
-/// What to send instead of this, if this is an answer of the library's own.
-pub fn instead_of(written: &[u8]) -> Option<Bytes> {
+/// Returns the replacement if hyper generated this response.
+pub fn replacement_for(written: &[u8]) -> Option<Bytes> {
     if !written.starts_with(b"HTTP/1.1 4") || !written.ends_with(b"\r\n\r\n") {
         return None;
     }
@@ -22,7 +24,7 @@ pub fn instead_of(written: &[u8]) -> Option<Bytes> {
         Some(b"400") => Problem::malformed("malformed HTTP request"),
         _ => return None,
     };
-    Some(problem.on_the_wire())
+    Some(problem.into_raw_response())
 }
 
 #[cfg(test)]
@@ -34,7 +36,7 @@ mod tests {
         for (status, code) in [("431 Too Large", "headers_too_large"), ("400 Bad", "malformed_request")] {
             let bare =
                 format!("HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: 0\r\ndate: now\r\n\r\n");
-            let instead = String::from_utf8(instead_of(bare.as_bytes()).unwrap().to_vec()).unwrap();
+            let instead = String::from_utf8(replacement_for(bare.as_bytes()).unwrap().to_vec()).unwrap();
             let (head, body) = instead.split_once("\r\n\r\n").unwrap();
             assert!(head.starts_with(&format!("HTTP/1.1 {}", &status[..3])), "{head}");
             assert!(head.contains("content-type: application/problem+json"), "{head}");
@@ -50,7 +52,7 @@ mod tests {
             "{\"HTTP/1.1 4\":1}",
             "",
         ] {
-            assert_eq!(instead_of(other.as_bytes()), None, "{other}");
+            assert_eq!(replacement_for(other.as_bytes()), None, "{other}");
         }
     }
 }

@@ -1,11 +1,10 @@
-//! Connections: bounded in number, and closed when nothing comes on them for long, or a request that never ends.
+//! The accept loop, with connection limits and timeouts.
 //!
-//! Clients keep connections open between requests, which is welcome; but each takes a file handle, and those are few. When all
-//! places are taken new connections wait in the operating system's queue. One address that has taken its share of them gets no
-//! more: what it opens is closed, so that the queue goes on for others.
+//! Keep-alive connections hold file descriptors, so their number is bounded; further ones wait in the listen
+//! backlog. Connections from an address over its share are closed at once, which keeps the backlog moving.
 //!
-//! HTTP/1.1 alone is spoken, where a connection has one request under way. HTTP/2 would have hundreds, for each of which an answer
-//! is kept until its client takes it. And a connection keeps what memory it once took for a request's head, so that is little.
+//! Only HTTP/1.1 is served, so a connection has one request in flight. HTTP/2 would buffer hundreds of
+//! responses for a slow client.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -36,41 +35,41 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::{Service, ServiceExt};
 
-use super::places::{Place, Places};
+use super::places::{ConcurrencyLimit, Permit};
 use super::rates::Client;
 use super::{bare_errors, forwarded};
 
-/// Longest head of a request: its first line and its headers.
+/// Bounds the request line and headers. It is small because a connection never shrinks its buffer.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 
-/// A listener that bounds what it accepts.
+/// A listener with connection limits.
 pub struct Connections {
     listener: TcpListener,
-    places: Arc<Semaphore>,
-    shares: Arc<Places>,
-    patience: Patience,
+    permits: Arc<Semaphore>,
+    shares: Arc<ConcurrencyLimit>,
+    timeouts: Timeouts,
     acceptor: Acceptor,
     proxies: Arc<[Network]>,
 }
 
-/// How long a connection is kept open.
+/// Timeouts that close a connection.
 #[derive(Clone, Copy, Debug)]
-pub struct Patience {
-    /// While no request comes.
+pub struct Timeouts {
+    /// Between requests.
     pub idle: Duration,
-    /// From the first byte of a request to the first one of its answer.
+    /// From the first byte of a request to the first byte of its response.
     pub request: Duration,
 }
 
 impl Connections {
-    /// At most so many at a time, each with this patience.
-    pub fn new(listener: TcpListener, most: usize, patience: Patience) -> Self {
-        let shares = Places::new(most - most / 5);
+    /// Allows up to `max` open connections.
+    pub fn new(listener: TcpListener, max: usize, timeouts: Timeouts) -> Self {
+        let shares = ConcurrencyLimit::new(max - max / 5);
         Connections {
             listener,
-            places: Arc::new(Semaphore::new(most)),
+            permits: Arc::new(Semaphore::new(max)),
             shares,
-            patience,
+            timeouts,
             acceptor: Acceptor::Plain,
             proxies: Arc::default(),
         }
@@ -78,9 +77,9 @@ impl Connections {
 
     /// Another listener under the same limits and with the same TLS.
     pub fn also_on(&self, listener: TcpListener) -> Self {
-        let (places, shares) = (Arc::clone(&self.places), Arc::clone(&self.shares));
-        let (patience, acceptor) = (self.patience, self.acceptor.clone());
-        Connections { listener, places, shares, patience, acceptor, proxies: Arc::default() }
+        let (permits, shares) = (Arc::clone(&self.permits), Arc::clone(&self.shares));
+        let (timeouts, acceptor) = (self.timeouts, self.acceptor.clone());
+        Connections { listener, permits, shares, timeouts, acceptor, proxies: Arc::default() }
     }
 
     /// With TLS, if the acceptor has it.
@@ -93,7 +92,7 @@ impl Connections {
         Connections { proxies: proxies.into(), ..self }
     }
 
-    /// Answers the requests that come on them, until told to stop; then only those that are under way.
+    /// Serves HTTP until `stop` is cancelled, then finishes the requests in flight.
     pub async fn serve<S>(self, service: S, stop: &CancellationToken)
     where
         S: Service<Request, Response = Response, Error = Infallible> + Clone + Send + 'static,
@@ -102,153 +101,159 @@ impl Connections {
         let mut http = http1::Builder::new();
         http.max_buf_size(HEAD_BYTES_MAX).half_close(true);
         let (proxies, stopping) = (Arc::clone(&self.proxies), stop.clone());
-        let speak = move |connection, Peer(address), caller: Caller| async move {
-            let from_there = move |request: hyper::Request<Incoming>| {
+        let handle = move |connection, Peer(address), caller: Caller| async move {
+            let add_peer = move |request: hyper::Request<Incoming>| {
                 let mut request = request.map(Body::new);
                 let client = forwarded::client(address.ip(), request.headers(), &proxies);
                 request.extensions_mut().insert(Peer(SocketAddr::new(client, address.port())));
                 request.extensions_mut().insert(caller);
                 request
             };
-            let service = TowerToHyperService::new(service.map_request(from_there));
+            let service = TowerToHyperService::new(service.map_request(add_peer));
             let mut serving = pin!(http.serve_connection(TokioIo::new(connection), service));
-            // How a connection ends is its client's business.
+            // Connection errors concern only the client.
             if stopping.run_until_cancelled(serving.as_mut()).await.is_none() {
                 serving.as_mut().graceful_shutdown();
                 let _ = serving.await;
             }
         };
-        self.each(speak, stop).await;
+        self.for_each(handle, stop).await;
     }
 
-    /// Speaks a protocol on each connection, after the TLS handshake. Once told to stop, waits for the open ones.
-    pub async fn each<F>(
+    /// Runs `handle` on each connection after its TLS handshake. Once stopped, waits for the open ones.
+    pub async fn for_each<F>(
         mut self,
-        speak: impl FnOnce(Connection<Stream>, Peer, Caller) -> F + Clone + Send + 'static,
+        handle: impl FnOnce(Connection<Stream>, Peer, Caller) -> F + Clone + Send + 'static,
         stop: &CancellationToken,
     ) where
         F: Future<Output = ()> + Send,
     {
         let open = TaskTracker::new();
         while let Some((connection, address)) = stop.run_until_cancelled(self.accept()).await {
-            let (speak, acceptor, stop) = (speak.clone(), self.acceptor.clone(), stop.clone());
+            let (handle, acceptor, stop) = (handle.clone(), self.acceptor.clone(), stop.clone());
             open.spawn(async move {
                 let secured = stop.run_until_cancelled(connection.secure(&acceptor)).await;
                 if let Some((connection, caller)) = secured.flatten() {
-                    speak(connection, Peer(address), caller).await;
+                    handle(connection, Peer(address), caller).await;
                 }
             });
         }
-        // Who connects from now on is refused at once, and tries elsewhere.
+        // Close the listener, so that new clients fail over at once.
         drop(self);
         open.close();
         open.wait().await;
     }
 
-    /// The next one from an address that has not taken its share.
-    async fn next(&mut self) -> (TcpStream, SocketAddr, Place) {
+    /// Accepts the next connection from an address within its share.
+    async fn next(&mut self) -> (TcpStream, SocketAddr, Permit) {
         loop {
             let (stream, address) = Listener::accept(&mut self.listener).await;
             // Each connection of a proxy may be another client's.
             let is_proxy = self.proxies.iter().any(|network| network.contains(address.ip()));
             let client = if is_proxy { Client::of(address) } else { Client::at(address.ip()) };
-            if let Some(share) = self.shares.take(client) {
+            if let Some(share) = self.shares.try_acquire(client) {
                 return (stream, address, share);
             }
         }
     }
 
     async fn accept(&mut self) -> (Connection, SocketAddr) {
-        let place = Arc::clone(&self.places).acquire_owned().await.ok();
+        let permit = Arc::clone(&self.permits).acquire_owned().await.ok();
         let (stream, address, share) = self.next().await;
-        // Answers are small and written at once: waiting for more to send would only delay them.
+        // Responses are small and written whole, so Nagle's algorithm would only add latency.
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%error, "can't set TCP_NODELAY");
         }
-        let patience = self.patience;
-        let ends = Box::pin(sleep(patience.idle));
-        let connection =
-            Connection { stream, patience, ends, in_request: false, instead: None, _places: (place, share) };
+        let timeouts = self.timeouts;
+        let timer = Box::pin(sleep(timeouts.idle));
+        let connection = Connection {
+            stream,
+            timeouts,
+            timer,
+            in_request: false,
+            replacement: None,
+            _permits: (permit, share),
+        };
         (connection, address)
     }
 }
 
-/// Who is at the other end of a connection.
+/// A request extension with the client's socket address.
 #[derive(Clone, Copy, Debug)]
 pub struct Peer(pub SocketAddr);
 
 impl Peer {
-    /// Whose address a request came from, by what was put into it.
+    /// The client that sent a request.
     pub fn client(extensions: &Extensions) -> Client {
         let peer = extensions.get::<Peer>();
         peer.map_or_else(|| Client::of(()), |Peer(address)| Client::at(address.ip()))
     }
 }
 
-/// A connection with a place of its own.
+/// A stream that enforces the timeouts and holds its permits.
 pub struct Connection<S = TcpStream> {
     stream: S,
-    patience: Patience,
-    /// When patience ends.
-    ends: Pin<Box<Sleep>>,
+    timeouts: Timeouts,
+    timer: Pin<Box<Sleep>>,
     /// A request has begun, and was not answered yet.
     in_request: bool,
-    /// What is being sent instead of what was to be sent.
-    instead: Option<Bytes>,
-    _places: (Option<OwnedSemaphorePermit>, Place),
+    /// The unsent rest of a response that replaces one of hyper's.
+    replacement: Option<Bytes>,
+    _permits: (Option<OwnedSemaphorePermit>, Permit),
 }
 
 impl Connection {
     async fn secure(self, acceptor: &Acceptor) -> Option<(Connection<Stream>, Caller)> {
-        let Connection { stream, patience, ends, in_request, instead, _places } = self;
+        let Connection { stream, timeouts, timer, in_request, replacement, _permits } = self;
         let (stream, caller) = acceptor.accept(stream).await?;
-        Some((Connection { stream, patience, ends, in_request, instead, _places }, caller))
+        Some((Connection { stream, timeouts, timer, in_request, replacement, _permits }, caller))
     }
 }
 
 impl<S: Io> Connection<S> {
-    /// Notes that a request has begun, or is being answered.
-    fn turn(&mut self, in_request: bool) {
+    /// Switches between the idle timeout and the request timeout.
+    fn set_in_request(&mut self, in_request: bool) {
         if self.in_request != in_request {
             self.in_request = in_request;
-            let patience = if in_request { self.patience.request } else { self.patience.idle };
-            self.ends.as_mut().reset(Instant::now() + patience);
+            let timeouts = if in_request { self.timeouts.request } else { self.timeouts.idle };
+            self.timer.as_mut().reset(Instant::now() + timeouts);
         }
     }
 
-    /// Gives up what can't be sent when patience ends: who sends many requests at once and reads no answer would hold the connection
-    /// for ever, since nothing is read from it meanwhile.
-    fn unless_given_up(
+    /// Fails a blocked write at the deadline. A client that pipelines requests and never reads would
+    /// otherwise hold the connection forever, because no read is polled meanwhile.
+    fn with_write_timeout(
         &mut self,
         cx: &mut Context<'_>,
         written: Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
         match written {
-            Poll::Pending if self.ends.as_mut().poll(cx).is_ready() => {
+            Poll::Pending if self.timer.as_mut().poll(cx).is_ready() => {
                 Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
             }
             // A long download is not idle.
             Poll::Ready(Ok(1..)) => {
-                self.ends.as_mut().reset(Instant::now() + self.patience.idle);
+                self.timer.as_mut().reset(Instant::now() + self.timeouts.idle);
                 written
             }
             written => written,
         }
     }
 
-    /// Sends what is to be sent instead of this, and then says that this was sent. None: this itself is to be sent.
-    fn poll_instead(&mut self, cx: &mut Context<'_>, written: &[u8]) -> Option<Poll<io::Result<usize>>> {
-        if self.instead.is_none() {
-            self.instead = Some(bare_errors::instead_of(written)?);
+    /// Writes the replacement for `written`, then reports `written` as sent. Returns `None` if it needs no
+    /// replacement.
+    fn poll_replacement(&mut self, cx: &mut Context<'_>, written: &[u8]) -> Option<Poll<io::Result<usize>>> {
+        if self.replacement.is_none() {
+            self.replacement = Some(bare_errors::replacement_for(written)?);
         }
-        while let Some(left) = self.instead.as_mut().filter(|left| !left.is_empty()) {
+        while let Some(left) = self.replacement.as_mut().filter(|left| !left.is_empty()) {
             match Pin::new(&mut self.stream).poll_write(cx, left) {
                 Poll::Ready(Ok(count)) => left.advance(count),
                 Poll::Ready(Err(error)) => return Some(Poll::Ready(Err(error))),
                 Poll::Pending => return Some(Poll::Pending),
             }
         }
-        self.instead = None;
+        self.replacement = None;
         Some(Poll::Ready(Ok(written.len())))
     }
 }
@@ -259,12 +264,12 @@ impl<S: Io> AsyncRead for Connection<S> {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.ends.as_mut().poll(cx).is_ready() {
+        if self.timer.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
         let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
         if read.is_ready() {
-            self.turn(true);
+            self.set_in_request(true);
         }
         read
     }
@@ -272,23 +277,23 @@ impl<S: Io> AsyncRead for Connection<S> {
 
 impl<S: Io> AsyncWrite for Connection<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.turn(false);
-        let written = match self.poll_instead(cx, bytes) {
+        self.set_in_request(false);
+        let written = match self.poll_replacement(cx, bytes) {
             Some(done) => done,
             None => Pin::new(&mut self.stream).poll_write(cx, bytes),
         };
-        self.unless_given_up(cx, written)
+        self.with_write_timeout(cx, written)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         // TLS buffers, so this too can wait for the client.
         let done = Pin::new(&mut self.stream).poll_flush(cx);
-        self.unless_given_up(cx, done.map_ok(|()| 0)).map_ok(drop)
+        self.with_write_timeout(cx, done.map_ok(|()| 0)).map_ok(drop)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let done = Pin::new(&mut self.stream).poll_shutdown(cx);
-        self.unless_given_up(cx, done.map_ok(|()| 0)).map_ok(drop)
+        self.with_write_timeout(cx, done.map_ok(|()| 0)).map_ok(drop)
     }
 
     fn poll_write_vectored(
@@ -296,14 +301,14 @@ impl<S: Io> AsyncWrite for Connection<S> {
         cx: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.turn(false);
-        // A bare answer has no body, and so no second part.
-        let instead = if let [head] = parts { self.poll_instead(cx, head) } else { None };
-        let written = match instead {
+        self.set_in_request(false);
+        // hyper's own errors have no body, so they are a single slice.
+        let replacement = if let [head] = parts { self.poll_replacement(cx, head) } else { None };
+        let written = match replacement {
             Some(done) => done,
             None => Pin::new(&mut self.stream).poll_write_vectored(cx, parts),
         };
-        self.unless_given_up(cx, written)
+        self.with_write_timeout(cx, written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -319,10 +324,10 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    async fn listen(most: usize, idle: Duration, request: Duration) -> (Connections, SocketAddr) {
+    async fn listen(max: usize, idle: Duration, request: Duration) -> (Connections, SocketAddr) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        (Connections::new(listener, most, Patience { idle, request }), address)
+        (Connections::new(listener, max, Timeouts { idle, request }), address)
     }
 
     #[tokio::test]
@@ -331,28 +336,28 @@ mod tests {
         let _client = TcpStream::connect(address).await.unwrap();
         let (mut connection, _) = connections.accept().await;
         for _ in 0..2 {
-            let before = connection.ends.deadline();
+            let before = connection.timer.deadline();
             sleep(5 * MS).await;
             connection.write_all(b"chunk").await.unwrap();
-            assert!(connection.ends.deadline() > before);
+            assert!(connection.timer.deadline() > before);
         }
     }
 
     #[tokio::test]
-    async fn a_connection_on_which_nothing_comes_is_ended() {
+    async fn an_idle_connection_times_out() {
         let (mut connections, address) = listen(1, 60_000 * MS, 60_000 * MS).await;
         let mut client = TcpStream::connect(address).await.unwrap();
         let (mut connection, _) = connections.accept().await;
         client.write_all(b"x").await.unwrap();
         assert_eq!(connection.read_u8().await.unwrap(), b'x');
-        // Only now, when all has come that will: until then this test may stand still for longer.
-        connection.patience.idle = 20 * MS;
+        // Shortened only after the read, so that a stall of this test cannot trigger it early.
+        connection.timeouts.idle = 20 * MS;
         connection.write_all(b"y").await.unwrap();
         assert_eq!(connection.read_u8().await.unwrap_err().kind(), io::ErrorKind::TimedOut);
     }
 
     #[tokio::test]
-    async fn a_request_that_goes_on_for_ever_is_ended() {
+    async fn an_endless_request_times_out() {
         let (mut connections, address) = listen(1, 20_000 * MS, 20 * MS).await;
         let mut client = TcpStream::connect(address).await.unwrap();
         let (mut connection, _) = connections.accept().await;
@@ -376,7 +381,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_that_does_not_read_is_given_up() {
+    async fn a_client_that_does_not_read_times_out() {
         let (mut connections, address) = listen(1, 20 * MS, 20 * MS).await;
         let _client = TcpStream::connect(address).await.unwrap();
         let (mut connection, _) = connections.accept().await;
@@ -384,10 +389,10 @@ mod tests {
         assert_eq!(connection.write_all(&answers).await.unwrap_err().kind(), io::ErrorKind::TimedOut);
     }
 
-    /// What comes back for this, until the connection is closed.
+    /// Sends bytes, and reads until the connection closes.
     async fn answer(address: SocketAddr, sent: &[u8]) -> String {
         let mut client = TcpStream::connect(address).await.unwrap();
-        // What comes too late for the answer may be thrown back.
+        // The server may reset the connection before reading everything.
         let _ = client.write_all(sent).await;
         let mut answer = Vec::new();
         let _ = client.read_to_end(&mut answer).await;
@@ -395,7 +400,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn requests_of_http_1_with_short_heads_are_answered_and_no_others() {
+    async fn only_http_1_with_a_bounded_head_is_served() {
         let (connections, address) = listen(2, 60_000 * MS, 60_000 * MS).await;
         let stop = CancellationToken::new();
         let (told, router) = (stop.clone(), axum::Router::new().fallback(async || "served"));
@@ -414,7 +419,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_next_one_waits_until_a_place_is_free() {
+    async fn accept_waits_for_a_permit() {
         let (mut connections, address) = listen(1, 60_000 * MS, 60_000 * MS).await;
         let _clients =
             (TcpStream::connect(address).await.unwrap(), TcpStream::connect(address).await.unwrap());
@@ -427,7 +432,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_address_that_has_its_share_gets_no_more_and_does_not_hold_up_the_next_one() {
+    async fn connections_over_an_addresses_share_are_closed() {
         let (mut connections, address) = listen(5, 60_000 * MS, 60_000 * MS).await;
         let connect = async || TcpStream::connect(address).await.unwrap();
         let mut taken = Vec::new();

@@ -1,4 +1,4 @@
-//! `/healthz`: the process lives. `/readyz`: it can serve.
+//! The liveness and readiness probes, `/healthz` and `/readyz`.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,67 +16,63 @@ use crate::databases::Failure;
 use crate::problem::Problem;
 
 /// How long the databases may take to answer.
-const PATIENCE: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The answer of one who is well.
 #[derive(Serialize)]
-pub struct Well {
+pub struct Healthy {
     status: &'static str,
 }
 
-/// The process lives. Asks nobody else: restarting a frontend does not heal a database.
-pub async fn alive() -> Json<Well> {
-    Json(Well { status: "alive" })
+/// Checks no dependency, because restarting a frontend does not repair a database.
+pub async fn alive() -> Json<Healthy> {
+    Json(Healthy { status: "alive" })
 }
 
-/// An answer for all who wait while it is found out: however many ask, one at a time costs something.
-pub struct Shared<T>(Mutex<Option<(Instant, T)>>);
+/// Coalesces concurrent calls, so that only one runs at a time.
+pub struct SingleFlight<T>(Mutex<Option<(Instant, T)>>);
 
-impl<T> Default for Shared<T> {
+impl<T> Default for SingleFlight<T> {
     fn default() -> Self {
-        Shared(Mutex::new(None))
+        SingleFlight(Mutex::new(None))
     }
 }
 
-impl<T: Clone> Shared<T> {
-    /// What somebody has found out after this was called; if nobody has, by this.
-    async fn ask(&self, find_out: impl Future<Output = T>) -> T {
-        let asked = Instant::now();
+impl<T: Clone> SingleFlight<T> {
+    /// Returns a result that completed after this call began. Runs `work` if there is none.
+    async fn run(&self, work: impl Future<Output = T>) -> T {
+        let started = Instant::now();
         let mut last = self.0.lock().await;
-        if let Some((_, answer)) = last.as_ref().filter(|(came, _)| *came > asked) {
+        if let Some((_, answer)) = last.as_ref().filter(|(completed, _)| *completed > started) {
             return answer.clone();
         }
-        let answer = find_out.await;
+        let answer = work.await;
         *last = Some((Instant::now(), answer.clone()));
         answer
     }
 }
 
-/// Whether the databases answer. Anybody may ask, as often as they like.
-///
-/// # Errors
-/// `unavailable` names the database that does not answer.
-pub async fn ready(State(app): State<Arc<App>>) -> Result<Json<Well>, Problem> {
-    app.readiness.ask(databases_answer(&app)).await.map(|()| Json(Well { status: "ready" }))
+/// Not rate-limited, so concurrent probes share one check. The error names the unavailable database.
+pub async fn ready(State(app): State<Arc<App>>) -> Result<Json<Healthy>, Problem> {
+    app.readiness.run(check_databases(&app)).await.map(|()| Json(Healthy { status: "ready" }))
 }
 
-/// Both databases answer linearizable reads. The financial service does not count: a frontend that can't sell for a while can
-/// still show, and a cluster without any frontend can't even do that.
-async fn databases_answer(app: &App) -> Result<(), Problem> {
-    let deadline = Instant::now() + PATIENCE;
-    // Having much to do is no illness.
+/// Checks that both databases serve linearizable reads. The financial service is left out: its outage would
+/// make every frontend unready, though browsing still works.
+async fn check_databases(app: &App) -> Result<(), Problem> {
+    let deadline = Instant::now() + PROBE_TIMEOUT;
+    // Overload does not make a database unready.
     let databases = app.databases.patient();
     let nobody = GetAccount { role: Role::Seller.into(), user_id: 0 };
-    let customer = databases.ask_customer(deadline, customer::query::Body::GetAccount(nobody));
+    let customer = databases.query_customer(deadline, customer::query::Body::GetAccount(nobody));
     let nothing = GetSellerRating { seller_id: 0 };
-    let product = databases.ask_product(deadline, product::query::Body::GetSellerRating(nothing));
+    let product = databases.query_product(deadline, product::query::Body::GetSellerRating(nothing));
     let (customer, product) = tokio::join!(customer, product);
-    answers("customer", customer)?;
-    answers("product", product)
+    check("customer", customer)?;
+    check("product", product)
 }
 
-/// A refusal is an answer.
-fn answers<T>(database: &str, answer: Result<T, Failure>) -> Result<(), Problem> {
+/// A refusal also shows that the database is up.
+fn check<T>(database: &str, answer: Result<T, Failure>) -> Result<(), Problem> {
     match answer {
         Ok(_) | Err(Failure::Refused(_)) => Ok(()),
         Err(failure) => {
@@ -94,17 +90,17 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn those_who_wait_share_an_answer_that_came_after_their_question() {
-        let (shared, found_out) = (Shared::default(), AtomicUsize::new(0));
-        let ask = || {
-            shared.ask(async {
+    async fn concurrent_callers_share_a_fresh_result() {
+        let (shared, runs) = (SingleFlight::default(), AtomicUsize::new(0));
+        let run = || {
+            shared.run(async {
                 tokio::time::sleep(Duration::from_millis(1)).await;
-                found_out.fetch_add(1, Ordering::Relaxed)
+                runs.fetch_add(1, Ordering::Relaxed)
             })
         };
-        let answers = join_all((0..100).map(|_| ask())).await;
+        let answers = join_all((0..100).map(|_| run())).await;
         assert_eq!(answers, [0; 100]);
-        let before = found_out.load(Ordering::Relaxed);
-        assert_eq!(ask().await, before, "a new question gets a new answer");
+        let before = runs.load(Ordering::Relaxed);
+        assert_eq!(run().await, before, "a new question gets a new answer");
     }
 }

@@ -1,4 +1,4 @@
-//! The HTTP server around the operations: limits, deadlines, request ids, metrics, health; starting and stopping.
+//! The frontend server: routing, middleware, probes, startup and shutdown.
 
 use std::sync::Arc;
 
@@ -24,10 +24,10 @@ pub mod sessions;
 
 pub use process::run;
 
-/// All paths of a frontend, with everything around them.
+/// All routes of a frontend, with their middleware.
 ///
 /// # Errors
-/// The description of the interface can't be written as JSON.
+/// The OpenAPI document can't be serialized.
 pub fn router(app: Arc<App>, unversioned: Router<Arc<App>>) -> anyhow::Result<Router> {
     let (operations, description) = rest::router(app.role).split_for_parts();
     let description = serde_json::to_value(rest::describe(app.role, description))?;
@@ -41,7 +41,7 @@ pub fn router(app: Arc<App>, unversioned: Router<Arc<App>>) -> anyhow::Result<Ro
         .method_not_allowed_fallback(async || Problem::method_not_allowed());
     Ok(operations
         .merge(own)
-        // One layer for all that is around a request: each costs as much as a small operation.
+        // A single layer, because each one costs as much as a small handler.
         .layer(from_fn_with_state(app.access_log, observe::observe))
         .with_state(app))
 }

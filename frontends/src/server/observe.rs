@@ -1,5 +1,6 @@
-//! What is around each request: its last deadline, an answer even if it panics, and what is noted of it: its id, its outcome, its time.
-//! Never its body, its token or its key.
+//! Per-request middleware: request id, hard deadline, panic recovery, metrics, traces and logs.
+//!
+//! It never records a body, a token or an idempotency key.
 
 use std::any::Any;
 use std::net::IpAddr;
@@ -16,7 +17,7 @@ use tracing::Instrument;
 use uuid::{Builder, Uuid};
 
 use crate::problem::Problem;
-use crate::server::admission::in_time;
+use crate::server::admission::with_deadline;
 use crate::server::connections::Peer;
 
 const REQUESTS: &str = "agora_frontend_requests_total";
@@ -34,12 +35,11 @@ impl AccessLog {
     }
 }
 
-/// Names a request in its answer and in the log.
+/// Correlates a response with its log lines.
 static REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
-/// Longest id that is taken over from a caller.
+/// The longest id accepted from a caller.
 const REQUEST_ID_BYTES: usize = 64;
 
-/// Gives a request its id, an answer whatever happens, and notes its outcome.
 pub async fn observe(State(log): State<AccessLog>, request: Request, next: Next) -> Response {
     let started = Instant::now();
     let id = request_id(&request);
@@ -49,7 +49,7 @@ pub async fn observe(State(log): State<AccessLog>, request: Request, next: Next)
     let (trace, entry) = (trace(&request, method, &route), log.entry(&request));
     let (request_id, trace_id) = (id.to_str().unwrap_or_default(), trace.trace_id());
     let span = tracing::info_span!("request", id = request_id, method, route, trace_id);
-    let answer = AssertUnwindSafe(in_time(request, next)).catch_unwind().instrument(span.clone());
+    let answer = AssertUnwindSafe(with_deadline(request, next)).catch_unwind().instrument(span.clone());
     let mut response = trace.scope(answer).await.unwrap_or_else(|panic| span.in_scope(|| panicked(panic)));
     let (status, took) = (response.status(), started.elapsed());
     trace.set("http.response.status_code", i64::from(status.as_u16()));
@@ -64,8 +64,8 @@ pub async fn observe(State(log): State<AccessLog>, request: Request, next: Next)
         if let Some((client, path)) = entry {
             tracing::info!(target: "access", %client, method, path, status, took_us);
         }
-        // "Come back later" is no defect, and where it has a cause in the databases that is noted there. To write a line for each
-        // when there are thousands a second would make the load worse.
+        // A 503 is backpressure, and database failures are logged where they occur. Thousands of warnings a
+        // second would worsen the overload.
         if status >= 500 && status != 503 {
             tracing::warn!(status, took_us, "answered");
         } else {
@@ -85,8 +85,8 @@ fn trace(request: &Request, method: &str, route: &str) -> Span {
     Span::server(|| format!("{method} {route}"), parent)
 }
 
-/// Counts a request that was sent away at the door, and gives its answer an id.
-pub fn sent_away(log: AccessLog, request: &Request, mut response: Response) -> Response {
+/// Records a request that admission control rejected, and adds its request id.
+pub fn rejected(log: AccessLog, request: &Request, mut response: Response) -> Response {
     let (method, status) = (method(request.method()), response.status());
     if let Some((client, path)) = log.entry(request) {
         tracing::info!(target: "access", %client, method, path, status = status.as_u16());
@@ -97,7 +97,7 @@ pub fn sent_away(log: AccessLog, request: &Request, mut response: Response) -> R
     response
 }
 
-/// The caller's, if it is a plain one.
+/// The caller's id if it is safe to log, else a new one.
 fn request_id(request: &Request) -> HeaderValue {
     let plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_.".contains(byte);
     let given = request.headers().get(&REQUEST_ID);
@@ -105,13 +105,13 @@ fn request_id(request: &Request) -> HeaderValue {
         given.filter(|id| (1..=REQUEST_ID_BYTES).contains(&id.len()) && id.as_bytes().iter().all(plain));
     given.cloned().unwrap_or_else(|| {
         let mut buffer = Uuid::encode_buffer();
-        // They need not be unguessable, and the system's randomness is a system call each.
+        // Ids need not be unguessable, so avoid the system call of `Uuid::new_v4`.
         let text = Builder::from_random_bytes(rand::random()).into_uuid().simple().encode_lower(&mut buffer);
         HeaderValue::from_str(text).unwrap_or(HeaderValue::from_static("none"))
     })
 }
 
-/// A caller may make up methods, but not metrics.
+/// Bounds the label's cardinality, since callers can invent methods.
 fn method(method: &Method) -> &'static str {
     match method.as_str() {
         "GET" => "GET",
@@ -125,7 +125,7 @@ fn method(method: &Method) -> &'static str {
     }
 }
 
-/// The answer of an operation that panicked. What it said goes to the log.
+/// Logs the panic message, and keeps it out of the response.
 fn panicked(panic: Box<dyn Any + Send + 'static>) -> Response {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     let text = text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_default();
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_operation_that_panics_is_a_problem_that_tells_nothing() {
+    async fn a_panic_becomes_an_internal_error_without_its_message() {
         let router = Router::new()
             .route("/", get(async || -> &'static str { panic!("a secret") }))
             .layer(from_fn_with_state(AccessLog(false), observe));

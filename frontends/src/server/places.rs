@@ -1,5 +1,6 @@
-//! Places for what takes its time: requests, purchases, logins, connections. One address gets four in five of them at most, so
-//! that whoever takes all it can get, with however many sessions, leaves some for others.
+//! A concurrency limit with a per-address share, for requests, purchases, logins and connections.
+//!
+//! One address gets at most four fifths of the permits, however many sessions it has.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,65 +9,67 @@ use parking_lot::Mutex;
 
 use crate::server::rates::Client;
 
-/// So many places, in all and for each address.
-pub struct Places {
+pub struct ConcurrencyLimit {
     each: usize,
-    all: usize,
-    taken: Mutex<Taken>,
+    total: usize,
+    taken: Mutex<Usage>,
 }
 
 #[derive(Default)]
-struct Taken {
-    all: usize,
-    /// By those who have any.
-    by: HashMap<Client, usize>,
+struct Usage {
+    total: usize,
+    /// Only addresses that hold a permit.
+    by_address: HashMap<Client, usize>,
 }
 
-impl Places {
-    /// So many for each address, at least one, and a quarter more for all together.
+impl ConcurrencyLimit {
+    /// Allows `each` permits per address (at least one), and a quarter more in total.
     pub fn new(each: usize) -> Arc<Self> {
         let each = each.max(1);
-        Arc::new(Places { each, all: each.saturating_add(each.div_ceil(4)), taken: Mutex::default() })
+        Arc::new(ConcurrencyLimit {
+            each,
+            total: each.saturating_add(each.div_ceil(4)),
+            taken: Mutex::default(),
+        })
     }
 
-    /// A place for this address until it is dropped, if there is one.
-    pub fn take(self: &Arc<Self>, address: Client) -> Option<Place> {
+    pub fn try_acquire(self: &Arc<Self>, address: Client) -> Option<Permit> {
         let mut taken = self.taken.lock();
-        if taken.all >= self.all {
+        if taken.total >= self.total {
             return None;
         }
-        let by_address = taken.by.entry(address).or_default();
+        let by_address = taken.by_address.entry(address).or_default();
         if *by_address >= self.each {
             return None;
         }
         *by_address += 1;
-        taken.all += 1;
-        Some(Place { places: Arc::clone(self), address, number: taken.all })
+        taken.total += 1;
+        Some(Permit { limit: Arc::clone(self), address, in_use: taken.total })
     }
 }
 
-/// A place that somebody has.
-pub struct Place {
-    places: Arc<Places>,
+/// Released on drop.
+pub struct Permit {
+    limit: Arc<ConcurrencyLimit>,
     address: Client,
-    number: usize,
+    in_use: usize,
 }
 
-impl Place {
-    /// How many were taken then, this one among them.
-    pub fn number(&self) -> usize {
-        self.number
+impl Permit {
+    /// The number of permits in use when this one was acquired, including itself.
+    pub fn in_use(&self) -> usize {
+        self.in_use
     }
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
-        let mut taken = self.places.taken.lock();
-        taken.all -= 1;
-        if let Some(by_address) = taken.by.get_mut(&self.address) {
+        let mut taken = self.limit.taken.lock();
+        taken.total -= 1;
+        if let Some(by_address) = taken.by_address.get_mut(&self.address) {
             *by_address -= 1;
             if *by_address == 0 {
-                taken.by.remove(&self.address);
+                taken.by_address.remove(&self.address);
             }
         }
     }
@@ -77,17 +80,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_address_can_not_take_all_places() {
-        let (places, one, other) = (Places::new(4), Client::of("one"), Client::of("other"));
-        let mut taken: Vec<_> = (0..4).map(|_| places.take(one).unwrap()).collect();
-        assert!(places.take(one).is_none());
-        let last = places.take(other).unwrap();
-        assert_eq!((taken[0].number(), last.number()), (1, 5));
-        assert!(places.take(other).is_none() && places.take(Client::of("third")).is_none(), "all are taken");
+    fn one_address_cannot_take_all_permits() {
+        let (limit, one, other) = (ConcurrencyLimit::new(4), Client::of("one"), Client::of("other"));
+        let mut taken: Vec<_> = (0..4).map(|_| limit.try_acquire(one).unwrap()).collect();
+        assert!(limit.try_acquire(one).is_none());
+        let last = limit.try_acquire(other).unwrap();
+        assert_eq!((taken[0].in_use(), last.in_use()), (1, 5));
+        assert!(
+            limit.try_acquire(other).is_none() && limit.try_acquire(Client::of("third")).is_none(),
+            "all are taken"
+        );
         taken.pop();
-        let again = places.take(other).unwrap();
+        let again = limit.try_acquire(other).unwrap();
         drop((taken, last, again));
-        let left = places.taken.lock();
-        assert!(left.all == 0 && left.by.is_empty(), "nothing is kept of those who have left");
+        let left = limit.taken.lock();
+        assert!(left.total == 0 && left.by_address.is_empty(), "idle addresses are removed");
     }
 }

@@ -1,4 +1,4 @@
-//! A frontend as a process: its arguments, its start and its end.
+//! A frontend's arguments, startup and graceful shutdown.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -17,18 +17,17 @@ use futures::future::{OptionFuture, join};
 use tokio::runtime::Handle;
 
 use crate::app::App;
-use crate::server::admission::Door;
-use crate::server::connections::{Connections, Patience};
+use crate::server::admission::AdmissionControl;
+use crate::server::connections::{Connections, Timeouts};
 use crate::server::cors::CrossOrigin;
 use crate::{purchase, tcp, web, withdrawals};
 
-/// Most connections at a time.
-const CONNECTIONS: usize = 8_192;
-/// Idle ones are kept longer than clients usually keep theirs, so that it is they who close them; a request may take longer than
-/// any that is answered.
-const PATIENCE: Patience = Patience { idle: Duration::from_secs(120), request: Duration::from_secs(30) };
-/// How long requests that are under way may take once the frontend is to stop.
-const DRAIN: Duration = Duration::from_secs(4);
+const CONNECTIONS_MAX: usize = 8_192;
+/// The idle timeout exceeds that of common clients, so that they close first. The request timeout exceeds
+/// every handler's deadline.
+const TIMEOUTS: Timeouts = Timeouts { idle: Duration::from_secs(120), request: Duration::from_secs(30) };
+/// How long graceful shutdown waits for requests in flight.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A frontend of an Agora cluster: serves buyers, or sellers, over REST. It is stateless, so any number can run.
 ///
@@ -44,18 +43,18 @@ pub struct Arguments {
     config: PathBuf,
 }
 
-/// Runs a frontend until it is told to stop.
+/// Runs a frontend until a shutdown signal.
 pub fn run(role: Role, args: Vec<OsString>) -> ExitCode {
     run_program(args, |arguments| start(role, arguments))
 }
 
 fn start(role: Role, arguments: &Arguments) -> anyhow::Result<()> {
     let cluster = ClusterFile::read(&arguments.config)?;
-    let (runtime, crowd) = (agora_process::runtime()?, agora_process::crowd_runtime()?);
-    let served = runtime.block_on(serve(role, arguments, &cluster, crowd.handle()));
-    // A password that is being hashed is not waited for.
+    let (runtime, overflow) = (agora_process::runtime()?, agora_process::crowd_runtime()?);
+    let served = runtime.block_on(serve(role, arguments, &cluster, overflow.handle()));
+    // Don't wait for password hashes in progress.
     runtime.shutdown_background();
-    crowd.shutdown_background();
+    overflow.shutdown_background();
     served
 }
 
@@ -63,7 +62,7 @@ async fn serve(
     role: Role,
     arguments: &Arguments,
     cluster: &ClusterFile,
-    crowd: &Handle,
+    overflow: &Handle,
 ) -> anyhow::Result<()> {
     let process = if role == Role::Buyer { ProcessRole::Buyer } else { ProcessRole::Seller };
     let (_, address) = cluster.find(process, &arguments.name)?;
@@ -72,7 +71,7 @@ async fn serve(
         return Ok(());
     };
     let server = server?;
-    let connections = Connections::new(server.listener, connections_possible(CONNECTIONS), PATIENCE)
+    let connections = Connections::new(server.listener, connections_possible(CONNECTIONS_MAX), TIMEOUTS)
         .secured(server.acceptor)
         .behind(&cluster.http.trusted_proxies);
     let framed = match cluster.tcp.get(&arguments.name) {
@@ -80,7 +79,7 @@ async fn serve(
         None => None,
     };
     let app = App::new(role, cluster, server.credentials.as_ref())?;
-    // Here, and not where the first request happens to be served: what the databases answer is everybody's.
+    // All requests share these connections, so start them on this runtime and not on the first request's.
     app.databases.customer.start();
     app.databases.product.start();
     let public = match server.metrics {
@@ -95,25 +94,25 @@ async fn serve(
     };
     let origins = web::Origins::new(cluster, role);
     let router = super::router(app.clone(), public.merge(web::router(role, origins.clone())))?;
-    purchase::tally::register();
-    tokio::spawn(purchase::finish::run(app.clone(), stop.clone()));
+    purchase::counters::register();
+    tokio::spawn(purchase::finisher::run(app.clone(), stop.clone()));
     if role == Role::Seller {
         tokio::spawn(withdrawals::run(app.databases.clone()));
     }
     tracing::info!(name = arguments.name, address = %Address(address), "serving");
-    let service = Door::new(Arc::clone(&app), router, crowd.clone());
+    let service = AdmissionControl::new(Arc::clone(&app), router, overflow.clone());
     let framed = OptionFuture::from(framed.map(|framed| tcp::serve(framed, role, service.clone(), &stop)));
     let service = CrossOrigin::new(service, &cluster.http.cors_origins, origins.siblings());
     let drained = async {
         stop.cancelled().await;
-        tokio::time::sleep(DRAIN).await;
+        tokio::time::sleep(DRAIN_TIMEOUT).await;
     };
     tokio::select! {
         _ = join(connections.serve(service, &stop), framed) => {}
         () = drained => tracing::warn!("stopping with requests still in flight"),
     }
     app.purchases.close();
-    if tokio::time::timeout(DRAIN, app.purchases.wait()).await.is_err() {
+    if tokio::time::timeout(DRAIN_TIMEOUT, app.purchases.wait()).await.is_err() {
         tracing::warn!(left = app.purchases.len(), "leaving unfinished purchases to other frontends");
     }
     tracing::info!("stopped");

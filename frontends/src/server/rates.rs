@@ -1,8 +1,8 @@
-//! How many requests each client may make: so many in a second, and as many at once. One client that asks without end does
-//! not take the place of the others.
+//! Per-client rate limiting with the generic cell rate algorithm (GCRA, ITU-T I.371).
 //!
-//! The generic cell rate algorithm (ITU-T I.371): per client one point in time, up to which what it asked for so far is paid.
-//! A client may be ahead of the clock by one second's worth.
+//! Each client has a theoretical arrival time. A request advances it by one interval, and is rejected if that
+//! puts it more than `BURST` ahead of the clock. The `governor` crate offers neither refunds, which admission
+//! control needs, nor a bounded table.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -11,24 +11,22 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// How far ahead of the clock a client may be.
-const AHEAD_MOST: Duration = Duration::from_secs(1);
-/// Clients that are told apart. Those beyond share one account until earlier ones are quiet.
-const CLIENTS_MOST: usize = 65_536;
+const BURST: Duration = Duration::from_secs(1);
+/// Further clients share one bucket until others go idle.
+const CLIENTS_MAX: usize = 65_536;
 
-/// Who asks: the hash of whatever tells clients apart.
+/// The key that limits apply to: the hash of an address or a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Client(u64);
 
 impl Client {
-    /// The client that is known by this.
-    pub fn of(known_by: impl Hash) -> Self {
+    pub fn of(key: impl Hash) -> Self {
         let mut hasher = DefaultHasher::new();
-        known_by.hash(&mut hasher);
+        key.hash(&mut hasher);
         Client(hasher.finish())
     }
 
-    /// Whoever is at this address. Of IPv6 the network counts, since whoever has one of its addresses has them all.
+    /// IPv6 addresses are grouped by /64, because one host usually controls a whole prefix.
     pub fn at(address: IpAddr) -> Self {
         match address.to_canonical() {
             IpAddr::V4(address) => Client::of(address),
@@ -36,7 +34,7 @@ impl Client {
         }
     }
 
-    /// The account from which this address pays for sessions that are not known to be any.
+    /// This address's bucket for tokens that are not in the session cache.
     pub fn with_unknown_sessions(self) -> Self {
         Client::of(("unknown sessions", self))
     }
@@ -46,48 +44,43 @@ impl Client {
         self.0
     }
 
-    /// All those for whom there is no room.
-    const CROWD: Client = Client(0);
+    /// Shared by the clients that do not fit in the table.
+    const OVERFLOW: Client = Client(0);
 }
 
-/// The accounts of all clients.
-pub struct Rates {
-    /// What one request costs.
+pub struct RateLimiter {
+    /// The cost of one request.
     interval: Duration,
-    paid_until: Mutex<HashMap<Client, Instant>>,
+    arrivals: Mutex<HashMap<Client, Instant>>,
 }
 
-impl Rates {
-    /// So many requests a second for each client.
+impl RateLimiter {
     pub fn new(per_second: u32) -> Self {
-        Rates { interval: AHEAD_MOST / per_second.max(1), paid_until: Mutex::default() }
+        RateLimiter { interval: BURST / per_second.max(1), arrivals: Mutex::default() }
     }
 
-    /// Lets a request pass, or tells when to come back.
-    ///
-    /// # Errors
-    /// How long to wait.
-    pub fn pass(&self, client: Client, now: Instant) -> Result<(), Duration> {
-        let mut paid_until = self.paid_until.lock();
-        if paid_until.len() >= CLIENTS_MOST && !paid_until.contains_key(&client) {
-            paid_until.retain(|_, until| *until > now);
+    /// Admits a request, or returns how long to wait.
+    pub fn check(&self, client: Client, now: Instant) -> Result<(), Duration> {
+        let mut arrivals = self.arrivals.lock();
+        if arrivals.len() >= CLIENTS_MAX && !arrivals.contains_key(&client) {
+            arrivals.retain(|_, until| *until > now);
         }
-        let full = paid_until.len() >= CLIENTS_MOST;
-        let client = if full && !paid_until.contains_key(&client) { Client::CROWD } else { client };
-        let account = paid_until.entry(client).or_insert(now);
-        let until = (*account).max(now) + self.interval;
+        let full = arrivals.len() >= CLIENTS_MAX;
+        let client = if full && !arrivals.contains_key(&client) { Client::OVERFLOW } else { client };
+        let arrival = arrivals.entry(client).or_insert(now);
+        let until = (*arrival).max(now) + self.interval;
         let ahead = until.saturating_duration_since(now);
-        if ahead > AHEAD_MOST {
-            return Err(ahead - AHEAD_MOST);
+        if ahead > BURST {
+            return Err(ahead - BURST);
         }
-        *account = until;
+        *arrival = until;
         Ok(())
     }
 
-    /// Gives back what a request has cost.
-    pub fn give_back(&self, client: Client) {
-        if let Some(account) = self.paid_until.lock().get_mut(&client) {
-            *account = account.checked_sub(self.interval).unwrap_or(*account);
+    /// Undoes one successful [`Self::check`].
+    pub fn refund(&self, client: Client) {
+        if let Some(arrival) = self.arrivals.lock().get_mut(&client) {
+            *arrival = arrival.checked_sub(self.interval).unwrap_or(*arrival);
         }
     }
 }
@@ -99,38 +92,35 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn a_client_may_ask_a_second_s_worth_at_once_and_then_at_its_rate() {
-        let (rates, start) = (Rates::new(10), Instant::now());
+    fn a_burst_of_one_second_is_followed_by_the_steady_rate() {
+        let (rates, start) = (RateLimiter::new(10), Instant::now());
         let client = Client::of("one");
-        assert!((0..10).all(|_| rates.pass(client, start).is_ok()));
-        assert_eq!(rates.pass(client, start), Err(100 * MS));
-        assert_eq!(rates.pass(client, start + 99 * MS), Err(MS));
-        assert_eq!(rates.pass(client, start + 100 * MS), Ok(()));
-        assert_eq!(rates.pass(client, start + 100 * MS), Err(100 * MS));
-        assert!(
-            (0..10).all(|_| rates.pass(client, start + 2_000 * MS).is_ok()),
-            "what was saved up is bounded"
-        );
-        assert!(rates.pass(client, start + 2_000 * MS).is_err());
+        assert!((0..10).all(|_| rates.check(client, start).is_ok()));
+        assert_eq!(rates.check(client, start), Err(100 * MS));
+        assert_eq!(rates.check(client, start + 99 * MS), Err(MS));
+        assert_eq!(rates.check(client, start + 100 * MS), Ok(()));
+        assert_eq!(rates.check(client, start + 100 * MS), Err(100 * MS));
+        assert!((0..10).all(|_| rates.check(client, start + 2_000 * MS).is_ok()), "the burst is bounded");
+        assert!(rates.check(client, start + 2_000 * MS).is_err());
     }
 
     #[test]
-    fn clients_do_not_take_from_each_other() {
-        let (rates, start) = (Rates::new(1), Instant::now());
-        assert!(rates.pass(Client::of("one"), start).is_ok());
-        assert!(rates.pass(Client::of("one"), start).is_err());
-        assert!(rates.pass(Client::of("other"), start).is_ok());
+    fn clients_are_independent() {
+        let (rates, start) = (RateLimiter::new(1), Instant::now());
+        assert!(rates.check(Client::of("one"), start).is_ok());
+        assert!(rates.check(Client::of("one"), start).is_err());
+        assert!(rates.check(Client::of("other"), start).is_ok());
     }
 
     #[test]
-    fn what_is_given_back_can_be_spent_again() {
-        let (rates, start) = (Rates::new(1), Instant::now());
+    fn a_refund_can_be_spent_again() {
+        let (rates, start) = (RateLimiter::new(1), Instant::now());
         let client = Client::of("one");
-        rates.give_back(client);
-        assert!(rates.pass(client, start).is_ok());
-        rates.give_back(client);
-        assert!(rates.pass(client, start).is_ok());
-        assert!(rates.pass(client, start).is_err());
+        rates.refund(client);
+        assert!(rates.check(client, start).is_ok());
+        rates.refund(client);
+        assert!(rates.check(client, start).is_ok());
+        assert!(rates.check(client, start).is_err());
     }
 
     #[test]
@@ -143,15 +133,15 @@ mod tests {
     }
 
     #[test]
-    fn the_accounts_are_bounded_and_newcomers_share_one_until_others_are_quiet() {
-        let (rates, start) = (Rates::new(1), Instant::now());
-        for n in 0..CLIENTS_MOST {
-            assert!(rates.pass(Client::of(n), start).is_ok());
+    fn the_table_is_bounded_and_overflow_shares_a_bucket() {
+        let (rates, start) = (RateLimiter::new(1), Instant::now());
+        for n in 0..CLIENTS_MAX {
+            assert!(rates.check(Client::of(n), start).is_ok());
         }
-        assert!(rates.pass(Client::of("first of the crowd"), start).is_ok());
-        assert!(rates.pass(Client::of("second of the crowd"), start).is_err());
-        assert!(rates.paid_until.lock().len() <= CLIENTS_MOST + 1);
-        assert!(rates.pass(Client::of("late"), start + 2 * AHEAD_MOST).is_ok());
-        assert_eq!(rates.paid_until.lock().len(), 1);
+        assert!(rates.check(Client::of("first to overflow"), start).is_ok());
+        assert!(rates.check(Client::of("second to overflow"), start).is_err());
+        assert!(rates.arrivals.lock().len() <= CLIENTS_MAX + 1);
+        assert!(rates.check(Client::of("late"), start + 2 * BURST).is_ok());
+        assert_eq!(rates.arrivals.lock().len(), 1);
     }
 }

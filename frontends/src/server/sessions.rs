@@ -1,5 +1,7 @@
-//! Sessions that were looked up here lately, and whose they are. A token that was not may be made up, and costs the databases a
-//! question all the same. One that was may have ended since: only the customer database knows.
+//! A cache of recently validated sessions.
+//!
+//! It is only a hint: a cached session may have ended, which only the customer database knows. An uncached
+//! token costs a query even if it is invalid.
 
 use std::collections::HashMap;
 use std::time::Instant;
@@ -10,58 +12,56 @@ use parking_lot::Mutex;
 
 use crate::rest::token::Token;
 
-/// When so many were seen, those that were not seen again since as many ago are forgotten.
-const SEEN_MOST: usize = 65_536;
+/// Entries per generation.
+const GENERATION_MAX: usize = 65_536;
 
-/// The sessions that the databases have lately said to be some.
 #[derive(Default)]
-pub struct Sessions(Mutex<Seen>);
+pub struct SessionCache(Mutex<Generations>);
 
-/// As the databases know them: by their tokens' hashes.
+/// Approximates LRU: when `current` is full, it replaces `previous`. Keys are token hashes.
 #[derive(Default)]
-struct Seen {
-    lately: HashMap<Bytes, Session>,
-    before: HashMap<Bytes, Session>,
+struct Generations {
+    current: HashMap<Bytes, Session>,
+    previous: HashMap<Bytes, Session>,
 }
 
 #[derive(Clone, Copy)]
 struct Session {
-    /// None: this frontend is not for such users, or it was not told that this use of the session is on record.
+    /// `None` if the session has another role, or this use may not have been recorded.
     user: Option<u64>,
-    asked: Instant,
+    checked: Instant,
 }
 
-impl Sessions {
-    /// Notes that this is a session. If it is that of this user, its use at this time is on record, or need not be.
-    pub fn saw(&self, session: &Token, user: Option<u64>, asked: Instant) {
-        let mut seen = self.0.lock();
-        if seen.lately.len() >= SEEN_MOST {
-            seen.before = std::mem::take(&mut seen.lately);
+impl SessionCache {
+    /// Caches a valid session. Pass `user` only if its use at `checked` is recorded, or need not be.
+    pub fn insert(&self, session: &Token, user: Option<u64>, checked: Instant) {
+        let mut cache = self.0.lock();
+        if cache.current.len() >= GENERATION_MAX {
+            cache.previous = std::mem::take(&mut cache.current);
         }
-        seen.lately.insert(session.hash(), Session { user, asked });
+        cache.current.insert(session.hash(), Session { user, checked });
     }
 
-    /// Whether this was a session when it was looked up last.
-    pub fn knows(&self, session: &Token) -> bool {
+    /// Whether the token was valid at its last lookup.
+    pub fn contains(&self, session: &Token) -> bool {
         self.find(session).is_some()
     }
 
-    /// The id of the user whose session this was a moment ago.
+    /// The session's user, if it was checked within `SESSION_KNOWN`.
     pub fn user(&self, session: &Token, now: Instant) -> Option<u64> {
         let found = self.find(session)?;
-        found.user.filter(|_| now.saturating_duration_since(found.asked) < SESSION_KNOWN)
+        found.user.filter(|_| now.saturating_duration_since(found.checked) < SESSION_KNOWN)
     }
 
-    /// Notes that this is none any more.
-    pub fn forget(&self, session: &Token) {
-        let (mut seen, session) = (self.0.lock(), session.hash());
-        seen.lately.remove(&session);
-        seen.before.remove(&session);
+    pub fn remove(&self, session: &Token) {
+        let (mut cache, session) = (self.0.lock(), session.hash());
+        cache.current.remove(&session);
+        cache.previous.remove(&session);
     }
 
     fn find(&self, session: &Token) -> Option<Session> {
-        let (session, seen) = (session.hash(), self.0.lock());
-        seen.lately.get(&session).or_else(|| seen.before.get(&session)).copied()
+        let (session, cache) = (session.hash(), self.0.lock());
+        cache.current.get(&session).or_else(|| cache.previous.get(&session)).copied()
     }
 }
 
@@ -73,39 +73,39 @@ mod tests {
 
     fn token(n: usize) -> Token {
         let mut secret = [0; 16];
-        // Behind the bits that make it a UUID.
+        // Skip the UUID's version and variant bits.
         secret[9..].copy_from_slice(&n.to_be_bytes()[1..]);
         Token::of(secret)
     }
 
     #[test]
-    fn who_is_seen_again_is_not_forgotten_and_the_memory_is_bounded() {
-        let (sessions, now) = (Sessions::default(), Instant::now());
+    fn the_cache_is_bounded_and_keeps_active_sessions() {
+        let (sessions, now) = (SessionCache::default(), Instant::now());
         let (regular, once) = (token(usize::MAX), token(usize::MAX - 1));
-        assert!(!sessions.knows(&regular));
-        sessions.saw(&once, Some(1), now);
-        for n in 0..3 * SEEN_MOST {
+        assert!(!sessions.contains(&regular));
+        sessions.insert(&once, Some(1), now);
+        for n in 0..3 * GENERATION_MAX {
             if n % 1_000 == 0 {
-                sessions.saw(&regular, Some(2), now);
+                sessions.insert(&regular, Some(2), now);
             }
-            assert!(n == 0 || sessions.knows(&regular));
-            sessions.saw(&token(n), None, now);
+            assert!(n == 0 || sessions.contains(&regular));
+            sessions.insert(&token(n), None, now);
         }
-        assert!(!sessions.knows(&once));
-        let seen = sessions.0.lock();
-        assert!(seen.lately.len() + seen.before.len() <= 2 * SEEN_MOST);
+        assert!(!sessions.contains(&once));
+        let cache = sessions.0.lock();
+        assert!(cache.current.len() + cache.previous.len() <= 2 * GENERATION_MAX);
     }
 
     #[test]
-    fn whose_a_session_is_has_to_be_asked_again_soon() {
-        let (sessions, asked) = (Sessions::default(), Instant::now());
-        sessions.saw(&token(1), Some(7), asked);
-        sessions.saw(&token(2), None, asked);
-        assert_eq!(sessions.user(&token(1), asked + SESSION_KNOWN - Duration::from_millis(1)), Some(7));
-        assert_eq!(sessions.user(&token(1), asked + SESSION_KNOWN), None);
-        assert!(sessions.knows(&token(1)), "it is none that somebody has made up");
-        assert_eq!(sessions.user(&token(2), asked), None, "it is one of another role");
-        sessions.forget(&token(1));
-        assert!(!sessions.knows(&token(1)));
+    fn a_cached_user_expires() {
+        let (sessions, checked) = (SessionCache::default(), Instant::now());
+        sessions.insert(&token(1), Some(7), checked);
+        sessions.insert(&token(2), None, checked);
+        assert_eq!(sessions.user(&token(1), checked + SESSION_KNOWN - Duration::from_millis(1)), Some(7));
+        assert_eq!(sessions.user(&token(1), checked + SESSION_KNOWN), None);
+        assert!(sessions.contains(&token(1)), "the token stays cached");
+        assert_eq!(sessions.user(&token(2), checked), None, "it has another role");
+        sessions.remove(&token(1));
+        assert!(!sessions.contains(&token(1)));
     }
 }

@@ -32,15 +32,15 @@ where
     S: Service<Request, Response = Response, Error = Infallible, Future: Send> + Clone + Send + 'static,
 {
     let stopping = stop.clone();
-    let speak = move |connection, peer, _| async move {
-        if let Err(error) = converse(connection, peer, role, service, stopping).await {
+    let handle = move |connection, peer, _| async move {
+        if let Err(error) = serve_connection(connection, peer, role, service, stopping).await {
             tracing::debug!(%error, "a TCP API connection failed");
         }
     };
-    connections.each(speak, stop).await;
+    connections.for_each(handle, stop).await;
 }
 
-async fn converse<S>(
+async fn serve_connection<S>(
     connection: impl Io,
     peer: Peer,
     role: Role,

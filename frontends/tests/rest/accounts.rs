@@ -39,7 +39,7 @@ async fn a_wrong_password_and_an_unknown_user_get_the_same_answer() {
 }
 
 #[tokio::test]
-async fn a_session_lives_at_every_frontend_of_its_role_until_its_logout() {
+async fn a_session_is_valid_at_every_frontend_until_logout() {
     let cluster = shared();
     let seller = User::seller(&cluster).await;
     let other = seller.log_in().await;
@@ -50,7 +50,7 @@ async fn a_session_lives_at_every_frontend_of_its_role_until_its_logout() {
     other.api.get("/rating").await.ok(200);
 }
 
-/// The frontend has looked at the head when it asks for the body.
+/// `100 Continue` shows that the frontend has processed the head.
 #[tokio::test]
 async fn a_change_whose_body_comes_after_the_logout_is_refused() {
     let cluster = shared();
@@ -95,7 +95,7 @@ async fn reading_in_a_session_costs_the_customer_database_no_write() {
     let buyer = User::buyer(&cluster).await;
     let customers = cluster.customers();
     let applied = async || {
-        // A node that stands still for a moment does not tell in time.
+        // A stalled node may time out.
         for _ in 0..30 {
             if let Ok(status) = customers.status(0, false).await {
                 return status.applied;
@@ -109,12 +109,12 @@ async fn reading_in_a_session_costs_the_customer_database_no_write() {
         buyer.api.get("/cart").await.ok(200);
     }
     let written = applied().await - before;
-    // What is written is that time goes on, and now and then that the session is in use.
+    // Only clock ticks and occasional session touches are written.
     assert!(written <= 2 + began.elapsed().as_secs(), "{written} writes in {:?}", began.elapsed());
 }
 
 #[tokio::test]
-async fn login_tells_how_long_a_session_may_rest() {
+async fn login_returns_the_idle_timeout() {
     let cluster = shared();
     let buyer = User::buyer(&cluster).await;
     let login = json!({"username": buyer.username, "password": "secret"});
@@ -137,7 +137,7 @@ async fn a_ticket_is_returned_and_accepted_and_has_no_effect() {
     };
     assert_eq!(log_in("secret", &ticket).await.ok(201)["ticket"], ticket);
     log_in("wrong", &ticket).await.problem(401, "bad_credentials");
-    // One of another account is as good as none, which null stands for.
+    // Another account's ticket and null are accepted too.
     let other = json!({"username": unique("ada"), "password": "secret", "display_name": "Ada"});
     let of_other = elsewhere.post("/buyers", other).await.ok(201)["ticket"].clone();
     for no_help in [&of_other, &Value::Null] {
@@ -149,7 +149,7 @@ async fn a_ticket_is_returned_and_accepted_and_has_no_effect() {
 }
 
 #[tokio::test]
-async fn every_operation_but_account_and_login_wants_a_session_of_its_role_before_all_else() {
+async fn authentication_errors_take_precedence() {
     let cluster = shared();
     let (buyer, seller) = (User::buyer(&cluster).await, User::seller(&cluster).await);
     let of_sellers = "GET /rating, GET /sellers/1/rating, POST /items, GET /items, PATCH /items/1-1, POST /items/1-1/units, \
@@ -178,7 +178,7 @@ fn token(user: &User) -> String {
 }
 
 #[tokio::test]
-async fn a_repeated_account_or_login_is_the_same_one_through_another_frontend() {
+async fn account_creation_and_login_are_idempotent_across_frontends() {
     let cluster = shared();
     let (here, there) = (Api::new(&cluster.sellers[0]), Api::new(&cluster.sellers[1]));
     let account = json!({"username": unique("eva"), "password": "secret", "display_name": "Eva"});
@@ -204,7 +204,7 @@ async fn a_repeated_account_or_login_is_the_same_one_through_another_frontend() 
 }
 
 #[tokio::test]
-async fn a_repeated_logout_is_done_and_another_one_is_not() {
+async fn a_logout_is_replayed_only_for_its_key() {
     let cluster = shared();
     let buyer = User::buyer(&cluster).await;
     let key = unique("key");
@@ -218,7 +218,7 @@ async fn a_repeated_logout_is_done_and_another_one_is_not() {
 async fn a_logout_without_a_session_leaves_a_sellers_key_free() {
     let cluster = shared();
     let (seller, key) = (User::seller(&cluster).await, unique("key"));
-    // The frontend has seen the session a moment ago.
+    // Puts the session into the frontend's cache.
     seller.api.get("/rating").await.ok(200);
     seller.api.delete("/session").await.ok(204);
     seller.api.call("DELETE", "/session").key(&key).send().await.problem(401, "invalid_session");
@@ -228,7 +228,7 @@ async fn a_logout_without_a_session_leaves_a_sellers_key_free() {
 }
 
 #[tokio::test]
-async fn a_sellers_logout_at_a_frontend_that_has_not_heard_of_the_sessions_end_takes_no_key_and_frees_none() {
+async fn a_logout_with_a_stale_cached_session_leaves_key_claims_unchanged() {
     let cluster = shared();
     let (seller, free, used) = (User::seller(&cluster).await, unique("free"), unique("used"));
     let item = lamp(category());
@@ -247,10 +247,10 @@ async fn a_sellers_logout_at_a_frontend_that_has_not_heard_of_the_sessions_end_t
 }
 
 #[tokio::test]
-async fn a_key_that_says_what_it_is_for_serves_for_that_once_and_for_nothing_else() {
+async fn a_key_with_a_purpose_prefix_works_only_for_that_operation() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let feedback = format!("/items/{}/feedback", seller.offers(lamp(category())).await);
+    let feedback = format!("/items/{}/feedback", seller.sell(lamp(category())).await);
     let vote = |vote: &str| buyer.api.call("PUT", &feedback).json(json!({"vote": vote}));
     let login = json!({"username": seller.username, "password": "secret"});
     let log_in =
@@ -312,7 +312,7 @@ async fn two_users_may_log_in_with_the_same_key_and_get_sessions_of_their_own() 
 }
 
 #[tokio::test]
-async fn who_waited_long_to_have_a_password_hashed_gets_an_account_all_the_same() {
+async fn queueing_for_a_hash_does_not_use_up_the_database_timeout() {
     const AT_ONCE: usize = 50;
     const ANSWER_WITHIN_MS: u64 = 200;
     let admission =
@@ -322,11 +322,11 @@ async fn who_waited_long_to_have_a_password_hashed_gets_an_account_all_the_same(
     let create = async |began: Instant| {
         let account = json!({"username": unique("patient"), "password": "p", "display_name": "P"});
         let answer = api.post("/buyers", account).await;
-        // On a machine that is busy some may have to come back, or are not told in time what became of it.
+        // On a busy machine, some may be shed or time out.
         assert!([201, 503, 504].contains(&answer.status), "{answer:?}");
         (answer.status == 201).then(|| began.elapsed())
     };
-    // While the database stands still all of them have to come back, so there is more than one round.
+    // A database stall can fail a whole round.
     let mut longest = None;
     for _ in 0..10 {
         let began = Instant::now();
@@ -364,7 +364,7 @@ async fn no_secret_gets_into_a_log_or_a_data_directory() {
     assert_eq!((is_kept(password.as_bytes()), forms, is_kept(CARD.as_bytes())), (false, [false; 3], false));
 }
 
-/// What is in the files of a directory, and of those in it. Some may go meanwhile, as what replaces them comes.
+/// The contents of all files under a directory. Files may be replaced during the scan.
 fn bytes_below(directory: &Path) -> Vec<u8> {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
     let read = |path: PathBuf| {
@@ -374,10 +374,10 @@ fn bytes_below(directory: &Path) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_frontend_that_saw_a_session_a_moment_ago_does_nothing_for_it_once_it_has_ended_elsewhere() {
+async fn a_cached_session_cannot_mutate_after_a_logout_elsewhere() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
+    let item = seller.sell(lamp(category())).await;
     let (one, vote) = (json!({"item_id": item, "quantity": 1}), json!({"vote": "up"}));
     let feedback = format!("/items/{item}/feedback");
     for (method, path, body) in [

@@ -1,4 +1,4 @@
-//! Bad input of every kind gets its own answer, and changes nothing.
+//! Invalid requests get a specific error and change nothing.
 
 use serde_json::{Value, json};
 
@@ -99,7 +99,7 @@ async fn each_wrong_field_of_an_item_is_named_and_nothing_is_put_on_sale() {
 async fn each_wrong_field_of_a_change_is_named_and_the_item_stays() {
     let cluster = shared();
     let seller = User::seller(&cluster).await;
-    let item = seller.offers(lamp(category())).await;
+    let item = seller.sell(lamp(category())).await;
     let before = seller.api.get("/items").await.ok(200);
     for price in [json!(1), json!("0.001"), Value::Null, json!("-5")] {
         let call = seller.api.call("PATCH", &format!("/items/{item}")).json(json!({"price": price}));
@@ -182,11 +182,11 @@ async fn each_wrong_parameter_of_a_listing_is_named() {
 }
 
 #[tokio::test]
-async fn what_an_operation_does_not_take_is_refused_and_nothing_is_lost() {
+async fn unexpected_fields_and_parameters_are_rejected_without_effect() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
-    buyer.wants(&item, 2).await;
+    let item = seller.sell(lamp(category())).await;
+    buyer.add_to_cart(&item, 2).await;
     let (on_sale, in_cart) = (&format!("/items/{item}"), &format!("/cart/items/{item}"));
     let of_buyer = ["/cart", in_cart, "/session", "/sessions"].map(|path| (&buyer, path));
     for (user, path) in [(&seller, on_sale.as_str())].into_iter().chain(of_buyer) {
@@ -204,14 +204,14 @@ async fn what_an_operation_does_not_take_is_refused_and_nothing_is_lost() {
     let line = &cart["lines"][0];
     assert_eq!((&line["quantity"], &line["available"]), (&json!(2), &json!(10)));
 
-    // What says nothing asks for nothing else.
+    // An empty body or object is accepted.
     buyer.api.call("DELETE", in_cart).json(json!({})).send().await.ok(200);
     buyer.api.call("DELETE", "/cart").header("Content-Type", "application/json").send().await.ok(204);
     seller.api.call("DELETE", on_sale).body("{}").send().await.ok(204);
 }
 
 #[tokio::test]
-async fn what_is_no_json_object_is_malformed() {
+async fn a_body_that_is_not_a_json_object_is_malformed() {
     let cluster = shared();
     let seller = User::seller(&cluster).await;
     let deep = format!("{{\"name\":{}{}}}", "[".repeat(20_000), "]".repeat(20_000));
@@ -234,7 +234,7 @@ async fn what_is_no_json_object_is_malformed() {
 }
 
 #[tokio::test]
-async fn bodies_of_another_kind_or_size_are_refused() {
+async fn wrong_media_types_and_oversized_bodies_are_rejected() {
     let cluster = shared();
     let seller = User::seller(&cluster).await;
     let text = lamp(1).to_string();
@@ -255,7 +255,7 @@ async fn bodies_of_another_kind_or_size_are_refused() {
 }
 
 #[tokio::test]
-async fn a_key_that_is_none_is_told_by_its_header() {
+async fn an_invalid_key_names_its_header() {
     let cluster = shared();
     let seller = User::seller(&cluster).await;
     for key in ["", &"k".repeat(256), &"ž".repeat(256)] {
@@ -263,7 +263,7 @@ async fn a_key_that_is_none_is_told_by_its_header() {
         seller.api.call("DELETE", "/session").key(key).send().await.at_fault("Idempotency-Key");
     }
     seller.api.call("POST", "/items").key(&"k".repeat(255)).json(lamp(category())).send().await.ok(201);
-    // A key is any text, and the same text is the same key.
+    // Non-ASCII keys deduplicate too.
     let twice = lamp(category());
     for _ in 0..2 {
         let made = seller.api.call("POST", "/items").key("žluťoučký kůň").json(twice.clone()).send().await;

@@ -1,4 +1,4 @@
-//! What buyers find, want, buy and think of it.
+//! Search, carts, purchases and feedback.
 
 use serde_json::{Value, json};
 
@@ -13,7 +13,7 @@ async fn search_orders_by_matched_keywords_then_newest_and_hides_what_is_sold_ou
     let offer = async |name: &str, keywords: Value, quantity: u32| {
         let mut item = lamp(category);
         (item["name"], item["keywords"], item["quantity"]) = (json!(name), keywords, json!(quantity));
-        seller.offers(item).await
+        seller.sell(item).await
     };
     let old = offer("old", json!(["Desk"]), 1).await;
     let both = offer("both", json!(["desk", "LIGHT"]), 1).await;
@@ -32,7 +32,8 @@ async fn search_orders_by_matched_keywords_then_newest_and_hides_what_is_sold_ou
     let first = format!("/items?category={category}&keyword=light&keyword=desk&limit=2");
     let page = buyer.api.get(&first).await.ok(200);
     let cursor = page["next_cursor"].as_str().unwrap();
-    // What is listed meanwhile moves nothing. Another frontend, other case, other order, a word twice: the same search.
+    // The cursor survives an insert, another frontend, and changes in the case, order or repetition of
+    // keywords.
     offer("newest", json!(["desk", "light"]), 1).await;
     let elsewhere = buyer.api.at(&cluster.buyers[1]);
     let next =
@@ -50,7 +51,7 @@ async fn search_orders_by_matched_keywords_then_newest_and_hides_what_is_sold_ou
 async fn an_item_is_shown_by_its_id_or_not_found() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
+    let item = seller.sell(lamp(category())).await;
     assert_eq!(buyer.api.get(&format!("/items/{item}")).await.ok(200)["name"], "Lamp");
     seller.api.delete(&format!("/items/{item}")).await.ok(204);
     buyer.api.get(&format!("/items/{item}")).await.problem(404, "item_not_found");
@@ -58,16 +59,16 @@ async fn an_item_is_shown_by_its_id_or_not_found() {
 }
 
 #[tokio::test]
-async fn a_cart_holds_no_more_than_the_stock_and_gives_no_more_than_it_holds() {
+async fn cart_changes_are_bounded_by_stock_and_contents() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
+    let item = seller.sell(lamp(category())).await;
     assert_eq!(
         buyer.api.get("/cart").await.ok(200),
         json!({"lines": [], "total": "0.00", "saved_version": 0})
     );
-    buyer.wants(&item, 4).await;
-    let cart = buyer.wants(&item, 6).await;
+    buyer.add_to_cart(&item, 4).await;
+    let cart = buyer.add_to_cart(&item, 6).await;
     let line = json!({"item_id": item, "name": "Lamp", "price": "12.50", "quantity": 10, "available": 10});
     assert_eq!(cart, json!({"lines": [line], "total": "125.00", "saved_version": 0}));
     let one_more = json!({"item_id": item, "quantity": 1});
@@ -93,8 +94,8 @@ async fn a_cart_holds_no_more_than_the_stock_and_gives_no_more_than_it_holds() {
 async fn a_saved_cart_comes_back_at_login_and_racing_saves_conflict() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
-    buyer.wants(&item, 2).await;
+    let item = seller.sell(lamp(category())).await;
+    buyer.add_to_cart(&item, 2).await;
     assert_eq!(
         buyer.log_in().await.api.get("/cart").await.ok(200)["lines"],
         json!([]),
@@ -125,7 +126,7 @@ async fn a_saved_cart_comes_back_at_login_and_racing_saves_conflict() {
 async fn a_repeated_addition_adds_once_though_the_stock_is_gone() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
+    let item = seller.sell(lamp(category())).await;
     let (key, body) = (unique("k"), json!({"item_id": item, "quantity": 4}));
     buyer.api.call("POST", "/cart/items").key(&key).json(body.clone()).send().await.ok(200);
     seller.api.post(&format!("/items/{item}/units"), json!({"delta": -10})).await.ok(200);
@@ -145,10 +146,10 @@ async fn a_repeated_addition_adds_once_though_the_stock_is_gone() {
 }
 
 #[tokio::test]
-async fn a_repeated_change_of_the_cart_shows_todays_prices_and_wants_a_session_that_lives() {
+async fn a_replayed_cart_change_shows_current_prices_and_needs_a_valid_session() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
+    let item = seller.sell(lamp(category())).await;
     let (key, body) = (unique("k"), json!({"item_id": item, "quantity": 4}));
     let add =
         async |user: &User| user.api.call("POST", "/cart/items").key(&key).json(body.clone()).send().await;
@@ -178,7 +179,7 @@ async fn a_refused_addition_stays_refused_whatever_is_on_sale_at_the_repeat() {
     };
     let (early, first) = (unique("k"), format!("{category}-1"));
     add(&early, &first, 1, &cluster.buyers[0]).await.problem(404, "item_not_found");
-    assert_eq!(seller.offers(lamp(category)).await, first);
+    assert_eq!(seller.sell(lamp(category)).await, first);
     add(&early, &first, 1, &cluster.buyers[1]).await.problem(404, "item_not_found");
 
     let many = unique("k");
@@ -191,11 +192,11 @@ async fn a_refused_addition_stays_refused_whatever_is_on_sale_at_the_repeat() {
 }
 
 #[tokio::test]
-async fn of_two_sessions_that_buy_copies_of_one_cart_each_buys_its_own_as_far_as_the_stock_goes() {
+async fn two_sessions_buy_their_copies_of_a_cart_independently() {
     let cluster = shared();
     let (seller, one) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
-    one.wants(&item, 6).await;
+    let item = seller.sell(lamp(category())).await;
+    one.add_to_cart(&item, 6).await;
     one.api.put("/saved-cart", json!({})).await.ok(200);
     let other = one.log_in().await;
     let elsewhere = other.api.at(&cluster.buyers[1]);
@@ -218,11 +219,11 @@ async fn of_two_sessions_that_buy_copies_of_one_cart_each_buys_its_own_as_far_as
 }
 
 #[tokio::test]
-async fn of_two_purchases_of_one_cart_at_a_time_one_is_made() {
+async fn one_of_two_concurrent_purchases_of_a_cart_succeeds() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
-    buyer.wants(&item, 3).await;
+    let item = seller.sell(lamp(category())).await;
+    buyer.add_to_cart(&item, 3).await;
     let elsewhere = buyer.api.at(&cluster.buyers[1]);
     let (first, second) =
         tokio::join!(buyer.api.post("/purchases", card()), elsewhere.post("/purchases", card()));
@@ -235,12 +236,12 @@ async fn of_two_purchases_of_one_cart_at_a_time_one_is_made() {
 }
 
 #[tokio::test]
-async fn a_cart_with_an_item_that_was_removed_is_not_bought_and_what_is_left_of_it_is() {
+async fn a_removed_item_blocks_the_purchase_until_it_leaves_the_cart() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let (kept, removed) = (seller.offers(lamp(category())).await, seller.offers(lamp(category())).await);
-    buyer.wants(&kept, 1).await;
-    let cart = buyer.wants(&removed, 1).await;
+    let (kept, removed) = (seller.sell(lamp(category())).await, seller.sell(lamp(category())).await);
+    buyer.add_to_cart(&kept, 1).await;
+    let cart = buyer.add_to_cart(&removed, 1).await;
     assert_eq!((&cart["total"], cart["lines"].as_array().unwrap().len()), (&"25.00".into(), 2), "{cart}");
     seller.api.delete(&format!("/items/{removed}")).await.ok(204);
     let answer = buyer.api.post("/purchases", card()).await;
@@ -255,10 +256,10 @@ async fn a_cart_with_an_item_that_was_removed_is_not_bought_and_what_is_left_of_
 async fn a_purchase_takes_the_cart_and_the_stock_and_counts_for_the_seller() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
-    buyer.wants(&item, 4).await;
+    let item = seller.sell(lamp(category())).await;
+    buyer.add_to_cart(&item, 4).await;
     buyer.api.put("/saved-cart", json!({})).await.ok(200);
-    // What the purchase freezes is the price of now, not that of when it was put into the cart.
+    // The price at checkout applies, not the price when the item was added.
     seller.api.call("PATCH", &format!("/items/{item}")).json(json!({"price": "10"})).send().await.ok(200);
     let made = buyer.api.post("/purchases", card()).await.ok(201);
     assert_eq!(made["total"], "40.00");
@@ -289,16 +290,16 @@ async fn a_purchase_takes_the_cart_and_the_stock_and_counts_for_the_seller() {
 async fn a_repeated_purchase_is_the_same_one_and_charged_once() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
-    buyer.wants(&item, 1).await;
+    let item = seller.sell(lamp(category())).await;
+    buyer.add_to_cart(&item, 1).await;
     let key = unique("k");
     let buy =
         async |base: &str| buyer.api.at(base).call("POST", "/purchases").key(&key).json(card()).send().await;
-    // Both at the same time, and once more when all is over.
+    // Twice concurrently, and once more afterwards.
     let (here, there) = tokio::join!(buy(&cluster.buyers[0]), buy(&cluster.buyers[1]));
     let (here, there) = (here.ok(201), there.ok(201));
     assert_eq!(here, there);
-    buyer.wants(&item, 2).await;
+    buyer.add_to_cart(&item, 2).await;
     assert_eq!(buy(&cluster.buyers[1]).await.ok(201), here);
     assert_eq!(buyer.api.get("/purchases").await.ok(200)["purchases"].as_array().unwrap().len(), 1);
     assert_eq!(buyer.api.get(&format!("/items/{item}")).await.ok(200)["quantity"], 9);
@@ -309,20 +310,20 @@ async fn a_repeated_purchase_is_the_same_one_and_charged_once() {
 async fn a_repeat_gets_the_first_answer_though_its_card_has_expired_since() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
+    let item = seller.sell(lamp(category())).await;
     let mut past = card();
     past["card"]["expiry"] = json!("01/2020");
     let buy = async |key: &str, card: &Value, base: &str| {
         buyer.api.at(base).call("POST", "/purchases").key(key).json(card.clone()).send().await
     };
-    buyer.wants(&item, 1).await;
+    buyer.add_to_cart(&item, 1).await;
     let (bought, empty, late) = (unique("k"), unique("k"), unique("k"));
     let made = buy(&bought, &card(), &cluster.buyers[0]).await.ok(201);
     assert_eq!(buy(&bought, &past, &cluster.buyers[1]).await.ok(201), made);
     buy(&empty, &card(), &cluster.buyers[0]).await.problem(409, "cart_empty");
     buy(&empty, &past, &cluster.buyers[1]).await.problem(409, "cart_empty");
-    // It begins nothing, though, and no key is spent on it.
-    buyer.wants(&item, 2).await;
+    // An expired card begins no purchase and does not consume the key.
+    buyer.add_to_cart(&item, 2).await;
     buy(&late, &past, &cluster.buyers[0]).await.at_fault("card.expiry");
     assert_eq!(buyer.api.get(&format!("/items/{item}")).await.ok(200)["quantity"], 9);
     assert_eq!(buyer.api.get("/cart").await.ok(200)["lines"][0]["quantity"], 2);
@@ -331,10 +332,10 @@ async fn a_repeat_gets_the_first_answer_though_its_card_has_expired_since() {
 }
 
 #[tokio::test]
-async fn who_says_what_the_cart_costs_pays_that_or_nothing() {
+async fn a_purchase_fails_unless_the_expected_total_matches() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
+    let item = seller.sell(lamp(category())).await;
     let price = async |price: &str| {
         let change = seller.api.call("PATCH", &format!("/items/{item}")).json(json!({"price": price}));
         change.send().await.ok(200);
@@ -346,7 +347,7 @@ async fn who_says_what_the_cart_costs_pays_that_or_nothing() {
     };
     let (here, there) = (&cluster.buyers[0], &cluster.buyers[1]);
     let (late, again) = (unique("k"), unique("k"));
-    assert_eq!(buyer.wants(&item, 2).await["total"], "25.00");
+    assert_eq!(buyer.add_to_cart(&item, 2).await["total"], "25.00");
     price("20").await;
     let answer = buy(&late, json!("25.00"), here).await;
     answer.problem(409, "price_changed");
@@ -355,7 +356,7 @@ async fn who_says_what_the_cart_costs_pays_that_or_nothing() {
     let line = &cart["lines"][0];
     assert_eq!((&line["quantity"], &line["available"]), (&json!(2), &json!(10)), "nothing is held");
 
-    // That stays the answer for this key, and another total is another request.
+    // The rejection is replayed for this key, and another total is another request.
     price("12.50").await;
     buy(&late, json!("25.00"), there).await.problem(409, "price_changed");
     for other in [json!("40.00"), Value::Null] {
@@ -367,15 +368,15 @@ async fn who_says_what_the_cart_costs_pays_that_or_nothing() {
 }
 
 #[tokio::test]
-async fn of_two_who_want_the_last_unit_one_gets_it() {
+async fn the_last_unit_is_sold_once() {
     let cluster = shared();
     let seller = User::seller(&cluster).await;
     let (one, other) = (User::buyer(&cluster).await, User::buyer(&cluster).await);
     let mut last = lamp(category());
     last["quantity"] = json!(1);
-    let item = seller.offers(last).await;
-    one.wants(&item, 1).await;
-    other.wants(&item, 1).await;
+    let item = seller.sell(last).await;
+    one.add_to_cart(&item, 1).await;
+    other.add_to_cart(&item, 1).await;
     let elsewhere = other.api.at(&cluster.buyers[1]);
     let (first, second) =
         tokio::join!(one.api.post("/purchases", card()), elsewhere.post("/purchases", card()));
@@ -389,10 +390,10 @@ async fn of_two_who_want_the_last_unit_one_gets_it() {
 async fn purchases_come_page_by_page_newest_first() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
+    let item = seller.sell(lamp(category())).await;
     let mut made = Vec::new();
     for _ in 0..5 {
-        buyer.wants(&item, 1).await;
+        buyer.add_to_cart(&item, 1).await;
         made.insert(0, buyer.api.post("/purchases", card()).await.ok(201)["purchase_id"].clone());
     }
     let (mut listed, mut cursor) = (Vec::new(), String::new());
@@ -410,11 +411,11 @@ async fn purchases_come_page_by_page_newest_first() {
 }
 
 #[tokio::test]
-async fn a_vote_stands_once_per_buyer_and_counts_for_item_and_seller() {
+async fn each_buyer_has_one_vote_that_counts_for_item_and_seller() {
     let cluster = shared();
     let seller = User::seller(&cluster).await;
     let (one, other) = (User::buyer(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
+    let item = seller.sell(lamp(category())).await;
     let path = format!("/items/{item}/feedback");
     one.api.put(&path, json!({"vote": "up"})).await.ok(200);
     one.api.put(&path, json!({"vote": "up"})).await.ok(200);
@@ -432,8 +433,8 @@ async fn a_vote_stands_once_per_buyer_and_counts_for_item_and_seller() {
 async fn a_declined_card_buys_nothing_and_the_cart_stays() {
     let cluster = std::sync::Arc::new(Cluster::start(Shape { approval_rate: 0.0, ..Shape::SMALL }));
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
-    buyer.wants(&item, 4).await;
+    let item = seller.sell(lamp(category())).await;
+    buyer.add_to_cart(&item, 4).await;
     let key = unique("k");
     let buy =
         async |base: &str| buyer.api.at(base).call("POST", "/purchases").key(&key).json(card()).send().await;
@@ -453,8 +454,8 @@ async fn a_declined_card_buys_nothing_and_the_cart_stays() {
 async fn without_the_financial_service_a_purchase_fails_cleanly_and_the_same_key_buys_when_it_is_back() {
     let cluster = std::sync::Arc::new(Cluster::start(Shape::SMALL));
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
-    buyer.wants(&item, 4).await;
+    let item = seller.sell(lamp(category())).await;
+    buyer.add_to_cart(&item, 4).await;
     cluster.kill("financial");
     let key = unique("k");
     let buy =

@@ -1,4 +1,4 @@
-//! What sellers do with their items.
+//! A seller's operations on items.
 
 use std::collections::BTreeSet;
 
@@ -44,7 +44,7 @@ async fn an_item_is_registered_shown_and_merged_with_an_equal_one() {
 async fn price_and_units_change_and_units_never_go_below_0() {
     let cluster = shared();
     let seller = User::seller(&cluster).await;
-    let item = seller.offers(lamp(category())).await;
+    let item = seller.sell(lamp(category())).await;
     let path = format!("/items/{item}");
     let changed = seller.api.call("PATCH", &path).json(json!({"price": "9.9"})).send().await.ok(200);
     assert_eq!((changed["item_id"].as_str(), changed["price"].as_str()), (Some(item.as_str()), Some("9.90")));
@@ -63,7 +63,7 @@ async fn price_and_units_change_and_units_never_go_below_0() {
 async fn only_its_seller_may_touch_an_item() {
     let cluster = shared();
     let (owner, other) = (User::seller(&cluster).await, User::seller(&cluster).await);
-    let item = owner.offers(lamp(category())).await;
+    let item = owner.sell(lamp(category())).await;
     let path = format!("/items/{item}");
     other.api.call("PATCH", &path).json(json!({"price": "1"})).send().await.problem(403, "not_owner");
     other.api.post(&format!("{path}/units"), json!({"delta": 1})).await.problem(403, "not_owner");
@@ -82,7 +82,7 @@ async fn own_items_come_page_by_page_each_once() {
     for number in 0..7 {
         let mut item = lamp(category());
         item["name"] = json!(format!("Lamp {number}"));
-        offered.insert(seller.offers(item).await);
+        offered.insert(seller.sell(item).await);
     }
     let (mut seen, mut cursor, mut pages) = (BTreeSet::new(), String::new(), 0);
     loop {
@@ -138,7 +138,7 @@ async fn a_repeat_gets_the_first_answer_even_if_the_item_has_changed_since() {
 async fn a_key_belongs_to_one_request() {
     let cluster = shared();
     let seller = User::seller(&cluster).await;
-    let item = seller.offers(lamp(category())).await;
+    let item = seller.sell(lamp(category())).await;
     let (units, key) = (format!("/items/{item}/units"), unique("k"));
     seller.api.call("POST", &units).key(&key).json(json!({"delta": 1})).send().await.ok(200);
     let reused = [

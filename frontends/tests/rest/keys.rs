@@ -1,4 +1,4 @@
-//! A key serves for one request, whichever of the two databases executes it, and whatever it is remembered as.
+//! Reuse of an idempotency key is detected across databases and scopes.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -9,18 +9,18 @@ use serde_json::json;
 use crate::api::{Api, Call, User, card, category, lamp, unique};
 use crate::cluster::{Cluster, shared};
 
-/// A database that does not take a key for so long keeps nobody from logging in or out, and then that key serves for more.
+/// Claims for logins and logouts are best-effort, and are abandoned after this long.
 const CLAIMED_WITHIN: Duration = Duration::from_millis(2_500);
 
-/// A user who is still to be created, and what it can do.
-struct Somebody {
+/// Builds the requests of a user who may not exist yet.
+struct TestUser {
     role: &'static str,
     username: String,
-    /// On sale, from somebody else.
+    /// Another seller's item.
     item: String,
 }
 
-impl Somebody {
+impl TestUser {
     fn does(&self, what: &str, api: &Api) -> Call {
         let mut account = json!({"username": self.username, "password": "secret"});
         match what {
@@ -41,26 +41,21 @@ impl Somebody {
     }
 }
 
-/// Uses a key for one request, and then for all others, until that tells something.
-async fn serves_for_one_request(cluster: &Arc<Cluster>, role: &'static str, first: &str, all: &[&str]) {
+/// Uses a key for `first`, and asserts that all other operations reject it. Repeats inconclusive runs.
+async fn assert_single_use(cluster: &Arc<Cluster>, role: &'static str, first: &str, all: &[&str]) {
     for _ in 0..10 {
-        if served_for_one_request(cluster, role, first, all).await {
+        if check_single_use(cluster, role, first, all).await {
             return;
         }
     }
     panic!("{role}: {first}: the databases are too slow to take keys");
 }
 
-/// False: an answer took so long that the key may not have been taken.
-async fn served_for_one_request(
-    cluster: &Arc<Cluster>,
-    role: &'static str,
-    first: &str,
-    all: &[&str],
-) -> bool {
+/// Returns false if a response was so slow that its claim may have been abandoned.
+async fn check_single_use(cluster: &Arc<Cluster>, role: &'static str, first: &str, all: &[&str]) -> bool {
     let base = if role == "buyer" { &cluster.buyers[0] } else { &cluster.sellers[0] };
-    let item = User::seller(cluster).await.offers(lamp(category())).await;
-    let (api, key, user) = (Api::new(base), unique("key"), Somebody { role, username: unique(role), item });
+    let item = User::seller(cluster).await.sell(lamp(category())).await;
+    let (api, key, user) = (Api::new(base), unique("key"), TestUser { role, username: unique(role), item });
     let in_time = Cell::new(true);
     let send_with_key = async |call: Call| {
         let began = Instant::now();
@@ -91,7 +86,7 @@ async fn served_for_one_request(
         assert_eq!(answer.status, 422, "{role}: {first}, then {then}: {answer:?}");
         answer.problem(422, "idempotency_key_reused");
     }
-    // None of them had an effect: the session lives, and nothing was added.
+    // None of them had an effect: the session is valid, and nothing was added.
     let (path, rows) = if role == "buyer" { ("/cart", "lines") } else { ("/items", "items") };
     let rows = other.get(path).await.ok(200)[rows].as_array().unwrap().len();
     assert_eq!(rows, usize::from(first == "offer"), "{role}: {first}");
@@ -99,14 +94,14 @@ async fn served_for_one_request(
 }
 
 #[tokio::test]
-async fn a_users_key_serves_for_one_request_in_all() {
+async fn a_key_cannot_be_reused_for_any_other_operation() {
     let cluster = shared();
     let buyers = ["create", "log in", "add", "save", "buy", "vote", "log out", "log out everywhere"];
     for first in buyers.into_iter().filter(|first| *first != "log out everywhere") {
-        serves_for_one_request(&cluster, "buyer", first, &buyers).await;
+        assert_single_use(&cluster, "buyer", first, &buyers).await;
     }
     let sellers = ["create", "log in", "offer", "log out", "log out everywhere"];
     for first in sellers.into_iter().filter(|first| *first != "log out everywhere") {
-        serves_for_one_request(&cluster, "seller", first, &sellers).await;
+        assert_single_use(&cluster, "seller", first, &sellers).await;
     }
 }

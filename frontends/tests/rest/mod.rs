@@ -3,10 +3,10 @@
 mod accounts;
 mod bad_input;
 mod buying;
-mod described;
-mod greed;
+mod fairness;
 mod items;
 mod keys;
+mod openapi;
 mod outages;
 mod overload;
 mod security;

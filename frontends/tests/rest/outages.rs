@@ -1,4 +1,4 @@
-//! What buyers and sellers see of nodes that die: delay, and not errors; and nothing acknowledged is lost.
+//! Node crashes cause delays but no errors, and lose nothing that was acknowledged.
 
 use std::sync::Arc;
 
@@ -8,13 +8,13 @@ use crate::api::{Api, User, card, category, lamp};
 use crate::cluster::{Cluster, Shape};
 
 #[tokio::test]
-async fn whichever_product_node_dies_items_are_sold() {
+async fn purchases_survive_the_crash_of_any_product_node() {
     let cluster = Arc::new(Cluster::start(Shape { nodes: 3, frontends: 1, ..Shape::SMALL }));
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
+    let item = seller.sell(lamp(category())).await;
     for (bought, node) in ["product-1", "product-2", "product-3"].into_iter().enumerate() {
         cluster.kill(node);
-        buyer.wants(&item, 2).await;
+        buyer.add_to_cart(&item, 2).await;
         buyer.api.post("/purchases", card()).await.ok(201);
         let left = buyer.api.get(&format!("/items/{item}")).await.ok(200)["quantity"].as_u64().unwrap();
         assert_eq!(left, 10 - 2 * (bought as u64 + 1));
@@ -24,10 +24,10 @@ async fn whichever_product_node_dies_items_are_sold() {
 }
 
 #[tokio::test]
-async fn after_all_has_died_a_repeat_gets_the_first_answer_and_its_key_takes_no_other_request() {
+async fn deduplication_survives_a_full_cluster_crash() {
     let cluster = Arc::new(Cluster::start(Shape { nodes: 3, ..Shape::SMALL }));
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
+    let item = seller.sell(lamp(category())).await;
     let calls = |buyer: Api, seller: Api| {
         let units = format!("/items/{item}/units");
         let wish = |quantity: u32| json!({"item_id": item, "quantity": quantity});
@@ -64,21 +64,21 @@ async fn after_all_has_died_a_repeat_gets_the_first_answer_and_its_key_takes_no_
     }
     let (buyers, sellers) = (buyer.api.at(&cluster.buyers[1]), seller.api.at(&cluster.sellers[1]));
     let mut again = send(&buyers, &sellers).await;
-    // The lines are those of the first answer; what is on sale is told as of now.
+    // A replay has the original lines, but the current stock.
     again[0].1["lines"][0]["available"] = first[0].1["lines"][0]["available"].clone();
     assert_eq!(again, first);
     assert_eq!(buyers.get(&format!("/items/{item}")).await.ok(200)["quantity"], 13, "10 + 5 - 2, once");
 }
 
 #[tokio::test]
-async fn what_was_acknowledged_survives_the_death_of_all_nodes_at_once() {
+async fn acknowledged_writes_survive_the_crash_of_all_nodes() {
     let cluster = Arc::new(Cluster::start(Shape { nodes: 3, frontends: 1, ..Shape::SMALL }));
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
-    buyer.wants(&item, 2).await;
+    let item = seller.sell(lamp(category())).await;
+    buyer.add_to_cart(&item, 2).await;
     let buy = async || buyer.api.call("POST", "/purchases").key("once").json(card()).send().await.ok(201);
     let made = buy().await;
-    buyer.wants(&item, 3).await;
+    buyer.add_to_cart(&item, 3).await;
     let nodes: Vec<&str> =
         cluster.file.customer.iter().chain(&cluster.file.product).map(|e| e.name.as_str()).collect();
     for node in &nodes {

@@ -1,5 +1,4 @@
-//! What clients are told when a database has no room for their calls: at once, after a single try, when to come back. Only
-//! what was begun is tried again.
+//! Database backpressure reaches the client after one attempt. Only started purchases are retried.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,10 +17,10 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::api::{User, card, category, lamp, unique};
 use crate::cluster::{Cluster, Shape};
 
-/// A node that does not answer for so long is asked again.
-const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(1);
+/// The client resends a call after this long without a response.
+const RESEND_AFTER: Duration = Duration::from_secs(1);
 
-/// A database node that has no room for any call, and counts them.
+/// A mock node that counts calls and rejects them as overloaded.
 #[derive(Clone, Default)]
 struct FullNode {
     asked: Arc<AtomicUsize>,
@@ -76,11 +75,11 @@ impl FullNode {
 }
 
 #[tokio::test]
-async fn an_overloaded_database_is_told_after_one_try_and_only_what_was_begun_is_tried_again() {
+async fn overload_fails_fast_except_in_a_started_purchase() {
     let cluster = Arc::new(Cluster::start(Shape { frontends: 1, ..Shape::SMALL }));
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
-    buyer.wants(&item, 1).await;
+    let item = seller.sell(lamp(category())).await;
+    buyer.add_to_cart(&item, 1).await;
     cluster.kill("product-1");
     let full = FullNode::in_place_of(cluster.file.product[0].address);
 
@@ -97,8 +96,8 @@ async fn an_overloaded_database_is_told_after_one_try_and_only_what_was_begun_is
             let (began, before) = (Instant::now(), full.asked());
             let answer = call.again().send().await;
             tries += 1;
-            // When the full node, which is in this process, stands still for as long, that says nothing.
-            if began.elapsed() < ASKED_AGAIN_AFTER || tries == 10 {
+            // A stall of the mock causes a resend, which makes the count inconclusive.
+            if began.elapsed() < RESEND_AFTER || tries == 10 {
                 break (answer, full.asked() - before);
             }
         };

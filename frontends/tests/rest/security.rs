@@ -36,7 +36,7 @@ async fn a_password_changes_once_and_ends_the_other_sessions() {
 async fn a_closed_seller_has_no_login_and_no_items_and_keeps_the_name() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = format!("/items/{}", seller.offers(lamp(category())).await);
+    let item = format!("/items/{}", seller.sell(lamp(category())).await);
     let close = |key, password| {
         seller.api.call("POST", "/account/close").key(key).json(json!({"password": password})).send()
     };

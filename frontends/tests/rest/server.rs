@@ -1,4 +1,4 @@
-//! What is around the operations: health, metrics, description, limits, start and stop.
+//! Probes, metrics, limits, startup and shutdown.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -20,14 +20,14 @@ pub async fn text(base: &str, path: &str) -> (u16, String) {
 }
 
 #[tokio::test]
-async fn a_frontend_tells_its_health_its_metrics_and_its_interface() {
+async fn health_metrics_and_openapi_are_served() {
     let cluster = shared();
     let buyer = User::buyer(&cluster).await;
     buyer.api.get("/cart").await.ok(200);
     buyer.api.get("/nothing").await.problem(404, "not_found");
     let base = &cluster.buyers[0];
     assert_eq!(text(base, "/healthz").await.0, 200);
-    // Not at once, if a database stands still for a moment.
+    // Polled, because a database may stall briefly.
     cluster.wait_for(&format!("{base}/readyz"));
     let (status, metrics) = text(base, "/metrics").await;
     assert_eq!(status, 200);
@@ -55,22 +55,22 @@ async fn a_request_keeps_its_id() {
 }
 
 #[tokio::test]
-async fn who_finds_a_frontend_full_is_told_to_come_back() {
-    const GO_ON: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
+async fn a_full_frontend_returns_503() {
+    const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
     let admission = || Admission { frontend_requests: 1, ..Admission::default() };
     let cluster = Arc::new(Cluster::start(Shape { admission, frontends: 1, ..Shape::SMALL }));
     let address = cluster.file.buyer[0].address;
-    // A request whose body does not come holds the only place. It has it when it is told to go on with the body.
+    // A request with a withheld body holds the only permit. `100 Continue` shows that it was admitted.
     let mut slow = TcpStream::connect(address).unwrap();
     let head = "POST /v1/buyers HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 100\r\n\
                 Expect: 100-continue\r\n\r\n";
     slow.write_all(head.as_bytes()).unwrap();
-    let mut told = [0; GO_ON.len()];
+    let mut told = [0; CONTINUE.len()];
     slow.read_exact(&mut told).unwrap();
-    assert_eq!(told.as_slice(), GO_ON);
+    assert_eq!(told.as_slice(), CONTINUE);
     let api = Api::new(&cluster.buyers[0]);
     api.get("/nothing").await.problem(503, "unavailable");
-    assert_eq!(text(&cluster.buyers[0], "/healthz").await.0, 200, "its health can be asked all the same");
+    assert_eq!(text(&cluster.buyers[0], "/healthz").await.0, 200, "probes are exempt");
     let mut answer = String::new();
     slow.read_to_string(&mut answer).unwrap();
     assert!(answer.starts_with("HTTP/1.1 408"), "{answer}");
@@ -78,7 +78,7 @@ async fn who_finds_a_frontend_full_is_told_to_come_back() {
 }
 
 #[tokio::test]
-async fn who_is_logged_in_and_sends_no_body_is_told_just_that() {
+async fn a_withheld_body_returns_408() {
     let cluster = shared();
     let buyer = User::buyer(&cluster).await;
     let token = buyer.api.token().unwrap();
@@ -100,13 +100,13 @@ async fn who_is_logged_in_and_sends_no_body_is_told_just_that() {
 }
 
 #[tokio::test]
-async fn what_is_no_request_gets_a_problem_too() {
+async fn malformed_http_gets_a_problem_document() {
     let cluster = shared();
     let ask = |request: &[u8]| {
         let mut stream = TcpStream::connect(cluster.file.buyer[0].address).unwrap();
         stream.write_all(request).unwrap();
         let mut answer = Vec::new();
-        // The rest of the request may be thrown back at us after the answer.
+        // Unread input may cause a reset after the response.
         drop(stream.read_to_end(&mut answer));
         String::from_utf8(answer).unwrap()
     };
@@ -129,7 +129,7 @@ async fn what_is_no_request_gets_a_problem_too() {
 }
 
 #[tokio::test]
-async fn who_asks_too_often_is_told_to_come_back_and_nobody_else_is() {
+async fn the_rate_limit_is_per_session() {
     let admission = || Admission { client_requests_per_s: 5, ..Shape::patient() };
     let cluster = Arc::new(Cluster::start(Shape { admission, frontends: 1, ..Shape::SMALL }));
     let (often, seldom) = (User::buyer(&cluster).await, User::buyer(&cluster).await);
@@ -137,11 +137,11 @@ async fn who_asks_too_often_is_told_to_come_back_and_nobody_else_is() {
     let refused = answers.into_iter().find(|answer| answer.status != 200);
     refused.unwrap().problem(429, "rate_limited");
     seldom.api.get("/cart").await.ok(200);
-    assert_eq!(text(&cluster.buyers[0], "/healthz").await.0, 200, "its health can be asked all the same");
+    assert_eq!(text(&cluster.buyers[0], "/healthz").await.0, 200, "probes are exempt");
 }
 
-/// The body comes when the answer was due, counted from the head. On a busy machine there may be too little time in other ways.
-fn a_body_that_comes_late_takes_nothing_of_the_time_for_the_answer(cluster: &Cluster, seller: &User) {
+/// Sends the body after the initial deadline. Tries repeatedly, because a busy machine causes other timeouts.
+fn assert_a_late_body_renews_the_deadline(cluster: &Cluster, seller: &User) {
     let (token, body) = (seller.api.token().unwrap(), lamp(1).to_string());
     let head = format!(
         "POST /v1/items HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {token}\r\nContent-Type: application/json\r\n\
@@ -163,23 +163,23 @@ fn a_body_that_comes_late_takes_nothing_of_the_time_for_the_answer(cluster: &Clu
 }
 
 #[tokio::test]
-async fn without_a_majority_the_answer_is_told_soon() {
+async fn requests_fail_fast_without_a_quorum() {
     let cluster = Arc::new(Cluster::start(Shape { nodes: 3, frontends: 1, ..Shape::SMALL }));
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    // Only now: to make users may take longer on a busy machine.
-    cluster.admit(Admission { answer_within_ms: 500, ..Admission::default() });
+    // Shortened only now, because creating users may be slow on a busy machine.
+    cluster.set_admission(Admission { answer_within_ms: 500, ..Admission::default() });
     for (name, url) in [("seller-1", &cluster.sellers[0]), ("buyer-1", &cluster.buyers[0])] {
         cluster.kill(name);
         cluster.run(name);
         cluster.wait_for(&format!("{url}/readyz"));
     }
-    a_body_that_comes_late_takes_nothing_of_the_time_for_the_answer(&cluster, &seller);
+    assert_a_late_body_renews_the_deadline(&cluster, &seller);
     cluster.kill("product-1");
     cluster.kill("product-2");
     let soon = async |call: Call| {
         let began = Instant::now();
         let answer = call.send().await;
-        // Far below the ten seconds that a purchase may take, and far above what was allowed, for a busy machine.
+        // Below the 10 s hard deadline, with ample slack for a busy machine.
         assert!(began.elapsed() < Duration::from_secs(8), "{:?}", began.elapsed());
         answer
     };
@@ -190,7 +190,7 @@ async fn without_a_majority_the_answer_is_told_soon() {
 }
 
 #[tokio::test]
-async fn a_frontend_that_is_told_to_stop_ends_well() {
+async fn sigterm_shuts_down_gracefully() {
     let cluster = Arc::new(Cluster::start(Shape { frontends: 1, ..Shape::SMALL }));
     let buyer = User::buyer(&cluster).await;
     buyer.api.get("/cart").await.ok(200);
@@ -206,7 +206,7 @@ async fn without_a_database_a_frontend_is_alive_and_not_ready() {
     cluster.kill("product-1");
     assert_eq!(text(&cluster.buyers[0], "/healthz").await.0, 200);
     let mut unready = String::new();
-    // One database is named, and that may be the other one if it stands still for a moment.
+    // Only one database is named, and it may be the other one if that stalls.
     for _ in 0..10 {
         let (status, body) = text(&cluster.buyers[0], "/readyz").await;
         assert_eq!(status, 503);
@@ -224,7 +224,7 @@ async fn without_a_database_a_frontend_is_alive_and_not_ready() {
 }
 
 #[test]
-fn wrong_arguments_and_a_wrong_cluster_file_are_told_apart() {
+fn usage_and_configuration_errors_have_different_exit_codes() {
     let run = |arguments: &[&str]| {
         let output = Command::new(env!("CARGO_BIN_EXE_buyer-frontend")).args(arguments).output().unwrap();
         (output.status.code(), String::from_utf8(output.stderr).unwrap())

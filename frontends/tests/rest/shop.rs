@@ -12,7 +12,7 @@ async fn text_search_ranks_filters_and_keeps_its_place() {
     let offer = |name, price, condition| {
         let mut item = lamp(category);
         (item["name"], item["price"], item["condition"]) = (json!(name), json!(price), json!(condition));
-        seller.offers(item)
+        seller.sell(item)
     };
     offer("Lamp", "5", "new").await;
     offer("Desk lamp", "20", "used").await;
@@ -41,9 +41,9 @@ async fn an_edit_applies_once_and_leaves_earlier_sales_as_they_were() {
     let cluster = shared();
     let (seller, other, buyer) =
         tokio::join!(User::seller(&cluster), User::seller(&cluster), User::buyer(&cluster));
-    let item = seller.offers(lamp(category())).await;
-    buyer.wants(&item, 2).await;
-    buyer.wants(&other.offers(lamp(category())).await, 1).await;
+    let item = seller.sell(lamp(category())).await;
+    buyer.add_to_cart(&item, 2).await;
+    buyer.add_to_cart(&other.sell(lamp(category())).await, 1).await;
     buyer.api.post("/purchases", card()).await.ok(201);
     let path = format!("/items/{item}");
     let edit = |user: &User, key, body| user.api.call("PATCH", &path).key(key).json(body).send();

@@ -1,4 +1,4 @@
-//! What generic HTTP clients and browsers count on.
+//! HTTP conventions that generic clients and browsers rely on.
 
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -50,7 +50,7 @@ async fn cors_and_the_password_length_follow_the_cluster_file() {
     assert!(!allows("GET", SHOP).await);
 
     (cluster.file.http.cors_origins, cluster.file.accounts.min_password_length) = (vec![SHOP.into()], 8);
-    cluster.admit(Shape::patient());
+    cluster.set_admission(Shape::patient());
     cluster.kill("buyer-1");
     cluster.run("buyer-1");
     cluster.wait_for(&format!("{}/readyz", cluster.buyers[0]));

@@ -1,7 +1,6 @@
-//! The purchase saga, on real processes: killed at each of its steps, and with a financial service that does all that it
-//! should not.
+//! The purchase saga on real processes, with crashes at every step and a faulty financial service.
 
-mod books;
+mod audit;
 mod crash_matrix;
 mod other_card;
 mod outage;

@@ -1,5 +1,4 @@
-//! A frontend that dies while the financial service is out of order, and so many voids are owed that they keep all finishers
-//! busy: what holds stock and sessions does not wait for them.
+//! A backlog of voids during a payment outage must not delay releasing stock and sessions.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,25 +13,25 @@ use agora_proto::customer::{
 use bytes::Bytes;
 use uuid::Uuid;
 
-use super::books::{self, PATIENCE, PROMISE};
+use super::audit::{self, RECOVERY_MAX, TIMEOUT};
 use super::points::{ANY, Points};
 use crate::api::{User, card, category, lamp, unique};
 use crate::cluster::{Cluster, Shape};
 
 const SESSIONS: u8 = 20;
-/// With three frontends that claim 16 at a time and wait 4 s for each lot, this would be a minute and a half of waiting.
+/// Three frontends that claim 16 voids per 4 s timeout need about 90 s to try them all.
 const OWED_BY_EACH: usize = 50;
 
 async fn change(customers: &Database<Customer>, change: Change) -> response::Body {
     let command = Command { idempotency: None, body: Some(change), ..Command::default() };
-    let answer = customers.execute(&command, Instant::now() + PATIENCE).await.unwrap();
+    let answer = customers.execute(&command, Instant::now() + TIMEOUT).await.unwrap();
     match answer.body {
         Some(response::Body::Refusal(refusal)) => panic!("{refusal:?}"),
         body => body.unwrap(),
     }
 }
 
-/// Purchases that came to nothing while nobody knew what became of their payments.
+/// Creates aborted purchases that owe a void.
 async fn owe_voids(customers: &Database<Customer>, user_id: u64, session: u8) {
     let token_hash = Bytes::copy_from_slice(&[session; 32]);
     let open = OpenSession { role: Role::Buyer.into(), user_id, token_hash: token_hash.clone() };
@@ -53,20 +52,20 @@ async fn owe_voids(customers: &Database<Customer>, user_id: u64, session: u8) {
 
 async fn state(customers: &Database<Customer>, purchase: &str) -> PurchaseState {
     let purchase_id = Bytes::copy_from_slice(Uuid::parse_str(purchase).unwrap().as_bytes());
-    let question = Query { body: Some(query::Body::GetPurchase(GetPurchase { purchase_id })) };
-    match customers.query(&question, Instant::now() + PATIENCE).await.unwrap().body {
+    let query = Query { body: Some(query::Body::GetPurchase(GetPurchase { purchase_id })) };
+    match customers.query(&query, Instant::now() + TIMEOUT).await.unwrap().body {
         Some(response::Body::Purchase(purchase)) => purchase.state(),
         other => panic!("{other:?}"),
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_dead_frontend_left_is_ended_within_a_minute_though_no_payment_can_be_voided() {
+async fn recovery_does_not_wait_for_pending_voids() {
     let points = Points::listen().await;
     let cluster = Arc::new(Cluster::start(Shape { crash_points: Some(points.address), ..Shape::SMALL }));
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
-    buyer.wants(&item, 4).await;
+    let item = seller.sell(lamp(category())).await;
+    buyer.add_to_cart(&item, 4).await;
     cluster.kill("financial");
 
     let customers = cluster.customers();
@@ -93,11 +92,11 @@ async fn what_a_dead_frontend_left_is_ended_within_a_minute_though_no_payment_ca
     drop(held);
     assert!(answer.await.unwrap().is_none());
     while state(&customers, &purchase).await == PurchaseState::Started {
-        assert!(died.elapsed() < PROMISE, "the session can't buy after {:?}", died.elapsed());
+        assert!(died.elapsed() < RECOVERY_MAX, "the session can't buy after {:?}", died.elapsed());
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     println!("it was ended {:?} after the death", died.elapsed());
-    let owed = books::unfinished(&customers).await;
+    let owed = audit::unfinished(&customers).await;
     assert!(
         owed > u64::from(SESSIONS) * OWED_BY_EACH as u64,
         "{owed}: all voids are still owed, and one more"
@@ -108,7 +107,7 @@ async fn what_a_dead_frontend_left_is_ended_within_a_minute_though_no_payment_ca
     cluster.run("financial");
     let financial = format!("http://{}", cluster.file.financial.address);
     cluster.wait_for(&format!("{financial}/healthz"));
-    books::all_finished(&cluster, Instant::now()).await;
+    audit::all_finished(&cluster, Instant::now()).await;
     let buyer = User { api: elsewhere, ..buyer };
-    books::balance(&cluster, &financial, &[&buyer]).await;
+    audit::balance(&cluster, &financial, &[&buyer]).await;
 }

@@ -1,4 +1,4 @@
-//! The listener that processes tell of their crash points. It holds those that a test asked for, and lets all others pass.
+//! The crash point listener. It pauses processes at armed points, and lets the others pass.
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
@@ -9,12 +9,12 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 
-/// How long a process may take to come to a point.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Stands for any purchase.
+/// How long a process may take to reach a point.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Matches any purchase.
 pub const ANY: &str = "*";
 
-/// A process that stands at a point of a purchase. Dropping it lets the process go on.
+/// A process paused at a crash point. Dropping this resumes it.
 #[derive(Debug)]
 pub struct Held {
     pub pid: u32,
@@ -57,11 +57,11 @@ impl Points {
 
     async fn accept(self, listener: TcpListener) {
         while let Ok((connection, _)) = listener.accept().await {
-            tokio::spawn(self.clone().hear(connection));
+            tokio::spawn(self.clone().handle(connection));
         }
     }
 
-    async fn hear(self, connection: TcpStream) {
+    async fn handle(self, connection: TcpStream) {
         let (mut connection, mut line) = (BufReader::new(connection), String::new());
         if connection.read_line(&mut line).await.is_err() {
             return;
@@ -81,7 +81,7 @@ impl Points {
         self.state.lock().unwrap().armed.insert((point.to_owned(), purchase.to_owned()));
     }
 
-    /// From now on they pass, those that are held there too.
+    /// Also resumes the processes that are waiting there.
     pub fn disarm(&self, point: &str, purchase: &str) {
         let mut state = self.state.lock().unwrap();
         state.armed.remove(&(point.to_owned(), purchase.to_owned()));
@@ -99,8 +99,8 @@ impl Points {
                 arrived.await;
             }
         };
-        let come = tokio::time::timeout(PATIENCE, come).await;
-        come.unwrap_or_else(|_| panic!("nobody came to the point {point} of purchase {purchase}"))
+        let come = tokio::time::timeout(TIMEOUT, come).await;
+        come.unwrap_or_else(|_| panic!("no process reached the point {point} of purchase {purchase}"))
     }
 
     fn take(&self, point: &str, purchase: &str) -> Option<Held> {

@@ -1,23 +1,23 @@
-//! Two runs of one purchase at a time, as when a client has given up a frontend that goes on all the same.
+//! Concurrent runs of one purchase, as when a client fails over from a frontend that is still running.
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use serde_json::json;
 
-use super::books;
+use super::audit;
 use super::points::{ANY, Points};
 use crate::api::{User, card, category, lamp, unique};
 use crate::cluster::{Cluster, Shape};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_one_run_pays_while_another_turns_back_is_voided() {
+async fn a_payment_that_races_with_compensation_is_voided() {
     let points = Points::listen().await;
     let cluster = Arc::new(Cluster::start(Shape { crash_points: Some(points.address), ..Shape::SMALL }));
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
     let mut offer = lamp(category());
     offer["quantity"] = json!(1);
-    let item = seller.offers(offer).await;
+    let item = seller.sell(offer).await;
     let stock = async |delta: i64| {
         seller.api.post(&format!("/items/{item}/units"), json!({ "delta": delta })).await.ok(200);
     };
@@ -44,8 +44,8 @@ async fn what_one_run_pays_while_another_turns_back_is_voided() {
     drop(paid);
     lucky.await.unwrap().unwrap().problem(409, "insufficient_stock");
 
-    books::all_finished(&cluster, Instant::now()).await;
+    audit::all_finished(&cluster, Instant::now()).await;
     let financial = format!("http://{}", cluster.file.financial.address);
-    books::balance(&cluster, &financial, &[&buyer]).await;
-    assert_eq!(books::ledger(&financial).await["charged"]["count"], 0);
+    audit::balance(&cluster, &financial, &[&buyer]).await;
+    assert_eq!(audit::ledger(&financial).await["charged"]["count"], 0);
 }

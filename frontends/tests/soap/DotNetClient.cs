@@ -5,7 +5,7 @@
 //   mcs /reference:System.Web.Services /out:client.exe Proxy.cs $AGORA/frontends/tests/soap/DotNetClient.cs
 //   mono client.exe
 //
-// Exits 0 when all is as described, and says what is not otherwise.
+// Exits 0 on success, and prints the failed check otherwise.
 
 using System;
 using System.Web.Services.Protocols;
@@ -44,7 +44,7 @@ static class DotNetClient {
         return authorization;
     }
 
-    // What the fault says that this payment gets.
+    // The text of the fault that this payment causes.
     static string Fault(string transaction, ulong cents) {
         try {
             Authorize(transaction, cents);

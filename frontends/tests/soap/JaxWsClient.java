@@ -5,7 +5,7 @@
 //   javac -encoding UTF-8 -cp /usr/share/java/jaxws-rt.jar:. -d . $AGORA/frontends/tests/soap/JaxWsClient.java
 //   java -cp /usr/share/java/jaxws-rt.jar:. JaxWsClient
 //
-// Exits 0 when all is as described, and says what is not otherwise.
+// Exits 0 on success, and prints the failed check otherwise.
 
 import agora.soap.FinancialPort;
 import agora.soap.FinancialService;
@@ -49,7 +49,7 @@ public class JaxWsClient {
         return authorization.value;
     }
 
-    /** What the fault says that this payment gets. */
+    /** The text of the fault that this payment causes. */
     private static String fault(String transaction, long cents) {
         try {
             authorize(transaction, cents);

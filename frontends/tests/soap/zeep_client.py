@@ -1,6 +1,6 @@
 """Calls the financial service with a stock SOAP client that knows nothing but its WSDL.
 
-Usage: zeep_client.py URL. Exits 0 when all is as described, and says what is not otherwise.
+Usage: zeep_client.py URL. Exits 0 on success, and prints the failed check otherwise.
 """
 
 import sys
@@ -20,7 +20,7 @@ CARD = {
 def main() -> None:
     client = Client(sys.argv[1] + "/?wsdl")
 
-    # Some payments are declined by chance, and the service remembers those of earlier runs: new ones, until one is approved.
+    # Declines are random and ids outlive a run, so try new ids until one is approved.
     for _ in range(100):
         payment = {"transaction_id": str(uuid.uuid4()), "amount_cents": 1234, **CARD}
         first = client.service.AuthorizePayment(**payment)

@@ -1,4 +1,4 @@
-// What outlives a reload, shared by this frontend's tabs.
+// State that outlives a reload, shared by this frontend's tabs.
 
 /** @template T */
 export class Stored {

@@ -1,4 +1,4 @@
-// Form fields as people type them, by the rules of the command line. What has two readings is refused.
+// Form fields as people type them, by the rules of the command line. Ambiguous input is refused.
 
 import { Problem } from "../api/problem.js";
 

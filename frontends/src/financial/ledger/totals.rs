@@ -11,7 +11,7 @@ pub(crate) struct Total {
     pub cents: u128,
 }
 
-/// The books. Invariant: `approved` = `charged` + `voided`.
+/// Invariant: `approved` = `charged` + `voided`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Totals {
     pub approved: Total,

@@ -1,4 +1,4 @@
-//! The rules of the ledger.
+//! The ledger's invariants.
 
 mod corruption;
 mod migration;
@@ -38,7 +38,7 @@ fn a_transaction_is_decided_once_whatever_the_rate_is_later() {
 }
 
 #[test]
-fn an_expired_card_is_declined_and_one_that_expired_since_is_as_it_was_decided() {
+fn expiry_declines_new_payments_but_not_retries() {
     let directory = tempfile::tempdir().unwrap();
     let mut ledger = Ledger::open(directory.path(), ALL).unwrap();
     let expired = |id| AuthorizePayment { expired: true, ..payment(id, 5) };
@@ -60,7 +60,7 @@ fn another_payment_under_the_same_id_is_refused() {
 }
 
 #[test]
-fn after_a_void_nothing_is_charged_early_late_or_again() {
+fn a_void_is_final_before_or_after_authorization() {
     let directory = tempfile::tempdir().unwrap();
     let mut ledger = Ledger::open(directory.path(), ALL).unwrap();
     ledger.authorize(&payment("t", 5)).unwrap();
@@ -85,7 +85,7 @@ fn after_a_void_nothing_is_charged_early_late_or_again() {
 }
 
 #[test]
-fn a_start_that_was_cut_off_hinders_no_later_one() {
+fn leftovers_of_an_interrupted_start_are_ignored() {
     let directory = tempfile::tempdir().unwrap();
     let mut ledger = Ledger::open(directory.path(), ALL).unwrap();
     let first = ledger.authorize(&payment("t", 5)).unwrap();
@@ -125,7 +125,7 @@ fn a_directory_with_something_else_is_left_alone() {
 }
 
 #[test]
-fn a_ledger_is_open_in_one_place_at_a_time() {
+fn an_open_ledger_is_locked() {
     let directory = tempfile::tempdir().unwrap();
     let _open = Ledger::open(directory.path(), ALL).unwrap();
     assert!(matches!(Ledger::open(directory.path(), ALL), Err(LedgerError::Storage { .. })));

@@ -1,4 +1,4 @@
-//! The JSON shapes that several resources share. Prices are texts in dollars, item ids texts like `3-17`.
+//! JSON types that several resources share. Prices are strings in dollars, and item ids strings like `3-17`.
 
 use agora_proto::Cents;
 use agora_proto::common::ItemId;
@@ -12,7 +12,7 @@ use utoipa::{PartialSchema, ToSchema};
 /// The conditions by name.
 pub const CONDITIONS: [(&str, Condition); 2] = [("new", Condition::New), ("used", Condition::Used)];
 
-/// What items are found by, as the description has it.
+/// The OpenAPI schema of a keyword.
 pub struct Keyword;
 
 impl PartialSchema for Keyword {
@@ -27,12 +27,12 @@ impl ToSchema for Keyword {}
 /// An item on sale.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Item {
-    /// Its id.
+    /// The item id.
     #[schema(example = "3-17")]
     pub item_id: String,
-    /// Who sells it.
+    /// The seller.
     pub seller_id: u64,
-    /// What it is called.
+    /// The item's name.
     pub name: String,
     /// The category that it was registered in.
     pub category: u32,
@@ -46,9 +46,9 @@ pub struct Item {
     pub price: String,
     /// Units on sale.
     pub quantity: u64,
-    /// Buyers who like it.
+    /// The number of up votes.
     pub thumbs_up: u64,
-    /// Buyers who do not.
+    /// The number of down votes.
     pub thumbs_down: u64,
 }
 
@@ -75,7 +75,7 @@ impl From<product::Item> for Item {
 pub struct ItemPage {
     /// The items, in the order of the listing.
     pub items: Vec<Item>,
-    /// Give it back as `cursor` for the next page. Null: this was the last.
+    /// The `cursor` of the next page. Null on the last page.
     pub next_cursor: Option<String>,
 }
 
@@ -90,7 +90,6 @@ pub struct ItemUnits {
 }
 
 impl ItemUnits {
-    /// So many units of this item.
     pub fn new(id: Option<ItemId>, quantity: u64) -> Self {
         ItemUnits { item_id: id.unwrap_or_default().to_string(), quantity }
     }

@@ -1,4 +1,4 @@
-//! The books of a cluster: what must add up once nothing is under way.
+//! Checks that stock, money and purchase histories agree once nothing is in flight.
 
 use std::time::{Duration, Instant};
 
@@ -11,13 +11,13 @@ use serde_json::Value;
 use crate::api::User;
 use crate::cluster::Cluster;
 
-/// How long an unfinished purchase may take to be finished when nobody goes on with it.
-pub const PROMISE: Duration = Duration::from_secs(60);
+/// The guaranteed time to recover an abandoned purchase.
+pub const RECOVERY_MAX: Duration = Duration::from_secs(60);
 
-/// Only guards against waiting for ever: how long a database or the financial service may take to answer a test.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+/// Only guards against hangs of a database or the financial service.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a buyer's history says.
+/// A buyer's purchases and their sums.
 #[derive(Debug, Default)]
 pub struct History {
     pub purchases: Vec<Value>,
@@ -59,16 +59,16 @@ fn cents(dollars: &Value) -> u64 {
 
 /// How many purchases are unfinished.
 pub async fn unfinished(customers: &Database<Customer>) -> u64 {
-    let question = customer::query::Body::GetUnfinished(GetUnfinished {});
-    let deadline = Instant::now() + PATIENCE;
-    let answer = customers.query(&customer::Query { body: Some(question) }, deadline).await.unwrap();
+    let query = customer::query::Body::GetUnfinished(GetUnfinished {});
+    let deadline = Instant::now() + TIMEOUT;
+    let answer = customers.query(&customer::Query { body: Some(query) }, deadline).await.unwrap();
     match answer.body {
         Some(customer::response::Body::Unfinished(unfinished)) => unfinished.purchases,
         other => panic!("{other:?}"),
     }
 }
 
-/// Waits until no purchase is unfinished, and checks that it did not take longer than was promised.
+/// Waits until all purchases are finished, and asserts that this meets `RECOVERY_MAX`.
 pub async fn all_finished(cluster: &Cluster, since: Instant) {
     let customers = cluster.customers();
     loop {
@@ -76,36 +76,40 @@ pub async fn all_finished(cluster: &Cluster, since: Instant) {
         if left == 0 {
             return;
         }
-        assert!(since.elapsed() < PROMISE, "{left} purchases are unfinished after {:?}", since.elapsed());
+        assert!(
+            since.elapsed() < RECOVERY_MAX,
+            "{left} purchases are unfinished after {:?}",
+            since.elapsed()
+        );
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
 pub async fn totals(products: &Database<Product>) -> Totals {
-    let question = product::query::Body::GetTotals(GetTotals {});
-    let deadline = Instant::now() + PATIENCE;
-    let answer = products.query(&product::Query { body: Some(question) }, deadline).await.unwrap();
+    let query = product::query::Body::GetTotals(GetTotals {});
+    let deadline = Instant::now() + TIMEOUT;
+    let answer = products.query(&product::Query { body: Some(query) }, deadline).await.unwrap();
     match answer.body {
         Some(product::response::Body::Totals(totals)) => totals,
         other => panic!("{other:?}"),
     }
 }
 
-/// The financial service's books.
+/// The ledger's totals.
 pub async fn ledger(financial: &str) -> Value {
     let http = reqwest::Client::builder().no_proxy().build().unwrap();
     http.get(format!("{financial}/ledger")).send().await.unwrap().json().await.unwrap()
 }
 
-/// Makes the financial service decline the payment of a purchase that it was not asked for yet, by a void that comes first.
+/// Forces a decline by voiding the transaction before it is authorized.
 pub async fn decline(financial: &str, purchase: &str) {
-    let timeouts = PaymentTimeouts { connect: PATIENCE, request: PATIENCE };
+    let timeouts = PaymentTimeouts { connect: TIMEOUT, request: TIMEOUT };
     let payments = PaymentClient::new(format!("{financial}/"), timeouts).unwrap();
     assert!(payments.void(purchase).await.unwrap());
 }
 
-/// Checks that stock, money and histories say the same: units sold and in stock are the units listed, what was charged and
-/// not voided is what was bought, and nothing is reserved. These buyers are all there are.
+/// Asserts that nothing is reserved, that units are conserved, and that charges equal purchases. `buyers`
+/// must include every buyer.
 pub async fn balance(cluster: &Cluster, financial: &str, buyers: &[&User]) {
     let totals = totals(&cluster.products()).await;
     assert_eq!((totals.units_reserved, totals.reservations_held), (0, 0), "{totals:?}");

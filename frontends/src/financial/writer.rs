@@ -1,7 +1,7 @@
-//! The clerk: one thread that keeps the ledger, so that no async worker waits for a disk.
+//! Group commit for the ledger, on a dedicated thread so that no async worker blocks on the disk.
 //!
-//! It takes what waits, up to a bound, writes all of it, makes it durable with one fsync, and only then gives the answers.
-//! When the disk fails it gives none any more, and ends: what it wrote last may or may not be there after a restart.
+//! The thread applies a batch of jobs, syncs once, and only then responds. After a disk error it exits
+//! without responding, because the last batch may or may not be durable.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,18 +14,17 @@ use super::decision::Decisions;
 use super::ledger::{Decision, Ledger, LedgerError, Snapshot, Totals};
 use super::operations::AuthorizePayment;
 
-/// Most jobs that wait; more are turned away at once.
-const WAITING_MAX: usize = 4096;
-/// Most jobs that share one fsync.
+/// Jobs beyond this are rejected at once.
+const QUEUE_MAX: usize = 4096;
+/// Jobs per fsync.
 const BATCH_MAX: usize = 256;
 
-/// Why a job was not done.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ClerkError {
+pub(crate) enum WriterError {
     /// Nothing was done.
     #[error("too many payments are waiting: try again in a moment")]
     Overloaded,
-    /// The service stops or its disk failed; the job may have been done.
+    /// The service is stopping or its disk failed. The job may have been applied.
     #[error("the ledger is closed")]
     Closed,
     #[error(transparent)]
@@ -35,65 +34,63 @@ pub(crate) enum ClerkError {
 enum Job {
     Authorize(AuthorizePayment, oneshot::Sender<Result<Decision, LedgerError>>),
     Void(String, oneshot::Sender<Result<(), LedgerError>>),
-    /// Do what came before, and end.
+    /// Exits after the current batch.
     Stop,
     Fail(LedgerError),
 }
 
-/// The thread that keeps the ledger.
 pub(crate) type Thread = JoinHandle<Result<(), LedgerError>>;
 
-/// Hands jobs to the thread.
+/// A handle to the writer thread.
 #[derive(Clone)]
-pub(crate) struct Clerk {
+pub(crate) struct Writer {
     jobs: mpsc::Sender<Job>,
     durable: Arc<Mutex<Durable>>,
 }
 
-/// How things stood at the last fsync.
+/// The state at the last fsync.
 struct Durable {
     snapshot: Snapshot,
     syncs: u64,
 }
 
-impl Clerk {
-    /// Opens the ledger, and starts the thread. Blocks until the ledger is open.
-    /// The thread ends when it is told to, or with an error of the disk.
-    pub(crate) fn start(path: &Path, decisions: Decisions) -> Result<(Clerk, Thread), LedgerError> {
+impl Writer {
+    /// Opens the ledger, which blocks, and starts the thread. It runs until [`Self::stop`] or a disk error.
+    pub(crate) fn start(path: &Path, decisions: Decisions) -> Result<(Writer, Thread), LedgerError> {
         let ledger = Ledger::open(path, decisions)?;
-        let (jobs, waiting) = mpsc::channel(WAITING_MAX);
+        let (jobs, queue) = mpsc::channel(QUEUE_MAX);
         let durable = Arc::new(Mutex::new(Durable { snapshot: ledger.snapshot(), syncs: 0 }));
-        let clerk = Clerk { jobs, durable: Arc::clone(&durable) };
+        let writer = Writer { jobs, durable: Arc::clone(&durable) };
         let thread =
-            std::thread::Builder::new().name("ledger".into()).spawn(move || keep(ledger, waiting, &durable));
+            std::thread::Builder::new().name("ledger".into()).spawn(move || run(ledger, queue, &durable));
         let why =
             |error: std::io::Error| LedgerError::Storage { path: path.to_owned(), why: error.to_string() };
-        Ok((clerk, thread.map_err(why)?))
+        Ok((writer, thread.map_err(why)?))
     }
 
     /// See [`Ledger::authorize`]; durable when answered.
-    pub(crate) async fn authorize(&self, payment: AuthorizePayment) -> Result<Decision, ClerkError> {
-        self.ask(|answer| Job::Authorize(payment, answer)).await
+    pub(crate) async fn authorize(&self, payment: AuthorizePayment) -> Result<Decision, WriterError> {
+        self.submit(|answer| Job::Authorize(payment, answer)).await
     }
 
     /// See [`Ledger::void`]; durable when answered.
-    pub(crate) async fn void(&self, transaction_id: String) -> Result<(), ClerkError> {
-        self.ask(|answer| Job::Void(transaction_id, answer)).await
+    pub(crate) async fn void(&self, transaction_id: String) -> Result<(), WriterError> {
+        self.submit(|answer| Job::Void(transaction_id, answer)).await
     }
 
-    async fn ask<T>(
+    async fn submit<T>(
         &self,
         job: impl FnOnce(oneshot::Sender<Result<T, LedgerError>>) -> Job,
-    ) -> Result<T, ClerkError> {
+    ) -> Result<T, WriterError> {
         let (answer, answered) = oneshot::channel();
         self.jobs.try_send(job(answer)).map_err(|error| match error {
-            mpsc::error::TrySendError::Full(_) => ClerkError::Overloaded,
-            mpsc::error::TrySendError::Closed(_) => ClerkError::Closed,
+            mpsc::error::TrySendError::Full(_) => WriterError::Overloaded,
+            mpsc::error::TrySendError::Closed(_) => WriterError::Closed,
         })?;
-        Ok(answered.await.map_err(|_| ClerkError::Closed)??)
+        Ok(answered.await.map_err(|_| WriterError::Closed)??)
     }
 
-    /// The books, as of what is durable.
+    /// The totals at the last fsync.
     pub(crate) fn totals(&self) -> Totals {
         self.durable.lock().snapshot.totals
     }
@@ -108,14 +105,14 @@ impl Clerk {
         drop(self.jobs.send(Job::Fail(error)).await);
     }
 
-    /// How often jobs have waited for the disk.
+    /// The number of group commits.
     pub(crate) fn syncs(&self) -> u64 {
         self.durable.lock().syncs
     }
 
-    /// Has the thread do what waits, and end.
+    /// Asks the thread to finish the queued jobs and exit.
     pub(crate) async fn stop(&self) {
-        // If it can't be told, it has ended already.
+        // Sending fails only if the thread has already exited.
         drop(self.jobs.send(Job::Stop).await);
     }
 
@@ -130,21 +127,21 @@ impl Clerk {
     }
 }
 
-/// An answer that waits for the fsync.
-type Answer = Box<dyn FnOnce()>;
+/// Sends a response. Called after the fsync.
+type Reply = Box<dyn FnOnce()>;
 
-fn keep(
+fn run(
     mut ledger: Ledger,
-    mut waiting: mpsc::Receiver<Job>,
+    mut queue: mpsc::Receiver<Job>,
     durable: &Mutex<Durable>,
 ) -> Result<(), LedgerError> {
     let mut syncs = 0;
     let mut batch = Vec::with_capacity(BATCH_MAX);
-    while waiting.blocking_recv_many(&mut batch, BATCH_MAX) > 0 {
+    while queue.blocking_recv_many(&mut batch, BATCH_MAX) > 0 {
         let stop = batch.iter().any(|job| matches!(job, Job::Stop));
-        let answers: Result<Vec<Answer>, LedgerError> =
-            batch.drain(..).map(|job| carry_out(&mut ledger, job)).collect();
-        // Without an answer the callers' channels close, which tells them that the outcome is unknown.
+        let answers: Result<Vec<Reply>, LedgerError> =
+            batch.drain(..).map(|job| apply(&mut ledger, job)).collect();
+        // On error, dropping the senders tells the callers that the outcome is unknown.
         let answers = answers?;
         ledger.sync()?;
         syncs += 1;
@@ -157,21 +154,21 @@ fn keep(
     ledger.close()
 }
 
-/// Does a job, and returns what gives its answer; an error is the disk's.
-fn carry_out(ledger: &mut Ledger, job: Job) -> Result<Answer, LedgerError> {
-    fn later<T: 'static>(
+/// Applies a job and defers its response. Fails only on a storage error.
+fn apply(ledger: &mut Ledger, job: Job) -> Result<Reply, LedgerError> {
+    fn defer<T: 'static>(
         answer: oneshot::Sender<Result<T, LedgerError>>,
         outcome: Result<T, LedgerError>,
-    ) -> Result<Answer, LedgerError> {
+    ) -> Result<Reply, LedgerError> {
         match outcome {
             Err(error @ LedgerError::Storage { .. }) => Err(error),
-            // Who asked may have gone meanwhile, and will ask again.
+            // A caller that has gone will retry.
             outcome => Ok(Box::new(move || drop(answer.send(outcome)))),
         }
     }
     match job {
-        Job::Authorize(payment, answer) => later(answer, ledger.authorize(&payment)),
-        Job::Void(transaction_id, answer) => later(answer, ledger.void(&transaction_id)),
+        Job::Authorize(payment, answer) => defer(answer, ledger.authorize(&payment)),
+        Job::Void(transaction_id, answer) => defer(answer, ledger.void(&transaction_id)),
         Job::Fail(error) => Err(error),
         Job::Stop => Ok(Box::new(|| ())),
     }

@@ -1,4 +1,4 @@
-//! What frontends answer is what `/openapi.json` says of it.
+//! Responses conform to `/openapi.json`.
 
 use std::collections::BTreeSet;
 
@@ -8,19 +8,19 @@ use super::server::text;
 use crate::api::{Api, User, card, category, lamp, unique};
 use crate::cluster::shared;
 
-/// A frontend whose answers are held against its description.
-struct Described {
+/// A client that validates each response against the document.
+struct Validator {
     api: Api,
     description: Value,
-    /// Which answers there were: method, path, status.
+    /// The method, path and status of each response so far.
     seen: BTreeSet<(String, String, u16)>,
 }
 
-impl Described {
-    async fn new(api: &Api, base: &str) -> Described {
+impl Validator {
+    async fn new(api: &Api, base: &str) -> Validator {
         let (_, description) = text(base, "/openapi.json").await;
         let description = serde_json::from_str(&description).unwrap();
-        Described { api: api.clone(), description, seen: BTreeSet::new() }
+        Validator { api: api.clone(), description, seen: BTreeSet::new() }
     }
 
     async fn call(&mut self, method: &str, path: &str, body: Value, status: u16) -> Value {
@@ -57,7 +57,7 @@ impl Described {
         self.call("POST", "/account/close", json!({"password": "p"}), 204).await;
     }
 
-    /// Of every operation every answer that means well must have been seen.
+    /// Asserts that every documented success response was seen.
     fn finish(self) {
         for (path, operations) in self.description["paths"].as_object().unwrap() {
             for (method, operation) in operations.as_object().unwrap() {
@@ -72,7 +72,7 @@ impl Described {
     }
 }
 
-/// Whether this is the path, with all that varies filled in.
+/// Whether a path matches a route template.
 fn fits(template: &str, path: &str) -> bool {
     let path = path.split('?').next().unwrap();
     let (template, path) = (template.split('/').skip(2), path.split('/').skip(1));
@@ -80,7 +80,7 @@ fn fits(template: &str, path: &str) -> bool {
         && template.zip(path).all(|(described, given)| described.starts_with('{') || described == given)
 }
 
-/// Whether a value is what a schema says: its type, and all of its fields, no other ones, none missing.
+/// Checks a value's type, and that it has no undocumented or missing fields.
 fn conforms(description: &Value, schema: &Value, value: &Value) -> Result<(), String> {
     if let Some(reference) = schema["$ref"].as_str() {
         return conforms(description, description.pointer(&reference[1..]).unwrap(), value);
@@ -113,7 +113,7 @@ fn conforms(description: &Value, schema: &Value, value: &Value) -> Result<(), St
 }
 
 #[test]
-fn what_is_not_as_described_is_noticed() {
+fn the_validator_detects_mismatches() {
     let description = json!({"n": {"type": "integer"}});
     let schema = json!({"type": "object", "required": ["a"],
         "properties": {"a": {"type": "array", "items": {"$ref": "#/n"}}, "b": {"type": ["string", "null"]}}});
@@ -127,10 +127,10 @@ fn what_is_not_as_described_is_noticed() {
 }
 
 #[tokio::test]
-async fn every_answer_to_sellers_is_as_described() {
+async fn seller_responses_conform() {
     let cluster = shared();
     let seller = User::seller(&cluster).await;
-    let mut described = Described::new(&seller.api, &cluster.sellers[0]).await;
+    let mut described = Validator::new(&seller.api, &cluster.sellers[0]).await;
     let account = json!({"username": unique("bert"), "password": "p", "display_name": "Bert"});
     described.call("POST", "/sellers", account.clone(), 201).await;
     described.call("POST", "/sellers", account, 409).await;
@@ -172,12 +172,12 @@ async fn every_answer_to_sellers_is_as_described() {
 }
 
 #[tokio::test]
-async fn every_answer_to_buyers_is_as_described() {
+async fn buyer_responses_conform() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
     let category = category();
-    let item = seller.offers(lamp(category)).await;
-    let mut described = Described::new(&buyer.api, &cluster.buyers[0]).await;
+    let item = seller.sell(lamp(category)).await;
+    let mut described = Validator::new(&buyer.api, &cluster.buyers[0]).await;
     let account = json!({"username": unique("ada"), "password": "p", "display_name": "Ada"});
     described.call("POST", "/buyers", account, 201).await;
     let login = json!({"username": buyer.username, "password": "secret"});

@@ -1,4 +1,4 @@
-//! What one client can't do to others, whatever it takes: places, connections, questions to the databases.
+//! One client cannot starve others of permits, connections or database queries.
 
 use std::net::TcpStream;
 use std::sync::Arc;
@@ -11,15 +11,15 @@ use crate::api::{Api, User, card, category, lamp, unique};
 use crate::cluster::{Cluster, Shape};
 
 #[tokio::test]
-async fn purchases_that_wait_for_their_payment_leave_room_also_when_their_clients_have_left() {
-    // Half of that are purchases: two.
+async fn stalled_purchases_are_bounded_even_after_their_clients_disconnect() {
+    // Allows two purchases.
     let admission = || Admission { frontend_requests: 4, answer_within_ms: 10_000, ..Admission::default() };
     let cluster = Arc::new(Cluster::start(Shape { admission, frontends: 1, ..Shape::SMALL }));
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let item = seller.offers(lamp(category())).await;
+    let item = seller.sell(lamp(category())).await;
     let sessions = join_all((0..3).map(|_| buyer.log_in())).await;
     for session in &sessions {
-        session.wants(&item, 1).await;
+        session.add_to_cart(&item, 1).await;
     }
     cluster.signal("financial", "STOP");
     let key = unique("k");
@@ -47,7 +47,7 @@ async fn purchases_that_wait_for_their_payment_leave_room_also_when_their_client
 }
 
 #[tokio::test]
-async fn idle_connections_of_one_client_leave_room_also_where_few_files_may_be_open() {
+async fn one_client_cannot_exhaust_a_low_file_limit() {
     let cluster = Arc::new(Cluster::start(Shape { frontends: 1, ..Shape::SMALL }));
     cluster.kill("buyer-1");
     cluster.run_with_open_files("buyer-1", 60, 200);
@@ -62,7 +62,7 @@ async fn idle_connections_of_one_client_leave_room_also_where_few_files_may_be_o
 }
 
 #[tokio::test]
-async fn who_makes_tokens_up_is_told_to_come_back_and_no_session_at_its_address_is() {
+async fn invalid_tokens_are_rate_limited_apart_from_valid_sessions() {
     let admission =
         || Admission { client_requests_per_s: 5, answer_within_ms: 10_000, ..Admission::default() };
     let cluster = Arc::new(Cluster::start(Shape { admission, frontends: 1, ..Shape::SMALL }));

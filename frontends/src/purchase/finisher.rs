@@ -1,0 +1,155 @@
+//! Recovery of purchases whose frontend crashed and whose client did not retry.
+//!
+//! Every frontend polls for them, and a lease in the customer database assigns each to one finisher. A
+//! finisher needs no card: it completes a purchase whose reservation is committed, and compensates any other.
+//! A void needs only the purchase id, and is retried until the financial service confirms it.
+//!
+//! Completing or aborting frees the stock and the session, and needs only the databases. Voids have their own
+//! queue and loop, so that a payment outage cannot delay it.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use agora_proto::common::{Code, Refusal};
+use agora_proto::customer::{self, ClaimPurchases, GetUnfinished, Purchase};
+use agora_proto::limits::PURCHASES_CLAIMED;
+use bytes::Bytes;
+use futures::future::join_all;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use crate::app::App;
+use crate::crash;
+use crate::databases::{Failure, expected};
+use crate::purchase::steps::{Charge, Steps, is_settled};
+use crate::purchase::{gc, uuid};
+
+/// Jittered by 25%, so that frontends do not poll in step.
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
+const POLL_TIMEOUT: Duration = Duration::from_secs(3);
+/// Together with `VOID_TIMEOUT`, it must stay below the lease.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(15);
+/// After this, the void is left to a later round.
+const VOID_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// A periodic job. Each has its own loop.
+#[derive(Clone, Copy, Debug)]
+enum Job {
+    /// Completes or aborts started purchases.
+    Finish,
+    /// Voids the payments of aborted purchases.
+    Void,
+    /// Deletes committed reservations that are no longer needed.
+    CollectGarbage,
+}
+
+/// Runs all jobs until `stop` is cancelled.
+pub async fn run(app: Arc<App>, stop: CancellationToken) {
+    let finisher = Finisher { app, voids: Arc::new(Semaphore::new(PURCHASES_CLAIMED as usize)) };
+    join_all([Job::Finish, Job::Void, Job::CollectGarbage].map(|job| finisher.poll(job, &stop))).await;
+}
+
+#[derive(Clone)]
+struct Finisher {
+    app: Arc<App>,
+    /// Bounds the background voids of purchases that this finisher has just aborted.
+    voids: Arc<Semaphore>,
+}
+
+impl Finisher {
+    async fn poll(&self, job: Job, stop: &CancellationToken) {
+        let period = if matches!(job, Job::CollectGarbage) { gc::POLL_INTERVAL } else { POLL_INTERVAL };
+        loop {
+            let pause = period.mul_f64(rand::random_range(0.75..1.25));
+            if stop.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
+                return;
+            }
+            // Drain a backlog without pausing.
+            while !stop.is_cancelled() {
+                let round = match job {
+                    Job::Finish | Job::Void => self.round(job).await,
+                    Job::CollectGarbage => gc::round(&self.app).await,
+                };
+                match round {
+                    Ok(true) => {}
+                    Ok(false) => break,
+                    Err(failure) => {
+                        tracing::debug!(?job, %failure, "can't scan for unfinished purchases");
+                        break;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Claims and recovers one batch. Returns whether there may be more.
+    async fn round(&self, job: Job) -> Result<bool, Failure> {
+        let voids = matches!(job, Job::Void);
+        let deadline = Instant::now() + POLL_TIMEOUT;
+        // Recovery must progress under overload too, and no client is waiting.
+        let databases = self.app.databases.patient();
+        // Read first, so that an idle poll costs no write.
+        let query = customer::query::Body::GetUnfinished(GetUnfinished {});
+        let unfinished = expected!(customer::Unfinished, databases.query_customer(deadline, query).await?)?;
+        metrics::gauge!("agora_purchases_unfinished").set(unfinished.purchases as f64);
+        let due = if voids { unfinished.voids_due } else { unfinished.due };
+        if !due {
+            return Ok(false);
+        }
+        let command = customer::command::Body::ClaimPurchases(ClaimPurchases {
+            claim_id: Bytes::copy_from_slice(Uuid::new_v4().as_bytes()),
+            limit: PURCHASES_CLAIMED,
+            voids,
+        });
+        let claimed = databases.change_customer(deadline, None, command).await?;
+        let claimed = expected!(customer::ClaimedPurchases, claimed)?.purchases;
+        let is_full_batch = claimed.len() == PURCHASES_CLAIMED as usize;
+        let tasks = claimed.into_iter().map(|purchase| {
+            let finisher = self.clone();
+            self.app.purchases.spawn(async move { finisher.recover(purchase, job).await })
+        });
+        join_all(tasks).await;
+        Ok(is_full_batch)
+    }
+
+    async fn recover(&self, purchase: Purchase, job: Job) {
+        crash::point("claimed", uuid(&purchase.purchase_id)).await;
+        let steps = Steps::new(&self.app, &purchase.purchase_id);
+        if matches!(job, Job::Void) {
+            return void(&steps).await;
+        }
+        let detail =
+            "the purchase was interrupted before it was paid; nothing was bought, and nothing stays charged";
+        let reason = Refusal::new(Code::Unavailable, detail);
+        match steps.compensate(reason, Charge::Possible, Instant::now() + FINISH_TIMEOUT).await {
+            Ok(ended) => {
+                super::counters::count(Some(&ended));
+                tracing::info!(purchase = steps.id_text(), state = ?ended.state(), "finished a purchase");
+                if !is_settled(&ended) {
+                    self.spawn_void(steps);
+                }
+            }
+            Err(failure) => {
+                tracing::warn!(purchase = steps.id_text(), %failure, "can't finish a purchase now")
+            }
+        }
+    }
+
+    /// Voids in the background. If too many voids are in flight, this one is claimed again when its lease
+    /// expires.
+    fn spawn_void(&self, steps: Steps) {
+        if let Ok(permit) = Arc::clone(&self.voids).try_acquire_owned() {
+            self.app.purchases.spawn(async move {
+                void(&steps).await;
+                drop(permit);
+            });
+        }
+    }
+}
+
+async fn void(steps: &Steps) {
+    if let Err(error) = steps.settle(Instant::now() + VOID_TIMEOUT).await {
+        tracing::warn!(purchase = steps.id_text(), %error, "a payment is still to be voided");
+    }
+}
