@@ -14,19 +14,18 @@ use axum::http::request::Parts;
 use tokio::sync::OnceCell;
 use tokio_util::task::TaskTracker;
 
+use crate::auth::jwt::Signer;
+use crate::auth::passwords::Passwords;
+use crate::auth::session_cache::SessionCache;
+use crate::auth::token::{Token, bearer, credential, invalid_session};
+use crate::connections::Peer;
 use crate::databases::{Databases, Failure, Keyed, expected};
-use crate::jwt::Signer;
-use crate::passwords::Passwords;
+use crate::idempotency::Scope;
+use crate::limits::concurrency::ConcurrencyLimit;
+use crate::limits::rate::{Client, RateLimiter};
 use crate::payment::{PaymentClient, PaymentTimeouts};
 use crate::problem::Problem;
-use crate::rest::key::Scope;
-use crate::rest::token::{Token, bearer, credential, invalid_session};
-use crate::server::connections::Peer;
-use crate::server::health;
-use crate::server::observe::AccessLog;
-use crate::server::places::ConcurrencyLimit;
-use crate::server::rates::{Client, RateLimiter};
-use crate::server::sessions::SessionCache;
+use crate::single_flight::SingleFlight;
 
 /// The deadline of requests that wait for more than the databases, such as purchases.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -61,12 +60,12 @@ pub struct App {
     pub rates: RateLimiter,
     pub sessions: SessionCache,
     /// The result of the latest `/readyz` check.
-    pub readiness: health::SingleFlight<Result<(), Problem>>,
+    pub readiness: SingleFlight<Result<(), Problem>>,
     /// How long the databases may take to answer a request.
     pub database_timeout: Duration,
     /// Saga tasks. They outlive their request, and graceful shutdown waits for them.
     pub purchases: TaskTracker,
-    pub access_log: AccessLog,
+    pub access_log: bool,
 }
 
 impl App {
@@ -113,10 +112,10 @@ impl App {
             import_limit: ConcurrencyLimit::new(IMPORTS_IN_FLIGHT),
             rates: RateLimiter::new(cluster.admission.client_requests_per_s),
             sessions: SessionCache::default(),
-            readiness: health::SingleFlight::default(),
+            readiness: SingleFlight::default(),
             database_timeout: Duration::from_millis(cluster.admission.answer_within_ms),
             purchases: TaskTracker::new(),
-            access_log: AccessLog(cluster.http.access_log),
+            access_log: cluster.http.access_log,
         }))
     }
 }

@@ -29,7 +29,7 @@ pub(crate) use operations::last_four;
 
 use writer::Writer;
 
-use crate::server::connections::{Connections, Timeouts};
+use crate::connections::{Connections, Timeouts};
 
 /// Further connections wait in the listen backlog.
 const CONNECTIONS_MAX: usize = 1024;

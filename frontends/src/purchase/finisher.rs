@@ -22,8 +22,9 @@ use uuid::Uuid;
 use crate::app::App;
 use crate::crash;
 use crate::databases::{Failure, expected};
+use crate::purchase::gc;
+use crate::purchase::id::uuid;
 use crate::purchase::steps::{Charge, Steps, is_settled};
-use crate::purchase::{gc, uuid};
 
 /// Jittered by 25%, so that frontends do not poll in step.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);

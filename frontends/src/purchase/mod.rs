@@ -24,45 +24,25 @@
 pub mod counters;
 pub mod finisher;
 mod gc;
+mod id;
 mod run;
 mod steps;
 
-use agora_proto::Cents;
 use agora_proto::common::Code;
 use agora_proto::customer::{self, BeginPurchase, PurchaseState};
 use bytes::Bytes;
-use uuid::{Builder, Uuid};
+use uuid::Builder;
 
-use crate::app::{Caller, Context};
+use crate::app::Context;
 use crate::crash;
 use crate::databases::{Failure, Keyed, expected};
-use crate::payment::Card;
 use crate::problem::Problem;
-use crate::rest::key::IdempotencyKey;
+pub use id::id_text;
+use id::uuid;
+pub use run::Order;
 
 /// Attempts per idempotency key. Only transient failures lead to another attempt.
 const ATTEMPTS_MAX: u8 = 16;
-
-/// A request to buy the session's cart.
-pub struct Order {
-    pub caller: Caller,
-    /// Determines the purchase id.
-    pub key: IdempotencyKey,
-    pub card: Card,
-    /// Set if the card has expired. Such a card can resume a purchase, but not begin one.
-    pub expired: Option<Problem>,
-    /// If set, the total must match exactly.
-    pub expected_total: Option<Cents>,
-}
-
-/// A purchase's id as clients and the financial service see it.
-pub fn id_text(id: &[u8]) -> String {
-    uuid(id).to_string()
-}
-
-fn uuid(id: &[u8]) -> Uuid {
-    Uuid::from_slice(id).unwrap_or_default()
-}
 
 /// Starts or resumes the purchase, or replays its outcome.
 ///

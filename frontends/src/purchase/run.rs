@@ -7,10 +7,11 @@ use agora_proto::common::{Code, Refusal};
 use agora_proto::customer;
 use agora_proto::product::ReservationState;
 
-use crate::app::Context;
+use crate::app::{Caller, Context};
 use crate::databases::Failure;
+use crate::idempotency::IdempotencyKey;
+use crate::payment::Card;
 use crate::problem::Problem;
-use crate::purchase::Order;
 use crate::purchase::steps::{Authorized, Charge, Steps, is_settled};
 
 /// Time before the request's deadline that is kept free for compensation.
@@ -18,6 +19,18 @@ const COMPENSATION_MARGIN: Duration = Duration::from_secs(4);
 /// Bounds completion or compensation, even if the client has left. Together with the request timeout, it must
 /// stay below the purchase's lease.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// A request to buy the session's cart.
+pub struct Order {
+    pub caller: Caller,
+    /// Determines the purchase id.
+    pub key: IdempotencyKey,
+    pub card: Card,
+    /// Set if the card has expired. Such a card can resume a purchase, but not begin one.
+    pub expired: Option<Problem>,
+    /// If set, the total must match exactly.
+    pub expected_total: Option<Cents>,
+}
 
 /// The result of the forward steps.
 enum Decision {

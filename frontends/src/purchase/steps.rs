@@ -18,7 +18,7 @@ use crate::app::App;
 use crate::crash;
 use crate::databases::{Databases, Failure, expected};
 use crate::payment::{Card, Payment, PaymentError};
-use crate::purchase::{id_text, uuid};
+use crate::purchase::id::{id_text, uuid};
 
 /// Initial and maximum backoff between calls to the financial service.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));

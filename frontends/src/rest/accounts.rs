@@ -9,12 +9,12 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::app::Context;
+use crate::auth::passwords::Password;
 use crate::databases::expected;
-use crate::passwords::Password;
+use crate::idempotency::{IdempotencyKey, Scope};
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::Fields;
 use crate::rest::credentials::{TICKET, new_password};
-use crate::rest::key::{IdempotencyKey, Scope};
 
 /// An account to be created.
 #[derive(ToSchema)]

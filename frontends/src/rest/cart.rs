@@ -13,14 +13,14 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::app::Context;
+use crate::auth::token::Token;
 use crate::databases::{Databases, expected};
+use crate::idempotency::IdempotencyKey;
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::{Fields, NoFields, arrived};
-use crate::rest::key::IdempotencyKey;
 use crate::rest::path::PathId;
 use crate::rest::query::{NoQuery, RawQuery};
 use crate::rest::search;
-use crate::rest::token::Token;
 
 /// Shown for a removed item, whose name is no longer stored.
 const REMOVED_ITEM_NAME: &str = "(no longer available)";

@@ -11,8 +11,8 @@ use agora_proto::{customer, product};
 
 use crate::app::{Caller, Context};
 use crate::databases::{Failure, Keyed};
+use crate::idempotency::{IdempotencyKey, Scope};
 use crate::problem::Problem;
-use crate::rest::key::{IdempotencyKey, Scope};
 
 impl Context {
     /// Claims a buyer's key for this request, and checks the session.

@@ -5,11 +5,11 @@ use agora_proto::customer::{Challenge, Command, GetChallenge, Proof, command, qu
 use agora_proto::limits::PASSWORD_CHARS;
 
 use crate::app::Context;
+use crate::auth::passwords::{Password, Proven};
 use crate::databases::{Failure, Keyed, expected};
-use crate::passwords::{Password, Proven};
+use crate::idempotency::IdempotencyKey;
 use crate::problem::Problem;
 use crate::rest::body::Fields;
-use crate::rest::key::IdempotencyKey;
 
 /// Older clients expect a `ticket` of this shape, and send it back.
 pub const TICKET: &str = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";

@@ -6,12 +6,12 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::app::Context;
+use crate::auth::token::Token;
 use crate::databases::expected;
+use crate::idempotency::IdempotencyKey;
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::{Fields, arrived};
-use crate::rest::key::IdempotencyKey;
 use crate::rest::path::PathId;
-use crate::rest::token::Token;
 
 /// A vote.
 #[derive(ToSchema)]

@@ -18,14 +18,14 @@ use axum::http::StatusCode;
 use utoipa::ToSchema;
 
 use crate::app::{Caller, Context, User};
+use crate::auth::token::Token;
 use crate::databases::{Keyed, expected};
+use crate::idempotency::IdempotencyKey;
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::{Fields, NoFields, arrived};
 use crate::rest::cursor::{self, Listing};
-use crate::rest::key::IdempotencyKey;
 use crate::rest::path::PathId;
 use crate::rest::query::{NoQuery, RawQuery};
-use crate::rest::token::Token;
 use crate::rest::types::{CONDITIONS, Item, ItemPage, ItemUnits, Keyword};
 
 const MOST_UNITS: i64 = UNITS_MAX.cast_signed();

@@ -25,7 +25,6 @@ mod cursor;
 mod feedback;
 mod import;
 mod items;
-pub mod key;
 mod openapi;
 mod own_account;
 mod path;
@@ -36,7 +35,7 @@ mod sales;
 mod saved_cart;
 mod search;
 mod sessions;
-pub mod token;
+
 mod types;
 
 pub use constraints::constrain;

@@ -8,8 +8,8 @@ use utoipa::openapi::schema::{ObjectBuilder, Type};
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
 use utoipa::openapi::{ContentBuilder, OpenApi, Ref, Required, ResponseBuilder};
 
+use crate::idempotency;
 use crate::problem::ProblemBody;
-use crate::rest::key;
 use crate::rest::types::Keyword;
 
 #[derive(utoipa::OpenApi)]
@@ -49,7 +49,7 @@ fn add_idempotency_key(operation: &mut Operation) {
     let text = ObjectBuilder::new().schema_type(Type::String).min_length(Some(1));
     let text = text.max_length(Some(IDEMPOTENCY_KEY_CHARS));
     let header = ParameterBuilder::new()
-        .name(key::HEADER)
+        .name(idempotency::HEADER)
         .parameter_in(ParameterIn::Header)
         .required(Required::False)
         .description(Some(
@@ -156,7 +156,7 @@ mod tests {
             }
             for (path, operations) in json["paths"].as_object().unwrap() {
                 for (method, operation) in operations.as_object().unwrap() {
-                    let takes_key = operation["parameters"].to_string().contains(key::HEADER);
+                    let takes_key = operation["parameters"].to_string().contains(idempotency::HEADER);
                     assert_eq!(takes_key, method != "get", "{method} {path}");
                     assert!(operation["responses"]["default"].is_object(), "{method} {path}");
                 }
@@ -205,7 +205,7 @@ mod tests {
             (&buyers, "get", "/v1/purchases", "limit", 1.0, PAGE_ITEMS_MAX.into()),
             (&buyers, "get", "/v1/items", "category", 0.0, CATEGORY_MAX.into()),
             (&buyers, "get", "/v1/items", "keyword", 0.0, KEYWORDS as f64),
-            (&buyers, "delete", "/v1/cart", key::HEADER, 1.0, IDEMPOTENCY_KEY_CHARS as f64),
+            (&buyers, "delete", "/v1/cart", idempotency::HEADER, 1.0, IDEMPOTENCY_KEY_CHARS as f64),
         ] {
             let parameters = api["paths"][path][method]["parameters"].as_array().unwrap();
             let described = parameters.iter().find(|it| it["name"] == parameter).unwrap();

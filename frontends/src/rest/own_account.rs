@@ -9,12 +9,12 @@ use axum::http::StatusCode;
 use utoipa::ToSchema;
 
 use crate::app::Context;
-use crate::passwords::Password;
+use crate::auth::passwords::Password;
+use crate::auth::token::{Token, invalid_session};
+use crate::idempotency::{IdempotencyKey, Scope};
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::{Fields, arrived};
 use crate::rest::credentials::{challenge, change_session, new_password, password, prove};
-use crate::rest::key::{IdempotencyKey, Scope};
-use crate::rest::token::{Token, invalid_session};
 use crate::withdrawals::withdraw;
 
 /// A change of password.

@@ -10,16 +10,16 @@ use time::format_description::well_known::Rfc3339;
 use utoipa::ToSchema;
 
 use crate::app::Context;
+use crate::auth::token::Token;
 use crate::databases::expected;
+use crate::idempotency::IdempotencyKey;
 use crate::month::Month;
 use crate::problem::{Problem, ProblemBody};
 use crate::purchase::{self, Order};
 use crate::rest::body::{Fields, arrived};
 use crate::rest::card::{self, Shown};
 use crate::rest::cursor::{self, Listing};
-use crate::rest::key::IdempotencyKey;
 use crate::rest::query::RawQuery;
-use crate::rest::token::Token;
 
 /// How to pay. The card is neither stored nor logged.
 #[derive(ToSchema)]

@@ -8,11 +8,11 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::app::{Caller, Context};
+use crate::auth::token::Token;
 use crate::databases::expected;
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::path::PathId;
 use crate::rest::query::NoQuery;
-use crate::rest::token::Token;
 
 /// A seller's rating.
 #[derive(Serialize, ToSchema)]

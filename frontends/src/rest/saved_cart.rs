@@ -6,11 +6,11 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::app::Context;
+use crate::auth::token::Token;
 use crate::databases::expected;
+use crate::idempotency::IdempotencyKey;
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::{OptionalFields, arrived};
-use crate::rest::key::IdempotencyKey;
-use crate::rest::token::Token;
 
 /// The precondition for overwriting the saved cart.
 #[derive(ToSchema)]

@@ -8,12 +8,12 @@ use agora_proto::product::{self, GetItems, Search, SearchCursor, TextSearch, que
 use axum::Json;
 
 use crate::app::Context;
+use crate::auth::token::Token;
 use crate::databases::expected;
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::cursor::{self, Listing};
 use crate::rest::path::PathId;
 use crate::rest::query::{NoQuery, Parameters, RawQuery};
-use crate::rest::token::Token;
 use crate::rest::types::{CONDITIONS, Item, ItemPage, Keyword};
 
 /// The database bounds each scan of a text search. An empty page is continued up to this many times.

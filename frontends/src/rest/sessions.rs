@@ -15,14 +15,14 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::app::Context;
+use crate::auth::passwords::{Password, Proven};
+use crate::auth::token::Token;
 use crate::databases::{Failure, expected};
-use crate::passwords::{Password, Proven};
+use crate::idempotency::{IdempotencyKey, Scope};
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::{Fields, NoFields, arrived};
 use crate::rest::credentials::{TICKET, challenge, change_session, password, prove};
-use crate::rest::key::{IdempotencyKey, Scope};
 use crate::rest::query::NoQuery;
-use crate::rest::token::Token;
 
 const IDLE_TIMEOUT_S: u32 = SESSION_IDLE.as_secs() as u32;
 

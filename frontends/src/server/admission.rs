@@ -13,13 +13,12 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderValue, Method, StatusCode, header};
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Either, Ready, ready};
@@ -27,19 +26,18 @@ use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
 use tower::Service;
 
-use crate::app::{App, Arrival, REQUEST_TIMEOUT};
+use crate::app::{App, Arrival};
+use crate::auth::token::{Token, bearer};
+use crate::connections::Peer;
+use crate::limits::rate::Client;
 use crate::problem::{PROBLEM_JSON, Problem, RETRY_AFTER};
-use crate::rest::token::{Token, bearer};
-use crate::server::connections::Peer;
-use crate::server::observe;
-use crate::server::rates::Client;
+use crate::server::deadline::interrupted;
+use crate::server::observe::{self, AccessLog};
 
 /// Always limited by address, or a password guesser could send a different token with each guess.
 const ANONYMOUS_PATHS: [&str; 3] = ["/v1/sessions", "/v1/buyers", "/v1/sellers"];
 /// Always admitted, because operators and waiting clients use them to check liveness.
 const EXEMPT_PATHS: [&str; 4] = ["/openapi.json", "/healthz", "/readyz", "/metrics"];
-/// Extra time for a handler to report its own timeout.
-const GRACE: Duration = Duration::from_millis(500);
 
 /// Up to this many requests run on their connection's task, where queueing costs less than switching
 /// runtimes.
@@ -110,7 +108,11 @@ where
             return Either::Right(self.inner.call(request).boxed());
         }
         let reject = |why: &Rejection| {
-            Either::Left(ready(Ok(observe::rejected(self.app.access_log, &request, why.response()))))
+            Either::Left(ready(Ok(observe::rejected(
+                AccessLog(self.app.access_log),
+                &request,
+                why.response(),
+            ))))
         };
         let (address, session) = (Peer::client(request.extensions()), session(&request));
         let known = session.as_ref().is_some_and(|session| self.app.sessions.contains(session));
@@ -168,22 +170,6 @@ where
     }
 }
 
-/// Enforces the hard deadline. Requests that are exempt from admission control have none.
-pub async fn with_deadline(request: Request, next: Next) -> Response {
-    let Some(Arrival(at)) = request.extensions().get().copied() else { return next.run(request).await };
-    let is_read_only = request.method().is_safe();
-    match tokio::time::timeout_at((at + REQUEST_TIMEOUT + GRACE).into(), next.run(request)).await {
-        Ok(response) => response,
-        Err(_) => interrupted(is_read_only, "the request took too long"),
-    }
-}
-
-/// The response for a request that was cut off. A mutation may have taken effect.
-fn interrupted(is_read_only: bool, why: &str) -> Response {
-    let problem = if is_read_only { Problem::unavailable(why) } else { Problem::outcome_unknown() };
-    problem.into_response()
-}
-
 /// The request's token, unless it is malformed or the route is anonymous.
 fn session(request: &Request) -> Option<Token> {
     let is_anonymous = request.method() == Method::POST && ANONYMOUS_PATHS.contains(&request.uri().path());
@@ -194,6 +180,7 @@ fn session(request: &Request) -> Option<Token> {
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::thread;
+    use std::time::Duration;
 
     use agora_process::{Admission, standard_cluster};
     use agora_proto::common::Role;

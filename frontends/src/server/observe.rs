@@ -16,9 +16,9 @@ use futures::FutureExt;
 use tracing::Instrument;
 use uuid::{Builder, Uuid};
 
+use crate::connections::Peer;
 use crate::problem::Problem;
-use crate::server::admission::with_deadline;
-use crate::server::connections::Peer;
+use crate::server::deadline::with_deadline;
 
 const REQUESTS: &str = "agora_frontend_requests_total";
 const SECONDS: &str = "agora_frontend_request_seconds";

@@ -17,9 +17,10 @@ use futures::future::{OptionFuture, join};
 use tokio::runtime::Handle;
 
 use crate::app::App;
+use crate::connections::{Connections, Timeouts};
 use crate::server::admission::AdmissionControl;
-use crate::server::connections::{Connections, Timeouts};
 use crate::server::cors::CrossOrigin;
+use crate::server::routes;
 use crate::{purchase, tcp, web, withdrawals};
 
 const CONNECTIONS_MAX: usize = 8_192;
@@ -86,14 +87,14 @@ async fn serve(
         Some(private) => {
             tokio::spawn(agora_telemetry::serve(
                 private,
-                super::probes_and_metrics().with_state(app.clone()),
+                routes::probes_and_metrics().with_state(app.clone()),
             ));
-            super::probes()
+            routes::probes()
         }
-        None => super::probes_and_metrics(),
+        None => routes::probes_and_metrics(),
     };
     let origins = web::Origins::new(cluster, role);
-    let router = super::router(app.clone(), public.merge(web::router(role, origins.clone())))?;
+    let router = routes::router(app.clone(), public.merge(web::router(role, origins.clone())))?;
     purchase::counters::register();
     tokio::spawn(purchase::finisher::run(app.clone(), stop.clone()));
     if role == Role::Seller {

@@ -7,9 +7,9 @@ use axum::http::{HeaderValue, header};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value};
 
+use crate::idempotency;
 use crate::problem::Problem;
 use crate::rest::body::Fields;
-use crate::rest::key;
 
 /// Name, method and path.
 type Call = (&'static str, &'static str, &'static str);
@@ -57,7 +57,7 @@ pub fn request(role: Role, frame: &[u8]) -> Result<Request, Problem> {
     };
     let mut request = Request::builder().method(method).header(header::CONTENT_TYPE, "application/json");
     for (field, name, prefix) in
-        [("session_id", "Authorization", "Bearer "), ("idempotency_key", key::HEADER, "")]
+        [("session_id", "Authorization", "Bearer "), ("idempotency_key", idempotency::HEADER, "")]
     {
         let read = |text: &str| HeaderValue::try_from(format!("{prefix}{text}")).ok();
         if let Some(value) =

@@ -20,9 +20,9 @@ use tokio_util::codec::LengthDelimitedCodec;
 use tokio_util::sync::CancellationToken;
 use tower::{Service, ServiceExt};
 
+use crate::connections::{Connections, Peer};
 use crate::problem::Problem;
 use crate::rest::body::BODY_BYTES;
-use crate::server::connections::{Connections, Peer};
 
 /// How long input is discarded after a framing error. Closing with unread input would reset the error away.
 const LINGER: Duration = Duration::from_secs(2);

@@ -8,10 +8,10 @@ use axum::extract::{FromRequestParts, MatchedPath};
 use axum::http::{HeaderMap, request::Parts};
 use uuid::Uuid;
 
+use crate::auth::token::Token;
 use crate::databases::Keyed;
+use crate::limits::rate::Client;
 use crate::problem::Problem;
-use crate::rest::token::Token;
-use crate::server::rates::Client;
 
 pub const HEADER: &str = "Idempotency-Key";
 

@@ -25,9 +25,9 @@ use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 use uuid::Uuid;
 
+use crate::limits::concurrency::{ConcurrencyLimit, Permit};
+use crate::limits::rate::Client;
 use crate::problem::Problem;
-use crate::server::places::{ConcurrencyLimit, Permit};
-use crate::server::rates::Client;
 
 /// 7 MiB, five passes and one lane is one of OWASP's five equivalent settings. It takes half as long as 19
 /// MiB with two passes, because more of it fits in the CPU cache.

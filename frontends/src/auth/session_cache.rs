@@ -10,7 +10,7 @@ use agora_proto::limits::SESSION_KNOWN;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::rest::token::Token;
+use crate::auth::token::Token;
 
 /// Entries per generation.
 const GENERATION_MAX: usize = 65_536;

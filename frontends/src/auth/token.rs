@@ -10,7 +10,7 @@ use uuid::{Builder, Uuid};
 use agora_proto::common::Code;
 use agora_proto::key_hash;
 
-use crate::jwt;
+use crate::auth::jwt;
 use crate::problem::Problem;
 
 /// A bearer token. `Debug` redacts it.

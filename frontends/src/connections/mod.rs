@@ -35,9 +35,11 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::{Service, ServiceExt};
 
-use super::places::{ConcurrencyLimit, Permit};
-use super::rates::Client;
-use super::{bare_errors, forwarded};
+use crate::limits::concurrency::{ConcurrencyLimit, Permit};
+use crate::limits::rate::Client;
+
+mod bare_errors;
+mod forwarded;
 
 /// Bounds the request line and headers. It is small because a connection never shrinks its buffer.
 const HEAD_BYTES_MAX: usize = 16 << 10;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::server::rates::Client;
+use crate::limits::rate::Client;
 
 pub struct ConcurrencyLimit {
     each: usize,

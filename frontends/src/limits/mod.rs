@@ -1,0 +1,4 @@
+//! Per-client limits on rate and concurrency.
+
+pub mod concurrency;
+pub mod rate;

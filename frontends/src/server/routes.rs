@@ -1,0 +1,51 @@
+//! A frontend's router.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::middleware::from_fn_with_state;
+use axum::routing::get;
+
+use crate::app::{App, Context};
+use crate::problem::Problem;
+use crate::rest;
+use crate::server::health;
+use crate::server::observe::{AccessLog, observe};
+
+/// All routes of a frontend, with their middleware.
+///
+/// # Errors
+/// The OpenAPI document can't be serialized.
+pub fn router(app: Arc<App>, unversioned: Router<Arc<App>>) -> anyhow::Result<Router> {
+    let (operations, description) = rest::router(app.role).split_for_parts();
+    let description = serde_json::to_value(rest::describe(app.role, description))?;
+    let description: bytes::Bytes = rest::constrain(description, app.min_password_length).to_string().into();
+    let operations = operations
+        .method_not_allowed_fallback(async || Problem::method_not_allowed())
+        .fallback(async || Problem::not_found());
+    let own = unversioned
+        .route("/.well-known/jwks.json", get(jwks))
+        .route("/openapi.json", get(async move || json(description)))
+        .method_not_allowed_fallback(async || Problem::method_not_allowed());
+    Ok(operations
+        .merge(own)
+        // A single layer, because each one costs as much as a small handler.
+        .layer(from_fn_with_state(AccessLog(app.access_log), observe))
+        .with_state(app))
+}
+
+async fn jwks(context: Context) -> Result<axum::Json<serde_json::Value>, Problem> {
+    Ok(axum::Json(context.signer().await?.jwks.clone()))
+}
+
+pub fn probes() -> Router<Arc<App>> {
+    Router::new().route("/healthz", get(health::alive)).route("/readyz", get(health::ready))
+}
+
+pub fn probes_and_metrics() -> Router<Arc<App>> {
+    probes().route("/metrics", get(async || agora_telemetry::render()))
+}
+
+fn json(text: bytes::Bytes) -> impl axum::response::IntoResponse {
+    ([(axum::http::header::CONTENT_TYPE, "application/json")], text)
+}
