@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use quick_xml::escape::escape;
-
-use super::xml::{self, Element, XmlError};
+use super::xml::{self, Element, escape};
 
 /// The namespace of SOAP 1.1 envelopes.
 pub(crate) const ENVELOPE_NAMESPACE: &str = "http://schemas.xmlsoap.org/soap/envelope/";
@@ -59,15 +57,9 @@ impl Fault {
     }
 }
 
-impl From<XmlError> for Fault {
-    fn from(error: XmlError) -> Self {
-        Fault::client(format!("malformed XML: {error}"))
-    }
-}
-
 /// The one element in the body of an envelope.
 pub(crate) fn read_body(message: &[u8]) -> Result<Element, Fault> {
-    let envelope = xml::parse(message)?;
+    let envelope = xml::parse(message).map_err(|why| Fault::client(format!("malformed XML: {why}")))?;
     if envelope.name != "Envelope" {
         return Err(Fault::client("the root element must be a SOAP 1.1 Envelope"));
     }
@@ -97,10 +89,10 @@ pub(crate) fn read_body(message: &[u8]) -> Result<Element, Fault> {
 fn check_headers(header: &Element) -> Result<(), Fault> {
     for entry in &header.children {
         let mandatory = |(name, value): &(String, String)| {
-            name.ends_with(":mustUnderstand") && matches!(value.trim_ascii(), "1" | "true")
+            name == "mustUnderstand" && matches!(value.trim_ascii(), "1" | "true")
         };
         let is_for_another = |(name, actor): &(String, String)| {
-            name.ends_with(":actor") && !matches!(actor.trim_ascii(), "" | NEXT_ACTOR)
+            name == "actor" && !matches!(actor.trim_ascii(), "" | NEXT_ACTOR)
         };
         if entry.attributes.iter().any(mandatory) && !entry.attributes.iter().any(is_for_another) {
             let text = format!("the header {} is not understood", entry.name);
@@ -142,7 +134,7 @@ pub(crate) fn read_parameters(element: &Element, known: &[&str]) -> Result<BTree
 pub(crate) fn write_message(name: &str, parameters: &[(&str, &str)]) -> String {
     let mut content = format!("<fin:{name} xmlns:fin=\"{FINANCIAL_NAMESPACE}\">");
     for (parameter, value) in parameters {
-        content.push_str(&format!("<fin:{parameter}>{}</fin:{parameter}>", escape(*value)));
+        content.push_str(&format!("<fin:{parameter}>{}</fin:{parameter}>", escape(value)));
     }
     content.push_str(&format!("</fin:{name}>"));
     write_envelope(&content)
@@ -151,7 +143,7 @@ pub(crate) fn write_message(name: &str, parameters: &[(&str, &str)]) -> String {
 /// Encodes a fault in an envelope.
 pub(crate) fn write_fault(fault: &Fault) -> String {
     let Fault { code, text } = fault;
-    let text = escape(text.as_str());
+    let text = escape(text);
     // Section 4.4: required if the body could not be processed, and forbidden for headers.
     let detail = match code {
         FaultCode::Client | FaultCode::Server => {
@@ -177,8 +169,8 @@ pub(crate) fn as_fault(element: &Element) -> Option<(String, String)> {
     if !element.is(ENVELOPE_NAMESPACE, "Fault") {
         return None;
     }
-    let text =
-        |name: &str| element.child(name).map(|child| child.text.trim_ascii().to_owned()).unwrap_or_default();
+    let child = |name| element.children.iter().find(|child| child.name == name);
+    let text = |name| child(name).map(|child| child.text.trim_ascii().to_owned()).unwrap_or_default();
     let code = text("faultcode");
     let code = code.rsplit_once(':').map_or(code.clone(), |(_, local)| local.to_owned());
     Some((code, text("faultstring")))

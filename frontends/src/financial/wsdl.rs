@@ -1,8 +1,7 @@
 //! The WSDL from which SOAP clients are generated.
 
-use quick_xml::escape::escape;
-
 use super::soap::FINANCIAL_NAMESPACE;
+use super::xml::escape;
 
 /// The WSDL 1.1 document (document/literal, wrapped) of a service at this URL.
 pub(crate) fn wsdl(url: &str) -> String {
