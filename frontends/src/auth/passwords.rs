@@ -50,6 +50,11 @@ impl Password {
     pub fn new(text: String) -> Self {
         Password(text)
     }
+
+    /// The length after normalization.
+    pub fn char_count(&self) -> usize {
+        prepare_password(&self.0).chars().count()
+    }
 }
 
 impl fmt::Debug for Password {

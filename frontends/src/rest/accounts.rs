@@ -5,7 +5,7 @@ use agora_proto::customer::{CreateAccount, command};
 use agora_proto::limits::{DISPLAY_NAME_CHARS, USERNAME_CHARS};
 use axum::Json;
 use axum::http::StatusCode;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::app::Context;
@@ -13,33 +13,25 @@ use crate::auth::passwords::Password;
 use crate::databases::expected;
 use crate::idempotency::{IdempotencyKey, Scope};
 use crate::problem::{Problem, ProblemBody};
-use crate::rest::body::Fields;
-use crate::rest::credentials::{TICKET, new_password};
+use crate::rest::credentials::{TICKET, check_policy, password};
+use crate::rest::fields::{self, Fields};
 
 /// An account to be created.
-#[derive(ToSchema)]
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub struct NewAccount {
     /// Unique within the role, ignoring case, width and spacing.
     #[schema(min_length = 1, max_length = 32)]
+    #[serde(deserialize_with = "fields::name::<_, _, USERNAME_CHARS>")]
     username: String,
     /// Stored only as a hash (Argon2id and SHA-256).
     #[schema(min_length = 1, max_length = 128, value_type = String, format = Password)]
+    #[serde(deserialize_with = "password")]
     password: Password,
     /// The name that others see.
     #[schema(min_length = 1, max_length = 32)]
+    #[serde(deserialize_with = "fields::name::<_, _, DISPLAY_NAME_CHARS>")]
     display_name: String,
-}
-
-impl NewAccount {
-    fn read(context: &Context, mut fields: Fields) -> Result<Self, Problem> {
-        let account = NewAccount {
-            username: fields.name("username", USERNAME_CHARS)?,
-            password: new_password(context, &mut fields, "password")?,
-            display_name: fields.name("display_name", DISPLAY_NAME_CHARS)?,
-        };
-        fields.finish()?;
-        Ok(account)
-    }
 }
 
 /// The new buyer.
@@ -68,7 +60,7 @@ pub async fn create_buyer(
     key: IdempotencyKey,
     fields: Fields,
 ) -> Result<(StatusCode, Json<BuyerCreated>), Problem> {
-    let buyer_id = create(&context, &key, NewAccount::read(&context, fields)?).await?;
+    let buyer_id = create(&context, &key, fields.parse()?).await?;
     Ok((StatusCode::CREATED, Json(BuyerCreated { buyer_id, ticket: TICKET })))
 }
 
@@ -82,11 +74,12 @@ pub async fn create_seller(
     key: IdempotencyKey,
     fields: Fields,
 ) -> Result<(StatusCode, Json<SellerCreated>), Problem> {
-    let seller_id = create(&context, &key, NewAccount::read(&context, fields)?).await?;
+    let seller_id = create(&context, &key, fields.parse()?).await?;
     Ok((StatusCode::CREATED, Json(SellerCreated { seller_id, ticket: TICKET })))
 }
 
 async fn create(context: &Context, key: &IdempotencyKey, account: NewAccount) -> Result<u64, Problem> {
+    check_policy(context, "password", &account.password)?;
     let scope = Scope::new_accounts(context.role, context.address);
     // A retry derives the same salt, so its hash and its fingerprint match.
     let salt = key.derive(&scope, format!("salt:{}", account.username).as_bytes());

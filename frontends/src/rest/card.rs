@@ -1,41 +1,52 @@
-//! Payment cards: checked here, handed to the financial service, and kept nowhere.
+//! Validation of payment cards. They are passed to the financial service and never stored.
 
 use agora_proto::text::is_blank;
+use serde::Deserialize;
+use utoipa::ToSchema;
 
 use crate::month::Month;
 use crate::payment::Card;
 use crate::problem::Problem;
-use crate::rest::body::Fields;
+use crate::rest::fields::{self, Fields};
 
-/// Longest name on a card.
-pub const NAME_CHARS: usize = 64;
+pub const FIELD_CHARS: usize = 64;
 
-/// A card as a request shows it.
+/// A payment card.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PaymentCard {
+    /// The name on the card.
+    #[schema(min_length = 1, max_length = 64)]
+    #[serde(deserialize_with = "fields::text::<_, FIELD_CHARS>")]
+    name: String,
+    #[schema(pattern = "^[0-9]{13,19}$")]
+    #[serde(deserialize_with = "fields::text::<_, FIELD_CHARS>")]
+    number: String,
+    /// `MM/YYYY`; this month or later.
+    #[schema(pattern = "^(0[1-9]|1[0-2])/[0-9]{4}$", example = "07/2031")]
+    #[serde(deserialize_with = "fields::text::<_, FIELD_CHARS>")]
+    expiry: String,
+    #[schema(pattern = "^[0-9]{3,4}$")]
+    #[serde(deserialize_with = "fields::text::<_, FIELD_CHARS>")]
+    security_code: String,
+}
+
+/// A well-formed card.
 #[derive(Debug)]
-pub struct Shown {
-    /// The card.
+pub struct CheckedCard {
     pub card: Card,
-    /// It must not begin a purchase: a card is good until the end of its month, in UTC. That is no reason to refuse a request
-    /// at sight, as all else is, since time brings it about: a repeat still gets the first answer.
+    /// Set once the expiry month has ended, in UTC. The error is deferred, because a retry must get its first
+    /// response even if the card has expired since.
     pub expired: Option<Problem>,
 }
 
-/// Takes the card out of a purchase's body.
-///
-/// # Errors
-/// `invalid_field`, which never shows what was given.
-pub fn read(mut fields: Fields, now: Month) -> Result<Shown, Problem> {
-    let mut card = fields.object("card", "card.")?;
-    fields.finish()?;
-    let name = card.text("name", 1..=NAME_CHARS)?;
-    let number = card.text("number", 1..=64)?;
-    let expiry = card.text("expiry", 1..=64)?;
-    let security_code = card.text("security_code", 1..=64)?;
-    card.finish()?;
+/// Validates a purchase's `card`. Errors never echo its values.
+pub fn read(card: &Fields, now: Month) -> Result<CheckedCard, Problem> {
+    let PaymentCard { name, number, expiry, security_code } = card.parse_nested("card.")?;
     let wrong = |field: &str, must: &str| {
         Problem::field(format!("card.{field}"), format!("card.{field} must be {must}"))
     };
-    // The last two are characters in Unicode, but not in XML, in which the card travels.
+    // These two code points are invalid in XML, which carries the card.
     if is_blank(&name) || name.contains(['\u{fffe}', '\u{ffff}']) {
         return Err(wrong("name", "the name on the card"));
     }
@@ -47,7 +58,7 @@ pub fn read(mut fields: Fields, now: Month) -> Result<Shown, Problem> {
         return Err(wrong("security_code", "3 or 4 digits"));
     }
     let expired = (month < now).then(|| wrong("expiry", "this month or a later one"));
-    Ok(Shown { card: Card { name, number, expiry, security_code }, expired })
+    Ok(CheckedCard { card: Card { name, number, expiry, security_code }, expired })
 }
 
 fn digits(text: &str, least: usize, most: usize) -> bool {
@@ -61,8 +72,8 @@ mod tests {
 
     const NOW: Month = Month { year: 2031, month: 7 };
 
-    fn read_card(card: &Value) -> Result<Shown, Problem> {
-        read(Fields::parse(json!({ "card": card }).to_string().as_bytes()).unwrap(), NOW)
+    fn read_card(card: &Value) -> Result<CheckedCard, Problem> {
+        read(&fields::object(card).unwrap(), NOW)
     }
 
     fn good() -> Value {
@@ -70,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_card_is_good_to_the_end_of_its_month() {
+    fn a_card_is_valid_through_its_expiry_month() {
         let shown = read_card(&good()).unwrap();
         assert_eq!((shown.card.expiry.as_str(), shown.expired), ("07/2031", None));
         let mut past = good();
@@ -79,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn each_field_at_fault_is_named_and_not_shown() {
+    fn invalid_fields_are_named_but_not_echoed() {
         let wrong = [
             ("name", json!("")),
             ("name", json!("  ")),
@@ -106,6 +117,6 @@ mod tests {
             let shown = format!("{problem:?}");
             assert!(value.as_str().is_none_or(|text| text.len() < 5 || !shown.contains(text)), "{shown}");
         }
-        assert_eq!(read_card(&json!("4111")).unwrap_err().at_fault(), Some("card"));
+        assert_eq!(fields::object(json!("4111")).unwrap_err().to_string(), "must be an object");
     }
 }

@@ -9,7 +9,7 @@ use agora_proto::customer::{self, AddToCart, ClearCart, GetCart, RemoveFromCart,
 use agora_proto::product::{self, GetItems};
 use axum::Json;
 use axum::http::StatusCode;
-use serde::Serialize;
+use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
 use crate::app::Context;
@@ -17,9 +17,10 @@ use crate::auth::token::Token;
 use crate::databases::{Databases, expected};
 use crate::idempotency::IdempotencyKey;
 use crate::problem::{Problem, ProblemBody};
-use crate::rest::body::{Fields, NoFields, arrived};
+use crate::rest::body::{NoFields, arrived};
+use crate::rest::fields::{self, Fields};
 use crate::rest::path::PathId;
-use crate::rest::query::{NoQuery, RawQuery};
+use crate::rest::query::{NoQuery, RawQuery, number};
 use crate::rest::search;
 
 /// Shown for a removed item, whose name is no longer stored.
@@ -55,24 +56,27 @@ pub struct CartLine {
 }
 
 /// Units to add to the cart.
-#[derive(ToSchema)]
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub struct CartAddition {
     #[schema(value_type = String, example = "3-17")]
+    #[serde(deserialize_with = "item_id")]
     item_id: ItemId,
     /// No more than are in stock, and at most a million of one item.
     #[schema(minimum = 1, maximum = 1_000_000)]
+    #[serde(deserialize_with = "fields::integer::<_, _, 1, { u32::MAX as i64 }>")]
     quantity: u32,
 }
 
-impl CartAddition {
-    fn read(mut fields: Fields) -> Result<Self, Problem> {
-        let addition = CartAddition {
-            item_id: fields.item_id("item_id")?,
-            quantity: fields.count("quantity", 1, u32::MAX)?,
-        };
-        fields.finish()?;
-        Ok(addition)
-    }
+fn item_id<'de, D: Deserializer<'de>>(field: D) -> Result<ItemId, D::Error> {
+    fields::convert(field, "a string like \"3-17\"", |value| value.as_str()?.parse().ok())
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Removal {
+    #[serde(deserialize_with = "number::<_, _, 1, { u32::MAX }>")]
+    quantity: Option<u32>,
 }
 
 /// Show the session's cart.
@@ -108,7 +112,7 @@ pub async fn add(
 ) -> Result<Json<Cart>, Problem> {
     let (context, fields) = (context.renew_deadline(), arrived(fields)?);
     let stock = async {
-        let (key, addition) = (key?, CartAddition::read(fields?)?);
+        let (key, addition) = (key?, fields?.parse::<CartAddition>()?);
         let item = search::item(&context, addition.item_id).await?;
         Ok::<_, Problem>((key, addition, item))
     };
@@ -147,9 +151,7 @@ pub async fn remove(
     let body = arrived(body)?;
     let request = async {
         let (key, NoFields, item) = (key?, body?, path.item()?);
-        let mut query = query.read()?;
-        let quantity = query.number("quantity", 1..=u32::MAX)?;
-        query.finish()?;
+        let Removal { quantity } = query.parse()?;
         Ok((key, item, quantity))
     };
     let (caller, (key, item, quantity)) = context.caller(token, request).await?;

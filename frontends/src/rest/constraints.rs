@@ -1,4 +1,4 @@
-//! The enums, patterns and closed objects that make the OpenAPI document as strict as the server.
+//! The enums and patterns that make the OpenAPI document as strict as the server.
 //!
 //! A field means the same in every request, so they go by its name. Responses stay open to new fields.
 
@@ -7,20 +7,6 @@ use serde_json::{Value, json};
 
 use crate::rest::body::EXACT_MAX;
 
-const REQUESTS: [&str; 12] = [
-    "AccountClosure",
-    "CartAddition",
-    "Login",
-    "NewAccount",
-    "NewItem",
-    "NewPrice",
-    "NewVote",
-    "PasswordChange",
-    "Payment",
-    "PaymentCard",
-    "SavedCartExpected",
-    "UnitsChange",
-];
 const CONTROL: &str = r"\x00-\x1f\x7f-\x9f";
 const AMOUNT: &str = r"^[0-9]{1,17}(\.[0-9]{1,2})?$";
 /// 0.01 to 100,000,000.
@@ -33,8 +19,8 @@ const ITEM_ID: &str = "^(0|[1-9][0-9]{0,8}|1[0-9]{9}|20[0-9]{8}|21[0-3][0-9]{7}|
 /// Adds the constraints to a document.
 pub fn constrain(mut api: Value, min_password_length: usize) -> Value {
     for (name, schema) in entries(&mut api["components"]["schemas"]) {
-        if REQUESTS.contains(&name.as_str()) {
-            schema["additionalProperties"] = false.into();
+        // Only requests deny unknown fields.
+        if schema["additionalProperties"] == false {
             entries(&mut schema["properties"]).for_each(|(field, schema)| constrain_field(field, schema));
         }
         match name.as_str() {

@@ -1,30 +1,30 @@
 //! Checking a password against an account, under the customer database's throttle.
 
-use agora_proto::credential::prepare_password;
 use agora_proto::customer::{Challenge, Command, GetChallenge, Proof, command, query, response};
 use agora_proto::limits::PASSWORD_CHARS;
+use serde::Deserializer;
 
 use crate::app::Context;
 use crate::auth::passwords::{Password, Proven};
 use crate::databases::{Failure, Keyed, expected};
 use crate::idempotency::IdempotencyKey;
 use crate::problem::Problem;
-use crate::rest::body::Fields;
+use crate::rest::fields;
 
 /// Older clients expect a `ticket` of this shape, and send it back.
 pub const TICKET: &str = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
 
-pub fn password(fields: &mut Fields, name: &str) -> Result<Password, Problem> {
-    fields.text(name, PASSWORD_CHARS).map(Password::new)
+pub fn password<'de, D: Deserializer<'de>>(field: D) -> Result<Password, D::Error> {
+    fields::text::<D, { *PASSWORD_CHARS.end() }>(field).map(Password::new)
 }
 
-/// A password that the policy applies to.
-pub fn new_password(context: &Context, fields: &mut Fields, name: &str) -> Result<Password, Problem> {
-    let (text, least) = (fields.text(name, PASSWORD_CHARS)?, context.min_password_length);
-    if prepare_password(&text).chars().count() < least {
-        return Err(Problem::field(name, format!("{name} must have at least {least} characters")));
+/// Applies the cluster's policy for new passwords.
+pub fn check_policy(context: &Context, field: &str, password: &Password) -> Result<(), Problem> {
+    let min = context.min_password_length;
+    if password.char_count() < min {
+        return Err(Problem::field(field, format!("{field} must have at least {min} characters")));
     }
-    Ok(Password::new(text))
+    Ok(())
 }
 
 /// For the account of this username or, if that is empty, of this id.

@@ -2,7 +2,7 @@
 
 use agora_proto::product::{GiveFeedback, Vote, command};
 use axum::Json;
-use serde::Serialize;
+use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
 use crate::app::Context;
@@ -10,14 +10,21 @@ use crate::auth::token::Token;
 use crate::databases::expected;
 use crate::idempotency::IdempotencyKey;
 use crate::problem::{Problem, ProblemBody};
-use crate::rest::body::{Fields, arrived};
+use crate::rest::body::arrived;
+use crate::rest::fields::{self, Fields};
 use crate::rest::path::PathId;
 
 /// A vote.
-#[derive(ToSchema)]
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub struct NewVote {
     #[schema(value_type = String)]
+    #[serde(deserialize_with = "vote")]
     vote: Vote,
+}
+
+fn vote<'de, D: Deserializer<'de>>(field: D) -> Result<Vote, D::Error> {
+    fields::either(field, [("up", Vote::Up), ("down", Vote::Down)])
 }
 
 /// An item's vote totals.
@@ -46,10 +53,8 @@ pub async fn give(
     // Restart the deadline now that the body has arrived. The claim below checks the session.
     let (context, fields) = (context.renew_deadline(), arrived(fields)?);
     let request = async {
-        let (key, mut fields, item) = (key?, fields?, path.item()?);
-        let new = NewVote { vote: fields.one_of("vote", &[("up", Vote::Up), ("down", Vote::Down)])? };
-        fields.finish()?;
-        Ok((key, item, new))
+        let (key, fields, item) = (key?, fields?, path.item()?);
+        Ok((key, item, fields.parse::<NewVote>()?))
     };
     let (caller, (key, item, new)) = context.caller(token, request).await?;
     let text = item.to_string();

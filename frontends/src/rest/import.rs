@@ -7,7 +7,7 @@ use agora_proto::product::{self, ListItemsOfSeller, query};
 use axum::Json;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
-use serde::Serialize;
+use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
 use crate::app::{Caller, Context};
@@ -15,9 +15,20 @@ use crate::databases::expected;
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::receive_up_to;
 use crate::rest::items::NewItem;
-use crate::rest::query::RawQuery;
+use crate::rest::query::{RawQuery, single};
 
 const FILE_BYTES: usize = 4 << 20;
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct ImportOptions {
+    #[serde(deserialize_with = "boolean")]
+    truncate: bool,
+}
+
+fn boolean<'de, D: Deserializer<'de>>(field: D) -> Result<bool, D::Error> {
+    single(field, "true or false", |text| text.parse().ok())
+}
 
 /// The calls that would import a file.
 #[derive(Serialize, ToSchema)]
@@ -71,12 +82,8 @@ pub async fn plan_import(
         .and_then(|caller| Ok((caller, context.import_limit.try_acquire(context.address).ok_or_else(busy)?)));
     // A rejected upload is drained, so that its sender sees the response instead of a reset.
     let file = receive_up_to(body, if admitted.is_ok() { FILE_BYTES } else { 0 }).await;
-    let ((caller, permit), file, mut query) = (admitted?, file?, query.read()?);
-    let long_names = match query.parsed("truncate", |text| text.parse().ok(), "true or false")? {
-        Some(true) => LongNames::Truncate,
-        _ => LongNames::Refuse,
-    };
-    query.finish()?;
+    let ((caller, permit), file, ImportOptions { truncate }) = (admitted?, file?, query.parse()?);
+    let long_names = if truncate { LongNames::Truncate } else { LongNames::Refuse };
     let listed = listed(&context.extend_deadline(), caller.user.id).await?;
     let planning = tokio::task::spawn_blocking(move || {
         let _permit = permit;

@@ -15,6 +15,7 @@ use agora_proto::product::{
 };
 use axum::Json;
 use axum::http::StatusCode;
+use serde::{Deserialize, Deserializer};
 use utoipa::ToSchema;
 
 use crate::app::{Caller, Context, User};
@@ -22,78 +23,91 @@ use crate::auth::token::Token;
 use crate::databases::{Keyed, expected};
 use crate::idempotency::IdempotencyKey;
 use crate::problem::{Problem, ProblemBody};
-use crate::rest::body::{Fields, NoFields, arrived};
+use crate::rest::body::{NoFields, arrived};
 use crate::rest::cursor::{self, Listing};
+use crate::rest::fields::{self, Fields};
 use crate::rest::path::PathId;
-use crate::rest::query::{NoQuery, RawQuery};
+use crate::rest::query::{NoQuery, Page, RawQuery};
 use crate::rest::types::{CONDITIONS, Item, ItemPage, ItemUnits, Keyword};
 
-const MOST_UNITS: i64 = UNITS_MAX.cast_signed();
+const QUANTITY_MAX: i64 = UNITS_MAX.cast_signed();
 
 /// An item to be put on sale.
-#[derive(ToSchema)]
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub struct NewItem {
     #[schema(min_length = 1, max_length = 32)]
+    #[serde(deserialize_with = "fields::name::<_, _, ITEM_NAME_CHARS>")]
     name: String,
     #[schema(maximum = 2_147_483_647)]
+    #[serde(deserialize_with = "fields::integer::<_, _, 0, { CATEGORY_MAX as i64 }>")]
     category: u32,
     /// At most five search keywords of at most eight characters each. Case and order are ignored.
     #[schema(max_items = 5, value_type = Vec<Keyword>)]
+    #[serde(deserialize_with = "keywords")]
     keywords: Vec<String>,
     #[schema(value_type = String)]
+    #[serde(deserialize_with = "condition")]
     condition: Condition,
     /// The price of a unit in dollars, with at most two decimals.
     #[schema(value_type = String, example = "12.34")]
+    #[serde(deserialize_with = "price")]
     price: Cents,
     #[schema(minimum = 0, maximum = 1_000_000_000)]
+    #[serde(deserialize_with = "fields::integer::<_, _, 0, QUANTITY_MAX>")]
     quantity: u64,
 }
 
-impl NewItem {
-    fn read(mut fields: Fields) -> Result<Self, Problem> {
-        let item = NewItem {
-            name: fields.name("name", ITEM_NAME_CHARS)?,
-            category: fields.count("category", 0, CATEGORY_MAX)?,
-            keywords: fields.texts("keywords", KEYWORDS, 1..=KEYWORD_CHARS)?,
-            condition: fields.one_of("condition", &CONDITIONS)?,
-            price: fields.price("price", Cents(PRICE_MAX_CENTS))?,
-            quantity: fields.integer("quantity", 0..=MOST_UNITS)?.unsigned_abs(),
-        };
-        fields.finish()?;
-        Ok(item)
-    }
+fn keywords<'de, D: Deserializer<'de>, T: From<Vec<String>>>(field: D) -> Result<T, D::Error> {
+    let expected = format_args!(
+        "a list of at most {KEYWORDS} strings of 1 to {KEYWORD_CHARS} characters each, none of them blank"
+    );
+    fields::convert(field, expected, |value| {
+        let values = value.as_array().filter(|values| values.len() <= KEYWORDS)?;
+        values
+            .iter()
+            .map(fields::name::<_, String, KEYWORD_CHARS>)
+            .collect::<Result<_, _>>()
+            .ok()
+            .map(T::from)
+    })
+}
+
+fn condition<'de, D: Deserializer<'de>, T: From<Condition>>(field: D) -> Result<T, D::Error> {
+    fields::either(field, CONDITIONS).map(T::from)
+}
+
+fn price<'de, D: Deserializer<'de>, T: From<Cents>>(field: D) -> Result<T, D::Error> {
+    let max = Cents(PRICE_MAX_CENTS);
+    let expected = format_args!("a string like \"12.34\", more than \"0\" and at most \"{max}\"");
+    fields::convert(field, expected, |value| {
+        value.as_str()?.parse().ok().filter(|price| (Cents(1)..=max).contains(price)).map(T::from)
+    })
 }
 
 /// The fields to change: at least one.
 // Generated clients know it, and its operation, by these names.
-#[derive(ToSchema)]
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 #[schema(as = NewPrice)]
 pub struct ItemEdit {
     /// The price of a unit in dollars, with at most two decimals.
     #[schema(value_type = String, required = false, example = "12.34")]
+    #[serde(default, deserialize_with = "price")]
     price: Option<Cents>,
     #[schema(nullable = false, min_length = 1, max_length = 32)]
+    #[serde(default, deserialize_with = "fields::name::<_, _, ITEM_NAME_CHARS>")]
     name: Option<String>,
     /// Replaces all keywords.
     #[schema(value_type = Vec<Keyword>, required = false, max_items = 5)]
+    #[serde(default, deserialize_with = "keywords")]
     keywords: Option<Vec<String>>,
     #[schema(value_type = String, required = false)]
+    #[serde(default, deserialize_with = "condition")]
     condition: Option<Condition>,
 }
 
 impl ItemEdit {
-    fn read(mut fields: Fields) -> Result<Self, Problem> {
-        let edit = ItemEdit {
-            price: fields.if_given("price", |fields, name| fields.price(name, Cents(PRICE_MAX_CENTS)))?,
-            name: fields.if_given("name", |fields, name| fields.name(name, ITEM_NAME_CHARS))?,
-            keywords: fields
-                .if_given("keywords", |fields, name| fields.texts(name, KEYWORDS, 1..=KEYWORD_CHARS))?,
-            condition: fields.if_given("condition", |fields, name| fields.one_of(name, &CONDITIONS))?,
-        };
-        fields.finish()?;
-        Ok(edit)
-    }
-
     fn command(
         self,
         key: &IdempotencyKey,
@@ -125,10 +139,12 @@ impl ItemEdit {
 }
 
 /// A change of the number of units on sale.
-#[derive(ToSchema)]
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub struct UnitsChange {
     /// Units to add, or to remove if negative.
     #[schema(example = -3, minimum = -1_000_000_000, maximum = 1_000_000_000)]
+    #[serde(deserialize_with = "fields::integer::<_, _, { -QUANTITY_MAX }, QUANTITY_MAX>")]
     delta: i64,
 }
 
@@ -149,7 +165,7 @@ pub async fn register(
 ) -> Result<(StatusCode, Json<ItemUnits>), Problem> {
     let fields = arrived(fields)?;
     let (context, user) = context.user_after_body(&token).await?;
-    let (key, item) = (key?, NewItem::read(fields?)?);
+    let (key, item) = (key?, fields?.parse::<NewItem>()?);
     let keywords: Vec<&[u8]> = item.keywords.iter().map(String::as_bytes).collect();
     let request: [&[u8]; 7] = [
         b"put on sale",
@@ -182,10 +198,8 @@ pub async fn register(
     ("cursor" = Option<String>, Query, description = "The previous page's `next_cursor`"),
 ), responses((status = 200, description = "One page of results", body = ItemPage)))]
 pub async fn list(context: Context, caller: Caller, query: RawQuery) -> Result<Json<ItemPage>, Problem> {
-    let mut query = query.read()?;
-    let limit = query.limit()?;
-    let after = query.one("cursor")?.map(|text| item_of(&text)).transpose()?;
-    query.finish()?;
+    let Page { limit, cursor } = query.parse()?;
+    let after = cursor.map(|text| item_of(&text)).transpose()?;
     let query = query::Body::ListItemsOfSeller(ListItemsOfSeller { seller_id: caller.user.id, limit, after });
     let page = expected!(product::ItemPage, context.databases.query_product(context.deadline, query).await?)?;
     let next =
@@ -217,7 +231,7 @@ pub async fn edit(
     let fields = arrived(fields)?;
     let (context, user) = context.user_after_body(&token).await?;
     let (key, fields, item) = (key?, fields?, path.item()?);
-    let (idempotency, command) = ItemEdit::read(fields)?.command(&key, &user, item)?;
+    let (idempotency, command) = fields.parse::<ItemEdit>()?.command(&key, &user, item)?;
     let changed = context.databases.change_product(context.deadline, Some(idempotency), command).await?;
     Ok(Json(expected!(product::Item, changed)?.into()))
 }
@@ -239,9 +253,8 @@ pub async fn update_units(
 ) -> Result<Json<ItemUnits>, Problem> {
     let fields = arrived(fields)?;
     let (context, user) = context.user_after_body(&token).await?;
-    let (key, mut fields, item) = (key?, fields?, path.item()?);
-    let wanted = UnitsChange { delta: fields.integer("delta", -MOST_UNITS..=MOST_UNITS)? };
-    fields.finish()?;
+    let (key, fields, item) = (key?, fields?, path.item()?);
+    let wanted: UnitsChange = fields.parse()?;
     let text = item.to_string();
     let request: [&[u8]; 3] = [b"update units", text.as_bytes(), &wanted.delta.to_be_bytes()];
     let idempotency = key.idempotency(&user.scope, &request);
@@ -276,4 +289,30 @@ pub async fn remove(
     let done = context.databases.change_product(context.deadline, Some(idempotency), command).await?;
     expected!(product::Done, done)?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn parse(name: &str, value: &Value) -> Result<ItemEdit, Problem> {
+        fields::object(json!({name: value})).unwrap().parse()
+    }
+
+    #[test]
+    fn edits_are_validated_and_reject_null() {
+        assert_eq!(parse("price", &json!("12.3")).unwrap().price, Some(Cents(1230)));
+        assert_eq!(parse("keywords", &json!(["a", "bcd"])).unwrap().keywords.unwrap(), ["a", "bcd"]);
+        for (name, values) in [
+            ("price", json!([12.34, 12, "0", "0.00", "-1", "1.234", "100000000.01", "1e2", "", null, "NaN"])),
+            ("keywords", json!([vec!["a"; KEYWORDS + 1], ["123456789"], [""], [" "], [1], null, "a", {}])),
+            ("condition", json!([null, {"new": null}])),
+        ] {
+            for value in values.as_array().unwrap() {
+                assert_eq!(parse(name, value).err().unwrap().at_fault(), Some(name), "{value}");
+            }
+        }
+    }
 }

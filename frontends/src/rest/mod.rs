@@ -23,6 +23,7 @@ mod constraints;
 mod credentials;
 mod cursor;
 mod feedback;
+pub mod fields;
 mod import;
 mod items;
 mod openapi;

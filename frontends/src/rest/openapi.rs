@@ -194,7 +194,7 @@ mod tests {
             (&sellers, "NewItem", "quantity", 0.0, units),
             (&sellers, "UnitsChange", "delta", -units, units),
             (&buyers, "CartAddition", "quantity", 1.0, CART_LINE_UNITS.into()),
-            (&buyers, "PaymentCard", "name", 1.0, card::NAME_CHARS as f64),
+            (&buyers, "PaymentCard", "name", 1.0, card::FIELD_CHARS as f64),
         ] {
             let described = &api["components"]["schemas"][schema]["properties"][field];
             assert_eq!(bounds(described), (least, most), "{schema}.{field}: {described}");

@@ -6,6 +6,7 @@
 use agora_proto::common::Role;
 use agora_proto::customer::{ChangePassword, CloseAccount, Proof, command};
 use axum::http::StatusCode;
+use serde::Deserialize;
 use utoipa::ToSchema;
 
 use crate::app::Context;
@@ -13,23 +14,29 @@ use crate::auth::passwords::Password;
 use crate::auth::token::{Token, invalid_session};
 use crate::idempotency::{IdempotencyKey, Scope};
 use crate::problem::{Problem, ProblemBody};
-use crate::rest::body::{Fields, arrived};
-use crate::rest::credentials::{challenge, change_session, new_password, password, prove};
+use crate::rest::body::arrived;
+use crate::rest::credentials::{challenge, change_session, check_policy, password, prove};
+use crate::rest::fields::Fields;
 use crate::withdrawals::withdraw;
 
 /// A change of password.
-#[derive(ToSchema)]
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub struct PasswordChange {
     #[schema(min_length = 1, max_length = 128, value_type = String, format = Password)]
+    #[serde(deserialize_with = "password")]
     current_password: Password,
     #[schema(min_length = 1, max_length = 128, value_type = String, format = Password)]
+    #[serde(deserialize_with = "password")]
     new_password: Password,
 }
 
 /// Confirms that the account is to be closed.
-#[derive(ToSchema)]
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub struct AccountClosure {
     #[schema(min_length = 1, max_length = 128, value_type = String, format = Password)]
+    #[serde(deserialize_with = "password")]
     password: Password,
 }
 
@@ -47,12 +54,8 @@ pub async fn change_password(
 ) -> Result<StatusCode, Problem> {
     let fields = arrived(fields)?;
     let (context, user) = context.user_after_body(&token).await?;
-    let (key, mut fields) = (key?, fields?);
-    let change = PasswordChange {
-        current_password: password(&mut fields, "current_password")?,
-        new_password: new_password(&context, &mut fields, "new_password")?,
-    };
-    fields.finish()?;
+    let (key, change) = (key?, fields?.parse::<PasswordChange>()?);
+    check_policy(&context, "new_password", &change.new_password)?;
     let scope = Scope::logins(context.role, user.id);
     // The fingerprint is stored, so it is made of slow hashes only. The salts are the same for a retry.
     let hash =
@@ -82,9 +85,8 @@ pub async fn close_account(
     key: Result<IdempotencyKey, Problem>,
     fields: Result<Fields, Problem>,
 ) -> Result<StatusCode, Problem> {
-    let request = arrived(fields)?.and_then(|mut fields| {
-        let closure = AccountClosure { password: password(&mut fields, "password")? };
-        fields.finish()?;
+    let request = arrived(fields)?.and_then(|fields| {
+        let closure: AccountClosure = fields.parse()?;
         Ok((key?, closure.password))
     });
     let may_be_retry = request.as_ref().is_ok_and(|(key, _)| key.is_given());

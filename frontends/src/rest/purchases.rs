@@ -4,7 +4,7 @@ use agora_proto::Cents;
 use agora_proto::customer::{self, ListPurchases, PurchaseCursor};
 use axum::Json;
 use axum::http::StatusCode;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use utoipa::ToSchema;
@@ -16,38 +16,23 @@ use crate::idempotency::IdempotencyKey;
 use crate::month::Month;
 use crate::problem::{Problem, ProblemBody};
 use crate::purchase::{self, Order};
-use crate::rest::body::{Fields, arrived};
-use crate::rest::card::{self, Shown};
+use crate::rest::body::arrived;
+use crate::rest::card::{self, CheckedCard, PaymentCard};
 use crate::rest::cursor::{self, Listing};
-use crate::rest::query::RawQuery;
+use crate::rest::fields::{self, Fields};
+use crate::rest::query::{Page, RawQuery};
 
 /// How to pay. The card is neither stored nor logged.
-#[derive(ToSchema)]
-#[allow(
-    dead_code,
-    reason = "it describes the body; the card is read into the type that does not show itself"
-)]
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub struct Payment {
-    card: PaymentCard,
+    #[serde(deserialize_with = "fields::object")]
+    #[schema(value_type = PaymentCard)]
+    card: Fields,
     /// Buy only if the cart's `total` is still this amount. If omitted, any total is accepted.
-    #[schema(example = "24.68")]
-    expected_total: Option<String>,
-}
-
-/// A payment card.
-#[derive(ToSchema)]
-#[allow(dead_code, reason = "see Payment")]
-pub struct PaymentCard {
-    /// The name on the card.
-    #[schema(min_length = 1, max_length = 64)]
-    name: String,
-    #[schema(pattern = "^[0-9]{13,19}$")]
-    number: String,
-    /// `MM/YYYY`; this month or later.
-    #[schema(pattern = "^(0[1-9]|1[0-2])/[0-9]{4}$", example = "07/2031")]
-    expiry: String,
-    #[schema(pattern = "^[0-9]{3,4}$")]
-    security_code: String,
+    #[schema(value_type = Option<String>, example = "24.68")]
+    #[serde(default, deserialize_with = "fields::amount")]
+    expected_total: Option<Cents>,
 }
 
 /// A purchase that was just made.
@@ -157,11 +142,10 @@ pub async fn make(
 ) -> Result<(StatusCode, Json<PurchaseMade>), Problem> {
     let fields = arrived(fields)?;
     let request = async {
-        let (key, mut fields) = (key?, fields?);
-        let expected_total = fields.optional_amount("expected_total")?;
-        Ok((key, expected_total, card::read(fields, Month::now())?))
+        let (key, Payment { card, expected_total }) = (key?, fields?.parse()?);
+        Ok((key, expected_total, card::read(&card, Month::now())?))
     };
-    let (caller, (key, expected_total, Shown { card, expired })) =
+    let (caller, (key, expected_total, CheckedCard { card, expired })) =
         context.renew_deadline().caller(token, request).await?;
     let context = context.extend_deadline();
     let Some(permit) = context.purchase_limit.try_acquire(context.address) else {
@@ -189,11 +173,8 @@ pub async fn make(
 ), responses((status = 200, description = "One page of results", body = PurchasePage)))]
 pub async fn list(context: Context, token: Token, query: RawQuery) -> Result<Json<PurchasePage>, Problem> {
     let page = async {
-        let mut query = query.read()?;
-        let limit = query.limit()?;
-        let after =
-            query.one("cursor")?.map(|text| cursor::decode(Listing::Purchases, b"", &text)).transpose()?;
-        query.finish()?;
+        let Page { limit, cursor } = query.parse()?;
+        let after = cursor.map(|text| cursor::decode(Listing::Purchases, b"", &text)).transpose()?;
         let after = after.map(|(number, _)| PurchaseCursor { number });
         let query = ListPurchases { token_hash: token.hash(), limit, after };
         let query = customer::query::Body::ListPurchases(query);

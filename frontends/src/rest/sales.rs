@@ -12,7 +12,7 @@ use crate::problem::Problem;
 use crate::purchase::id_text;
 use crate::rest::cursor::{self, Listing};
 use crate::rest::purchases::rfc3339;
-use crate::rest::query::RawQuery;
+use crate::rest::query::{Page, RawQuery};
 
 /// One line of a purchase, with the name and the unit price of that time.
 #[derive(Serialize, ToSchema)]
@@ -63,10 +63,8 @@ pub async fn list_sales(
     caller: Caller,
     query: RawQuery,
 ) -> Result<Json<SalePage>, Problem> {
-    let mut query = query.read()?;
-    let limit = query.limit()?;
-    let after = query.one("cursor")?.map(|text| cursor::decode(Listing::Sales, b"", &text)).transpose()?;
-    query.finish()?;
+    let Page { limit, cursor } = query.parse()?;
+    let after = cursor.map(|text| cursor::decode(Listing::Sales, b"", &text)).transpose()?;
     let after = after.map(|(time, tiebreak)| SaleCursor { time, tiebreak });
     let query = query::Body::ListSales(ListSales { seller_id: caller.user.id, limit, after });
     let page =

@@ -2,7 +2,7 @@
 
 use agora_proto::customer::{SaveCart, command};
 use axum::Json;
-use serde::Serialize;
+use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
 use crate::app::Context;
@@ -11,12 +11,19 @@ use crate::databases::expected;
 use crate::idempotency::IdempotencyKey;
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::{OptionalFields, arrived};
+use crate::rest::fields;
 
 /// The precondition for overwriting the saved cart.
-#[derive(ToSchema)]
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub struct SavedCartExpected {
     /// The version to overwrite. Defaults to the one that this session last saw.
+    #[serde(default, deserialize_with = "version")]
     expected_version: Option<u64>,
+}
+
+fn version<'de, D: Deserializer<'de>>(field: D) -> Result<Option<u64>, D::Error> {
+    fields::nullable(field, "a whole number from 0", |value| value.as_u64())
 }
 
 /// The cart was saved.
@@ -39,12 +46,7 @@ pub async fn save(
     fields: Result<OptionalFields, Problem>,
 ) -> Result<Json<SavedCart>, Problem> {
     let (context, fields) = (context.renew_deadline(), arrived(fields)?);
-    let request = async {
-        let (key, OptionalFields(mut fields)) = (key?, fields?);
-        let expected = SavedCartExpected { expected_version: fields.optional_number("expected_version")? };
-        fields.finish()?;
-        Ok((key, expected))
-    };
+    let request = async { Ok((key?, fields?.0.parse::<SavedCartExpected>()?)) };
     let (caller, (key, expected)) = context.caller(token, request).await?;
     let version = expected.expected_version.map_or_else(|| "seen".to_owned(), |version| version.to_string());
     let idempotency = key.idempotency(&caller.user.scope, &[b"save cart", version.as_bytes()]);

@@ -3,9 +3,10 @@
 use agora_proto::Cents;
 use agora_proto::common::{Code, ItemId};
 use agora_proto::keyword::folded;
-use agora_proto::limits::{CATEGORY_MAX, KEYWORD_CHARS, KEYWORDS};
+use agora_proto::limits::{CATEGORY_MAX, KEYWORD_CHARS, KEYWORDS, PAGE_ITEMS_DEFAULT, PAGE_ITEMS_MAX};
 use agora_proto::product::{self, GetItems, Search, SearchCursor, TextSearch, query};
 use axum::Json;
+use serde::{Deserialize, Deserializer};
 
 use crate::app::Context;
 use crate::auth::token::Token;
@@ -13,11 +14,40 @@ use crate::databases::expected;
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::cursor::{self, Listing};
 use crate::rest::path::PathId;
-use crate::rest::query::{NoQuery, Parameters, RawQuery};
+use crate::rest::query::{NoQuery, RawQuery, number, single, string};
 use crate::rest::types::{CONDITIONS, Item, ItemPage, Keyword};
 
 /// The database bounds each scan of a text search. An empty page is continued up to this many times.
 const SCANS_MAX: usize = 32;
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct SearchQuery {
+    #[serde(deserialize_with = "string")]
+    q: Option<String>,
+    #[serde(deserialize_with = "price")]
+    min_price: Option<u64>,
+    #[serde(deserialize_with = "price")]
+    max_price: Option<u64>,
+    #[serde(deserialize_with = "condition")]
+    condition: Option<i32>,
+    #[serde(deserialize_with = "number::<_, _, 0, CATEGORY_MAX>")]
+    category: Option<u32>,
+    keyword: Vec<String>,
+    #[serde(deserialize_with = "number::<_, _, 1, PAGE_ITEMS_MAX>")]
+    limit: Option<u32>,
+    #[serde(deserialize_with = "string")]
+    cursor: Option<String>,
+}
+
+fn price<'de, D: Deserializer<'de>>(field: D) -> Result<Option<u64>, D::Error> {
+    single(field, "an amount like 12.34", |text| text.parse().ok()).map(|Cents(cents)| Some(cents))
+}
+
+fn condition<'de, D: Deserializer<'de>>(field: D) -> Result<Option<i32>, D::Error> {
+    let find = |text: &str| CONDITIONS.into_iter().find(|(name, _)| *name == text);
+    single(field, "new or used", find).map(|(_, condition)| Some(condition.into()))
+}
 
 /// Search for items on sale.
 ///
@@ -65,46 +95,37 @@ async fn find(context: &Context, query: &RawQuery) -> Result<ItemPage, Problem> 
 
 /// Returns the database query, and the filter that its cursors are bound to.
 fn read(query: &RawQuery) -> Result<(query::Body, Vec<u8>), Problem> {
-    let mut query = query.read()?;
-    let category = query.number("category", 0..=CATEGORY_MAX)?;
-    let keywords = query.all("keyword");
+    let SearchQuery { q, min_price, max_price, condition, category, keyword: keywords, limit, cursor } =
+        query.parse()?;
     if keywords.len() > KEYWORDS {
         return Err(Problem::field("keyword", format!("keyword may be given up to {KEYWORDS} times")));
     }
     if !keywords.iter().all(|keyword| (1..=KEYWORD_CHARS).contains(&keyword.chars().count())) {
         return Err(Problem::field("keyword", format!("a keyword has 1 to {KEYWORD_CHARS} characters")));
     }
-    let (text, mut cursor_filter) = (read_text(&mut query)?, cursor_filter(category, &keywords));
+    if max_price.is_some() && max_price < min_price {
+        return Err(Problem::field("max_price", "max_price must not be below min_price"));
+    }
+    let text = TextSearch {
+        search: None,
+        text: q.unwrap_or_default(),
+        min_price_cents: min_price.unwrap_or(0),
+        max_price_cents: max_price,
+        condition,
+    };
+    let text = (text != TextSearch::default()).then_some(text);
+    let mut cursor_filter = cursor_filter(category, &keywords);
     if let Some(text) = &text {
         query::Body::TextSearch(text.clone()).encode(&mut cursor_filter);
     }
-    let limit = query.limit()?;
-    let after = query.one("cursor")?.map(|text| position(&cursor_filter, &text)).transpose()?;
-    query.finish()?;
+    let limit = limit.unwrap_or(PAGE_ITEMS_DEFAULT);
+    let after = cursor.map(|text| position(&cursor_filter, &text)).transpose()?;
     let search = Search { category, keywords, limit, after };
     let query = match text {
         Some(text) => query::Body::TextSearch(TextSearch { search: Some(search), ..text }),
         None => query::Body::Search(search),
     };
     Ok((query, cursor_filter))
-}
-
-/// What only a text search has, if any of it is given.
-fn read_text(query: &mut Parameters) -> Result<Option<TextSearch>, Problem> {
-    let price = |text: &str| text.parse().ok().map(|Cents(cents)| cents);
-    let condition =
-        |text: &str| CONDITIONS.iter().find(|(name, _)| *name == text).map(|(_, it)| i32::from(*it));
-    let search = TextSearch {
-        search: None,
-        text: query.one("q")?.unwrap_or_default(),
-        min_price_cents: query.parsed("min_price", price, "an amount like 12.34")?.unwrap_or(0),
-        max_price_cents: query.parsed("max_price", price, "an amount like 12.34")?,
-        condition: query.parsed("condition", condition, "new or used")?,
-    };
-    if search.max_price_cents.is_some_and(|most| most < search.min_price_cents) {
-        return Err(Problem::field("max_price", "max_price must not be below min_price"));
-    }
-    Ok((search != TextSearch::default()).then_some(search))
 }
 
 fn cursor_filter(category: Option<u32>, keywords: &[String]) -> Vec<u8> {

@@ -11,7 +11,7 @@ use agora_proto::limits::{SESSION_IDLE, USERNAME_CHARS};
 use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use serde::Serialize;
+use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
 use crate::app::Context;
@@ -20,24 +20,30 @@ use crate::auth::token::Token;
 use crate::databases::{Failure, expected};
 use crate::idempotency::{IdempotencyKey, Scope};
 use crate::problem::{Problem, ProblemBody};
-use crate::rest::body::{Fields, NoFields, arrived};
+use crate::rest::body::{NoFields, arrived};
 use crate::rest::credentials::{TICKET, challenge, change_session, password, prove};
+use crate::rest::fields::{self, Fields};
 use crate::rest::query::NoQuery;
 
 const IDLE_TIMEOUT_S: u32 = SESSION_IDLE.as_secs() as u32;
 
 /// Login credentials.
-#[derive(ToSchema)]
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub struct Login {
     #[schema(min_length = 1, max_length = 32)]
+    #[serde(deserialize_with = "fields::text::<_, USERNAME_CHARS>")]
     username: String,
     #[schema(min_length = 1, max_length = 128, value_type = String, format = Password)]
+    #[serde(deserialize_with = "password")]
     password: Password,
     /// Has no effect.
-    #[schema(min_length = 43, max_length = 43, value_type = Option<String>, rename = "ticket")]
+    #[schema(min_length = 43, max_length = 43, value_type = Option<String>)]
+    #[serde(default, rename = "ticket", deserialize_with = "ticket")]
     _ticket: Option<()>,
     /// `jwt` for a signed token; its keys are at `/.well-known/jwks.json`.
     #[schema(value_type = String, required = false)]
+    #[serde(default, deserialize_with = "token_format")]
     token_format: Option<TokenFormat>,
 }
 
@@ -47,19 +53,14 @@ enum TokenFormat {
     Jwt,
 }
 
-impl Login {
-    fn read(mut fields: Fields) -> Result<Self, Problem> {
-        let ticket = |text: &str| (text.chars().count() == TICKET.len()).then_some(());
-        let formats = [("opaque", TokenFormat::Opaque), ("jwt", TokenFormat::Jwt)];
-        let login = Login {
-            username: fields.text("username", 1..=USERNAME_CHARS)?,
-            password: password(&mut fields, "password")?,
-            token_format: fields.if_given("token_format", |fields, name| fields.one_of(name, &formats))?,
-            _ticket: fields.optional_text("ticket", ticket, "must be the ticket of an earlier login")?,
-        };
-        fields.finish()?;
-        Ok(login)
-    }
+fn ticket<'de, D: Deserializer<'de>>(field: D) -> Result<Option<()>, D::Error> {
+    fields::nullable(field, "the ticket of an earlier login", |value| {
+        (value.as_str()?.chars().count() == TICKET.len()).then_some(())
+    })
+}
+
+fn token_format<'de, D: Deserializer<'de>>(field: D) -> Result<Option<TokenFormat>, D::Error> {
+    fields::either(field, [("opaque", TokenFormat::Opaque), ("jwt", TokenFormat::Jwt)]).map(Some)
 }
 
 /// A buyer's new session.
@@ -98,7 +99,7 @@ pub async fn open_buyer_session(
     key: IdempotencyKey,
     fields: Fields,
 ) -> Result<Response, Problem> {
-    let (buyer_id, token) = open(&context, &key, Login::read(fields)?).await?;
+    let (buyer_id, token) = open(&context, &key, fields.parse()?).await?;
     Ok(created(BuyerSession { token, buyer_id, idle_timeout_s: IDLE_TIMEOUT_S, ticket: TICKET }))
 }
 
@@ -112,7 +113,7 @@ pub async fn open_seller_session(
     key: IdempotencyKey,
     fields: Fields,
 ) -> Result<Response, Problem> {
-    let (seller_id, token) = open(&context, &key, Login::read(fields)?).await?;
+    let (seller_id, token) = open(&context, &key, fields.parse()?).await?;
     Ok(created(SellerSession { token, seller_id, idle_timeout_s: IDLE_TIMEOUT_S, ticket: TICKET }))
 }
 

@@ -5,11 +5,13 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderValue, header};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
 use crate::idempotency;
 use crate::problem::Problem;
-use crate::rest::body::Fields;
+use crate::rest::body::parse_object;
+use crate::rest::fields;
 
 /// Name, method and path.
 type Call = (&'static str, &'static str, &'static str);
@@ -48,25 +50,40 @@ const BUYER: &[Call] = &[
 /// As in the head of an HTTP request.
 const QUERY_BYTES_MAX: usize = 16 << 10;
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Frame {
+    #[serde(deserialize_with = "fields::text::<_, 64>")]
+    api: String,
+    #[serde(default, deserialize_with = "payload")]
+    payload: Map<String, Value>,
+    #[serde(default, deserialize_with = "header_value")]
+    session_id: Option<HeaderValue>,
+    #[serde(default, deserialize_with = "header_value")]
+    idempotency_key: Option<HeaderValue>,
+}
+
+fn payload<'de, D: Deserializer<'de>>(field: D) -> Result<Map<String, Value>, D::Error> {
+    fields::nullable(field, "an object", |value| value.as_object().cloned()).map(Option::unwrap_or_default)
+}
+
+fn header_value<'de, D: Deserializer<'de>>(field: D) -> Result<Option<HeaderValue>, D::Error> {
+    fields::nullable(field, "a string without control characters", |value| value.as_str()?.parse().ok())
+}
+
 pub fn request(role: Role, frame: &[u8]) -> Result<Request, Problem> {
-    let mut fields = Fields::parse(frame)?;
-    let (api, mut payload) = (fields.text("api", 1..=64)?, fields.raw_object("payload")?);
+    let Frame { api, mut payload, session_id, idempotency_key } = parse_object(frame)?.parse()?;
     let (method, path) = match find(role, &api)? {
         ("GetSellerRating", ..) if role == Role::Seller && payload.is_empty() => ("GET", "/rating"),
         (_, method, path) => (method, path),
     };
     let mut request = Request::builder().method(method).header(header::CONTENT_TYPE, "application/json");
-    for (field, name, prefix) in
-        [("session_id", "Authorization", "Bearer "), ("idempotency_key", idempotency::HEADER, "")]
-    {
-        let read = |text: &str| HeaderValue::try_from(format!("{prefix}{text}")).ok();
-        if let Some(value) =
-            fields.optional_text(field, read, "must be a string without control characters")?
-        {
-            request = request.header(name, value);
-        }
+    if let Some(token) = session_id {
+        request = request.header(header::AUTHORIZATION, [b"Bearer ", token.as_bytes()].concat());
     }
-    fields.finish()?;
+    if let Some(key) = idempotency_key {
+        request = request.header(idempotency::HEADER, key);
+    }
     let path = fill_in(path, &mut payload)?;
     let request = match method {
         "GET" | "DELETE" => request.uri(format!("/v1{path}?{}", query(&payload)?)).body(Body::empty()),
