@@ -246,7 +246,7 @@ impl Context {
         token: &Token,
         work: impl Future<Output = Result<T, Problem>>,
     ) -> Result<(User, T), Problem> {
-        let (user, answer) = tokio::join!(self.user(token), work);
+        let (user, answer) = futures::future::join(self.user(token), work).await;
         Ok((user?, answer?))
     }
 

@@ -1,4 +1,6 @@
 //! Calls to the two databases, with refusals turned into errors.
+//!
+//! The calls are boxed, which keeps the futures of all handlers small.
 
 use std::time::{Duration, Instant};
 
@@ -6,6 +8,7 @@ use agora_db_client::{CallError, Customer, Database, Product, Schema};
 use agora_proto::common::{Idempotency, Refusal};
 use agora_proto::system::Header;
 use agora_proto::{customer, product};
+use futures::FutureExt;
 
 use crate::problem::Problem;
 
@@ -99,7 +102,7 @@ impl Databases {
         let command = customer::Command { body: Some(body), ..customer::Command::default() };
         match keyed {
             Some(keyed) => self.command_customer(deadline, &keyed, command).await,
-            None => customer_body(self.customer.execute(&command, deadline).await?),
+            None => customer_body(self.customer.execute(&command, deadline).boxed().await?),
         }
     }
 
@@ -111,7 +114,7 @@ impl Databases {
         command: customer::Command,
     ) -> Result<customer::response::Body, Failure> {
         let command = customer::Command { idempotency: Some(keyed.hashes.clone()), ..command };
-        customer_body(keyed.execute(&self.customer, &command, deadline).await?)
+        customer_body(keyed.execute(&self.customer, &command, deadline).boxed().await?)
     }
 
     pub async fn query_customer(
@@ -119,7 +122,7 @@ impl Databases {
         deadline: Instant,
         body: customer::query::Body,
     ) -> Result<customer::response::Body, Failure> {
-        customer_body(self.customer.query(&customer::Query { body: Some(body) }, deadline).await?)
+        customer_body(self.customer.query(&customer::Query { body: Some(body) }, deadline).boxed().await?)
     }
 
     pub async fn change_product(
@@ -131,8 +134,8 @@ impl Databases {
         let idempotency = keyed.as_ref().map(|keyed| keyed.hashes.clone());
         let command = product::Command { idempotency, body: Some(body) };
         product_body(match keyed {
-            Some(keyed) => keyed.execute(&self.product, &command, deadline).await?,
-            None => self.product.execute(&command, deadline).await?,
+            Some(keyed) => keyed.execute(&self.product, &command, deadline).boxed().await?,
+            None => self.product.execute(&command, deadline).boxed().await?,
         })
     }
 
@@ -141,7 +144,7 @@ impl Databases {
         deadline: Instant,
         body: product::query::Body,
     ) -> Result<product::response::Body, Failure> {
-        product_body(self.product.query(&product::Query { body: Some(body) }, deadline).await?)
+        product_body(self.product.query(&product::Query { body: Some(body) }, deadline).boxed().await?)
     }
 }
 

@@ -14,6 +14,7 @@ mod connections;
 mod crash;
 mod databases;
 pub mod financial;
+mod handler;
 mod idempotency;
 mod limits;
 mod month;

@@ -23,6 +23,7 @@ use axum::http::Extensions;
 use axum::response::Response;
 use axum::serve::Listener;
 use bytes::{Buf, Bytes};
+use futures::FutureExt;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -33,7 +34,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep, sleep};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tower::{Service, ServiceExt};
+use tower::ServiceExt;
+use tower::util::BoxCloneService;
 
 use crate::limits::concurrency::{ConcurrencyLimit, Permit};
 use crate::limits::rate::Client;
@@ -43,6 +45,9 @@ mod forwarded;
 
 /// Bounds the request line and headers. It is small because a connection never shrinks its buffer.
 const HEAD_BYTES_MAX: usize = 16 << 10;
+
+/// Boxed, so that hyper is compiled once for all servers.
+pub type HttpService = BoxCloneService<Request, Response, Infallible>;
 
 /// A listener with connection limits.
 pub struct Connections {
@@ -95,11 +100,7 @@ impl Connections {
     }
 
     /// Serves HTTP until `stop` is cancelled, then finishes the requests in flight.
-    pub async fn serve<S>(self, service: S, stop: &CancellationToken)
-    where
-        S: Service<Request, Response = Response, Error = Infallible> + Clone + Send + 'static,
-        S::Future: Send + 'static,
-    {
+    pub async fn serve(self, service: HttpService, stop: &CancellationToken) {
         let mut http = http1::Builder::new();
         http.max_buf_size(HEAD_BYTES_MAX).half_close(true);
         let (proxies, stopping) = (Arc::clone(&self.proxies), stop.clone());
@@ -133,12 +134,15 @@ impl Connections {
         let open = TaskTracker::new();
         while let Some((connection, address)) = stop.run_until_cancelled(self.accept()).await {
             let (handle, acceptor, stop) = (handle.clone(), self.acceptor.clone(), stop.clone());
-            open.spawn(async move {
-                let secured = stop.run_until_cancelled(connection.secure(&acceptor)).await;
-                if let Some((connection, caller)) = secured.flatten() {
-                    handle(connection, Peer(address), caller).await;
+            open.spawn(
+                async move {
+                    let secured = stop.run_until_cancelled(connection.secure(&acceptor)).await;
+                    if let Some((connection, caller)) = secured.flatten() {
+                        handle(connection, Peer(address), caller).await;
+                    }
                 }
-            });
+                .boxed(),
+            );
         }
         // Close the listener, so that new clients fail over at once.
         drop(self);
@@ -406,7 +410,7 @@ mod tests {
         let (connections, address) = listen(2, 60_000 * MS, 60_000 * MS).await;
         let stop = CancellationToken::new();
         let (told, router) = (stop.clone(), axum::Router::new().fallback(async || "served"));
-        let server = tokio::spawn(async move { connections.serve(router, &told).await });
+        let server = tokio::spawn(async move { connections.serve(HttpService::new(router), &told).await });
         let asks = |header: usize| {
             format!("GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\nA: {}\r\n\r\n", "a".repeat(header))
         };

@@ -21,6 +21,7 @@ use agora_net::{Acceptor, Address};
 use agora_process::{ClusterFile, Role, Server, connections_possible, run_program, shutdown_signal};
 use anyhow::Context;
 use clap::Parser;
+use futures::FutureExt;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -29,7 +30,7 @@ pub(crate) use operations::last_four;
 
 use writer::Writer;
 
-use crate::connections::{Connections, Timeouts};
+use crate::connections::{Connections, HttpService, Timeouts};
 
 /// Further connections wait in the listen backlog.
 const CONNECTIONS_MAX: usize = 1024;
@@ -111,14 +112,14 @@ async fn serve_on(
     let connections = Connections::new(server.listener, connections_possible(CONNECTIONS_MAX), TIMEOUTS)
         .secured(server.acceptor);
     if let Some(listener) = server.metrics {
-        tokio::spawn(agora_telemetry::serve(listener, service::probes().with_state(writer.clone())));
+        tokio::spawn(agora_telemetry::serve(listener, service::probes().with_state(writer.clone())).boxed());
     }
     let drain_timeout = async {
         stop.cancelled().await;
         tokio::time::sleep(DRAIN_TIMEOUT).await;
     };
     tokio::select! {
-        () = connections.serve(service::router(writer.clone()), &stop) => {}
+        () = connections.serve(HttpService::new(service::router(writer.clone())), &stop) => {}
         () = drain_timeout => tracing::warn!("requests took too long to finish: stopping without them"),
         // The disk failed. Exit, so that a supervisor or an operator restarts the service.
         () = writer.ended() => {}

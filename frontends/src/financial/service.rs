@@ -22,6 +22,7 @@ use super::soap::{self, CONTENT_TYPE, Fault, MESSAGE_BYTES_MAX};
 use super::writer::{Writer, WriterError};
 use super::wsdl::wsdl;
 use crate::crash;
+use crate::handler::erase;
 use crate::month::Month;
 
 /// Includes the time to receive the body.
@@ -33,22 +34,29 @@ const HINT: &str = "This is a SOAP 1.1 service: POST envelopes to /. Its descrip
 
 pub(crate) fn router(writer: Writer) -> Router {
     Router::new()
-        .route("/", get(describe).post(call))
-        .route("/ledger", get(totals))
+        .route("/", get(erase(describe)).post(erase(call)))
+        .route("/ledger", get(erase(totals)))
         .route(dump::PATH, snapshots::route())
         .route_layer(from_fn(authorize))
         .merge(probes())
-        .fallback(async || (StatusCode::NOT_FOUND, "There is nothing here. SOAP 1.1 envelopes go to /\n"))
-        .method_not_allowed_fallback(async || (StatusCode::METHOD_NOT_ALLOWED, HINT))
-        .layer(DefaultBodyLimit::max(MESSAGE_BYTES_MAX))
-        .layer(TimeoutLayer::with_status_code(StatusCode::REQUEST_TIMEOUT, REQUEST_TIME_MAX))
-        .layer(CatchPanicLayer::new())
+        .fallback(erase(async || {
+            (StatusCode::NOT_FOUND, "There is nothing here. SOAP 1.1 envelopes go to /\n")
+        }))
+        .method_not_allowed_fallback(erase(async || (StatusCode::METHOD_NOT_ALLOWED, HINT)))
+        .layer((
+            CatchPanicLayer::new(),
+            TimeoutLayer::with_status_code(StatusCode::REQUEST_TIMEOUT, REQUEST_TIME_MAX),
+            DefaultBodyLimit::max(MESSAGE_BYTES_MAX),
+        ))
         .with_state(writer)
 }
 
 /// Routes that need no role.
 pub(crate) fn probes() -> Router<Writer> {
-    Router::new().route("/healthz", get(health)).route("/readyz", get(health)).route("/metrics", get(metrics))
+    Router::new()
+        .route("/healthz", get(erase(health)))
+        .route("/readyz", get(erase(health)))
+        .route("/metrics", get(erase(metrics)))
 }
 
 /// Frontends pay; only operators read the ledger.

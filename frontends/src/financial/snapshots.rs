@@ -12,13 +12,14 @@ use tokio::sync::Semaphore;
 
 use super::ledger::dump;
 use super::writer::Writer;
+use crate::handler::erase;
 
 /// Snapshots in flight; further requests get 503.
 const STREAMS_MAX: usize = 4;
 
 pub(super) fn route() -> MethodRouter<Writer> {
     let streams = Arc::new(Semaphore::new(STREAMS_MAX));
-    get(move |State(writer)| std::future::ready(respond(writer, streams)))
+    get(erase(move |State(writer)| std::future::ready(respond(writer, streams))))
 }
 
 fn respond(writer: Writer, streams: Arc<Semaphore>) -> Response {

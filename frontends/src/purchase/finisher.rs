@@ -14,6 +14,7 @@ use agora_proto::common::{Code, Refusal};
 use agora_proto::customer::{self, ClaimPurchases, GetUnfinished, Purchase};
 use agora_proto::limits::PURCHASES_CLAIMED;
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::future::join_all;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -108,7 +109,7 @@ impl Finisher {
         let is_full_batch = claimed.len() == PURCHASES_CLAIMED as usize;
         let tasks = claimed.into_iter().map(|purchase| {
             let finisher = self.clone();
-            self.app.purchases.spawn(async move { finisher.recover(purchase, job).await })
+            self.app.purchases.spawn(async move { finisher.recover(purchase, job).await }.boxed())
         });
         join_all(tasks).await;
         Ok(is_full_batch)
@@ -141,10 +142,13 @@ impl Finisher {
     /// expires.
     fn spawn_void(&self, steps: Steps) {
         if let Ok(permit) = Arc::clone(&self.voids).try_acquire_owned() {
-            self.app.purchases.spawn(async move {
-                void(&steps).await;
-                drop(permit);
-            });
+            self.app.purchases.spawn(
+                async move {
+                    void(&steps).await;
+                    drop(permit);
+                }
+                .boxed(),
+            );
         }
     }
 }

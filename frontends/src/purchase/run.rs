@@ -6,6 +6,7 @@ use agora_proto::Cents;
 use agora_proto::common::{Code, Refusal};
 use agora_proto::customer;
 use agora_proto::product::ReservationState;
+use futures::FutureExt;
 
 use crate::app::{Caller, Context};
 use crate::databases::Failure;
@@ -62,11 +63,14 @@ pub async fn run(
     })?;
     if !is_settled(&ended) {
         // Void in the background. If that fails, a finisher retries it.
-        context.purchases.spawn(agora_telemetry::in_current_trace(async move {
-            if let Err(error) = steps.settle(deadline).await {
-                tracing::warn!(purchase = steps.id_text(), %error, "a payment is still to be voided");
-            }
-        }));
+        context.purchases.spawn(
+            agora_telemetry::in_current_trace(async move {
+                if let Err(error) = steps.settle(deadline).await {
+                    tracing::warn!(purchase = steps.id_text(), %error, "a payment is still to be voided");
+                }
+            })
+            .boxed(),
+        );
     }
     Ok(ended)
 }

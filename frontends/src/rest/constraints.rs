@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn every_json_body_is_a_closed_object() {
         for role in [Role::Buyer, Role::Seller] {
-            let api = constrain(json!(describe(role, router(role).into_openapi())), 8);
+            let api = constrain(json!(describe(role, router(role).1)), 8);
             for (_, operation) in entries(&mut api["paths"].clone()).flat_map(|(_, path)| entries(path)) {
                 let Some(body) = operation.get("requestBody") else { continue };
                 if body["content"].get("text/csv").is_some() {

@@ -9,10 +9,11 @@
 use std::sync::Arc;
 
 use agora_proto::common::Role;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
+use axum::{Router, routing};
+use utoipa::OpenApi;
 
 use crate::app::App;
+use crate::handler::erase;
 
 mod accounts;
 pub mod body;
@@ -42,44 +43,52 @@ mod types;
 pub use constraints::constrain;
 pub use openapi::describe;
 
-/// The operations for users of this role.
-pub fn router(role: Role) -> OpenApiRouter<Arc<App>> {
-    match role {
-        Role::Seller | Role::Unspecified => seller_router(),
-        Role::Buyer => buyer_router(),
-    }
+/// Builds a router and its OpenAPI paths from handlers annotated with `#[utoipa::path]`.
+macro_rules! operations {
+    ($($method:ident $path:literal => $module:ident :: $handler:ident,)*) => {{
+        #[derive(OpenApi)]
+        #[openapi(paths($($module::$handler),*))]
+        struct Paths;
+        (Router::new()$(.route($path, routing::$method(erase($module::$handler))))*, Paths::openapi())
+    }};
 }
 
-fn seller_router() -> OpenApiRouter<Arc<App>> {
-    OpenApiRouter::new()
-        .routes(routes!(accounts::create_seller))
-        .routes(routes!(sessions::open_seller_session, sessions::close_all_sessions))
-        .routes(routes!(sessions::close_session))
-        .routes(routes!(own_account::change_password))
-        .routes(routes!(own_account::close_account))
-        .routes(routes!(items::register, items::list))
-        .routes(routes!(items::edit, items::remove))
-        .routes(routes!(items::update_units))
-        .routes(routes!(import::plan_import))
-        .routes(routes!(sales::list_sales))
-        .routes(routes!(ratings::own))
-        .routes(routes!(ratings::of_seller))
-}
-
-fn buyer_router() -> OpenApiRouter<Arc<App>> {
-    OpenApiRouter::new()
-        .routes(routes!(accounts::create_buyer))
-        .routes(routes!(sessions::open_buyer_session, sessions::close_all_sessions))
-        .routes(routes!(sessions::close_session))
-        .routes(routes!(own_account::change_password))
-        .routes(routes!(own_account::close_account))
-        .routes(routes!(search::search))
-        .routes(routes!(search::show))
-        .routes(routes!(cart::show, cart::clear))
-        .routes(routes!(cart::add))
-        .routes(routes!(cart::remove))
-        .routes(routes!(saved_cart::save))
-        .routes(routes!(purchases::make, purchases::list))
-        .routes(routes!(feedback::give))
-        .routes(routes!(ratings::of_seller))
+/// The routes for users of this role, and their OpenAPI description.
+pub fn router(role: Role) -> (Router<Arc<App>>, utoipa::openapi::OpenApi) {
+    let (own, own_paths) = match role {
+        Role::Seller | Role::Unspecified => operations! {
+            post "/v1/sellers" => accounts::create_seller,
+            post "/v1/sessions" => sessions::open_seller_session,
+            post "/v1/items" => items::register,
+            get "/v1/items" => items::list,
+            patch "/v1/items/{item_id}" => items::edit,
+            delete "/v1/items/{item_id}" => items::remove,
+            post "/v1/items/{item_id}/units" => items::update_units,
+            post "/v1/import-plan" => import::plan_import,
+            get "/v1/sales" => sales::list_sales,
+            get "/v1/rating" => ratings::own,
+        },
+        Role::Buyer => operations! {
+            post "/v1/buyers" => accounts::create_buyer,
+            post "/v1/sessions" => sessions::open_buyer_session,
+            get "/v1/items" => search::search,
+            get "/v1/items/{item_id}" => search::show,
+            get "/v1/cart" => cart::show,
+            delete "/v1/cart" => cart::clear,
+            post "/v1/cart/items" => cart::add,
+            delete "/v1/cart/items/{item_id}" => cart::remove,
+            put "/v1/saved-cart" => saved_cart::save,
+            post "/v1/purchases" => purchases::make,
+            get "/v1/purchases" => purchases::list,
+            put "/v1/items/{item_id}/feedback" => feedback::give,
+        },
+    };
+    let (common, common_paths) = operations! {
+        delete "/v1/sessions" => sessions::close_all_sessions,
+        delete "/v1/session" => sessions::close_session,
+        put "/v1/password" => own_account::change_password,
+        post "/v1/account/close" => own_account::close_account,
+        get "/v1/sellers/{id}/rating" => ratings::of_seller,
+    };
+    (own.merge(common), own_paths.merge_from(common_paths))
 }

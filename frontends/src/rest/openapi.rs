@@ -6,7 +6,7 @@ use utoipa::OpenApi as _;
 use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn};
 use utoipa::openapi::schema::{ObjectBuilder, Type};
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
-use utoipa::openapi::{ContentBuilder, OpenApi, Ref, Required, ResponseBuilder};
+use utoipa::openapi::{ContentBuilder, OpenApi, Ref, RefOr, Required, ResponseBuilder};
 
 use crate::idempotency;
 use crate::problem::ProblemBody;
@@ -65,11 +65,11 @@ fn add_problems(operation: &mut Operation) {
     let problem = || ContentBuilder::new().schema(Some(Ref::from_schema_name("Problem"))).build();
     let responses = &mut operation.responses.responses;
     for response in responses.values_mut() {
-        if let utoipa::openapi::RefOr::T(response) = response
+        if let RefOr::T(response) = response
             && let Some(content) = response.content.shift_remove("application/json")
         {
             let is_problem =
-                serde_json::to_string(&content).is_ok_and(|text| text.contains("schemas/Problem\""));
+                matches!(&content.schema, Some(RefOr::Ref(to)) if to.ref_location.ends_with("/Problem"));
             let kind = if is_problem { "application/problem+json" } else { "application/json" };
             response.content.insert(kind.into(), content);
         }
@@ -91,7 +91,7 @@ mod tests {
     use crate::rest::card;
 
     fn description(role: Role) -> Value {
-        serde_json::to_value(describe(role, crate::rest::router(role).into_openapi())).unwrap()
+        serde_json::to_value(describe(role, crate::rest::router(role).1)).unwrap()
     }
 
     #[test]

@@ -13,11 +13,12 @@ use agora_process::{
 use agora_proto::common::Role;
 use anyhow::Context;
 use clap::Parser;
+use futures::FutureExt;
 use futures::future::{OptionFuture, join};
 use tokio::runtime::Handle;
 
 use crate::app::App;
-use crate::connections::{Connections, Timeouts};
+use crate::connections::{Connections, HttpService, Timeouts};
 use crate::server::admission::AdmissionControl;
 use crate::server::cors::CrossOrigin;
 use crate::server::routes;
@@ -85,10 +86,9 @@ async fn serve(
     app.databases.product.start();
     let public = match server.metrics {
         Some(private) => {
-            tokio::spawn(agora_telemetry::serve(
-                private,
-                routes::probes_and_metrics().with_state(app.clone()),
-            ));
+            tokio::spawn(
+                agora_telemetry::serve(private, routes::probes_and_metrics().with_state(app.clone())).boxed(),
+            );
             routes::probes()
         }
         None => routes::probes_and_metrics(),
@@ -96,9 +96,9 @@ async fn serve(
     let origins = web::Origins::new(cluster, role);
     let router = routes::router(app.clone(), public.merge(web::router(role, origins.clone())))?;
     purchase::counters::register();
-    tokio::spawn(purchase::finisher::run(app.clone(), stop.clone()));
+    tokio::spawn(purchase::finisher::run(app.clone(), stop.clone()).boxed());
     if role == Role::Seller {
-        tokio::spawn(withdrawals::run(app.databases.clone()));
+        tokio::spawn(withdrawals::run(app.databases.clone()).boxed());
     }
     tracing::info!(name = arguments.name, address = %Address(address), "serving");
     let service = AdmissionControl::new(Arc::clone(&app), router, overflow.clone());
@@ -109,7 +109,7 @@ async fn serve(
         tokio::time::sleep(DRAIN_TIMEOUT).await;
     };
     tokio::select! {
-        _ = join(connections.serve(service, &stop), framed) => {}
+        _ = join(connections.serve(HttpService::new(service), &stop), framed) => {}
         () = drained => tracing::warn!("stopping with requests still in flight"),
     }
     app.purchases.close();

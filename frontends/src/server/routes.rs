@@ -7,6 +7,7 @@ use axum::middleware::from_fn_with_state;
 use axum::routing::get;
 
 use crate::app::{App, Context};
+use crate::handler::erase;
 use crate::problem::Problem;
 use crate::rest;
 use crate::server::health;
@@ -17,16 +18,16 @@ use crate::server::observe::{AccessLog, observe};
 /// # Errors
 /// The OpenAPI document can't be serialized.
 pub fn router(app: Arc<App>, unversioned: Router<Arc<App>>) -> anyhow::Result<Router> {
-    let (operations, description) = rest::router(app.role).split_for_parts();
+    let (operations, description) = rest::router(app.role);
     let description = serde_json::to_value(rest::describe(app.role, description))?;
     let description: bytes::Bytes = rest::constrain(description, app.min_password_length).to_string().into();
     let operations = operations
-        .method_not_allowed_fallback(async || Problem::method_not_allowed())
-        .fallback(async || Problem::not_found());
+        .method_not_allowed_fallback(erase(async || Problem::method_not_allowed()))
+        .fallback(erase(async || Problem::not_found()));
     let own = unversioned
-        .route("/.well-known/jwks.json", get(jwks))
-        .route("/openapi.json", get(async move || json(description)))
-        .method_not_allowed_fallback(async || Problem::method_not_allowed());
+        .route("/.well-known/jwks.json", get(erase(jwks)))
+        .route("/openapi.json", get(erase(async move || json(description))))
+        .method_not_allowed_fallback(erase(async || Problem::method_not_allowed()));
     Ok(operations
         .merge(own)
         // A single layer, because each one costs as much as a small handler.
@@ -39,11 +40,11 @@ async fn jwks(context: Context) -> Result<axum::Json<serde_json::Value>, Problem
 }
 
 pub fn probes() -> Router<Arc<App>> {
-    Router::new().route("/healthz", get(health::alive)).route("/readyz", get(health::ready))
+    Router::new().route("/healthz", get(erase(health::alive))).route("/readyz", get(erase(health::ready)))
 }
 
 pub fn probes_and_metrics() -> Router<Arc<App>> {
-    probes().route("/metrics", get(async || agora_telemetry::render()))
+    probes().route("/metrics", get(erase(async || agora_telemetry::render())))
 }
 
 fn json(text: bytes::Bytes) -> impl axum::response::IntoResponse {

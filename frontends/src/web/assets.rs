@@ -7,6 +7,7 @@ use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
+use crate::handler::erase;
 use crate::problem::Problem;
 
 static FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/assets.rs"));
@@ -14,7 +15,7 @@ static ETAGS: LazyLock<Vec<String>> =
     LazyLock::new(|| FILES.iter().map(|(_, bytes)| format!("\"{:08x}\"", crc32fast::hash(bytes))).collect());
 
 pub fn router<S: Clone + Send + Sync + 'static>() -> Router<S> {
-    Router::new().route("/assets/{*path}", get(serve))
+    Router::new().route("/assets/{*path}", get(erase(serve)))
 }
 
 async fn serve(uri: Uri, request: HeaderMap) -> Result<Response, Problem> {

@@ -9,6 +9,7 @@ use axum::http::{HeaderMap, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::get;
 
+use crate::handler::erase;
 pub use origins::Origins;
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; base-uri 'none'; \
@@ -16,9 +17,9 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; b
 
 pub fn router<S: Clone + Send + Sync + 'static>(role: Role, origins: Origins) -> Router<S> {
     Router::new()
-        .route("/", get(async move |headers: HeaderMap| shop(role, &origins, &headers)))
-        .route("/docs", get(docs))
-        .route("/docs/", get(async || Redirect::permanent("../docs")))
+        .route("/", get(erase(async move |headers: HeaderMap| shop(role, &origins, &headers))))
+        .route("/docs", get(erase(docs)))
+        .route("/docs/", get(erase(async || Redirect::permanent("../docs"))))
         .merge(assets::router())
 }
 
