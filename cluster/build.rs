@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-/// What all three programs are built from, relative to the workspace.
+/// Sources shared by all three programs, relative to the workspace.
 const SHARED: [&str; 7] = ["Cargo.lock", "Cargo.toml", "clients", "cluster", "db-node", "frontends", "proto"];
 
 fn main() {
@@ -16,7 +16,7 @@ fn main() {
     for source in &sources {
         println!("cargo:rerun-if-changed={source}");
     }
-    // A line is added to it with every commit.
+    // The reflog changes with every commit.
     let log = git(&["rev-parse", "--git-path", "logs/HEAD"], &[]);
     if let Some(log) = log.filter(|log| Path::new(log).exists()) {
         println!("cargo:rerun-if-changed={log}");
@@ -30,7 +30,7 @@ fn main() {
     println!("cargo:rustc-env=AGORA_VERSION={} (commit {head}{dirty})", env!("CARGO_PKG_VERSION"));
 }
 
-/// What git says, if it says anything.
+/// Git's output, or `None` if it fails or prints nothing.
 fn git(arguments: &[&str], paths: &[String]) -> Option<String> {
     let output = Command::new("git").args(arguments).args(paths).output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?.trim().to_owned();

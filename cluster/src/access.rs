@@ -29,7 +29,7 @@ impl Access {
     }
 }
 
-/// A buyer or seller who trusts the cluster's CA.
+/// A buyer or seller client that trusts the cluster's CA.
 pub(crate) fn client<R: agora_clients::Role>(
     file: &ClusterFile,
     servers: Vec<String>,

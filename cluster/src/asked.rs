@@ -1,5 +1,4 @@
-//! What processes say of themselves to whoever has their cluster file. Where an init system has started them, there is no launcher that
-//! could be asked.
+//! Cluster status without a launcher, as under an init system: probes the processes in the cluster file.
 
 use agora_net::Address;
 use agora_process::{ClusterFile, ClusterFileError, Endpoint, Role};
@@ -9,13 +8,13 @@ use crate::membership::known_members;
 use crate::prober::{Checksums, Prober};
 use crate::status::{ClusterStatus, Condition, ProcessStatus};
 
-/// Asks all processes of a cluster, including nodes that were moved or added since the file was written.
-pub(crate) async fn ask(
+/// Probes all processes, including nodes that were moved or added since the file was written.
+pub(crate) async fn discover(
     mut file: ClusterFile,
     checksums: Checksums,
 ) -> Result<ClusterStatus, ClusterFileError> {
     let prober = Prober::of(&file)?;
-    let status = ask_and_follow(&prober, &mut file, checksums).await;
+    let status = probe_following_moves(&prober, &mut file, checksums).await;
     let voters = status.furthest(Role::Product).and_then(|node| node.voters.clone()).unwrap_or_default();
     let unlisted: Vec<_> =
         voters.into_iter().filter(|name| file.find(Role::Product, name).is_err()).collect();
@@ -27,39 +26,39 @@ pub(crate) async fn ask(
         let Address(address) = members.iter().find(|member| member.name == name)?.address.parse().ok()?;
         Some(Endpoint { name, address })
     }));
-    Ok(ask_and_follow(&prober, &mut file, checksums).await)
+    Ok(probe_following_moves(&prober, &mut file, checksums).await)
 }
 
-/// Asks the processes in the file, and enters their moves in it.
-pub(crate) async fn ask_and_follow(
+/// Probes the processes in `file`, and updates it with the moves that they report.
+pub(crate) async fn probe_following_moves(
     prober: &Prober,
     file: &mut ClusterFile,
     checksums: Checksums,
 ) -> ClusterStatus {
     loop {
-        let asked = file.processes().map(async |(role, name, address)| {
+        let probes = file.processes().map(async |(role, name, address)| {
             let mut status = ProcessStatus::new(name, role, address);
-            let heard = prober.ask(&mut status, checksums).await;
-            let is_up = heard.is_ok() || prober.is_alive(role, address).await;
+            let reply = prober.probe(&mut status, checksums).await;
+            let is_up = reply.is_ok() || prober.is_alive(role, address).await;
             status.set_condition(if is_up { Condition::Up } else { Condition::Silent });
-            let moved = heard.unwrap_or_else(|why| {
+            let moved = reply.unwrap_or_else(|why| {
                 status.not_ready_because = Some(why);
                 Vec::new()
             });
             (status, moved)
         });
-        let (processes, moved): (Vec<_>, Vec<_>) = join_all(asked).await.into_iter().unzip();
-        let mut is_news = false;
+        let (processes, moved): (Vec<_>, Vec<_>) = join_all(probes).await.into_iter().unzip();
+        let mut has_changed = false;
         for node in moved.into_iter().flatten() {
             let is_known = file.customer.iter().any(|known| known.name == node.name);
             if let (true, Ok(Address(address))) =
                 (is_known && node.moves > file.moves_of(&node.name), node.address.parse())
             {
                 *file = file.with_moved_node(&node.name, address, node.moves);
-                is_news = true;
+                has_changed = true;
             }
         }
-        if !is_news {
+        if !has_changed {
             return ClusterStatus { cluster: file.cluster.clone(), data: file.data.clone(), processes };
         }
     }

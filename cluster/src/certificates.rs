@@ -1,4 +1,4 @@
-//! A private CA, and the certificates that it issues. Its key lies beside its certificate, as `ca.key`.
+//! A private CA and the certificates that it issues. The CA's key is `ca.key`, next to its certificate.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Permissions};
@@ -76,8 +76,8 @@ impl Authority {
     }
 }
 
-/// Issues a cluster's certificates.
-/// Also renews what is there already, with its hosts: nodes may have been added or moved since.
+/// Issues a cluster's certificates. Existing ones are renewed with their hosts, since nodes may have been
+/// added or moved.
 pub(crate) fn issue_all(file: &ClusterFile, directory: &Path) -> anyhow::Result<Tls> {
     let tls = Tls::in_directory(directory);
     let authority = Authority::open_or_create(&tls.ca)?;
@@ -130,9 +130,9 @@ pub(crate) fn provide(
     })
 }
 
-/// Judges the files of a process, or of the admin, as a start would find them.
+/// Validates the certificate files of a process, or of the admin, as startup would.
 pub(crate) fn on_disk(file: &ClusterFile, name: &str) -> Vec<Validity> {
-    let judge = |(files, usage): (PemFiles, _)| {
+    let validate = |(files, usage): (PemFiles, _)| {
         let path = files.cert.display().to_string();
         match Credentials::load_for(files, usage).map(|credentials| credentials.validity()) {
             Ok(Validity::Invalid(why)) => Validity::Invalid(format!("can't use {path} for TLS: {why}")),
@@ -140,7 +140,7 @@ pub(crate) fn on_disk(file: &ClusterFile, name: &str) -> Vec<Validity> {
             Err(error) => Validity::Invalid(error.to_string()),
         }
     };
-    file.certificates(name).into_iter().map(judge).collect()
+    file.certificates(name).into_iter().map(validate).collect()
 }
 
 /// With rcgen's default curve, P-384, a handshake takes several times as much CPU.

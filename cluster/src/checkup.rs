@@ -28,9 +28,9 @@ struct Checked {
     /// `None` if no write was tried.
     write: Option<ProbeWriteReply>,
     inspection: Inspection,
-    /// Why it is not ready, whatever it says itself.
+    /// Overrides the process's own claim to be ready.
     fault: Option<String>,
-    /// A lesser problem, or why it could not be checked in full.
+    /// A lesser problem, or the reason why a check was skipped.
     error: Option<String>,
     warnings: Vec<String>,
 }
@@ -69,7 +69,7 @@ impl Checkup {
                 processes.insert(process.name.clone(), checked);
             }
         }
-        // A link to a process that is known to be down says nothing new.
+        // Links to processes that are already reported as down would only add noise.
         let answers = |name: &str| status.processes.iter().any(|it| it.name == name && it.applied.is_some());
         for checked in processes.values_mut() {
             checked.inspection.unreachable.retain(|link| answers(&link.member));
@@ -186,10 +186,10 @@ async fn public_certificate(
 async fn refresh(prober: &Prober, status: &mut ClusterStatus) {
     tokio::time::sleep(SETTLE).await;
     let nodes = status.processes.iter_mut().filter(|node| node.applied.is_some() && node.checksum.is_none());
-    join_all(nodes.map(|node| prober.ask(node, Checksums::Skip))).await;
+    join_all(nodes.map(|node| prober.probe(node, Checksums::Skip))).await;
 }
 
-/// One line for each remark, after the names of all that it applies to.
+/// One line for each distinct remark, prefixed with the names that it applies to.
 pub(crate) fn group_remarks<'a>(remarks: impl Iterator<Item = (&'a str, String)>) -> Vec<String> {
     let mut names: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     remarks.for_each(|(name, remark)| names.entry(remark).or_default().push(name));

@@ -1,4 +1,4 @@
-//! A running cluster: all of its processes that belong on this machine, started, steered, asked and stopped together.
+//! The [`Cluster`] handle: the process table, name lookup, and operations on a single process.
 
 mod members;
 mod ready;
@@ -27,27 +27,29 @@ use tokio_util::sync::CancellationToken;
 use crate::endpoints::Endpoints;
 use crate::error::ClusterError;
 use crate::logs;
-use crate::names::{Alias, may_be_played, resolve};
+use crate::names::{Alias, can_be_filled, resolve};
 use crate::plan;
 use crate::prober::{Checksums, Prober};
 use crate::process::{Life, Place, Process};
 
 pub use members::Removed;
-pub(crate) use members::{New, new_node, with_remembered_changes, write_file};
+pub(crate) use members::{NewNode, new_node, with_recorded_changes, write_file};
 pub use relocate::Moved;
 pub(crate) use replace::set_aside;
 pub(crate) use start::lock_path;
 
-/// How long processes that were told to stop may take, before they are killed. Frontends may need 8 s: 4 to answer the calls that
-/// are under way, and 4 to finish purchases whose callers are gone. The rest is for machines that have little time for them.
+/// The time between SIGTERM and SIGKILL. A frontend may need 4 s for requests in flight and 4 s for abandoned
+/// purchases; the rest is margin for a loaded machine.
 pub const GRACE: Duration = Duration::from_secs(20);
 
-/// Nobody may play a part for so long: while a group elects, or while all who could tell are late to answer.
-const VACANT_FOR_A_MOMENT: Duration = Duration::from_secs(15);
-const ASK_AGAIN: Duration = Duration::from_millis(50);
+/// How long an alias may stay unresolved, during an election or while nodes are slow to answer.
+const ALIAS_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A cluster that this program started. Cheap to clone. When the last clone is dropped, its processes are killed; better
-/// call [`Cluster::stop`], which lets them end in good order. If this program dies, they notice and end by themselves.
+/// A cluster that this program started. Cheap to clone.
+///
+/// Dropping the last clone kills its processes; [`Cluster::stop`] shuts them down gracefully. They also exit
+/// if this program dies.
 #[derive(Clone, Debug)]
 pub struct Cluster {
     inner: Arc<Inner>,
@@ -55,24 +57,25 @@ pub struct Cluster {
 
 #[derive(Debug)]
 struct Inner {
-    /// Another one when nodes are added or removed; so are the processes.
+    /// Changes with the membership, as does `processes`.
     file: RwLock<Arc<ClusterFile>>,
     logs: PathBuf,
     processes: RwLock<Vec<Arc<Process>>>,
-    /// Tells when there are other processes.
+    /// Notified when `processes` changes.
     changes: watch::Sender<()>,
-    /// Held while nodes are added or removed.
+    /// Serializes membership changes.
     changing: tokio::sync::Mutex<()>,
-    /// Held while a node's data directory is set aside: it must not be started with that meanwhile.
+    /// Keeps a node from being started while its data directory is set aside.
     setting_aside: tokio::sync::Mutex<()>,
     prober: Prober,
-    /// Where customer nodes were moved by other launchers, after how many moves, as their group says.
-    heard: Mutex<BTreeMap<String, (u32, SocketAddr)>>,
-    /// Cancelled when it is stopped: no process is started any more, whoever wants to.
+    /// The move count and address of each customer node that its group reports as moved, possibly by another
+    /// launcher.
+    reported_moves: Mutex<BTreeMap<String, (u32, SocketAddr)>>,
+    /// Cancelled by [`Cluster::stop`]. No process starts afterwards.
     closed: CancellationToken,
-    /// Cancelled when it is wished that it stops: from then on nobody waits for who may come.
+    /// Cancelled when shutdown is requested. Ends the wait for an alias.
     stop: CancellationToken,
-    /// Cancelled when stopping has to hurry.
+    /// Cancelled to skip the grace period.
     hurry: CancellationToken,
     _lock: File,
     _ports: Option<Arc<FreePorts>>,
@@ -88,31 +91,31 @@ impl Cluster {
         self.inner.closed.is_cancelled()
     }
 
-    /// Tells when there are other processes than before.
+    /// Notified when a process is added, removed or moved.
     pub(crate) fn changes(&self) -> watch::Receiver<()> {
         self.inner.changes.subscribe()
     }
 
-    /// Where the processes' logs are, one file each.
+    /// The directory with each process's log file.
     pub fn logs(&self) -> &Path {
         &self.inner.logs
     }
 
-    /// Where clients and tools find the cluster.
+    /// The addresses for clients and tools.
     pub fn endpoints(&self) -> Endpoints {
         Endpoints::of(&self.file())
     }
 
-    /// Ends a process at once, as a crash would (SIGKILL), and waits until it is gone. Tells its name, which differs from
-    /// the argument if that is an alias such as `product-leader`.
+    /// Sends SIGKILL and waits for the exit. Returns the process's name, which differs from `name` for an
+    /// alias such as `product-leader`.
     ///
     /// # Errors
-    /// There is no such process, or it does not run.
+    /// The process is unknown or not running.
     pub async fn kill(&self, name: &str) -> Result<String, ClusterError> {
         self.end(name, Duration::ZERO).await
     }
 
-    /// Ends a process at once, and does not wait until it is gone. Tells a moment just before the signal was sent.
+    /// Sends SIGKILL without waiting for the exit. Returns the instant just before the signal.
     pub(crate) async fn strike(&self, name: &str) -> Result<Instant, ClusterError> {
         let process = self.running(name).await?;
         let struck = Instant::now();
@@ -120,26 +123,26 @@ impl Cluster {
         Ok(struck)
     }
 
-    /// What a process has logged.
+    /// Reads a process's log.
     pub(crate) fn log_of(&self, name: &str) -> Result<String, ClusterError> {
         let log = self.named(name)?.spec.log.clone();
         std::fs::read_to_string(&log).map_err(ClusterError::io("read", &log))
     }
 
-    /// Tells a process to stop (SIGTERM) and waits until it has; kills it if it takes too long.
+    /// Sends SIGTERM and waits for the exit. Sends SIGKILL after [`GRACE`].
     ///
     /// # Errors
-    /// There is no such process, or it does not run.
+    /// The process is unknown or not running.
     pub async fn terminate(&self, name: &str) -> Result<String, ClusterError> {
         self.end(name, GRACE).await
     }
 
     async fn end(&self, name: &str, grace: Duration) -> Result<String, ClusterError> {
         let process = self.find(name).await?;
-        // It may give up by itself in this very moment, or have done so.
+        // Set first: it may be failing on its own right now, and must not be restarted.
         process.held_down.store(true, Ordering::Relaxed);
         if process.life().pid().is_none() {
-            // Who is told that it does not run may go on to move its files: a start that is under way is waited for.
+            // Wait for a start in flight, since a caller that gets `NotRunning` may go on to move the files.
             drop(self.inner.setting_aside.lock().await);
             if process.life().pid().is_none() {
                 return Err(ClusterError::NotRunning { name: process.spec.name.clone() });
@@ -150,10 +153,10 @@ impl Cluster {
         Ok(process.spec.name.clone())
     }
 
-    /// Makes a process stand still (SIGSTOP).
+    /// Freezes a process with SIGSTOP.
     ///
     /// # Errors
-    /// There is no such process, or it does not run.
+    /// The process is unknown or not running.
     pub async fn pause(&self, name: &str) -> Result<String, ClusterError> {
         let process = self.running(name).await?;
         process.signal(Signal::SIGSTOP).await?;
@@ -161,39 +164,40 @@ impl Cluster {
         Ok(process.spec.name.clone())
     }
 
-    /// Lets a process that stands still go on (SIGCONT). An alias means the process that was last paused by it: by now another one
-    /// may play that part.
+    /// Resumes a process with SIGCONT. An alias means the process last paused under it, since another may
+    /// hold the role by now.
     ///
     /// # Errors
-    /// There is no such process, or it is not paused.
+    /// The process is unknown or not paused.
     pub async fn resume(&self, name: &str) -> Result<String, ClusterError> {
         let process = match Alias::parse(name) {
-            Some(alias) => self.last_stopped_as(alias, Process::stands_still).ok_or_else(|| {
-                let own = self.own().into_iter().filter(|process| process.stands_still());
-                let paused = own.map(|process| process.spec.name.clone()).collect();
+            Some(alias) => self.last_stopped_as(alias, Process::is_frozen).ok_or_else(|| {
+                let local = self.local().into_iter().filter(|process| process.is_frozen());
+                let paused = local.map(|process| process.spec.name.clone()).collect();
                 ClusterError::NobodyPausedAs { alias: alias.as_str(), paused }
             })?,
             None => self.running(name).await?,
         };
-        if !process.stands_still() {
+        if !process.is_frozen() {
             return Err(ClusterError::NotPaused { name: process.spec.name.clone() });
         }
         process.resume().await?;
         Ok(process.spec.name.clone())
     }
 
-    /// Starts a process again, after telling it to stop if it runs. Does not wait until it is ready: for a database node
-    /// that needs a majority of its group, too. [`Cluster::wait_ready_of`] waits. An alias means the process that was last paused or
-    /// ended by it, if it still is; else the one that plays the part now.
+    /// Restarts a process, stopping it gracefully if it is running. An alias means the process last paused or
+    /// killed under it, if that is still paused or down, and otherwise the current holder of the role.
+    ///
+    /// Does not wait for readiness, which for a database node needs a quorum: see [`Cluster::wait_ready_of`].
     ///
     /// # Errors
-    /// There is no such process, or it can't be started.
+    /// The process is unknown or can't be started.
     pub async fn restart(&self, name: &str) -> Result<String, ClusterError> {
         let process = self.named(&self.resolve_stopped(name).await?)?;
         if process.life().pid().is_some() {
             process.end(GRACE).await?;
         }
-        let _none_is_set_aside = self.inner.setting_aside.lock().await;
+        let _start_guard = self.inner.setting_aside.lock().await;
         // It may have been moved, removed or started meanwhile.
         let process = self.named(&process.spec.name)?;
         if process.life().pid().is_none() {
@@ -203,62 +207,62 @@ impl Cluster {
         Ok(process.spec.name.clone())
     }
 
-    /// Starts a process that has ended, unless somebody else has done so, or has wanted to end it since.
-    pub(crate) async fn start_again(&self, name: &str) -> Result<(), ClusterError> {
-        let _none_is_set_aside = self.inner.setting_aside.lock().await;
+    /// Starts an exited process, unless it has been restarted or told to stop since.
+    pub(crate) async fn restart_failed(&self, name: &str) -> Result<(), ClusterError> {
+        let _start_guard = self.inner.setting_aside.lock().await;
         let process = self.named(name)?;
         if process.held_down.load(Ordering::Relaxed) { Ok(()) } else { process.start().await }
     }
 
-    /// The name of the process that is called so, or that plays the part of that name at the moment. While nobody does, but
-    /// somebody soon may, it waits for up to 15 s.
+    /// Resolves a name or alias to a process name. Waits up to 15 s for a vacant role that can still be
+    /// filled.
     ///
     /// # Errors
-    /// There is no such process, or nobody plays that part.
+    /// The process is unknown, or the role stays vacant.
     pub async fn resolve(&self, name: &str) -> Result<String, ClusterError> {
         let Some(alias) = Alias::parse(name) else {
             return self.named(name).map(|process| process.spec.name.clone());
         };
-        let until = Instant::now() + VACANT_FOR_A_MOMENT;
+        let until = Instant::now() + ALIAS_TIMEOUT;
         loop {
             let status = self.status(Checksums::Skip).await;
             let resolved = resolve(alias, &status);
             let is_over = Instant::now() >= until || self.inner.stop.is_cancelled();
-            if resolved.is_ok() || is_over || !may_be_played(alias, &status) {
+            if resolved.is_ok() || is_over || !can_be_filled(alias, &status) {
                 return resolved;
             }
-            sleep(ASK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// The same for who wants to have a process back, or replaced: of a part, the process that was last paused or ended by its name
-    /// comes first, if it still is. Another one may play the part since, and be well.
+    /// Like `resolve`, but prefers the process that was stopped under the alias: restarting or replacing its
+    /// healthy successor would be a surprise.
     async fn resolve_stopped(&self, name: &str) -> Result<String, ClusterError> {
-        let is_still = |process: &Process| process.life().pid().is_none() || process.stands_still();
-        match Alias::parse(name).and_then(|alias| self.last_stopped_as(alias, is_still)) {
+        let is_stopped = |process: &Process| process.life().pid().is_none() || process.is_frozen();
+        match Alias::parse(name).and_then(|alias| self.last_stopped_as(alias, is_stopped)) {
             Some(process) => Ok(process.spec.name.clone()),
             None => self.resolve(name).await,
         }
     }
 
-    /// Of the processes that were paused or ended by the name of a part, and are as they shall be, the last one.
-    fn last_stopped_as(&self, alias: Alias, is_so: impl Fn(&Process) -> bool) -> Option<Arc<Process>> {
-        let stopped = self.own().into_iter().filter(|process| is_so(process));
+    /// The matching process that was most recently paused or killed under `alias`.
+    fn last_stopped_as(&self, alias: Alias, matches: impl Fn(&Process) -> bool) -> Option<Arc<Process>> {
+        let stopped = self.local().into_iter().filter(|process| matches(process));
         let stopped = stopped.filter_map(|process| Some((process.stopped_as(alias)?, process)));
         stopped.max_by_key(|(at, _)| *at).map(|(_, process)| process)
     }
 
-    /// The life of a process, to be watched.
+    /// Subscribes to a process's state.
     ///
     /// # Errors
-    /// No process has that name.
+    /// The process is unknown.
     pub fn watch(&self, name: &str) -> Result<watch::Receiver<Life>, ClusterError> {
         self.named(name).map(|process| process.watch())
     }
 
-    /// Whether a local process is stopped by a signal, whoever sent it.
+    /// Whether a local process is stopped by a signal from any sender.
     pub fn is_frozen(&self, name: &str) -> bool {
-        self.named(name).is_ok_and(|process| process.stands_still())
+        self.named(name).is_ok_and(|process| process.is_frozen())
     }
 
     /// Whether another machine's launcher has taken this node over.
@@ -266,27 +270,27 @@ impl Cluster {
         self.moved_to(name).is_some()
     }
 
-    /// The names of the processes that belong on this machine.
+    /// The names of the local processes.
     pub fn names(&self) -> Vec<String> {
-        self.own().iter().map(|process| process.spec.name.clone()).collect()
+        self.local().iter().map(|process| process.spec.name.clone()).collect()
     }
 
-    /// The processes that belong on this machine, by name and address: of one that is moved there is a new one.
+    /// Identifies the local processes. The address is included because a moved node is a new `Process`.
     pub(crate) fn named_addresses(&self) -> BTreeSet<(String, SocketAddr)> {
-        self.own().iter().map(|process| (process.spec.name.clone(), process.spec.address)).collect()
+        self.local().iter().map(|process| (process.spec.name.clone(), process.spec.address)).collect()
     }
 
     fn processes(&self) -> Vec<Arc<Process>> {
         self.inner.processes.read().clone()
     }
 
-    fn own(&self) -> Vec<Arc<Process>> {
-        let mut own = self.processes();
-        own.retain(|process| process.spec.place == Place::Here);
-        own
+    fn local(&self) -> Vec<Arc<Process>> {
+        let mut local = self.processes();
+        local.retain(|process| process.spec.place == Place::Here);
+        local
     }
 
-    /// Takes a process in, behind the others of its role.
+    /// Inserts a process after the others of its role.
     fn include(&self, process: &Arc<Process>) {
         logs::keep_bounded(process.spec.log.clone(), Arc::downgrade(process));
         let mut processes = self.inner.processes.write();
@@ -297,7 +301,6 @@ impl Cluster {
         self.inner.changes.send_replace(());
     }
 
-    /// Forgets a process: to the cluster it is none any more.
     fn exclude(&self, name: &str) {
         self.inner.processes.write().retain(|process| process.spec.name != name);
         self.inner.changes.send_replace(());
@@ -307,11 +310,11 @@ impl Cluster {
         let processes = self.processes();
         let found = processes.iter().find(|process| process.spec.name == name);
         let process = found.ok_or_else(|| {
-            let own = processes.iter().map(|process| process.spec.name.as_str());
+            let local = processes.iter().map(|process| process.spec.name.as_str());
             let aliases = Alias::ALL.iter().map(|alias| alias.as_str());
             ClusterError::NoSuchProcess {
                 name: name.into(),
-                known: own.chain(aliases).collect::<Vec<_>>().join(", "),
+                known: local.chain(aliases).collect::<Vec<_>>().join(", "),
             }
         })?;
         if process.spec.place == Place::Here {
@@ -333,7 +336,7 @@ impl Cluster {
     }
 }
 
-/// Where the launcher of a data directory keeps what belongs to its run: the lock and the control socket.
+/// The directory of the launcher's lock and control socket.
 pub(crate) fn run_directory(data: &Path) -> PathBuf {
     data.join("run")
 }

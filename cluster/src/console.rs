@@ -19,7 +19,7 @@ use crate::prober::Prober;
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(120);
 const AUDIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Where the cluster file comes from. A launcher's changes with the membership.
+/// The source of the cluster file. A launcher's file changes with the membership.
 pub(crate) enum Source {
     Launcher(Cluster),
     File(Arc<ClusterFile>),
@@ -40,7 +40,7 @@ impl Source {
     }
 }
 
-/// Fails on a taken port, so that no cluster is started in vain.
+/// Detects a taken port before the cluster is started.
 pub(crate) fn check_port(port: Option<u16>) -> anyhow::Result<()> {
     let Some(port) = port else { return Ok(()) };
     TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map(drop).with_context(|| cannot_listen(port))
@@ -104,7 +104,7 @@ impl Launcher for Cluster {
 
     async fn wipe(&self, name: &str) -> anyhow::Result<()> {
         self.replace_node(name, REJOIN_TIMEOUT).await?;
-        // Also what earlier wipes left behind when they timed out.
+        // Also deletes the leftovers of wipes that timed out.
         let (data, prefix) = (self.file().data.clone(), format!("{name}.replaced-"));
         let mut entries = tokio::fs::read_dir(data).await?;
         while let Some(entry) = entries.next_entry().await? {

@@ -1,40 +1,39 @@
-//! Which processors threads and processes run on: whoever measures a cluster from its own machine keeps off the processors that
-//! the cluster has, as a caller on another machine would.
+//! CPU affinity, which keeps a local load generator off the cluster's CPUs.
 
 use std::io;
 
-/// Some of this machine's processors, by the system's numbers.
+/// A set of CPUs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cores(Vec<usize>);
 
 impl Cores {
-    /// The processors that this thread may use, as two parts that have none in common; the first has one more if they are odd.
-    /// None: there is one only, or the system can't bind threads to processors.
+    /// Splits this thread's CPUs into two disjoint halves; the first gets the odd one. `None` with a single
+    /// CPU, or without affinity support.
     pub fn halves() -> Option<[Cores; 2]> {
         let mut all = system::get().ok()?;
         let rest = all.split_off(all.len().div_ceil(2));
         (!rest.is_empty()).then_some([Cores(all), Cores(rest)])
     }
 
-    /// How many there are.
+    /// The number of CPUs.
     pub fn count(&self) -> usize {
         self.0.len()
     }
 
-    /// From now on this thread, and whatever it starts, runs on these alone.
+    /// Pins this thread, and all that it later spawns, to these CPUs.
     ///
     /// # Errors
-    /// The system does not allow it.
+    /// The system refuses.
     pub fn stay(&self) -> io::Result<()> {
         system::set(&self.0)
     }
 
-    /// Does something with this thread on these alone: processes that it starts meanwhile are bound to them for good.
+    /// Pins this thread to these CPUs while `work` runs. Processes that it spawns stay pinned.
     ///
     /// # Errors
-    /// The system does not allow it, and then nothing is done; or what is done fails.
+    /// The system refuses, and `work` is not run; or `work` fails.
     pub fn meanwhile<T>(&self, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        let before = Back(system::get()?);
+        let before = AffinityGuard(system::get()?);
         self.stay()?;
         let done = work();
         drop(before);
@@ -42,10 +41,10 @@ impl Cores {
     }
 }
 
-/// Where a thread goes back to, also when what it did panics.
-struct Back(Vec<usize>);
+/// Restores a thread's affinity, also after a panic.
+struct AffinityGuard(Vec<usize>);
 
-impl Drop for Back {
+impl Drop for AffinityGuard {
     fn drop(&mut self) {
         if let Err(error) = system::set(&self.0) {
             tracing::warn!(%error, "could not move a thread off the cluster's CPUs");
@@ -97,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn halves_have_nothing_in_common_and_are_all_there_is() {
+    fn halves_partition_the_cpus() {
         let all = system::get().unwrap();
         match Cores::halves() {
             None => assert_eq!(all.len(), 1),
@@ -109,18 +108,18 @@ mod tests {
     }
 
     #[test]
-    fn a_process_stays_where_it_was_started_and_the_thread_goes_back() {
+    fn a_child_stays_pinned_and_the_threads_affinity_is_restored() {
         let before = system::get().unwrap();
         let one = Cores(vec![before[0]]);
-        let told = one.meanwhile(|| Command::new("nproc").env_remove("OMP_NUM_THREADS").output()).unwrap();
-        assert_eq!(String::from_utf8_lossy(&told.stdout).trim(), "1", "{told:?}");
+        let output = one.meanwhile(|| Command::new("nproc").env_remove("OMP_NUM_THREADS").output()).unwrap();
+        assert_eq!(String::from_utf8_lossy(&output.stdout).trim(), "1", "{output:?}");
         assert_eq!(system::get().unwrap(), before);
         one.meanwhile(|| -> io::Result<()> { Err(io::ErrorKind::Other.into()) }).unwrap_err();
         assert_eq!(system::get().unwrap(), before);
     }
 
     #[test]
-    fn nothing_is_started_where_it_may_not_run() {
+    fn work_is_skipped_if_pinning_fails() {
         let nowhere = Cores(vec![]);
         nowhere.meanwhile(|| -> io::Result<()> { panic!("it was started") }).unwrap_err();
     }

@@ -1,7 +1,6 @@
-//! One binary, every process of a cluster: what this one is to be, it learns from the name that it was called by.
+//! Multi-call binary: `argv[0]` selects the server to run.
 //!
-//! A launcher starts itself again under the name of the process that it wants, so one build holds all of them and they
-//! always fit together.
+//! The launcher re-executes itself under a server's name, so all processes are of the same build.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -9,8 +8,7 @@ use std::process::ExitCode;
 
 use agora_process::Role;
 
-/// Runs the process that this program was called as, if it was called by the name of one. Every program that starts
-/// clusters calls it first thing in `main`:
+/// Runs the server that `argv[0]` names, if any. A program that starts clusters must call it first in `main`:
 ///
 /// ```no_run
 /// fn main() -> std::process::ExitCode {

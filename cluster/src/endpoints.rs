@@ -1,9 +1,9 @@
-//! Where the outside finds a cluster.
+//! A cluster's addresses in printable form.
 
 use agora_net::Address;
 use agora_process::{ClusterFile, Endpoint};
 
-/// Where clients and tools find the cluster.
+/// The addresses for clients and tools.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoints {
     /// URLs of the buyer frontends.
@@ -19,7 +19,7 @@ pub struct Endpoints {
 }
 
 impl Endpoints {
-    /// Those of a cluster file.
+    /// Collects them from a cluster file.
     pub fn of(file: &ClusterFile) -> Self {
         let urls = |endpoints: &[Endpoint]| endpoints.iter().map(|e| file.url(e.address)).collect();
         let addresses =

@@ -1,4 +1,4 @@
-//! What can go wrong with a cluster, said so that the reader knows what to do next.
+//! The error type of the operator's commands and the launcher. Messages say what to do next.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,23 +8,23 @@ use std::time::Duration;
 use agora_net::Address;
 use agora_process::{ClusterFileError, Role};
 
-/// Why something could not be done with a cluster.
+/// A failed cluster operation.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
-    /// The cluster file is of no use.
+    /// The cluster file is unreadable or invalid.
     #[error(transparent)]
     File(#[from] ClusterFileError),
-    /// The operating system refused something.
+    /// A file operation failed.
     #[error("can't {what} {path}: {error}")]
     Io {
-        /// What was tried, as in "create".
+        /// The operation, such as "create".
         what: &'static str,
-        /// On which file or directory.
+        /// The file or directory.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         error: io::Error,
     },
-    /// Addresses that the cluster needs can't be listened on.
+    /// Required addresses can't be bound.
     #[error("{}; nothing was started", list(taken))]
     AddressTaken {
         /// All of them.
@@ -33,7 +33,7 @@ pub enum ClusterError {
     /// There are no free ports left.
     #[error("found no free ports on 127.0.0.1: {0}")]
     NoFreePorts(io::Error),
-    /// The base port leaves no room.
+    /// The base port is too high.
     #[error("base port {0} is too high: ports up to {1} are needed, and 65535 is the last one")]
     BasePort(u16, u32),
     /// Another launcher runs a cluster on this data.
@@ -44,64 +44,64 @@ pub enum ClusterError {
         /// The data directory.
         path: PathBuf,
     },
-    /// The launcher's socket can't lie there.
+    /// The data directory's path is too long for the control socket.
     #[error(
         "the path of the data directory, {0}, is too long for a socket in it; choose a shorter one (--data, TMPDIR)"
     )]
     PathTooLong(PathBuf),
-    /// None of the cluster file's processes has an address of this machine.
+    /// The cluster file has no local process.
     #[error(
         "none of the addresses in the cluster file belongs to this machine, so there is nothing to start"
     )]
     NothingLocal,
-    /// A process could not be started at all.
+    /// A process could not be spawned.
     #[error("can't start {name}: {error}")]
     Spawn {
         /// The process.
         name: String,
-        /// Why not.
+        /// The cause.
         error: io::Error,
     },
-    /// A process ended before it was ready.
+    /// A process exited before it was ready.
     #[error("{name} exited during startup ({how}); the end of its log {log}:\n{tail}")]
     DiedAtStart {
         /// The process.
         name: String,
-        /// How it ended.
+        /// Its exit status.
         how: String,
         /// Its log file.
         log: PathBuf,
-        /// The last lines of it.
+        /// The last lines of the log.
         tail: String,
     },
-    /// Processes live but were not ready in time.
+    /// Processes are running but were not ready in time.
     #[error("not ready after {}: {}", humantime::format_duration(*waited), missing.join("; "))]
     NotReady {
-        /// How long they were given.
+        /// The time waited.
         waited: Duration,
-        /// Which, and what each says.
+        /// Each process, with its reason.
         missing: Vec<String>,
     },
-    /// The caller wanted no more of it.
+    /// Shutdown was requested.
     #[error("interrupted: the cluster is being stopped")]
     Interrupted,
     /// No process has that name.
     #[error("unknown process \"{name}\"; expected one of {known}")]
     NoSuchProcess {
-        /// What was asked for.
+        /// The requested name.
         name: String,
-        /// What there is.
+        /// The valid names.
         known: String,
     },
-    /// An alias such as `product-leader` means no process at the moment.
+    /// No process holds the role of an alias such as `product-leader`.
     #[error("no process is currently \"{alias}\": {why}")]
     Unresolved {
         /// The alias.
         alias: &'static str,
-        /// Why nobody is.
+        /// The reason.
         why: String,
     },
-    /// It keeps no data that a group could bring back.
+    /// The process is not a database node.
     #[error("{name} is not a database node, so it has no replicated data")]
     NotADatabase {
         /// The process.
@@ -117,10 +117,10 @@ pub enum ClusterError {
         name: String,
         /// How many others are ready.
         ready: usize,
-        /// How many there are.
+        /// The size of the group.
         members: usize,
     },
-    /// A node's data directory is a whole disk.
+    /// A node's data directory is a mount point.
     #[error(
         "{} is a mount point and can't be renamed: stop the node, then move the contents away or mount \
          an empty disk there",
@@ -130,18 +130,18 @@ pub enum ClusterError {
         /// The directory.
         path: PathBuf,
     },
-    /// Nobody could find a node there.
+    /// Peers could not connect to this address.
     #[error("{at} is not an address that peers can connect to: give a specific host and port", at = Address(*address))]
     NoAddress {
         /// The address.
         address: SocketAddr,
     },
-    /// It is where it shall go.
+    /// The node already has the requested address.
     #[error("{name} is already at {at}; omit --address to replace it in place", at = Address(*address))]
     AlreadyThere {
         /// The node.
         name: String,
-        /// Where it is.
+        /// Its address.
         address: SocketAddr,
     },
     /// The address is that of another product node, which an earlier attempt may have added.
@@ -151,24 +151,24 @@ pub enum ClusterError {
         at = Address(*address)
     )]
     AddressOfPeer {
-        /// The node that was to go there.
+        /// The node to move.
         name: String,
         /// The address.
         address: SocketAddr,
-        /// Whose it is.
+        /// The node that has the address.
         other: String,
     },
     /// The address is that of another process.
     #[error("{at} is the address of {other}; choose another one for {name}", at = Address(*address))]
     AddressOfAnother {
-        /// The node that was to go there.
+        /// The node to move.
         name: String,
         /// The address.
         address: SocketAddr,
-        /// Whose it is.
+        /// The process that has the address.
         other: String,
     },
-    /// It is no process of this launcher, and lives.
+    /// The node is still running outside this launcher.
     #[error(
         "{name} still runs at {at}, outside this launcher: stop it there first with `agora kill \
          {name}`; nothing was changed",
@@ -177,20 +177,20 @@ pub enum ClusterError {
     StillRuns {
         /// The node.
         name: String,
-        /// Where it is.
+        /// Its address.
         address: SocketAddr,
     },
-    /// A product node is started by the launcher that moves it.
+    /// A product node must be moved by the launcher at its destination.
     #[error(
         "{at} is not on this machine: to move a product node, run this command on the destination \
          machine. (Its launcher needs a cluster file with at least one local process, such as a frontend)",
         at = Address(*address)
     )]
     NotOnThisMachine {
-        /// Where it shall go.
+        /// The destination.
         address: SocketAddr,
     },
-    /// The group would not let it go.
+    /// The group is too small to remove a node.
     #[error(
         "{name} can't be moved: a product group of {count} is too small, since tolerating one failure \
          takes 3 nodes. Add nodes first with `agora add-node`"
@@ -198,30 +198,30 @@ pub enum ClusterError {
     TooFewToMove {
         /// The node.
         name: String,
-        /// How many there are.
+        /// The size of the group.
         count: usize,
     },
-    /// The node that is to take the place of another is a member, and not yet all that it has to be.
+    /// The replacement has joined, but is still a learner or is not recorded in the cluster file.
     #[error(
         "{why}. {old} is still a member: once the new node is a voter, finish with `agora remove-node {old}`"
     )]
     MoveBegun {
-        /// The one that is to go.
+        /// The node to remove.
         old: String,
-        /// What the new one lacks.
+        /// The replacement's problem.
         why: Box<ClusterError>,
     },
-    /// There is a new node, and the old one is there, too.
+    /// The replacement was added, but the old node was not removed.
     #[error(
         "{new} was added to replace {old}, but {old} could not be removed: {why}. Finish with `agora \
          remove-node {old}`"
     )]
     HalfMoved {
-        /// The node that was to go.
+        /// The node to remove.
         old: String,
-        /// The one that has come.
+        /// The added node.
         new: String,
-        /// Why it did not go.
+        /// Why the removal failed.
         why: Box<ClusterError>,
     },
     /// Only the product group's members can be changed.
@@ -231,23 +231,23 @@ pub enum ClusterError {
          either"
     )]
     FixedMembers {
-        /// Which group.
+        /// The group.
         role: Role,
     },
-    /// There is room for no more.
+    /// The group has its maximum size.
     #[error(
         "the {role} database already has the maximum of {count} nodes: a larger quorum slows every write"
     )]
     GroupFull {
-        /// Which group.
+        /// The group.
         role: Role,
-        /// How many it has.
+        /// Its size.
         count: usize,
     },
-    /// One change of the members at a time.
+    /// Another membership change is in progress.
     #[error("another membership change is in progress; retry when it has finished")]
     ChangeUnderWay,
-    /// The data directory has another cluster, of which something would be forgotten.
+    /// The data directory records membership changes of another cluster, which would be lost.
     #[error(
         "{path} belongs to the cluster \"{kept}\" and records membership changes; for \"{given}\" choose \
          another --data directory, or move this one aside"
@@ -255,12 +255,12 @@ pub enum ClusterError {
     AnotherCluster {
         /// The data directory's own file.
         path: PathBuf,
-        /// The cluster that is kept there.
+        /// The cluster in the data directory.
         kept: String,
-        /// The one that was to be started.
+        /// The requested cluster.
         given: String,
     },
-    /// Two files tell different stories of a cluster.
+    /// Two cluster files record different membership changes.
     #[error(
         "the given cluster file and {path} have diverged: both record product membership changes, but \
          not the same {changes} changes. Use only the file that matches the group (`agora status` shows \
@@ -269,20 +269,20 @@ pub enum ClusterError {
     ChangedApart {
         /// The data directory's own file.
         path: PathBuf,
-        /// How many there were.
+        /// The number of changes in each.
         changes: u64,
     },
-    /// The group said no.
+    /// The group refused a membership change.
     #[error("{name} can't be {what} its group: {why}")]
     GroupRefuses {
         /// The node.
         name: String,
-        /// What was to be done, as in "added to".
+        /// The change, such as "added to".
         what: &'static str,
-        /// Why not.
+        /// The reason.
         why: String,
     },
-    /// The group did not say.
+    /// The outcome of a membership change is unknown.
     #[error(
         "{name} was not {what} its group within {}: {why}. The change may still commit; repeat the \
          command with the name {name} to find out",
@@ -291,14 +291,14 @@ pub enum ClusterError {
     Undecided {
         /// The node.
         name: String,
-        /// What was to be done, as in "added to".
+        /// The change, such as "added to".
         what: &'static str,
-        /// For how long.
+        /// The time waited.
         waited: Duration,
-        /// What was said last.
+        /// The last error.
         why: String,
     },
-    /// A new node is a member, and the cluster's file does not say so.
+    /// A node was added, but the cluster file could not be updated.
     #[error(
         "{name} was added and is running, but {why}. Once that is fixed, the next membership change \
          records it. If the cluster restarts before then, it omits {name}: `agora add-node product \
@@ -307,10 +307,10 @@ pub enum ClusterError {
     NotWrittenDown {
         /// The node.
         name: String,
-        /// What went wrong.
+        /// The cause.
         why: Box<ClusterError>,
     },
-    /// A new node is a member, and has no vote yet.
+    /// A node was added, but is still a learner.
     #[error(
         "{name} was added, but is still a learner after {}: {says}. `agora status` shows when it has \
          caught up; `agora remove-node {name}` removes it",
@@ -319,9 +319,9 @@ pub enum ClusterError {
     StillLearning {
         /// The node.
         name: String,
-        /// For how long it was waited.
+        /// The time waited.
         waited: Duration,
-        /// What it says.
+        /// Why it is not ready.
         says: String,
     },
     /// There is no port for a new node.
@@ -332,24 +332,24 @@ pub enum ClusterError {
         /// How many were tried.
         tried: u16,
     },
-    /// The process must run for this, and doesn't.
+    /// The process is not running.
     #[error("{name} is not running")]
     NotRunning {
         /// The process.
         name: String,
     },
-    /// The process goes on already.
+    /// The process is not paused.
     #[error("{name} is not paused")]
     NotPaused {
         /// The process.
         name: String,
     },
-    /// No process stands still that was paused by the name of a part.
+    /// No process that was paused under this alias is still paused.
     #[error("no process that was paused as \"{alias}\" is still paused; {}", paused_now(paused))]
     NobodyPausedAs {
-        /// The part.
+        /// The alias.
         alias: &'static str,
-        /// Who is paused.
+        /// The paused processes.
         paused: Vec<String>,
     },
     /// The process runs on another machine.
@@ -357,7 +357,7 @@ pub enum ClusterError {
     Elsewhere {
         /// The process.
         name: String,
-        /// Where it is.
+        /// Its address.
         address: SocketAddr,
     },
     /// A signal could not be sent.
@@ -365,19 +365,19 @@ pub enum ClusterError {
     Signal {
         /// The process.
         name: String,
-        /// Why not.
+        /// The cause.
         error: io::Error,
     },
 }
 
-/// An address that can't be listened on, and who needs it.
+/// An address that can't be bound.
 #[derive(Debug)]
 pub struct Taken {
     /// The process that needs it.
     pub name: String,
     /// The address.
     pub address: SocketAddr,
-    /// What the operating system says.
+    /// The error from `bind`.
     pub error: io::Error,
 }
 
@@ -394,7 +394,7 @@ impl std::fmt::Display for Taken {
     }
 }
 
-/// The first few, and how many more there are: when another cluster runs, it is all of them.
+/// Abbreviated, because a conflict with another cluster involves every address.
 fn list(taken: &[Taken]) -> String {
     const SHOWN: usize = 3;
     let mut shown: Vec<String> = taken.iter().take(SHOWN).map(Taken::to_string).collect();

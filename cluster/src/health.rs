@@ -1,4 +1,4 @@
-//! What a status means: whether the cluster serves, and what to do if not.
+//! Derives the cluster's health, and remedies, from its status.
 
 use agora_process::Role;
 use serde::Serialize;
@@ -6,7 +6,7 @@ use serde::Serialize;
 use crate::checkup::Checkup;
 use crate::status::{ClusterStatus, Condition, ProcessStatus};
 
-/// Its value is the exit status of `health`.
+/// The severity. Its value is the exit status of `health`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Level {
@@ -21,7 +21,7 @@ pub(crate) struct Health {
     pub level: Level,
     /// Causes only, the worst first.
     pub problems: Vec<String>,
-    /// What needs attention soon. It does not affect the level.
+    /// Issues that need attention soon, but do not affect the level.
     pub warnings: Vec<String>,
 }
 
@@ -41,7 +41,7 @@ impl Health {
         }
     }
 
-    /// Nobody could be asked. `Degraded` would claim that the cluster serves.
+    /// The health when no status is available. `Degraded` would claim that the cluster serves.
     pub fn unknown(error: anyhow::Error) -> Self {
         Health { level: Level::Unavailable, problems: vec![format!("{error:#}")], warnings: Vec::new() }
     }
@@ -117,7 +117,7 @@ fn database(status: &ClusterStatus, role: Role) -> Option<(Level, String)> {
 }
 
 fn tier(status: &ClusterStatus, role: Role) -> Option<(Level, String)> {
-    let (well, unwell): (Vec<_>, Vec<_>) =
+    let (healthy, unhealthy): (Vec<_>, Vec<_>) =
         of_role(status, role).partition(|process| process.ready || waits_for_database(status, process));
     let what = match role {
         Role::Customer | Role::Product => "database",
@@ -129,15 +129,16 @@ fn tier(status: &ClusterStatus, role: Role) -> Option<(Level, String)> {
         Condition::Paused => "resume",
         Condition::Up | Condition::Elsewhere | Condition::Silent => "check",
     };
-    let mut problem = format!("{role} {what}: {} of {} ready", well.len(), well.len() + unwell.len());
+    let mut problem =
+        format!("{role} {what}: {} of {} ready", healthy.len(), healthy.len() + unhealthy.len());
     for verb in ["restart", "resume", "check"] {
-        let concerned: Vec<_> = unwell.iter().copied().filter(|process| remedy(process) == verb).collect();
+        let concerned: Vec<_> = unhealthy.iter().copied().filter(|process| remedy(process) == verb).collect();
         if !concerned.is_empty() {
             problem += &format!("; {verb} {}", names(&concerned));
         }
     }
-    let level = if well.is_empty() { Level::Unavailable } else { Level::Degraded };
-    (!unwell.is_empty()).then_some((level, problem))
+    let level = if healthy.is_empty() { Level::Unavailable } else { Level::Degraded };
+    (!unhealthy.is_empty()).then_some((level, problem))
 }
 
 fn of_role(status: &ClusterStatus, role: Role) -> impl Iterator<Item = &ProcessStatus> {

@@ -1,4 +1,4 @@
-//! The processes' log files: the end of one for an error message, and a bound on all of them.
+//! Log rotation, and log tails for error messages.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -6,18 +6,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Weak;
 use std::time::Duration;
 
-/// A log that grows beyond this is moved to `NAME.log.1`, in place of an older one.
+/// A larger log is rotated to `NAME.log.1`, replacing the previous one.
 const MAX_BYTES: u64 = 64 << 20;
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const TAIL_LINES: usize = 12;
 const TAIL_BYTES: u64 = 8 << 10;
 
-/// How long a log is now.
 pub(crate) fn length(log: &Path) -> u64 {
     std::fs::metadata(log).map_or(0, |metadata| metadata.len())
 }
 
-/// The last lines of a log, of those after the first `skip` bytes, indented, for people.
+/// The last lines after the first `skip` bytes, indented.
 pub(crate) fn tail(log: &Path, skip: u64) -> String {
     match read_tail(log, skip) {
         Ok(text) if text.trim().is_empty() => "  (the log is empty)".to_owned(),
@@ -33,7 +32,7 @@ pub(crate) fn tail(log: &Path, skip: u64) -> String {
 fn read_tail(log: &Path, skip: u64) -> io::Result<String> {
     let mut file = File::open(log)?;
     let length = file.metadata()?.len();
-    // It may have been emptied since.
+    // It may have been rotated since.
     let skip = if skip > length { 0 } else { skip };
     file.seek(SeekFrom::Start(length.saturating_sub(TAIL_BYTES).max(skip)))?;
     let mut bytes = Vec::new();
@@ -41,24 +40,23 @@ fn read_tail(log: &Path, skip: u64) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Keeps a log below its bound for as long as its owner lives.
+/// Rotates a log periodically until `owner` is dropped.
 pub(crate) fn keep_bounded<T: Send + Sync + 'static>(log: PathBuf, owner: Weak<T>) {
     tokio::spawn(async move {
         while owner.strong_count() > 0 {
             let log = log.clone();
-            let turned = tokio::task::spawn_blocking(move || turn(&log, MAX_BYTES));
-            if let Ok(Err(error)) = turned.await {
+            let rotated = tokio::task::spawn_blocking(move || rotate(&log, MAX_BYTES));
+            if let Ok(Err(error)) = rotated.await {
                 tracing::warn!(%error, "can't rotate the log files");
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     });
 }
 
-/// Copies a log that is too large aside and empties it. The process goes on writing to the same file: it appends, so
-/// it needs not be told. Lines written during the copy may be lost; and all are if there is no room for the copy, since others need
-/// what is left.
-fn turn(log: &Path, max_bytes: u64) -> io::Result<()> {
+/// Rotates like logrotate's `copytruncate`, so the appending writer need not reopen the file. Lines written
+/// during the copy may be lost. It truncates even if the copy fails, since the databases need the disk space.
+fn rotate(log: &Path, max_bytes: u64) -> io::Result<()> {
     match std::fs::metadata(log) {
         Ok(metadata) if metadata.len() > max_bytes => {
             let aside = log.with_extension("log.1");
@@ -93,19 +91,19 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_does_not_exist_is_said_so() {
+    fn a_missing_log_is_reported() {
         assert!(tail(Path::new("/nonexistent/x.log"), 0).contains("can't be read"));
     }
 
     #[test]
-    fn a_large_log_is_moved_aside_and_its_writer_goes_on() {
+    fn rotation_keeps_the_writer_working() {
         let directory = tempfile::tempdir().unwrap();
         let log = directory.path().join("x.log");
         let mut writer = OpenOptions::new().create(true).append(true).open(&log).unwrap();
         writer.write_all(b"before\n").unwrap();
-        turn(&log, 100).unwrap();
+        rotate(&log, 100).unwrap();
         assert_eq!(std::fs::read(&log).unwrap(), b"before\n");
-        turn(&log, 3).unwrap();
+        rotate(&log, 3).unwrap();
         writer.write_all(b"after\n").unwrap();
         assert_eq!(std::fs::read(directory.path().join("x.log.1")).unwrap(), b"before\n");
         assert_eq!(std::fs::read(&log).unwrap(), b"after\n");
@@ -113,12 +111,12 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_can_t_be_copied_is_emptied_all_the_same() {
+    fn a_log_is_truncated_even_if_the_copy_fails() {
         let directory = tempfile::tempdir().unwrap();
         let log = directory.path().join("x.log");
         std::fs::write(&log, "before\n").unwrap();
         std::fs::create_dir(directory.path().join("x.log.1")).unwrap();
-        turn(&log, 3).unwrap_err();
+        rotate(&log, 3).unwrap_err();
         assert_eq!(length(&log), 0);
     }
 }

@@ -1,4 +1,4 @@
-//! The `cluster` program; and, called by another name, any process of a cluster.
+//! The `cluster` program. Under a server's name it runs that server.
 
 use std::process::ExitCode;
 

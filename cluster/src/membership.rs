@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep};
 use crate::error::ClusterError;
 use crate::prober::Prober;
 
-/// How long the group may take to decide.
-pub(crate) const DECIDES_WITHIN: Duration = Duration::from_secs(60);
+/// Time limit for a membership change to commit.
+pub(crate) const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The members that any of these nodes knows of, with repeats.
@@ -26,7 +26,7 @@ pub(crate) async fn known_members(prober: &Prober, nodes: &[Endpoint]) -> Vec<Ra
     statuses.await.into_iter().flatten().flat_map(members).collect()
 }
 
-/// Asks one node after the other, until one reports the group's decision.
+/// Proposes a change through each node in turn, until one reports the group's decision.
 pub(crate) async fn propose(
     prober: &Prober,
     nodes: impl Fn() -> Vec<Endpoint>,

@@ -1,12 +1,11 @@
-//! Names that people use for processes: their own (`product-2`), or a part that one of them plays at the moment
-//! (`product-leader`).
+//! Aliases, such as `product-leader`, that name a process by its current role.
 
 use agora_process::Role;
 
 use crate::error::ClusterError;
 use crate::status::{ClusterStatus, Condition, ProcessStatus};
 
-/// A part that some process plays at the moment.
+/// A role that identifies a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Alias {
     /// The leader of the product group.
@@ -18,10 +17,10 @@ pub enum Alias {
 }
 
 impl Alias {
-    /// All of them.
+    /// All aliases.
     pub const ALL: [Alias; 3] = [Alias::ProductLeader, Alias::ProductFollower, Alias::CustomerSequencer];
 
-    /// As people write it.
+    /// The name on the command line.
     pub fn as_str(self) -> &'static str {
         match self {
             Alias::ProductLeader => "product-leader",
@@ -30,12 +29,11 @@ impl Alias {
         }
     }
 
-    /// The alias of that name, if it is one.
+    /// Parses a name as an alias.
     pub fn parse(name: &str) -> Option<Alias> {
         Alias::ALL.into_iter().find(|alias| alias.as_str() == name)
     }
 
-    /// What those are who may play it.
     fn role(self) -> Role {
         match self {
             Alias::ProductLeader | Alias::ProductFollower => Role::Product,
@@ -45,34 +43,34 @@ impl Alias {
 }
 
 impl ClusterStatus {
-    /// The leader of the product group, if it lives and any live node names it.
+    /// The product leader according to the live nodes, if it is alive itself.
     pub fn product_leader(&self) -> Option<&str> {
         self.named_by_latest(Role::Product, |node| node.leader.as_deref())
     }
 
-    /// The customer node whose turn it is to order the next write, if it lives and any live node names it.
+    /// The sequencer of the next slot according to the live customer nodes, if it is alive itself.
     pub fn customer_sequencer(&self) -> Option<&str> {
         self.named_by_latest(Role::Customer, |node| node.next_owner.as_deref())
     }
 
-    /// Whom the live node names that is furthest ahead: others may not have heard yet.
+    /// Trusts the live node with the highest epoch or term, since the others may be stale.
     fn named_by_latest(&self, role: Role, named: fn(&ProcessStatus) -> Option<&str>) -> Option<&str> {
         let naming = self.live(role).filter(|node| named(node).is_some());
         let name = naming.max_by_key(|node| node.epoch_or_term()).and_then(named)?;
         self.live(role).any(|node| node.name == name).then_some(name)
     }
 
-    /// Those that live, on whatever machine.
+    /// Includes remote nodes.
     fn live(&self, role: Role) -> impl Iterator<Item = &ProcessStatus> {
-        let lives = |node: &ProcessStatus| match node.condition {
+        let is_alive = |node: &ProcessStatus| match node.condition {
             Condition::Elsewhere => node.ready,
             condition => condition == Condition::Up,
         };
-        self.processes.iter().filter(move |node| node.role == role && lives(node))
+        self.processes.iter().filter(move |node| node.role == role && is_alive(node))
     }
 }
 
-/// Who plays the part, as the nodes tell.
+/// The name of the process that holds this role.
 pub(crate) fn resolve(alias: Alias, status: &ClusterStatus) -> Result<String, ClusterError> {
     let unresolved = |why: &str| ClusterError::Unresolved { alias: alias.as_str(), why: why.to_owned() };
     let leader =
@@ -82,7 +80,7 @@ pub(crate) fn resolve(alias: Alias, status: &ClusterStatus) -> Result<String, Cl
         Alias::ProductFollower => {
             let leader = leader()?;
             let followers = status.live(Role::Product).filter(|node| node.name != leader && node.ready);
-            // One of this machine can be steered from here.
+            // Prefer a local one, which this launcher can signal.
             let follower = followers.min_by_key(|node| node.condition == Condition::Elsewhere);
             follower
                 .map(|node| node.name.as_str())
@@ -95,11 +93,11 @@ pub(crate) fn resolve(alias: Alias, status: &ClusterStatus) -> Result<String, Cl
     Ok(name.to_owned())
 }
 
-/// Whether somebody may soon play a part that nobody plays now: a majority runs, and besides a leader there is another one.
-pub(crate) fn may_be_played(alias: Alias, status: &ClusterStatus) -> bool {
+/// Whether a vacant role can still be filled: a majority is running, and for a follower at least two nodes.
+pub(crate) fn can_be_filled(alias: Alias, status: &ClusterStatus) -> bool {
     let nodes = || status.processes.iter().filter(|node| node.role == alias.role());
-    let stands = |node: &&ProcessStatus| matches!(node.condition, Condition::Dead | Condition::Paused);
-    let running = nodes().filter(|node| !stands(node)).count();
+    let is_stopped = |node: &&ProcessStatus| matches!(node.condition, Condition::Dead | Condition::Paused);
+    let running = nodes().filter(|node| !is_stopped(node)).count();
     running > nodes().count() / 2 && (alias != Alias::ProductFollower || running > 1)
 }
 
@@ -123,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_is_whom_the_node_with_the_highest_term_names() {
+    fn the_highest_term_decides_the_leader() {
         let nodes = vec![
             node("product-1", Role::Product, 3, Some("product-1")),
             node("product-2", Role::Product, 4, Some("product-2")),
@@ -135,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_leader_is_nobody() {
+    fn a_dead_leader_does_not_resolve() {
         let mut nodes = vec![
             node("product-1", Role::Product, 3, Some("product-1")),
             node("product-2", Role::Product, 3, Some("product-1")),
@@ -146,22 +144,22 @@ mod tests {
     }
 
     #[test]
-    fn a_part_is_vacant_for_a_moment_only_while_a_majority_runs() {
+    fn a_role_can_be_filled_only_while_a_majority_runs() {
         let mut status =
             status((1..=3).map(|n| node(&format!("product-{n}"), Role::Product, 3, None)).collect());
         status.processes[0].set_condition(Condition::Dead);
-        assert!(may_be_played(Alias::ProductLeader, &status));
-        assert!(may_be_played(Alias::ProductFollower, &status));
-        assert!(!may_be_played(Alias::CustomerSequencer, &status));
+        assert!(can_be_filled(Alias::ProductLeader, &status));
+        assert!(can_be_filled(Alias::ProductFollower, &status));
+        assert!(!can_be_filled(Alias::CustomerSequencer, &status));
         status.processes[1].set_condition(Condition::Paused);
-        assert!(!may_be_played(Alias::ProductLeader, &status));
+        assert!(!can_be_filled(Alias::ProductLeader, &status));
         status.processes.drain(..2);
-        assert!(may_be_played(Alias::ProductLeader, &status));
-        assert!(!may_be_played(Alias::ProductFollower, &status), "the leader has no live follower");
+        assert!(can_be_filled(Alias::ProductLeader, &status));
+        assert!(!can_be_filled(Alias::ProductFollower, &status), "the leader has no live follower");
     }
 
     #[test]
-    fn whoever_lives_on_another_machine_plays_its_part_too() {
+    fn remote_nodes_resolve_but_local_followers_are_preferred() {
         let mut nodes: Vec<_> =
             (1..=3).map(|n| node(&format!("product-{n}"), Role::Product, 3, Some("product-1"))).collect();
         nodes[0].set_condition(Condition::Elsewhere);
@@ -181,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn every_alias_is_read_back_from_its_name() {
+    fn aliases_round_trip() {
         for alias in Alias::ALL {
             assert_eq!(Alias::parse(alias.as_str()), Some(alias));
         }

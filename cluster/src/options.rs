@@ -1,4 +1,4 @@
-//! Which cluster to start, and how.
+//! Launch options.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,36 +12,35 @@ use crate::cores::Cores;
 use crate::error::ClusterError;
 use crate::plan::{self, Ports};
 
-/// How long a cluster may take to get ready, unless told otherwise.
+/// The default of [`StartOptions::ready_within`].
 pub const READY_WITHIN: Duration = Duration::from_secs(30);
 
-/// Which cluster to start, and how.
+/// Options for starting a cluster.
 #[derive(Clone, Debug)]
 pub struct StartOptions {
     /// Its processes, addresses, data directory and tuning.
     pub file: ClusterFile,
-    /// What some of the processes, by their names, read instead of the file: the same cluster at other addresses, such as those
-    /// of proxies in between.
+    /// Overrides of `file` by process name: the same cluster at other addresses, such as those of proxies.
     pub views: BTreeMap<String, ClusterFile>,
-    /// The program that the processes are started from: one that begins with [`dispatch`](crate::dispatch).
-    /// `None`: the program that runs now.
+    /// The executable of the processes, whose `main` must call `agora_cluster::dispatch` first. Defaults to
+    /// the current one.
     pub program: Option<PathBuf>,
-    /// The claim to the file's ports, if they are free ones.
+    /// The reservation of the file's ports, with [`Ports::Free`].
     pub ports: Option<Arc<FreePorts>>,
-    /// The processors that its processes run on [default: all that this one may use].
+    /// The CPUs for the processes. Defaults to those of the launcher.
     pub cores: Option<Cores>,
-    /// How long it may take to get ready.
+    /// Time limit for the cluster to become ready.
     pub ready_within: Duration,
-    /// What the caller is told meanwhile: to stop, and then the start ends and what was started is stopped; to hurry, and then
-    /// [`Cluster::stop`](crate::Cluster::stop) kills instead of waiting.
+    /// Shutdown signals. `stop` aborts the startup, and `hurry` makes [`Cluster::stop`](crate::Cluster::stop)
+    /// kill instead of waiting.
     pub shutdown: Shutdown,
 }
 
 impl StartOptions {
-    /// The standard cluster on this machine.
+    /// Options for the standard cluster on this machine.
     ///
     /// # Errors
-    /// There is no room for its ports.
+    /// The base port is too high, or there are too few free ports.
     pub fn standard(data: impl Into<PathBuf>, ports: Ports) -> Result<Self, ClusterError> {
         match ports {
             Ports::Base(base) => Ok(Self::from_file(plan::standard(base, data.into())?)),
@@ -63,7 +62,7 @@ impl StartOptions {
         Ok(())
     }
 
-    /// The cluster of a cluster file: those of its processes whose addresses belong to this machine.
+    /// Options that start the local processes of a cluster file.
     pub fn from_file(file: ClusterFile) -> Self {
         StartOptions {
             file,

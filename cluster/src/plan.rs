@@ -1,4 +1,4 @@
-//! Which process listens where: fixed ports for people, free ones for experiments.
+//! The standard port layout, and checks for whether an address is local and free.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -13,14 +13,14 @@ use crate::error::{ClusterError, Taken};
 /// How a standard cluster on this machine chooses its ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ports {
-    /// Any that are free, and that no other cluster chooses while this one is there.
+    /// Free ports, reserved against other clusters for the lifetime of this one.
     Free,
-    /// Fixed ones, shifted so that 7000 becomes this base: customer nodes base+101.., product nodes base+201..,
-    /// the financial service base+1000, sellers base+1101.., buyers base+1201...
+    /// Fixed ports: customer nodes from base+101, product nodes from base+201, the financial service at
+    /// base+1000, sellers from base+1101 and buyers from base+1201.
     Base(u16),
 }
 
-/// The base of the ports that `up` takes unless told otherwise: customer nodes at 7101, buyers at 8201.
+/// The default base port, which puts customer nodes at 7101 and buyers at 8201.
 pub const STANDARD_BASE: u16 = 7000;
 
 const CUSTOMER_OFFSET: u32 = 101;
@@ -29,20 +29,18 @@ const FINANCIAL_OFFSET: u32 = 1000;
 const SELLER_OFFSET: u32 = 1101;
 const BUYER_OFFSET: u32 = 1201;
 
-/// The highest base at which there is room for the standard cluster: its last buyer's port is the last one that there is.
+/// The highest base port, which puts the last buyer frontend at 65535.
 pub const HIGHEST_BASE: u16 = u16::MAX - 1204;
 
-/// An address that is taken for longer is somebody's.
-const TAKEN_FOR_A_MOMENT: Duration = Duration::from_millis(500);
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const BIND_TIMEOUT: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Processes of the standard cluster.
 const STANDARD_PROCESSES: u16 = 19;
 
 /// The cluster file of the standard cluster on this machine, with fixed ports.
 ///
 /// # Errors
-/// There is no room for its ports.
+/// The base port is too high.
 pub fn standard(base: u16, data: PathBuf) -> Result<ClusterFile, ClusterError> {
     let mut file = standard_cluster(data, || local(0));
     let highest = u32::from(base) + BUYER_OFFSET + file.buyer.len() as u32 - 1;
@@ -53,13 +51,13 @@ pub fn standard(base: u16, data: PathBuf) -> Result<ClusterFile, ClusterError> {
     Ok(file)
 }
 
-/// The same with free ports, and the claim to them.
+/// Like [`standard`], on free ports. Also returns their reservation.
 ///
 /// # Errors
-/// There are none.
+/// There are too few free ports.
 pub(crate) fn standard_on_free_ports(data: PathBuf) -> Result<(ClusterFile, FreePorts), ClusterError> {
     let mut ports = FreePorts::claim(STANDARD_PROCESSES).map_err(ClusterError::NoFreePorts)?;
-    // Should there be more processes than that, two with port 0 are refused as a cluster.
+    // If the reservation were too small, validation would reject the duplicate port 0.
     let file = standard_cluster(data, || ports.next().unwrap_or(local(0)));
     Ok((file, ports))
 }
@@ -86,7 +84,7 @@ pub(crate) fn is_local(address: SocketAddr) -> bool {
     local_socket(address).is_some()
 }
 
-/// What an address resolves to on this machine.
+/// The local socket address that `address` resolves to, if any.
 fn local_socket(address: SocketAddr) -> Option<SocketAddr> {
     let is_ours = |at: &SocketAddr| at.ip().is_loopback() || TcpListener::bind((at.ip(), 0)).is_ok();
     Address(address).resolve_blocking().ok()?.into_iter().find(is_ours)
@@ -99,7 +97,8 @@ pub(crate) fn belongs_here(file: &ClusterFile, name: &str, address: SocketAddr) 
     is_local(address) || file.listen.get(name).is_some_and(is_ours)
 }
 
-/// A machine's own name often resolves to 127.0.1.1 there, where no peer could reach it.
+/// The wildcard address to bind for a host name, which on its own machine often resolves to the unreachable
+/// 127.0.1.1.
 pub(crate) fn wildcard(address: Address) -> Option<Address> {
     (address.name().is_some() && !address.is_loopback()).then(|| Address(([0; 4], address.0.port()).into()))
 }
@@ -131,27 +130,27 @@ pub(crate) fn listeners<'a>(
     all.into_iter()
 }
 
-/// Tries whether an address can be listened on.
+/// Checks that an address can be bound.
 pub(crate) fn try_bind(address: SocketAddr) -> std::io::Result<()> {
     TcpListener::bind(local_socket(address).unwrap_or(address)).map(drop)
 }
 
-/// Checks that all addresses can be listened on, before anything starts.
+/// Checks that all addresses can be bound.
 ///
-/// Who looks whether an address is free holds it for a moment, and so does a process that is being started from there by another
-/// thread just then. So what is taken is looked at again, for a while.
+/// Retries briefly: a concurrent check holds the port for a moment, and so does a child that another thread
+/// forks during a check.
 pub(crate) async fn check_free<'a>(
     processes: impl Iterator<Item = (&'a str, SocketAddr)>,
 ) -> Result<(), ClusterError> {
-    check_free_within(TAKEN_FOR_A_MOMENT, processes).await
+    check_free_within(BIND_TIMEOUT, processes).await
 }
 
-/// The same for as long a while as this.
+/// Like [`check_free`], retrying for `timeout`.
 pub(crate) async fn check_free_within<'a>(
-    patience: Duration,
+    timeout: Duration,
     processes: impl Iterator<Item = (&'a str, SocketAddr)>,
 ) -> Result<(), ClusterError> {
-    let until = Instant::now() + patience;
+    let until = Instant::now() + timeout;
     let mut taken = Vec::new();
     for (name, address) in processes {
         while let Err(error) = try_bind(address) {
@@ -159,7 +158,7 @@ pub(crate) async fn check_free_within<'a>(
                 taken.push(Taken { name: name.to_owned(), address, error });
                 break;
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(RETRY_INTERVAL).await;
         }
     }
     if taken.is_empty() { Ok(()) } else { Err(ClusterError::AddressTaken { taken }) }
@@ -182,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_base_port_without_room_above_it_is_refused() {
+    fn a_base_port_that_is_too_high_is_refused() {
         assert!(standard(HIGHEST_BASE, "data".into()).is_ok());
         assert!(standard(HIGHEST_BASE + 1, "data".into()).is_err());
         let error = standard(64_400, "data".into()).unwrap_err().to_string();
@@ -190,7 +189,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn clusters_on_free_ports_do_not_get_in_each_others_way_before_they_have_started() {
+    async fn free_ports_are_reserved_before_they_are_bound() {
         let (one, _claim) = standard_on_free_ports("one".into()).unwrap();
         let (other, _other_claim) = standard_on_free_ports("other".into()).unwrap();
         one.validate().unwrap();

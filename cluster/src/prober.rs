@@ -1,4 +1,4 @@
-//! Asks processes how they are: database nodes over gRPC, the others over HTTP.
+//! Probes processes: database nodes over gRPC, the others over HTTP.
 
 use std::collections::HashMap;
 use std::error::Error;
@@ -20,27 +20,25 @@ use tonic::transport::Channel;
 use crate::access::Access;
 use crate::status::ProcessStatus;
 
-/// How long a process may take to say how it is.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// A connection is dead when the other end has answered no ping for so long.
-const PING_AFTER: Duration = Duration::from_secs(3);
-/// How long a node may take to compute the checksum of its state.
-const CHECKSUM_PATIENCE: Duration = Duration::from_secs(60);
-/// How long a node may take to bring a wish to its group: somewhat longer than it asks by itself.
-const CHANGE_PATIENCE: Duration = Duration::from_secs(25);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The interval and the timeout of HTTP/2 pings.
+const KEEP_ALIVE: Duration = Duration::from_secs(3);
+const CHECKSUM_TIMEOUT: Duration = Duration::from_secs(60);
+/// Slightly longer than the node's own limit for a membership change.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(25);
 /// For a new TLS handshake, or a write probe, which the node itself gives up after 3 s.
-const CHECK_PATIENCE: Duration = Duration::from_secs(5);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// A refused connection, which is normal while a process starts or restarts.
 const NOT_LISTENING: &str = "not listening yet";
 
 /// Whether a node also computes the checksum of its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Checksums {
-    /// No: that takes a while on a large state.
+    /// No checksum, which is much faster on a large state.
     Skip,
-    /// Yes.
+    /// A checksum at the node's current position.
     Compute,
-    /// Yes, and of these positions, for which nodes wait a little if they are not there yet.
+    /// Checksums at these positions. A node that is behind waits briefly to reach its position.
     At {
         /// A slot of the customer group.
         customer: u64,
@@ -60,7 +58,7 @@ impl Checksums {
     }
 }
 
-/// Asks processes how they are, over connections that it keeps.
+/// Probes processes over cached connections.
 #[derive(Debug)]
 pub(crate) struct Prober {
     access: Access,
@@ -96,8 +94,8 @@ impl Prober {
         }
     }
 
-    /// Has a process tell how it is. Returns which customer nodes have moved, as far as it knows.
-    pub async fn ask(
+    /// Fills `status` in from a probe. Returns the moved customer nodes that the process knows of.
+    pub async fn probe(
         &self,
         status: &mut ProcessStatus,
         checksums: Checksums,
@@ -120,7 +118,7 @@ impl Prober {
         Ok(moved)
     }
 
-    /// What a database node says of itself.
+    /// Fetches a database node's status.
     pub async fn node_status(&self, role: Role, address: SocketAddr) -> Result<StatusReply, String> {
         self.node_status_by(role, address, StatusRequest::default()).await
     }
@@ -132,36 +130,42 @@ impl Prober {
         request: StatusRequest,
     ) -> Result<StatusReply, String> {
         let mut client = self.node(role, address)?;
-        let patience = if request.checksum { CHECKSUM_PATIENCE } else { PATIENCE };
-        let reply = tokio::time::timeout(patience, client.status(request)).await;
+        let timeout = if request.checksum { CHECKSUM_TIMEOUT } else { PROBE_TIMEOUT };
+        let reply = tokio::time::timeout(timeout, client.status(request)).await;
         match reply {
             Ok(Ok(reply)) => Ok(reply.into_inner()),
             Ok(Err(status)) => Err(describe(&status)),
-            Err(_) => Err(no_answer(patience)),
+            Err(_) => Err(no_answer(timeout)),
         }
     }
 
-    /// Has a database node bring a wish for a change of its group's members to the group.
+    /// Proposes a membership change through a product node.
     pub async fn change_seat(
         &self,
         address: SocketAddr,
         request: ChangeSeatRequest,
     ) -> Result<ChangeSeatReply, String> {
         let mut client = self.node(Role::Product, address)?;
-        match tokio::time::timeout(CHANGE_PATIENCE, client.change_seat(request)).await {
+        match tokio::time::timeout(CHANGE_TIMEOUT, client.change_seat(request)).await {
             Ok(Err(status)) if status.code() == tonic::Code::PermissionDenied => {
                 Ok(ChangeSeatReply { outcome: Outcome::Refused.into(), why: describe(&status) })
             }
             Ok(Ok(reply)) => Ok(reply.into_inner()),
             Ok(Err(status)) => Err(describe(&status)),
-            Err(_) => Err(no_answer(CHANGE_PATIENCE)),
+            Err(_) => Err(no_answer(CHANGE_TIMEOUT)),
         }
     }
 
     /// A node's latest epochs or terms, and its broken links. `None` if it is silent or predates the call.
     pub async fn inspect(&self, role: Role, address: SocketAddr) -> Option<Inspection> {
         let mut client = DiagnosticsClient::new(self.channel(role, address).ok()?);
-        Some(tokio::time::timeout(PATIENCE, client.inspect(InspectRequest {})).await.ok()?.ok()?.into_inner())
+        Some(
+            tokio::time::timeout(PROBE_TIMEOUT, client.inspect(InspectRequest {}))
+                .await
+                .ok()?
+                .ok()?
+                .into_inner(),
+        )
     }
 
     /// Has a node replicate a no-op. `None` if it predates the call.
@@ -172,21 +176,21 @@ impl Prober {
     ) -> Result<Option<ProbeWriteReply>, String> {
         use tonic::Code::{PermissionDenied, Unimplemented};
         let mut client = DiagnosticsClient::new(self.channel(role, address)?);
-        match tokio::time::timeout(CHECK_PATIENCE, client.probe_write(ProbeWriteRequest {})).await {
+        match tokio::time::timeout(CHECK_TIMEOUT, client.probe_write(ProbeWriteRequest {})).await {
             Ok(Ok(reply)) => Ok(Some(reply.into_inner())),
             Ok(Err(status)) if matches!(status.code(), Unimplemented | PermissionDenied) => Ok(None),
             Ok(Err(status)) => Err(describe(&status)),
-            Err(_) => Err(no_answer(CHECK_PATIENCE)),
+            Err(_) => Err(no_answer(CHECK_TIMEOUT)),
         }
     }
 
     /// The certificate that a process presents to a new connection, if TLS is on.
     pub async fn certificate(&self, process: &ProcessStatus) -> Option<Result<Validity, String>> {
         let inspecting = self.access.credentials()?.inspect(process.role.into(), Address(process.address));
-        let patience = if process.ready { CHECK_PATIENCE } else { PATIENCE };
-        Some(match tokio::time::timeout(patience, inspecting).await {
+        let timeout = if process.ready { CHECK_TIMEOUT } else { PROBE_TIMEOUT };
+        Some(match tokio::time::timeout(timeout, inspecting).await {
             Ok(inspected) => inspected.map_err(|error| error.to_string()),
-            Err(_) => Err(no_answer(patience)),
+            Err(_) => Err(no_answer(timeout)),
         })
     }
 
@@ -200,11 +204,11 @@ impl Prober {
             return Ok(channel.clone());
         }
         let endpoint = agora_net::endpoint(Address(address)).map_err(|error| error.to_string())?;
-        // A connection that has died with the network is given up, or everything asked after it would wait for that one.
+        // Without keep-alives, all later probes would hang on a half-open connection.
         let endpoint = endpoint
-            .connect_timeout(CHECK_PATIENCE)
-            .http2_keep_alive_interval(PING_AFTER)
-            .keep_alive_timeout(PING_AFTER)
+            .connect_timeout(CHECK_TIMEOUT)
+            .http2_keep_alive_interval(KEEP_ALIVE)
+            .keep_alive_timeout(KEEP_ALIVE)
             .keep_alive_while_idle(true);
         let channel = self.access.dialer(role).connect_lazy(&endpoint);
         nodes.insert((role, address), channel.clone());
@@ -217,7 +221,7 @@ impl Prober {
             && self.http_ready(role, address, "healthz").await.is_ok()
     }
 
-    /// How often the financial service has waited for its disk, if it tells.
+    /// The financial service's fsync count.
     async fn ledger_syncs(&self, address: SocketAddr) -> Option<u64> {
         let answer = self.get(Role::Financial, address, "metrics").await.ok()?;
         let metrics = answer.text().await.ok()?;
@@ -227,14 +231,14 @@ impl Prober {
     async fn get(&self, role: Role, address: SocketAddr, path: &str) -> reqwest::Result<reqwest::Response> {
         let http = if role == Role::Financial { &self.financial } else { &self.frontends };
         http.get(format!("{}://{}/{path}", self.access.scheme(), Address(address)))
-            .timeout(PATIENCE)
+            .timeout(PROBE_TIMEOUT)
             .send()
             .await
     }
 
-    /// What a frontend serves at this metrics URL.
+    /// Fetches a frontend's metrics.
     pub async fn frontend_metrics(&self, url: String) -> Option<String> {
-        let response = self.frontends.get(url).timeout(PATIENCE).send().await.ok()?;
+        let response = self.frontends.get(url).timeout(PROBE_TIMEOUT).send().await.ok()?;
         response.error_for_status().ok()?.text().await.ok()
     }
 
@@ -243,7 +247,7 @@ impl Prober {
         match answer {
             Ok(answer) if answer.status().is_success() => Ok(()),
             Ok(answer) => Err(format!("/{path} returned {}", answer.status())),
-            Err(error) if error.is_timeout() => Err(no_answer(PATIENCE)),
+            Err(error) if error.is_timeout() => Err(no_answer(PROBE_TIMEOUT)),
             Err(error) => {
                 Err(io_cause(&error).unwrap_or_else(|| anyhow::Error::new(error).root_cause().to_string()))
             }
@@ -269,8 +273,8 @@ fn io_cause(error: &dyn Error) -> Option<String> {
     })
 }
 
-fn no_answer(patience: Duration) -> String {
-    format!("no answer within {}", humantime::format_duration(patience))
+fn no_answer(timeout: Duration) -> String {
+    format!("no answer within {}", humantime::format_duration(timeout))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! One child process: started, watched, signalled, and never forgotten.
+//! One child process: spawning, signalling and reaping.
 //!
-//! A task of its own holds the child, so a signal never reaches a process id that was reaped already and now belongs to
-//! somebody else. When nobody holds the [`Process`] any more, the task kills the child.
+//! A single task both signals and reaps the child, so a signal never reaches a reused process id. The task
+//! kills the child when the [`Process`] is dropped.
 
 use std::fmt;
 use std::fs::{File, OpenOptions};
@@ -29,48 +29,48 @@ use crate::error::ClusterError;
 use crate::logs;
 use crate::names::Alias;
 
-/// How long a process may take to stand still, on a machine that has no time for it.
-const STOPS_WITHIN: Duration = Duration::from_secs(2);
+/// Time limit for SIGSTOP to take effect on a loaded machine.
+const FREEZE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Where a process is in its life.
+/// The state of a process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Life {
-    /// It was never started by this launcher.
+    /// Never started by this launcher.
     NotStarted,
-    /// It runs.
+    /// Running.
     Up {
         /// Its process id.
         pid: u32,
     },
-    /// It was told to stand still (SIGSTOP).
+    /// Frozen by SIGSTOP.
     Paused {
         /// Its process id.
         pid: u32,
     },
-    /// It ended.
+    /// Exited.
     Down {
-        /// How.
+        /// The exit status.
         how: Exit,
-        /// Whether the launcher had told it to.
+        /// Whether the launcher requested the exit.
         wanted: Wanted,
     },
 }
 
-/// Whether the end of a process was asked for.
+/// Whether the launcher requested an exit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wanted {
-    /// By the launcher.
+    /// It sent SIGTERM or SIGKILL.
     Yes,
-    /// By nobody that the launcher knows of.
+    /// The exit was unexpected.
     No,
 }
 
-/// How a process ended.
+/// The exit status of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// By itself, with this code.
+    /// Exited with this code.
     Code(i32),
-    /// By this signal.
+    /// Terminated by this signal.
     Signal(i32),
 }
 
@@ -97,7 +97,7 @@ impl From<ExitStatus> for Exit {
 }
 
 impl Life {
-    /// The process id, while there is a process.
+    /// The process id, if it is running or paused.
     pub fn pid(&self) -> Option<u32> {
         match self {
             Life::Up { pid } | Life::Paused { pid } => Some(*pid),
@@ -105,13 +105,13 @@ impl Life {
         }
     }
 
-    /// Whether it has ended.
+    /// Whether it has exited.
     pub fn is_down(&self) -> bool {
         matches!(self, Life::Down { .. })
     }
 }
 
-/// All that is needed to start a process, again and again.
+/// The parameters for starting and restarting a process.
 #[derive(Clone, Debug)]
 pub(crate) struct Spec {
     pub name: String,
@@ -119,10 +119,10 @@ pub(crate) struct Spec {
     pub address: SocketAddr,
     pub program: PathBuf,
     pub config: PathBuf,
-    /// The cluster file that it reads instead, for as long as there is one.
-    pub first_config: Option<PathBuf>,
+    /// Overrides `config` while this file exists.
+    pub join_config: Option<PathBuf>,
     pub log: PathBuf,
-    /// Where it runs: all that the launcher may use, unless told otherwise.
+    /// Defaults to the launcher's CPUs.
     pub cores: Option<Cores>,
     pub place: Place,
 }
@@ -139,20 +139,21 @@ pub(crate) enum Place {
 pub(crate) struct Process {
     pub spec: Spec,
     life: watch::Sender<Life>,
-    /// Leads to the last run. Held while the process is started, so that it is not started twice.
-    orders: tokio::sync::Mutex<Option<mpsc::Sender<Order>>>,
-    /// How long the log was at the last start: what follows is this run's.
+    /// The channel to the latest run's task. Locked during a start, to prevent a second one.
+    requests: tokio::sync::Mutex<Option<mpsc::Sender<SignalRequest>>>,
+    /// The log offset at which the latest run starts.
     log_start: AtomicU64,
-    /// Cancelled when the cluster is stopped: nothing is started any more.
+    /// Cancelled when the cluster stops, which prevents further starts.
     closed: CancellationToken,
-    /// The part by whose name it was last paused or ended, and when, until it runs again.
+    /// The alias under which it was last paused or killed, and when. Cleared when it runs again.
     stopped_as: Mutex<Option<(Alias, Instant)>>,
-    /// Somebody has wanted to end it since its last start, be it when it was down already.
+    /// Suppresses automatic restarts. Set by a stop request, even if it was down already, and cleared by a
+    /// start.
     pub held_down: AtomicBool,
 }
 
 #[derive(Debug)]
-struct Order {
+struct SignalRequest {
     signal: Signal,
     done: oneshot::Sender<io::Result<()>>,
 }
@@ -160,11 +161,11 @@ struct Order {
 impl Process {
     pub fn new(spec: Spec, closed: CancellationToken) -> Self {
         let life = watch::Sender::new(Life::NotStarted);
-        let (orders, log_start) = (tokio::sync::Mutex::new(None), AtomicU64::new(0));
+        let (requests, log_start) = (tokio::sync::Mutex::new(None), AtomicU64::new(0));
         Process {
             spec,
             life,
-            orders,
+            requests,
             log_start,
             closed,
             stopped_as: Mutex::default(),
@@ -172,7 +173,7 @@ impl Process {
         }
     }
 
-    /// The end of what the current run has logged.
+    /// The tail of the latest run's log.
     pub fn log_tail(&self) -> String {
         logs::tail(&self.spec.log, self.log_start.load(Ordering::Relaxed))
     }
@@ -187,11 +188,11 @@ impl Process {
 
     /// Starts it, unless it runs already.
     pub async fn start(&self) -> Result<(), ClusterError> {
-        let mut orders = self.orders.lock().await;
+        let mut requests = self.requests.lock().await;
         if self.life().pid().is_some() {
             return Ok(());
         }
-        // Whoever closes ends all processes afterwards, one order at a time: what was started before is among them.
+        // `Cluster::stop` cancels before it takes this lock, so it sees every start that passes this check.
         if self.closed.is_cancelled() {
             return Err(ClusterError::Interrupted);
         }
@@ -203,20 +204,20 @@ impl Process {
         self.life.send_replace(Life::Up { pid });
         *self.stopped_as.lock() = None;
         self.held_down.store(false, Ordering::Relaxed);
-        tokio::spawn(supervise(child, pid, receiver, self.life.clone()));
-        *orders = Some(sender);
+        tokio::spawn(own_child(child, pid, receiver, self.life.clone()));
+        *requests = Some(sender);
         Ok(())
     }
 
     /// Sends a signal to the running process.
     pub async fn signal(&self, signal: Signal) -> Result<(), ClusterError> {
-        let run = self.orders.lock().await.clone();
+        let run = self.requests.lock().await.clone();
         self.signal_to(&run.ok_or_else(|| self.not_running())?, signal).await
     }
 
     /// Sends a signal to one run of the process, and to no later one.
-    async fn signal_to(&self, run: &mpsc::Sender<Order>, signal: Signal) -> Result<(), ClusterError> {
-        let answer = order(run, signal).await.ok_or_else(|| self.not_running())?;
+    async fn signal_to(&self, run: &mpsc::Sender<SignalRequest>, signal: Signal) -> Result<(), ClusterError> {
+        let answer = request_signal(run, signal).await.ok_or_else(|| self.not_running())?;
         answer.map_err(|error| ClusterError::Signal { name: self.spec.name.clone(), error })
     }
 
@@ -224,8 +225,8 @@ impl Process {
         ClusterError::NotRunning { name: self.spec.name.clone() }
     }
 
-    /// Whether it was told to stand still, by whomever.
-    pub fn stands_still(&self) -> bool {
+    /// Whether it is stopped by a signal from any sender.
+    pub fn is_frozen(&self) -> bool {
         match self.life() {
             Life::Paused { .. } => true,
             Life::Up { pid } => raw(pid).is_ok_and(has_stopped),
@@ -233,35 +234,34 @@ impl Process {
         }
     }
 
-    /// Lets it go on, if it stands still.
     pub async fn resume(&self) -> Result<(), ClusterError> {
         self.signal(Signal::SIGCONT).await?;
         *self.stopped_as.lock() = None;
         Ok(())
     }
 
-    /// Takes note that it was paused or ended by this name, if that is the name of a part.
+    /// Records that it was paused or killed under `name`, if that is an alias.
     pub fn note_stopped_as(&self, name: &str) {
         if let Some(alias) = Alias::parse(name) {
             *self.stopped_as.lock() = Some((alias, Instant::now()));
         }
     }
 
-    /// When it was paused or ended by the name of this part, if it did not run again since.
+    /// When it was paused or killed under `alias`, unless it has run since.
     pub fn stopped_as(&self, alias: Alias) -> Option<Instant> {
-        self.stopped_as.lock().filter(|(part, _)| *part == alias).map(|(_, at)| at)
+        self.stopped_as.lock().filter(|(recorded, _)| *recorded == alias).map(|(_, at)| at)
     }
 
-    /// Ends it and waits for the end: politely at first, by SIGKILL if it is not gone after the grace. Somebody else may start it again in
-    /// that very moment: that run goes on.
+    /// Sends SIGTERM, then SIGKILL after `grace`, and waits for the exit. A concurrently started run is
+    /// unaffected.
     pub async fn end(&self, grace: Duration) -> Result<(), ClusterError> {
         let signals = if grace.is_zero() {
             vec![Signal::SIGKILL]
         } else {
-            // A process that stands still can't follow SIGTERM before it is told to go on.
+            // A frozen process handles SIGTERM only after SIGCONT.
             vec![Signal::SIGTERM, Signal::SIGCONT]
         };
-        let Some(run) = self.orders.lock().await.clone() else { return Ok(()) };
+        let Some(run) = self.requests.lock().await.clone() else { return Ok(()) };
         let unless_ended = |sent| match sent {
             Err(ClusterError::NotRunning { .. }) => Ok(()),
             sent => sent,
@@ -277,14 +277,14 @@ impl Process {
     }
 }
 
-/// Has one run of a process sent a signal. None: it has ended.
-async fn order(run: &mpsc::Sender<Order>, signal: Signal) -> Option<io::Result<()>> {
+/// Asks a run's task to send a signal. `None` if the run has exited.
+async fn request_signal(run: &mpsc::Sender<SignalRequest>, signal: Signal) -> Option<io::Result<()>> {
     let (done, answer) = oneshot::channel();
-    run.send(Order { signal, done }).await.ok()?;
+    run.send(SignalRequest { signal, done }).await.ok()?;
     tokio::select! {
         biased;
         answer = answer => answer.ok(),
-        // An order that is sent just as the receiver goes is neither taken nor dropped for as long as there is a sender.
+        // A request that races with the receiver's drop stays queued for as long as a sender exists.
         () = run.closed() => None,
     }
 }
@@ -292,7 +292,7 @@ async fn order(run: &mpsc::Sender<Order>, signal: Signal) -> Option<io::Result<(
 fn spawn(spec: &Spec) -> io::Result<Child> {
     let log = open_log(&spec.log)?;
     let (called, arguments) = program_of(spec.role);
-    let config = spec.first_config.as_ref().filter(|first| first.exists()).unwrap_or(&spec.config);
+    let config = spec.join_config.as_ref().filter(|first| first.exists()).unwrap_or(&spec.config);
     let mut command = Command::new(&spec.program);
     command
         .arg0(called)
@@ -305,8 +305,8 @@ fn spawn(spec: &Spec) -> io::Result<Child> {
         .stdin(Stdio::piped())
         .stdout(log.try_clone()?)
         .stderr(log)
-        // A group of its own: Ctrl-C at the terminal reaches the launcher alone, which then stops the others in good order.
-        // And if the launcher is killed while the process stands still, the orphaned group gets SIGHUP and ends.
+        // In its own process group, it misses the terminal's Ctrl-C, so the launcher can order the shutdown.
+        // And if the launcher is killed while the child is frozen, the orphaned group gets SIGHUP.
         .process_group(0)
         .kill_on_drop(true);
     command.envs(allocator_setting(spec.role));
@@ -320,24 +320,29 @@ fn open_log(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).append(true).open(path)
 }
 
-/// Holds the child until it ends, and passes signals on to it. That it has ended is known before it takes no more orders.
-async fn supervise(mut child: Child, pid: u32, mut orders: mpsc::Receiver<Order>, life: watch::Sender<Life>) {
-    // Waiting would close it, and with it the lifeline.
+/// Owns the child and forwards signals to it. Publishes the exit before closing `requests`.
+async fn own_child(
+    mut child: Child,
+    pid: u32,
+    mut requests: mpsc::Receiver<SignalRequest>,
+    life: watch::Sender<Life>,
+) {
+    // `wait` would close stdin, which the child takes for the launcher's death.
     let lifeline = child.stdin.take();
     let mut wanted = Wanted::No;
     let status = loop {
         tokio::select! {
             status = child.wait() => break status,
-            order = orders.recv() => match order {
-                Some(order) => {
-                    let sent = send(pid, order.signal);
+            request = requests.recv() => match request {
+                Some(request) => {
+                    let sent = send(pid, request.signal);
                     if sent.is_ok() {
-                        if order.signal == Signal::SIGSTOP {
-                            stands_still(pid).await;
+                        if request.signal == Signal::SIGSTOP {
+                            wait_until_frozen(pid).await;
                         }
-                        note(order.signal, pid, &life, &mut wanted);
+                        record_signal(request.signal, pid, &life, &mut wanted);
                     }
-                    order.done.send(sent).ok();
+                    request.done.send(sent).ok();
                 }
                 None => {
                     child.start_kill().ok();
@@ -359,26 +364,26 @@ fn raw(pid: u32) -> io::Result<Pid> {
     i32::try_from(pid).map(Pid::from_raw).map_err(io::Error::other)
 }
 
-/// Waits until a process that was told to stand still does so, with all of its threads; or for a while. Before that, an
-/// orphaned group is not taken for one that stands still, and would do so for ever.
-async fn stands_still(pid: u32) {
+/// Waits, with a timeout, until all threads have stopped. A group orphaned before then gets no SIGHUP, and
+/// would stay frozen forever.
+async fn wait_until_frozen(pid: u32) {
     let Ok(pid) = raw(pid) else { return };
-    let until = Instant::now() + STOPS_WITHIN;
-    while Instant::now() < until && matches!(look_at(pid), Ok(WaitStatus::StillAlive)) {
+    let until = Instant::now() + FREEZE_TIMEOUT;
+    while Instant::now() < until && matches!(peek(pid), Ok(WaitStatus::StillAlive)) {
         sleep(Duration::from_millis(1)).await;
     }
 }
 
 fn has_stopped(pid: Pid) -> bool {
-    matches!(look_at(pid), Ok(WaitStatus::Stopped(..)))
+    matches!(peek(pid), Ok(WaitStatus::Stopped(..)))
 }
 
-/// Whether a child stands still. Does not reap it.
-fn look_at(pid: Pid) -> nix::Result<WaitStatus> {
+/// Polls whether a child is stopped, without reaping it.
+fn peek(pid: Pid) -> nix::Result<WaitStatus> {
     waitid(Id::Pid(pid), WaitPidFlag::WSTOPPED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT)
 }
 
-fn note(signal: Signal, pid: u32, life: &watch::Sender<Life>, wanted: &mut Wanted) {
+fn record_signal(signal: Signal, pid: u32, life: &watch::Sender<Life>, wanted: &mut Wanted) {
     match signal {
         Signal::SIGSTOP => drop(life.send_replace(Life::Paused { pid })),
         Signal::SIGCONT => drop(life.send_replace(Life::Up { pid })),
@@ -388,17 +393,17 @@ fn note(signal: Signal, pid: u32, life: &watch::Sender<Life>, wanted: &mut Wante
 }
 
 impl Exit {
-    /// Whether it was SIGKILL that ended it.
+    /// Whether it was terminated by SIGKILL.
     pub fn is_kill(self) -> bool {
         self == Exit::Signal(Signal::SIGKILL as i32)
     }
 
-    /// Whether it gave up: it ended by itself, and not because somebody told it to stop.
+    /// Whether it exited with a non-zero code.
     pub fn is_failure(self) -> bool {
         matches!(self, Exit::Code(code) if code != 0)
     }
 
-    /// Whether a process that was told to stop did so: by itself, or by the signal, if that came before it listened.
+    /// Whether the shutdown was graceful: code 0, or SIGTERM before the handler was installed.
     pub fn is_in_good_order(self) -> bool {
         self == Exit::Code(0) || self == Exit::Signal(Signal::SIGTERM as i32)
     }
@@ -411,11 +416,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_waits_for_an_order_that_is_left_in_the_queue_of_a_run_that_has_ended() {
-        let (run, mut orders) = mpsc::channel(1);
-        let mut ordered = Box::pin(order(&run, Signal::SIGCONT));
-        assert!((&mut ordered).now_or_never().is_none());
-        orders.close();
-        assert!(matches!(ordered.now_or_never(), Some(None)));
+    fn a_request_queued_for_an_exited_run_does_not_hang() {
+        let (run, mut requests) = mpsc::channel(1);
+        let mut pending = Box::pin(request_signal(&run, Signal::SIGCONT));
+        assert!((&mut pending).now_or_never().is_none());
+        requests.close();
+        assert!(matches!(pending.now_or_never(), Some(None)));
     }
 }

@@ -1,4 +1,4 @@
-//! What is known of a cluster at a moment: each process as the operating system sees it and as it speaks of itself.
+//! A cluster's status: each process's state, and what it reports about itself.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use agora_proto::database::StatusReply;
 use agora_proto::database::status_reply::Group;
 use serde::{Deserialize, Serialize};
 
-/// A whole cluster at a moment.
+/// A snapshot of all processes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterStatus {
     /// The cluster's name.
@@ -22,10 +22,10 @@ pub struct ClusterStatus {
 }
 
 impl ClusterStatus {
-    /// The node of a database that has applied most, if any has told.
+    /// The responding node of a database with the highest applied position.
     pub fn furthest(&self, role: Role) -> Option<&ProcessStatus> {
-        let told = self.processes.iter().filter(|node| node.role == role && node.applied.is_some());
-        told.max_by_key(|node| node.applied)
+        let responding = self.processes.iter().filter(|node| node.role == role && node.applied.is_some());
+        responding.max_by_key(|node| node.applied)
     }
 
     /// The product node that says it leads the highest term with a leader. Followers may still name a dead
@@ -49,15 +49,15 @@ impl ClusterStatus {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Condition {
-    /// It runs.
+    /// Running.
     Up,
-    /// It stands still.
+    /// Frozen by SIGSTOP.
     Paused,
-    /// It does not run.
+    /// Not running.
     Dead,
-    /// Another machine's launcher knows.
+    /// Managed by another machine's launcher.
     Elsewhere,
-    /// It does not answer, and no launcher was asked.
+    /// Unresponsive, and probed without a launcher.
     Silent,
 }
 
@@ -73,14 +73,14 @@ impl std::fmt::Display for Condition {
     }
 }
 
-/// A process at a moment. What only a database node knows is absent elsewhere, and while the node does not answer.
+/// A snapshot of one process. The database fields are `None` for other roles and for unresponsive nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProcessStatus {
     /// Its name.
     pub name: String,
-    /// What it is.
+    /// Its role.
     pub role: Role,
-    /// Where others find it; may stand for a host name, as in [`agora_net::Address`].
+    /// Its advertised address; may stand for a host name, as in [`agora_net::Address`].
     #[serde(with = "agora_net::serde_address")]
     pub address: SocketAddr,
     /// Its process id, while it has one.
@@ -88,39 +88,39 @@ pub struct ProcessStatus {
     /// Whether it runs.
     #[serde(rename = "state")]
     pub condition: Condition,
-    /// Whether it runs and does not stand still: `state` in short.
+    /// Whether `condition` is [`Condition::Up`].
     pub up: bool,
-    /// Whether it says that it can serve.
+    /// Whether it reports that it can serve.
     pub ready: bool,
-    /// Why not.
+    /// Why it is not ready.
     pub not_ready_because: Option<String>,
-    /// How it ended, if nobody had told it to.
+    /// Its exit status, if the exit was unexpected.
     pub died: Option<String>,
     /// The product group's term, as this node knows it.
     pub term: Option<u64>,
     /// The product group's leader, as this node knows it.
     pub leader: Option<String>,
-    /// What this product node is to its group: leader, follower, candidate, learner.
+    /// Its Raft role: leader, follower, candidate or learner.
     pub raft_role: Option<String>,
     /// The product group's voters, as this node knows them.
     pub voters: Option<Vec<String>>,
     /// The customer group's epoch, as this node knows it.
     pub epoch: Option<u64>,
-    /// Who started that epoch.
+    /// The node that started that epoch.
     pub epoch_coordinator: Option<String>,
-    /// Why that epoch was begun; a node that has restarted since does not know.
+    /// Why that epoch started. A restart forgets it.
     pub epoch_reason: Option<String>,
-    /// Why this customer node takes no turns, if it doesn't.
+    /// Why this customer node is not in the roster.
     pub outside_because: Option<String>,
-    /// The customer nodes that take turns in it.
+    /// The epoch's sequencers.
     pub roster: Option<Vec<String>>,
-    /// Whose turn the next slot is.
+    /// The sequencer of the next slot.
     pub next_owner: Option<String>,
-    /// The disk that this customer node speaks from.
+    /// This customer node's disk id.
     pub disk: Option<String>,
-    /// Per customer node, the disk that counts in the group's decisions, as this node knows it; empty while the seat is vacant.
+    /// The voting disk of each customer node, as this node knows it; empty if there is none.
     pub seats: Option<Vec<String>>,
-    /// The nodes of its group that learn, on a disk that does not count yet, as this node hears.
+    /// The group's learners, as this node knows them.
     pub learners: Option<Vec<String>>,
     /// The last position (slot or index) applied to the state.
     pub applied: Option<u64>,
@@ -128,11 +128,11 @@ pub struct ProcessStatus {
     pub committed: Option<u64>,
     /// The last position in the node's log.
     pub last: Option<u64>,
-    /// The first position that is still in it.
+    /// The first position in the node's log.
     pub first: Option<u64>,
-    /// What its data takes on disk: that of a database node, or the financial service's ledger.
+    /// The disk usage of a database node or of the ledger.
     pub disk_bytes: Option<u64>,
-    /// How often a database node or the financial service has waited for the disk since its start.
+    /// The fsyncs of a database node or the financial service since it started.
     pub syncs: Option<u64>,
     /// The checksum of the node's whole state, if it was asked for.
     pub checksum: Option<String>,
@@ -142,7 +142,7 @@ pub struct ProcessStatus {
     pub version_held_by: Option<Vec<String>>,
     /// Memory taken by idempotency keys that callers chose.
     pub dedup_bytes: Option<u64>,
-    /// The limit of that.
+    /// The limit of `dedup_bytes`.
     pub dedup_budget_bytes: Option<u64>,
     /// Client sessions on record.
     pub client_sessions: Option<u64>,
@@ -151,7 +151,7 @@ pub struct ProcessStatus {
 }
 
 impl ProcessStatus {
-    /// A process of which nothing is known yet.
+    /// The status of a process that has not been probed.
     pub fn new(name: &str, role: Role, address: SocketAddr) -> Self {
         ProcessStatus {
             name: name.to_owned(),
@@ -197,17 +197,17 @@ impl ProcessStatus {
         self.up = condition == Condition::Up;
     }
 
-    /// Takes over what a database node says of itself.
+    /// Copies the fields of a database node's reply.
     pub(crate) fn set_reply(&mut self, reply: StatusReply) {
-        let said = |text: String| Some(text).filter(|text| !text.is_empty());
+        let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
         self.ready = reply.ready;
-        self.not_ready_because = said(reply.not_ready_because);
+        self.not_ready_because = non_empty(reply.not_ready_because);
         self.applied = Some(reply.applied);
         self.last = Some(reply.last);
         self.first = Some(reply.first);
         self.disk_bytes = Some(reply.disk_bytes);
         self.syncs = Some(reply.syncs);
-        self.checksum = said(reply.checksum);
+        self.checksum = non_empty(reply.checksum);
         if let Some(system) = reply.system {
             let here = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
             self.clock_skew_ms = Some(system.clock_ms.wrapping_sub(here).cast_signed());
@@ -220,20 +220,20 @@ impl ProcessStatus {
         match reply.group {
             Some(Group::Raft(raft)) => {
                 self.term = Some(raft.term);
-                self.leader = said(raft.leader);
-                self.raft_role = said(raft.role);
+                self.leader = non_empty(raft.leader);
+                self.raft_role = non_empty(raft.role);
                 self.voters = Some(raft.voters);
                 self.learners = Some(raft.learners);
                 self.committed = Some(raft.committed);
             }
             Some(Group::Broadcast(broadcast)) => {
                 self.epoch = Some(broadcast.epoch_counter);
-                self.epoch_coordinator = said(broadcast.epoch_coordinator);
-                self.epoch_reason = said(broadcast.epoch_reason);
-                self.outside_because = said(broadcast.outside_because);
+                self.epoch_coordinator = non_empty(broadcast.epoch_coordinator);
+                self.epoch_reason = non_empty(broadcast.epoch_reason);
+                self.outside_because = non_empty(broadcast.outside_because);
                 self.roster = Some(broadcast.roster);
-                self.next_owner = said(broadcast.next_owner);
-                self.disk = said(broadcast.disk);
+                self.next_owner = non_empty(broadcast.next_owner);
+                self.disk = non_empty(broadcast.disk);
                 self.seats = Some(broadcast.seats);
                 self.learners = Some(broadcast.learners);
                 self.committed = Some(broadcast.committed);

@@ -1,45 +1,46 @@
-//! Whether the replicas of a group hold the same: their checksums, compared at the same position.
+//! Compares the replicas of a group by their state checksums at a common position.
 
 use agora_process::Role;
 use serde::Serialize;
 
 use crate::status::{ClusterStatus, ProcessStatus};
 
-/// What the checksums of a group's nodes say.
+/// The result of comparing a group's checksums.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "verdict", rename_all = "snake_case")]
 pub enum Verdict {
-    /// All nodes that answered are at the same position and hold the same.
+    /// All responding nodes have the same position and checksum.
     Agree {
         /// How many answered.
         nodes: usize,
-        /// Those that did not.
+        /// The unresponsive nodes.
         silent: Vec<String>,
         /// The position.
         applied: u64,
-        /// The checksum of them all.
+        /// The common checksum.
         checksum: String,
     },
-    /// Only one node answered, of several: it was compared with nothing.
+    /// Only one of several nodes answered.
     Alone {
-        /// Those that did not.
+        /// The unresponsive nodes.
         silent: Vec<String>,
     },
     /// They are at different positions, so there is nothing to compare yet.
     Moving,
-    /// Two nodes at the same position hold different things.
+    /// Two nodes have different checksums at the same position.
     Differ {
-        /// Which, where, and what.
+        /// The nodes, the position and the checksums.
         detail: String,
     },
-    /// No node told a checksum.
+    /// No node reported a checksum.
     Silent,
 }
 
 /// Compares the nodes of one group. The status must have been taken with checksums.
 pub fn compare(status: &ClusterStatus, role: Role) -> Verdict {
-    let told = |node: &'_ ProcessStatus| Some((node.name.clone(), node.applied?, node.checksum.clone()?));
-    let nodes: Vec<_> = status.processes.iter().filter(|node| node.role == role).filter_map(told).collect();
+    let reported = |node: &'_ ProcessStatus| Some((node.name.clone(), node.applied?, node.checksum.clone()?));
+    let nodes: Vec<_> =
+        status.processes.iter().filter(|node| node.role == role).filter_map(reported).collect();
     let Some((first_name, first_applied, first_checksum)) = nodes.first() else { return Verdict::Silent };
     for (index, (name, applied, checksum)) in nodes.iter().enumerate() {
         let other = nodes.iter().take(index).find(|(_, a, c)| a == applied && c != checksum);
@@ -59,7 +60,7 @@ pub fn compare(status: &ClusterStatus, role: Role) -> Verdict {
     if nodes.len() == 1 && !silent.is_empty() {
         return Verdict::Alone { silent };
     }
-    tracing::debug!(node = first_name, "all replicas hold the same");
+    tracing::debug!(node = first_name, "all replicas agree");
     Verdict::Agree { nodes: nodes.len(), silent, applied: *first_applied, checksum: first_checksum.clone() }
 }
 
@@ -85,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_answer_is_named_and_not_counted() {
+    fn unresponsive_nodes_are_listed_and_not_counted() {
         let mut status = group(&[("a", 7, "x"), ("b", 7, "x"), ("c", 7, "x")]);
         status.processes[1].checksum = None;
         let verdict = compare(&status, Role::Product);
@@ -105,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn one_node_alone_is_compared_with_nothing_unless_there_is_no_other() {
+    fn a_single_answer_agrees_only_in_a_group_of_one() {
         let mut status = group(&[("a", 7, "x"), ("b", 7, "x")]);
         status.processes[1].checksum = None;
         assert_eq!(compare(&status, Role::Product), Verdict::Alone { silent: vec!["b".into()] });

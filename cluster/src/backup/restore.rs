@@ -53,7 +53,7 @@ pub async fn restore(
 /// Removes all that a restore has created, unless it is published.
 struct Staging {
     target: PathBuf,
-    /// The target and its ancestors, as far as they did not exist, innermost first.
+    /// The directories created for the target, innermost first.
     parents: Vec<PathBuf>,
     entries: Vec<PathBuf>,
 }

@@ -19,7 +19,7 @@ use uuid::Uuid;
 use crate::backup::{Archive, Section};
 pub use audit::{Audit, Mismatch, MismatchKind};
 
-/// What the three stores have to agree on.
+/// The data on which the three stores must agree.
 #[derive(Clone, Debug, Default)]
 pub struct Books {
     /// Each account's count of units bought.
@@ -70,7 +70,7 @@ impl Books {
     }
 }
 
-/// As clients and the ledger see it.
+/// The text form that clients and the ledger use.
 fn purchase_id(bytes: &[u8]) -> String {
     Uuid::from_slice(bytes).unwrap_or_default().to_string()
 }

@@ -13,7 +13,7 @@ use crate::cli::out;
 
 #[derive(Debug, Args)]
 pub struct CertArgs {
-    /// Whose certificate: a process, or `admin`. The files are DIR/NAME.pem and DIR/NAME.key.
+    /// The subject: a process, or `admin`. The files are DIR/NAME.pem and DIR/NAME.key.
     name: String,
     /// customer, product, frontend, financial or admin.
     #[arg(long)]

@@ -1,4 +1,4 @@
-//! `demo`: a cluster of its own, a story, a check, and nothing left behind.
+//! `demo`: runs the scripted story on a temporary cluster.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -27,40 +27,39 @@ pub struct DemoArgs {
     web: demo_web::WebArgs,
 }
 
-/// Where the cluster keeps its data: somewhere temporary, or where the user wants it.
-enum Place {
+enum DataDirectory {
     Temporary(TempDir),
     Given(PathBuf),
 }
 
-impl Place {
+impl DataDirectory {
     fn new(given: Option<PathBuf>) -> anyhow::Result<Self> {
         match given {
             Some(path) => {
                 let mut entries = std::fs::read_dir(&path).into_iter().flatten();
-                // What an earlier cluster sold and charged would be taken for this one's.
+                // Purchases and charges of an earlier run would fail the final checks.
                 ensure!(entries.next().is_none(), "{} is not empty: name a new directory", path.display());
-                Ok(Place::Given(path))
+                Ok(DataDirectory::Given(path))
             }
             None => {
                 let directory = tempfile::Builder::new().prefix("agora-demo-").tempdir();
-                directory.map(Place::Temporary).context("can't create a temporary directory")
+                directory.map(DataDirectory::Temporary).context("can't create a temporary directory")
             }
         }
     }
 
     fn path(&self) -> &Path {
         match self {
-            Place::Temporary(directory) => directory.path(),
-            Place::Given(path) => path,
+            DataDirectory::Temporary(directory) => directory.path(),
+            DataDirectory::Given(path) => path,
         }
     }
 
-    /// Makes sure that it stays, and tells where it is.
+    /// Cancels the deletion, and returns the path.
     fn keep(self) -> PathBuf {
         match self {
-            Place::Temporary(directory) => directory.keep(),
-            Place::Given(path) => path,
+            DataDirectory::Temporary(directory) => directory.keep(),
+            DataDirectory::Given(path) => path,
         }
     }
 }
@@ -68,15 +67,15 @@ impl Place {
 pub async fn demo(args: DemoArgs) -> anyhow::Result<ExitCode> {
     let shutdown = listen()?;
     crate::console::check_port(args.web.console_port)?;
-    let place = Place::new(args.data)?;
-    let mut options = StartOptions::standard(place.path(), Ports::Free)?;
+    let data = DataDirectory::new(args.data)?;
+    let mut options = StartOptions::standard(data.path(), Ports::Free)?;
     options.ready_within = args.ready_within;
     options.shutdown = shutdown.clone();
     if args.web.web {
         return match demo_web::run(&args.web, options).await {
             Ok(()) => Ok(ExitCode::SUCCESS),
             Err(_) if shutdown.stop.is_cancelled() => Ok(interrupted()),
-            Err(error) => Err(failed(error, place)),
+            Err(error) => Err(failed(error, data)),
         };
     }
     let began = Instant::now();
@@ -103,11 +102,11 @@ pub async fn demo(args: DemoArgs) -> anyhow::Result<ExitCode> {
             Ok(ExitCode::SUCCESS)
         }
         Err(_) if shutdown.stop.is_cancelled() => Ok(interrupted()),
-        Err(error) => Err(failed(error, place)),
+        Err(error) => Err(failed(error, data)),
     }
 }
 
-fn failed(error: anyhow::Error, place: Place) -> anyhow::Error {
-    let logs = place.keep().join("logs");
+fn failed(error: anyhow::Error, data: DataDirectory) -> anyhow::Error {
+    let logs = data.keep().join("logs");
     error.context(format!("the demonstration failed; the logs are in {}", logs.display()))
 }

@@ -1,4 +1,4 @@
-//! `demo --web`: a stocked shop with simulated customers, and a console that may break it in every way.
+//! `demo --web`: a stocked shop with simulated customers, and a console with all faults enabled.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ pub struct WebArgs {
     pub console_port: Option<u16>,
 }
 
-/// Returns when told to stop.
+/// Runs until shutdown.
 pub async fn run(args: &WebArgs, mut options: StartOptions) -> anyhow::Result<()> {
     let stop = options.shutdown.stop.clone();
     let (network, views) = Network::start(&options.file).await.context("can't start the link proxies")?;

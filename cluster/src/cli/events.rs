@@ -36,7 +36,7 @@ pub(super) async fn follow(cluster: &Cluster, mut status: ClusterStatus) {
     }
 }
 
-/// Who orders the writes, or why nobody can. `None` during an election.
+/// The group's leader or roster, or `Err` without a quorum. `None` during an election.
 fn state(status: &ClusterStatus, role: Role) -> Option<Result<String, String>> {
     if let Some(lost) = lost_quorum(status, role) {
         return Some(Err(lost));

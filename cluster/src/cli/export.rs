@@ -23,7 +23,7 @@ pub struct ExportArgs {
 pub async fn export(args: ExportArgs) -> anyhow::Result<ExitCode> {
     let mut archive = args.source.snapshot().await?;
     match export::export(&mut archive, args.table, args.format, &mut BufWriter::new(io::stdout().lock())) {
-        // The reader has enough, as with `| head`.
+        // The reader closed the pipe, as with `| head`.
         Err(error) if error.downcast_ref().map(io::Error::kind) == Some(ErrorKind::BrokenPipe) => {}
         outcome => outcome.context("the export is incomplete")?,
     }

@@ -39,7 +39,7 @@ fn host(text: &str) -> Result<IpAddr, AddressError> {
 
 pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
     let mut file = standard(args.base_port, args.data.clone())?;
-    deal_out(&mut file, &args.host);
+    assign_round_robin(&mut file, &args.host);
     file.validate()?;
     if let Some(directory) = &args.tls {
         file.tls = Some(issue_all(&file, directory)?);
@@ -58,17 +58,17 @@ pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn deal_out(file: &mut ClusterFile, hosts: &[IpAddr]) {
+fn assign_round_robin(file: &mut ClusterFile, hosts: &[IpAddr]) {
     let Some(first) = hosts.first() else { return };
-    let deal = |endpoints: &mut Vec<Endpoint>| {
+    let assign = |endpoints: &mut Vec<Endpoint>| {
         for (endpoint, host) in endpoints.iter_mut().zip(hosts.iter().cycle()) {
             endpoint.address.set_ip(*host);
         }
     };
-    deal(&mut file.customer);
-    deal(&mut file.product);
-    deal(&mut file.seller);
-    deal(&mut file.buyer);
+    assign(&mut file.customer);
+    assign(&mut file.product);
+    assign(&mut file.seller);
+    assign(&mut file.buyer);
     file.financial.address = SocketAddr::new(*first, file.financial.address.port());
 }
 
@@ -80,7 +80,7 @@ mod tests {
     fn no_machine_has_a_majority_of_a_database_when_there_are_three() {
         let mut file = standard(STANDARD_BASE, "data".into()).unwrap();
         let hosts: Vec<IpAddr> = (1..=3).map(|n| IpAddr::from([10, 0, 0, n])).collect();
-        deal_out(&mut file, &hosts);
+        assign_round_robin(&mut file, &hosts);
         file.validate().unwrap();
         for host in hosts {
             for group in [&file.customer, &file.product] {

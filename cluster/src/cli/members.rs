@@ -11,18 +11,18 @@ use anyhow::{Context, bail, ensure};
 use tokio::time::{Instant, sleep};
 
 use crate::cli::out;
-use crate::cluster::{New, new_node, set_aside, write_file};
+use crate::cluster::{NewNode, new_node, set_aside, write_file};
 use crate::error::ClusterError;
-use crate::membership::{DECIDES_WITHIN, known_members, propose};
+use crate::membership::{PROPOSAL_TIMEOUT, known_members, propose};
 use crate::names::{self, Alias};
 use crate::prober::{Checksums, Prober};
 use crate::{asked, certificates, plan};
 
-/// For a new node to be started, and again to catch up.
+/// Time limit for a new node to be started, and again for it to catch up.
 const NODE_TIMEOUT: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A cluster that is known by its file alone.
+/// Changes the membership of a cluster through its cluster file.
 pub(super) struct Members<'a> {
     path: &'a Path,
     file: ClusterFile,
@@ -42,11 +42,11 @@ impl<'a> Members<'a> {
         address: Option<Address>,
     ) -> anyhow::Result<()> {
         ensure!(role == Role::Product, ClusterError::FixedMembers { role });
-        let is_meant = |node: &agora_process::Endpoint| match (&name, address) {
+        let is_requested = |node: &agora_process::Endpoint| match (&name, address) {
             (Some(name), _) => node.name == *name && address.is_none_or(|at| at.0 == node.address),
             (None, address) => address == Some(Address(node.address)),
         };
-        let listed = self.file.product_seats().into_iter().find(|(_, node)| is_meant(node));
+        let listed = self.file.product_seats().into_iter().find(|(_, node)| is_requested(node));
         let (seat, name, address) = match listed {
             Some((seat, node)) => (seat, node.name.clone(), Address(node.address)),
             None => {
@@ -71,7 +71,7 @@ impl<'a> Members<'a> {
         Ok(())
     }
 
-    /// Enters a new node in the file, which it needs in order to start.
+    /// Adds a new node to the file, without which it can't start.
     async fn list(
         &mut self,
         name: Option<String>,
@@ -79,7 +79,7 @@ impl<'a> Members<'a> {
     ) -> anyhow::Result<(usize, String, Address)> {
         let known = known_members(&self.prober, &self.file.product).await;
         ensure!(!known.is_empty(), "no product node answers; `agora status` says why");
-        let New { name, seat, file } = new_node(&self.file, &known, name, address.0);
+        let NewNode { name, seat, file } = new_node(&self.file, &known, name, address.0);
         self.write(file)?;
         self.certify(&name);
         Ok((seat, name, address))
@@ -107,7 +107,7 @@ impl<'a> Members<'a> {
         out::line(&format!("{name}: removed; stop its process and discard its data"));
         let mut left = self.file.without_product_node(&name);
         left.seats.next = left.seats.next.max(seat + 1);
-        // A ConfigMap is read-only, and the group has decided either way.
+        // Only a warning: the file may be a read-only ConfigMap, and the change has committed.
         out::warning(
             self.write(left).err().map(|why| format!("take {name} out of the cluster file: {why:#}")),
         );
@@ -116,7 +116,7 @@ impl<'a> Members<'a> {
 
     pub async fn replace(&mut self, name: &str, address: Option<Address>) -> anyhow::Result<()> {
         let name = self.resolve(name).await?;
-        let status = asked::ask_and_follow(&self.prober, &mut self.file, Checksums::Skip).await;
+        let status = asked::probe_following_moves(&self.prober, &mut self.file, Checksums::Skip).await;
         let node = status.processes.iter().find(|node| node.name == name);
         let Some(node) = node.filter(|node| matches!(node.role, Role::Customer | Role::Product)) else {
             bail!(ClusterError::NotADatabase { name });
@@ -160,14 +160,14 @@ impl<'a> Members<'a> {
 
     async fn resolve(&self, name: &str) -> anyhow::Result<String> {
         let Some(alias) = Alias::parse(name) else { return Ok(name.to_owned()) };
-        Ok(names::resolve(alias, &asked::ask(self.file.clone(), Checksums::Skip).await?)?)
+        Ok(names::resolve(alias, &asked::discover(self.file.clone(), Checksums::Skip).await?)?)
     }
 
     async fn propose(&self, request: ChangeSeatRequest) -> Result<(), ClusterError> {
-        propose(&self.prober, || self.file.product.clone(), request, DECIDES_WITHIN).await
+        propose(&self.prober, || self.file.product.clone(), request, PROPOSAL_TIMEOUT).await
     }
 
-    /// The node's own machine may have the certificate already.
+    /// Failure is only a warning: the node's own machine may have the certificate already.
     fn certify(&self, name: &str) {
         if let Err(agora_process::ClusterFileError::Invalid(why)) =
             certificates::provide(&self.file, name, None)

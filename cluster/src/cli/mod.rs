@@ -1,4 +1,4 @@
-//! The command line: what can be asked for, and who does it.
+//! Argument parsing and dispatch, with a module for each command.
 
 mod account;
 mod audit;
@@ -16,11 +16,11 @@ mod logs;
 mod members;
 pub(crate) mod out;
 mod recover;
+mod request;
 mod restore;
 mod serve;
 mod source;
 mod status;
-mod steer;
 mod table;
 mod target;
 mod up;
@@ -37,7 +37,7 @@ use tracing_subscriber::EnvFilter;
 use crate::control::{self, Request};
 use target::DataArgs;
 
-/// As shells have it for a program that was ended by Ctrl-C.
+/// The conventional exit status after SIGINT.
 const INTERRUPTED: u8 = 130;
 
 /// Run, operate and benchmark an Agora cluster: five customer-database nodes, five product-database nodes,
@@ -195,7 +195,6 @@ struct AddNodeArgs {
     data: DataArgs,
 }
 
-/// The databases.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Database {
     /// Accounts, carts, purchases.
@@ -213,17 +212,17 @@ impl From<Database> for Role {
     }
 }
 
-/// What a command that starts processes is told while it runs.
+/// Installs the handlers for the shutdown signals.
 fn listen() -> anyhow::Result<Shutdown> {
     Shutdown::listen().context("can't listen for signals")
 }
 
-/// Reads a length of time.
+/// Parses a duration argument.
 fn time(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text).map_err(|_| "expected a number with a unit, like 90s or 5m".to_owned())
 }
 
-/// How a command ends that was told to stop before it was done.
+/// Reports an interrupted command, and returns its exit status.
 fn interrupted() -> ExitCode {
     out::note("interrupted; all processes stopped");
     ExitCode::from(INTERRUPTED)
@@ -244,10 +243,10 @@ pub fn command() -> clap::Command {
 pub fn run_matches(matches: &ArgMatches) -> ExitCode {
     let cli = Cli::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
     init_logging();
-    // Each client of a benchmark has connections of its own.
+    // Each benchmark client opens its own connections.
     agora_process::raise_open_files();
     let runtime = match cli.command {
-        // More workers would take from what is measured, and make no more calls.
+        // More workers would take CPU from the cluster without generating more load.
         Command::Bench(bench::BenchCommand::Load(ref load)) if load.is_beside_its_cluster() => {
             agora_process::colocated_runtime()
         }
@@ -271,14 +270,14 @@ pub fn run_matches(matches: &ArgMatches) -> ExitCode {
     }
 }
 
-/// Warnings only, unless `AGORA_LOG` says otherwise: standard error is for people here.
+/// Defaults to warnings, since standard error also carries messages for the user. `AGORA_LOG` overrides it.
 fn init_logging() {
     let filter = std::env::var("AGORA_LOG").ok().and_then(|text| EnvFilter::try_new(text).ok());
     let filter = filter.unwrap_or_else(|| EnvFilter::new("warn"));
-    // That nobody reads the lines any more, because a terminal is gone, is no reason to panic.
+    // Reporting a write error would panic once the terminal is closed.
     let lines = tracing_subscriber::fmt().log_internal_errors(false);
     let lines = lines.with_env_filter(filter).with_writer(std::io::stderr).with_ansi(false);
-    // Somebody else's logging, started earlier, is as good.
+    // The embedding program may have installed a subscriber already.
     drop(lines.try_init());
 }
 
@@ -287,23 +286,23 @@ async fn execute(command: Command) -> anyhow::Result<ExitCode> {
         Command::Up(args) => up::up(args).await,
         Command::Status(args) => status::status(args).await,
         Command::Kill(NameArgs { name, data }) => {
-            steer::steer(&data.launcher().await?, Request::Kill { name }, "killed").await
+            request::send(&data.launcher().await?, Request::Kill { name }, "killed").await
         }
         Command::Pause(NameArgs { name, data }) => {
-            steer::steer(&data.launcher().await?, Request::Pause { name }, "paused").await
+            request::send(&data.launcher().await?, Request::Pause { name }, "paused").await
         }
         Command::Resume(StoppedArgs { name, data }) => {
-            steer::steer(&data.launcher().await?, Request::Resume { name }, "resumed").await
+            request::send(&data.launcher().await?, Request::Resume { name }, "resumed").await
         }
         Command::Restart(StoppedArgs { name, data }) => {
-            steer::steer(&data.launcher().await?, Request::Restart { name }, "restarted").await
+            request::send(&data.launcher().await?, Request::Restart { name }, "restarted").await
         }
         Command::ReplaceNode(ReplaceNodeArgs { name, address, data }) => {
             if let Some(mut members) = data.without_launcher().await? {
                 return members.replace(&name, address).await.map(|()| ExitCode::SUCCESS);
             }
             let request = Request::ReplaceNode { name, address };
-            steer::steer_and_tell(&data.launcher().await?, request, "replaced and rejoined").await
+            request::send_with_progress(&data.launcher().await?, request, "replaced and rejoined").await
         }
         Command::AddNode(AddNodeArgs { database, name, address, data }) => {
             if let Some(mut members) = data.without_launcher().await? {
@@ -311,14 +310,14 @@ async fn execute(command: Command) -> anyhow::Result<ExitCode> {
             }
             anyhow::ensure!(address.is_none(), "--address needs --config and no launcher");
             let request = Request::AddNode { database: database.into(), name };
-            steer::steer_and_tell(&data.launcher().await?, request, "added as a voter").await
+            request::send_with_progress(&data.launcher().await?, request, "added as a voter").await
         }
         Command::RemoveNode(NodeArgs { name, data }) => {
             if let Some(mut members) = data.without_launcher().await? {
                 return members.remove(&name).await.map(|()| ExitCode::SUCCESS);
             }
             let removed = "removed and stopped; its data is set aside";
-            steer::steer_and_tell(&data.launcher().await?, Request::RemoveNode { name }, removed).await
+            request::send_with_progress(&data.launcher().await?, Request::RemoveNode { name }, removed).await
         }
         Command::Recover(args) => recover::recover(args).await,
         Command::Backup(args) => backup::backup(args).await,
@@ -332,7 +331,7 @@ async fn execute(command: Command) -> anyhow::Result<ExitCode> {
         Command::Logs(args) => logs::logs(args).await,
         Command::Cert(args) => cert::cert(args),
         Command::Stop(StopArgs { name: Some(name), data }) => {
-            steer::steer(&data.launcher().await?, Request::Terminate { name }, "stopped").await
+            request::send(&data.launcher().await?, Request::Terminate { name }, "stopped").await
         }
         Command::Stop(StopArgs { name: None, data }) => {
             let name = control::stop(&data.launcher().await?).await?;

@@ -1,26 +1,26 @@
-//! Lines for people and machines. That nobody reads them any more (`… | head -1`) is no reason to fall over.
+//! Terminal output. Unlike `println!`, it ignores write errors, such as a closed pipe after `| head -1`.
 
 use std::io::Write;
 
 use comfy_table::{Table, TableComponent, presets};
 
-/// A line on standard output.
+/// Prints a line to standard output.
 pub(crate) fn line(text: &str) {
     let mut out = std::io::stdout().lock();
     drop(writeln!(out, "{text}").and_then(|()| out.flush()));
 }
 
-/// A line on standard error.
+/// Prints a line to standard error.
 pub(crate) fn note(text: &str) {
     drop(writeln!(std::io::stderr().lock(), "{text}"));
 }
 
-/// An error, as the last thing that a command says.
+/// Prints an error to standard error.
 pub(crate) fn error(text: &str) {
     note(&format!("error: {text}"));
 }
 
-/// A warning on standard error, if there is one.
+/// Prints a warning, if any, to standard error.
 pub(crate) fn warning(text: Option<String>) {
     text.into_iter().for_each(|text| note(&format!("warning: {text}")));
 }
@@ -55,7 +55,7 @@ pub(crate) fn table() -> Table {
     table
 }
 
-/// A number of bytes, for people.
+/// Formats a size in binary units.
 pub(crate) fn bytes(count: u64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
     let (mut value, mut unit) = (count as f64, 0);

@@ -1,4 +1,4 @@
-//! `recover`: founds a database anew from what one of its nodes has.
+//! `recover`: bootstraps a new group from the data of one surviving node.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -8,8 +8,8 @@ use anyhow::Context;
 use clap::Args;
 
 use crate::cli::out;
-use crate::cli::up::STANDARD_DATA;
-use crate::cluster::with_remembered_changes;
+use crate::cli::up::DEFAULT_DATA;
+use crate::cluster::with_recorded_changes;
 
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
@@ -28,7 +28,7 @@ pub struct RecoverArgs {
 
 pub async fn recover(args: RecoverArgs) -> anyhow::Result<ExitCode> {
     let (file, home) = cluster_file(&args)?;
-    // The commands below may be given elsewhere.
+    // The printed commands may be run from another directory.
     let into = std::path::absolute(&args.into)?;
     let recovered = agora_db_node::recovery::recover(&file, &args.name, &into).await?;
     let names: Vec<&str> = recovered.directories.iter().map(|(name, _)| name.as_str()).collect();
@@ -42,9 +42,9 @@ pub async fn recover(args: RecoverArgs) -> anyhow::Result<ExitCode> {
         names.join(", "),
     ));
     for (name, path) in &recovered.directories {
-        let (own, lost) = places(&home.join(name));
+        let (own, lost) = swap_paths(&home.join(name));
         let [new, own, lost] = [path, &own, &lost].map(|path| quoted(path));
-        // Given a second time they do nothing: without a directory a node would take itself for a new one.
+        // Idempotent: a second run must not move the directory away, or the node would start as a new one.
         out::line(&format!("  [ -d {new} ] && {{ [ ! -e {own} ] || mv {own} {lost}; }} && mv {new} {own}"));
     }
     out::line(
@@ -54,21 +54,22 @@ pub async fn recover(args: RecoverArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The cluster as `up` would start it, with the directory in which the node's data are left, and where its nodes have theirs.
+/// Returns the cluster file as `up` would see it, with `data` pointing at the surviving data, and the
+/// cluster's regular data directory.
 fn cluster_file(args: &RecoverArgs) -> anyhow::Result<(ClusterFile, PathBuf)> {
-    let data = args.data.clone().or_else(|| args.config.is_none().then(|| STANDARD_DATA.into()));
+    let data = args.data.clone().or_else(|| args.config.is_none().then(|| DEFAULT_DATA.into()));
     let own = data.clone().unwrap_or_default().join("cluster.toml");
     let mut file = ClusterFile::read(args.config.as_ref().unwrap_or(&own))?;
     let home = file.data.clone();
-    // What is left may be a copy elsewhere.
+    // The surviving data may be a copy elsewhere.
     file.data = data.unwrap_or(file.data);
-    let unless =
+    let ambiguous =
         "the membership is ambiguous; to use --config alone, move the data directory's cluster.toml aside";
-    Ok((with_remembered_changes(file).context(unless)?, home))
+    Ok((with_recorded_changes(file).context(ambiguous)?, home))
 }
 
-/// Where a node's data really are, which is where a link leads, and a name beside them that is free.
-fn places(directory: &Path) -> (PathBuf, PathBuf) {
+/// Returns the node's directory, following a symlink, and an unused sibling path for its old contents.
+fn swap_paths(directory: &Path) -> (PathBuf, PathBuf) {
     let own = directory.read_link().map_or_else(|_| directory.to_owned(), |to| directory.with_file_name(to));
     let name = own.file_name().unwrap_or_default().display().to_string();
     let numbered = (2..).map(|number| format!("{name}.lost-{number}"));
@@ -77,7 +78,7 @@ fn places(directory: &Path) -> (PathBuf, PathBuf) {
     (own, lost)
 }
 
-/// As a shell wants it.
+/// Quotes a path for the shell.
 pub(super) fn quoted(path: &Path) -> String {
     let text = path.display().to_string();
     shlex::try_quote(&text).map_or(text.clone(), Into::into)
@@ -91,7 +92,7 @@ mod tests {
     use crate::plan::standard;
 
     #[test]
-    fn a_given_file_says_where_the_data_are_and_nodes_that_were_added_since_count() {
+    fn config_locates_the_data_and_recorded_members_are_merged() {
         let directory = tempfile::tempdir().unwrap();
         let (data, config) = (directory.path().to_owned(), directory.path().join("first.toml"));
         let first = standard(20_000, data.clone()).unwrap();
@@ -110,12 +111,12 @@ mod tests {
     }
 
     #[test]
-    fn recovered_data_go_where_a_link_leads_and_the_old_ones_where_nothing_is() {
+    fn swap_paths_follow_symlinks_and_avoid_existing_names() {
         let root = tempfile::tempdir().unwrap();
         let at = |path: &str| root.path().join(path);
-        assert_eq!(places(&at("product-1")), (at("product-1"), at("product-1.lost")));
+        assert_eq!(swap_paths(&at("product-1")), (at("product-1"), at("product-1.lost")));
         std::fs::create_dir_all(at("disk/node.lost")).unwrap();
         std::os::unix::fs::symlink("disk/node/", at("product-1")).unwrap();
-        assert_eq!(places(&at("product-1")), (at("disk/node"), at("disk/node.lost-2")));
+        assert_eq!(swap_paths(&at("product-1")), (at("disk/node"), at("disk/node.lost-2")));
     }
 }

@@ -8,8 +8,8 @@ use clap::Args;
 
 use crate::backup::{self, Archive};
 use crate::cli::time;
-use crate::cli::up::STANDARD_DATA;
-use crate::cluster::with_remembered_changes;
+use crate::cli::up::DEFAULT_DATA;
+use crate::cluster::with_recorded_changes;
 use crate::control::{Request, call};
 
 #[derive(Debug, Args)]
@@ -28,7 +28,7 @@ pub struct SourceArgs {
 impl SourceArgs {
     pub async fn cluster_file(&self) -> anyhow::Result<ClusterFile> {
         let Some(config) = &self.config else {
-            let data = self.data.clone().unwrap_or_else(|| STANDARD_DATA.into());
+            let data = self.data.clone().unwrap_or_else(|| DEFAULT_DATA.into());
             // Another cluster may be running at the addresses of a stopped one, as after a restore.
             call(&data, &Request::Status { checksums: false, at: None }).await?;
             return Ok(ClusterFile::read(&data.join("cluster.toml"))?);
@@ -36,7 +36,7 @@ impl SourceArgs {
         let mut file = ClusterFile::read(config)?;
         file.data = self.data.clone().unwrap_or(file.data);
         // The data directory may be on another machine, or belong to another user.
-        Ok(if file.data.join("cluster.toml").exists() { with_remembered_changes(file)? } else { file })
+        Ok(if file.data.join("cluster.toml").exists() { with_recorded_changes(file)? } else { file })
     }
 
     pub async fn snapshot(&self) -> anyhow::Result<Archive> {

@@ -12,7 +12,7 @@ use clap::Args;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use crate::asked::ask;
+use crate::asked::discover;
 use crate::checkup::Checkup;
 use crate::cli::table::table;
 use crate::cli::{DataArgs, out};
@@ -22,11 +22,12 @@ use crate::prober::Checksums;
 use crate::status::ClusterStatus;
 use crate::verify::{Verdict, compare};
 
-/// Replicas that are on the move are asked again for so long, and once at least.
-const COMPARE_WITHIN: Duration = Duration::from_secs(10);
-/// They are asked for where they will be so much later; each time that they miss it, for twice as much later, up to what nodes wait.
-const AHEAD: Duration = Duration::from_millis(200);
-const AHEAD_MAX: Duration = Duration::from_millis(1600);
+/// How long to retry comparing replicas that are under write load. There is at least one retry.
+const COMPARE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Checksums are requested at the position predicted this far ahead. It doubles after each miss, up to the
+/// time that a node waits for a position.
+const LOOKAHEAD: Duration = Duration::from_millis(200);
+const LOOKAHEAD_MAX: Duration = Duration::from_millis(1600);
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
@@ -46,7 +47,7 @@ pub struct StatusArgs {
     data: DataArgs,
 }
 
-/// Who knows how the cluster is.
+/// The source of a status.
 pub(super) enum Source<'a> {
     /// The launcher that runs on this data directory.
     Launcher(&'a Path),
@@ -104,7 +105,7 @@ fn render(
     args: &StatusArgs,
 ) -> anyhow::Result<String> {
     if args.json {
-        return Ok(serde_json::to_string(&Told::new(status, checkup, verdicts))?);
+        return Ok(serde_json::to_string(&JsonStatus::new(status, checkup, verdicts))?);
     }
     let mut lines = groups(status, checkup);
     lines.extend([Role::Customer, Role::Product].into_iter().filter_map(|role| database(status, role)));
@@ -114,7 +115,7 @@ fn render(
     Ok(lines.iter().fold(table(status, checkup), |text, line| text + "\n" + &out::wrap(line)))
 }
 
-/// Outlasts a restart of the launcher, and ends when nobody reads.
+/// Survives a restart of the launcher. Ends when standard output is closed.
 async fn watch(source: &Source<'_>, args: &StatusArgs) -> anyhow::Result<ExitCode> {
     let clear = if std::io::stdout().is_terminal() && !args.json { CLEAR_SCREEN } else { "" };
     let (status, checkup) = examine(source).await?;
@@ -130,9 +131,9 @@ async fn watch(source: &Source<'_>, args: &StatusArgs) -> anyhow::Result<ExitCod
     Ok(ExitCode::SUCCESS)
 }
 
-/// As JSON: the status, and what comparing the replicas showed, if they were compared.
+/// The output of `--json`.
 #[derive(Serialize)]
-struct Told<'a> {
+struct JsonStatus<'a> {
     #[serde(flatten)]
     status: &'a ClusterStatus,
     #[serde(flatten)]
@@ -141,10 +142,10 @@ struct Told<'a> {
     replicas: BTreeMap<String, &'a Verdict>,
 }
 
-impl<'a> Told<'a> {
+impl<'a> JsonStatus<'a> {
     fn new(status: &'a ClusterStatus, checkup: &Checkup, verdicts: &'a [(Role, Verdict)]) -> Self {
         let replicas = verdicts.iter().map(|(role, verdict)| (role.to_string(), verdict)).collect();
-        Told { status, health: Health::of(status, checkup), replicas }
+        JsonStatus { status, health: Health::of(status, checkup), replicas }
     }
 }
 
@@ -159,7 +160,7 @@ pub(super) async fn fetch(source: &Source<'_>, checksums: Checksums) -> anyhow::
     let data = match source {
         Source::Launcher(data) => data,
         Source::Processes(file) => {
-            return Ok(ask((**file).clone(), checksums).await?);
+            return Ok(discover((**file).clone(), checksums).await?);
         }
     };
     match call(data, &Request::status(checksums)).await? {
@@ -168,13 +169,13 @@ pub(super) async fn fetch(source: &Source<'_>, checksums: Checksums) -> anyhow::
     }
 }
 
-/// Asks until the nodes of each database have told their checksums at the same position.
+/// Polls until the nodes of each database report checksums at a common position.
 async fn compared(source: &Source<'_>) -> anyhow::Result<(ClusterStatus, Vec<(Role, Verdict)>)> {
-    let (deadline, mut ahead) = (Instant::now() + COMPARE_WITHIN, AHEAD);
+    let (deadline, mut ahead) = (Instant::now() + COMPARE_TIMEOUT, LOOKAHEAD);
     let mut verdicts = [Role::Customer, Role::Product].map(|role| (role, Verdict::Moving));
     loop {
         let is_last = Instant::now() >= deadline;
-        let status = fetch(source, where_they_will_be(source, ahead).await?).await?;
+        let status = fetch(source, predict_positions(source, ahead).await?).await?;
         for (role, verdict) in &mut verdicts {
             let now = compare(&status, *role);
             if *verdict == Verdict::Moving || matches!(now, Verdict::Differ { .. }) {
@@ -184,12 +185,12 @@ async fn compared(source: &Source<'_>) -> anyhow::Result<(ClusterStatus, Vec<(Ro
         if is_last || verdicts.iter().all(|(_, verdict)| *verdict != Verdict::Moving) {
             return Ok((status, verdicts.to_vec()));
         }
-        ahead = (2 * ahead).min(AHEAD_MAX);
+        ahead = (2 * ahead).min(LOOKAHEAD_MAX);
     }
 }
 
-/// Watches for so long how the groups get on, and counts on as much again.
-async fn where_they_will_be(source: &Source<'_>, after: Duration) -> anyhow::Result<Checksums> {
+/// Measures each group's progress during `after`, and extrapolates by the same amount.
+async fn predict_positions(source: &Source<'_>, after: Duration) -> anyhow::Result<Checksums> {
     let before = fetch(source, Checksums::Skip).await?;
     tokio::time::sleep(after).await;
     let now = fetch(source, Checksums::Skip).await?;
@@ -219,24 +220,24 @@ pub(crate) fn describe(verdict: &Verdict) -> String {
     }
 }
 
-/// A line on each database group, as those of its nodes see it that are the furthest.
+/// A line for each group, as seen by a node in its latest epoch or term.
 fn groups(status: &ClusterStatus, checkup: &Checkup) -> Vec<String> {
     let latest = |role| {
         let nodes = status.processes.iter().filter(|process| process.role == role);
         nodes.filter(|node| node.term.or(node.epoch).is_some()).max_by_key(|node| node.epoch_or_term())
     };
     let customer = latest(Role::Customer).map(|node| {
-        let begun_by = node.epoch_coordinator.as_deref().unwrap_or("nobody");
-        // Whoever is in the epoch can say why, but for those that have restarted since.
+        let coordinator = node.epoch_coordinator.as_deref().unwrap_or("nobody");
+        // A node forgets the reason when it restarts, so search all nodes of the epoch.
         let reason = status
             .processes
             .iter()
             .filter(|other| other.epoch == node.epoch && other.epoch_coordinator == node.epoch_coordinator)
             .find_map(|other| other.epoch_reason.as_deref());
         let because = reason.map(|reason| format!(", because {reason}")).unwrap_or_default();
-        let turns = node.roster.as_deref().unwrap_or_default().join(", ");
+        let roster = node.roster.as_deref().unwrap_or_default().join(", ");
         format!(
-            "customer group: epoch {}, started by {begun_by}{because}; roster: {turns}",
+            "customer group: epoch {}, started by {coordinator}{because}; roster: {roster}",
             node.epoch_or_term()
         )
     });
@@ -290,7 +291,7 @@ mod tests {
     use crate::status::{Condition, ProcessStatus};
 
     #[test]
-    fn the_customer_groups_epoch_is_told_with_its_reason_and_who_takes_no_turns_with_theirs() {
+    fn the_reasons_for_an_epoch_and_for_an_exclusion_are_shown() {
         let address = ([127, 0, 0, 1], 7101).into();
         let node = |name: &str| {
             let mut node = ProcessStatus::new(name, Role::Customer, address);
@@ -304,8 +305,8 @@ mod tests {
         (three.epoch, three.outside_because) = (Some(6), Some("it catches up".into()));
         let status =
             ClusterStatus { cluster: "x".into(), data: "d".into(), processes: vec![one, two, three] };
-        let told = "customer group: epoch 7, started by customer-2, because customer-3 is silent; roster: customer-1, customer-2";
-        assert_eq!(groups(&status, &Checkup::default()), [told]);
+        let output = "customer group: epoch 7, started by customer-2, because customer-3 is silent; roster: customer-1, customer-2";
+        assert_eq!(groups(&status, &Checkup::default()), [output]);
         assert!(table(&status, &Checkup::default()).contains("not in roster: it catches up"));
     }
 
@@ -313,15 +314,15 @@ mod tests {
     fn json_has_the_verdict_on_each_database_if_they_were_compared() {
         let status = ClusterStatus { cluster: "x".into(), data: "d".into(), processes: Vec::new() };
         let json = |verdicts: &[(Role, Verdict)]| {
-            serde_json::to_value(Told::new(&status, &Checkup::default(), verdicts)).unwrap()
+            serde_json::to_value(JsonStatus::new(&status, &Checkup::default(), verdicts)).unwrap()
         };
         assert!(json(&[]).get("replicas").is_none());
         let agree = Verdict::Agree { nodes: 5, silent: Vec::new(), applied: 9, checksum: "c".into() };
-        let told = json(&[(Role::Customer, agree), (Role::Product, Verdict::Silent)]);
-        assert_eq!(told["cluster"], "x");
-        assert_eq!(told["replicas"]["customer"]["verdict"], "agree");
-        assert_eq!(told["replicas"]["customer"]["applied"], 9);
-        assert_eq!(told["replicas"]["product"]["verdict"], "silent");
+        let output = json(&[(Role::Customer, agree), (Role::Product, Verdict::Silent)]);
+        assert_eq!(output["cluster"], "x");
+        assert_eq!(output["replicas"]["customer"]["verdict"], "agree");
+        assert_eq!(output["replicas"]["customer"]["applied"], 9);
+        assert_eq!(output["replicas"]["product"]["verdict"], "silent");
     }
 
     #[test]
@@ -360,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_tells_who_leads_and_who_is_dead() {
+    fn the_table_marks_the_leader_and_dead_processes() {
         let address = ([127, 0, 0, 1], 7201).into();
         let mut leader = ProcessStatus::new("product-1", Role::Product, address);
         leader.set_condition(Condition::Up);

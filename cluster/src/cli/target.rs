@@ -14,7 +14,7 @@ use crate::prober::Checksums;
 #[derive(Debug, Args)]
 pub(super) struct DataArgs {
     /// The data directory of the cluster.
-    #[arg(long, value_name = "DIR", default_value = up::STANDARD_DATA)]
+    #[arg(long, value_name = "DIR", default_value = up::DEFAULT_DATA)]
     pub data: PathBuf,
     /// The cluster file. With it, status, health and membership changes need no launcher.
     #[arg(long, value_name = "FILE", conflicts_with = "data")]

@@ -1,4 +1,4 @@
-//! `up`: starts a cluster, starts processes again that give up, and stays until told to stop.
+//! `up`: runs a cluster in the foreground until it is stopped.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::certificates;
-use crate::cli::steer::tell;
+use crate::cli::request::print_progress;
 use crate::cli::{INTERRUPTED, events, interrupted, listen, out, time};
 use crate::cluster::Cluster;
 use crate::console::{Source, check_port};
@@ -29,17 +29,15 @@ use crate::prober::Checksums;
 use crate::process::{Life, Wanted};
 use crate::status::{Condition, ProcessStatus};
 
-/// Where a cluster is kept, and looked for, if nobody says.
-pub(super) const STANDARD_DATA: &str = "data";
-/// Large databases take their time to load, and processes on other machines are started by other people.
-const ENOUGH_READY_WITHIN: Duration = Duration::from_secs(600);
-/// Whoever waits longer wants to know what for.
-const USUALLY_READY_WITHIN: Duration = Duration::from_secs(5);
-/// How long a process that has given up stays down: at first, and if it does so again and again, at most.
-const DOWN_FOR: Duration = Duration::from_secs(1);
-const DOWN_FOR_AT_MOST: Duration = Duration::from_secs(60);
-/// Who has run for so long has not given up again and again.
-const RUNS_WELL_AFTER: Duration = Duration::from_secs(120);
+pub(super) const DEFAULT_DATA: &str = "data";
+/// Generous, because large databases load slowly and other machines are started separately.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(600);
+/// Progress is printed once startup takes longer than this.
+const PROGRESS_DELAY: Duration = Duration::from_secs(5);
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
+/// The backoff resets once a process has run for this long.
+const BACKOFF_RESET: Duration = Duration::from_secs(120);
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
@@ -78,7 +76,7 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
     check_port(args.console_port)?;
     control::check_path(&options.file.data)?;
     out::warning(options.file.plaintext_warning());
-    let names = wait_for_names(&options.file, args.ready_within.unwrap_or(ENOUGH_READY_WITHIN));
+    let names = wait_for_names(&options.file, args.ready_within.unwrap_or(QUORUM_TIMEOUT));
     if stop.run_until_cancelled(names).await.is_none() {
         return Ok(interrupted());
     }
@@ -87,20 +85,20 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
     let cluster = Cluster::begin(&options).await?;
     let mut was_ready = false;
     let all_within = args.ready_within.unwrap_or(READY_WITHIN);
-    let enough_within = args.ready_within.unwrap_or(ENOUGH_READY_WITHIN);
+    let enough_within = args.ready_within.unwrap_or(QUORUM_TIMEOUT);
     let mut control = None;
     let served = async {
         control = Some(control::serve(cluster.clone(), stop.clone())?);
         let missing = tokio::select! {
             missing = cluster.wait_serving(all_within, enough_within) => missing?,
-            () = tell_if_late(&cluster) => return Ok(()),
+            () = print_progress_if_slow(&cluster) => return Ok(()),
             () = stop.cancelled() => return Ok(()),
         };
         // Only now, so that it can't take a port that a process is about to bind.
         let mode = Mode::Operate(Arc::new(cluster.clone()));
         let console = Source::Launcher(cluster.clone()).serve(args.console_port.unwrap_or(0), mode).await?;
         was_ready = true;
-        look_after(&cluster);
+        supervise(&cluster);
         let databases = cluster.status_of_databases().await;
         announce(&cluster, console.url().to_owned(), &missing, started.elapsed(), args.json).await?;
         missing.iter().for_each(|why| out::note(&why.to_string()));
@@ -123,8 +121,8 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
     Ok(if shutdown.hurry.is_cancelled() { ExitCode::from(INTERRUPTED) } else { ExitCode::SUCCESS })
 }
 
-/// Names bad certificates now, rather than after a timeout. The cluster may serve without some processes,
-/// but the launcher can reach none without the admin certificate.
+/// Reports bad certificates now, rather than after a timeout. Only a bad admin certificate is fatal, since
+/// the launcher can reach no process without it.
 fn check_certificates(file: &ClusterFile) -> anyhow::Result<()> {
     let local = file.processes().filter(|(_, name, address)| belongs_here(file, name, *address));
     for name in std::iter::once(Tls::ADMIN).chain(local.map(|(_, name, _)| name)) {
@@ -161,14 +159,13 @@ async fn wait_for_names(file: &ClusterFile, within: Duration) {
     }
 }
 
-/// When it takes long, tells for ever what it waits for.
-async fn tell_if_late(cluster: &Cluster) {
-    tokio::time::sleep(USUALLY_READY_WITHIN).await;
-    tell(&cluster.file().data).await;
+async fn print_progress_if_slow(cluster: &Cluster) {
+    tokio::time::sleep(PROGRESS_DELAY).await;
+    print_progress(&cluster.file().data).await;
 }
 
 fn cluster_file(args: &UpArgs) -> anyhow::Result<ClusterFile> {
-    let data = args.data.clone().unwrap_or_else(|| PathBuf::from(STANDARD_DATA));
+    let data = args.data.clone().unwrap_or_else(|| PathBuf::from(DEFAULT_DATA));
     let last = data.join("cluster.toml");
     let mut file = match (&args.config, args.base_port) {
         (Some(path), _) => ClusterFile::read(path)?,
@@ -260,10 +257,10 @@ async fn announce(
         out::line(&format!("\nThe clients need the CA:\n  export AGORA_CA_CERT={}", tls.ca.display()));
     }
     let data = &cluster.file().data;
-    let is_usual = std::path::absolute(STANDARD_DATA).is_ok_and(|usual| *data == usual);
-    let of_this = if is_usual { String::new() } else { format!(" --data {}", data.display()) };
+    let is_usual = std::path::absolute(DEFAULT_DATA).is_ok_and(|usual| *data == usual);
+    let data_flag = if is_usual { String::new() } else { format!(" --data {}", data.display()) };
     out::line(&format!(
-        "\nCtrl-C stops everything. From another terminal, run `agora status{of_this}`, or likewise \
+        "\nCtrl-C stops everything. From another terminal, run `agora status{data_flag}`, or likewise \
          health, logs,\nstop, kill, pause, resume, restart, replace-node, add-node or remove-node."
     ));
     Ok(())
@@ -301,8 +298,8 @@ fn concerns(failure: &ClusterError, process: &str) -> bool {
     }
 }
 
-/// Looks after each process for as long as it belongs to the cluster.
-fn look_after(cluster: &Cluster) {
+/// Supervises every local process, including those added later.
+fn supervise(cluster: &Cluster) {
     let cluster = cluster.clone();
     tokio::spawn(async move {
         let mut watched = BTreeSet::new();
@@ -311,7 +308,7 @@ fn look_after(cluster: &Cluster) {
             let present = cluster.named_addresses();
             for (name, _) in present.difference(&watched) {
                 if let Ok(life) = cluster.watch(name) {
-                    tokio::spawn(keep_up(cluster.clone(), name.clone(), life));
+                    tokio::spawn(restart_on_failure(cluster.clone(), name.clone(), life));
                 }
             }
             watched = present;
@@ -322,13 +319,13 @@ fn look_after(cluster: &Cluster) {
     });
 }
 
-/// Says so when a process ends that nobody told to. One that has given up, as a database node does whose disk is full, is started
-/// again after a pause. One that was killed stays dead until somebody restarts it: how that goes is what people want to see.
-async fn keep_up(cluster: Cluster, name: String, mut life: watch::Receiver<Life>) {
+/// Reports exits, and restarts a process that failed, as a node does on a full disk. A killed process stays
+/// down, so that users can watch the failover.
+async fn restart_on_failure(cluster: Cluster, name: String, mut life: watch::Receiver<Life>) {
     let log = cluster.logs().join(format!("{name}.log"));
-    let growing = ExponentialBuilder::new().with_min_delay(DOWN_FOR).with_max_delay(DOWN_FOR_AT_MOST);
-    let growing = growing.without_max_times();
-    let (mut pauses, mut started) = (growing.build(), Instant::now());
+    let backoff = ExponentialBuilder::new().with_min_delay(BACKOFF_MIN).with_max_delay(BACKOFF_MAX);
+    let backoff = backoff.without_max_times();
+    let (mut pauses, mut started) = (backoff.build(), Instant::now());
     while life.changed().await.is_ok() {
         let Life::Down { how, wanted } = life.borrow_and_update().clone() else { continue };
         if wanted == Wanted::Yes {
@@ -343,17 +340,17 @@ async fn keep_up(cluster: Cluster, name: String, mut life: watch::Receiver<Life>
             continue;
         }
         events::print(&format!("{ended}; restarting it"));
-        if started.elapsed() >= RUNS_WELL_AFTER {
-            pauses = growing.build();
+        if started.elapsed() >= BACKOFF_RESET {
+            pauses = backoff.build();
         }
         for pause in pauses.by_ref() {
             sleep(pause).await;
-            // Somebody has started it, and perhaps killed it, meanwhile.
+            // It was restarted, and perhaps killed again, during the pause.
             if life.has_changed().unwrap_or(true) {
                 break;
             }
             started = Instant::now();
-            match cluster.start_again(&name).await {
+            match cluster.restart_failed(&name).await {
                 Err(error @ ClusterError::Spawn { .. }) => out::note(&error.to_string()),
                 _ => break,
             }
@@ -374,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_goes_on_as_it_was_unless_another_one_is_asked_for() {
+    fn the_previous_configuration_is_reused_unless_overridden() {
         let directory = tempfile::tempdir().unwrap();
         let data = directory.path().to_str().unwrap();
         let base = |more: &[&str]| {
@@ -384,7 +381,7 @@ mod tests {
             file.financial.address.port() - 1000
         };
         assert_eq!(base(&[]), STANDARD_BASE);
-        // It lay elsewhere then.
+        // The directory has been moved since the file was written.
         let last = standard(9000, PathBuf::from("/elsewhere")).unwrap();
         std::fs::write(directory.path().join("cluster.toml"), last.to_toml().unwrap()).unwrap();
         assert_eq!((base(&[]), base(&["--base-port", "8000"])), (9000, 8000));

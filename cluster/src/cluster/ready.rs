@@ -1,4 +1,4 @@
-//! Waiting until processes are ready: all of them, or as many as it takes to serve.
+//! Waits until all processes are ready, or enough of them to serve.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,19 +13,17 @@ use super::Cluster;
 use crate::error::ClusterError;
 use crate::process::{Life, Process};
 
-/// How often a process that is not ready yet is asked again, at first. Later the questions would take the CPU that
-/// it needs to get ready.
-const ASK_EVERY: Duration = Duration::from_millis(20);
-/// How often it is looked whether enough are ready, once not all of them were in time.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Polling backs off between these intervals, to leave the CPU to the starting processes.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    /// Waits until every process that runs here is ready.
+    /// Waits until every running local process is ready.
     ///
     /// # Errors
-    /// One of them ends, or the time runs out.
+    /// One of them exits, or `within` elapses.
     pub async fn wait_ready(&self, within: Duration) -> Result<(), ClusterError> {
-        let mut running = self.own();
+        let mut running = self.local();
         running.retain(|process| process.life() != Life::NotStarted && !process.life().is_down());
         self.wait_for(&running, within).await
     }
@@ -33,18 +31,18 @@ impl Cluster {
     /// Waits until these processes are ready.
     ///
     /// # Errors
-    /// One of them is unknown or ends, or the time runs out.
+    /// One of them is unknown or exits, or `within` elapses.
     pub async fn wait_ready_of(&self, names: &[&str], within: Duration) -> Result<(), ClusterError> {
         let processes = names.iter().map(|name| self.named(name)).collect::<Result<Vec<_>, _>>()?;
         self.wait_for(&processes, within).await
     }
 
-    /// Waits until all processes that belong here are ready; or, when some of them have ended or were not ready within `all_within`,
-    /// the others serve without them: a majority of each database, and of each kind of process one that is here. Tells why the rest
-    /// is not ready.
+    /// Waits until all local processes are ready. If some exit or exceed `all_within`, it settles for a
+    /// majority of each database and one local process of each other role. Returns why the rest are not
+    /// ready.
     ///
     /// # Errors
-    /// Too many of them end, or are not ready within `enough_within`.
+    /// Too many exit, or are not ready within `enough_within`.
     pub async fn wait_serving(
         &self,
         all_within: Duration,
@@ -55,7 +53,7 @@ impl Cluster {
         loop {
             match self.serving_at(began, deadline).await {
                 Err(ClusterError::NotReady { .. }) if began.elapsed() < enough_within => {
-                    deadline = Instant::now() + LOOK_EVERY;
+                    deadline = Instant::now() + POLL_INTERVAL_MAX;
                 }
                 outcome => return outcome,
             }
@@ -65,10 +63,10 @@ impl Cluster {
     async fn serving_at(&self, began: Instant, deadline: Instant) -> Result<Vec<ClusterError>, ClusterError> {
         let wait =
             |process: Arc<Process>| async move { (self.wait_for_one(&process, deadline).await, process) };
-        let mut outcomes: FuturesUnordered<_> = self.own().into_iter().map(wait).collect();
-        let (mut dead, mut waits, mut late) = (Vec::<(Arc<Process>, _)>::new(), Vec::new(), Vec::new());
-        let roles_of = |dead: &[(Arc<Process>, ClusterError)], waits: &[Role]| -> Vec<Role> {
-            dead.iter().map(|(process, _)| process.spec.role).chain(waits.iter().copied()).collect()
+        let mut outcomes: FuturesUnordered<_> = self.local().into_iter().map(wait).collect();
+        let (mut dead, mut late_roles, mut late) = (Vec::<(Arc<Process>, _)>::new(), Vec::new(), Vec::new());
+        let roles_of = |dead: &[(Arc<Process>, ClusterError)], late_roles: &[Role]| -> Vec<Role> {
+            dead.iter().map(|(process, _)| process.spec.role).chain(late_roles.iter().copied()).collect()
         };
         while let Some((outcome, process)) = outcomes.next().await {
             let started_again = dead.extract_if(.., |(process, _)| !process.life().is_down());
@@ -76,25 +74,25 @@ impl Cluster {
             let role = process.spec.role;
             match outcome {
                 Ok(None) => {}
-                Ok(Some(says)) => {
-                    late.push(says);
-                    waits.push(role);
+                Ok(Some(reason)) => {
+                    late.push(reason);
+                    late_roles.push(role);
                 }
-                Err(died) if self.serves_without(role, count(&roles_of(&dead, &waits), role) + 1) => {
+                Err(died) if self.serves_without(role, count(&roles_of(&dead, &late_roles), role) + 1) => {
                     dead.push((process, died));
                 }
-                // Nobody who is left can get ready.
+                // Too few are left to serve.
                 Err(died) => return Err(died),
             }
         }
-        let missing = roles_of(&dead, &waits);
+        let missing = roles_of(&dead, &late_roles);
         let mut reasons: Vec<_> = dead.into_iter().map(|(_, died)| died).collect();
         if !late.is_empty() {
             let waited = Duration::from_secs(began.elapsed().as_secs());
             let late = ClusterError::NotReady { waited, missing: late };
-            // Where all nodes of a database that are here are late, nobody here knows whether it serves.
+            // If all local nodes of a database are late, its state is unknown.
             let may_serve = |role: &Role| {
-                let is_known = !waits.contains(role) || count(&missing, *role) < self.count_here(*role);
+                let is_known = !late_roles.contains(role) || count(&missing, *role) < self.count_here(*role);
                 is_known && self.serves_without(*role, count(&missing, *role))
             };
             if !missing.iter().all(may_serve) {
@@ -105,8 +103,8 @@ impl Cluster {
         Ok(reasons)
     }
 
-    /// Whether the cluster can serve when so many processes of a role that belong here are not ready. What a database lacks here it may
-    /// have on other machines.
+    /// Whether the cluster can serve without `missing` local processes of this role. Remote database nodes
+    /// count as ready.
     fn serves_without(&self, role: Role, missing: usize) -> bool {
         let all = self.processes().iter().filter(|process| process.spec.role == role).count();
         match role {
@@ -116,7 +114,7 @@ impl Cluster {
     }
 
     fn count_here(&self, role: Role) -> usize {
-        self.own().iter().filter(|process| process.spec.role == role).count()
+        self.local().iter().filter(|process| process.spec.role == role).count()
     }
 
     pub(super) async fn wait_for(
@@ -126,13 +124,13 @@ impl Cluster {
     ) -> Result<(), ClusterError> {
         let deadline = Instant::now() + within;
         let outcomes = processes.iter().map(|process| self.wait_for_one(process, deadline));
-        // The first process that ends is the news; those that are late because of it are not.
+        // Report the first exit rather than the timeouts that it causes.
         let missing = try_join_all(outcomes).await?;
         let missing: Vec<String> = missing.into_iter().flatten().collect();
         if missing.is_empty() { Ok(()) } else { Err(ClusterError::NotReady { waited: within, missing }) }
     }
 
-    /// `None` when it is ready, or what it says at the deadline.
+    /// Returns `None` once it is ready, or its reason at the deadline.
     async fn wait_for_one(
         &self,
         process: &Process,
@@ -143,15 +141,15 @@ impl Cluster {
         tokio::pin!(died);
         let began = Instant::now();
         loop {
-            let asked = tokio::select! {
+            let probed = tokio::select! {
                 _ = &mut died => return Err(died_at_start(process)),
-                asked = self.inner.prober.ready(process.spec.role, process.spec.address) => asked,
+                probed = self.inner.prober.ready(process.spec.role, process.spec.address) => probed,
             };
-            let Err(why) = asked else { return Ok(None) };
+            let Err(why) = probed else { return Ok(None) };
             if Instant::now() >= deadline {
                 return Ok(Some(format!("{}: {why}", process.spec.name)));
             }
-            tokio::time::sleep((began.elapsed() / 8).clamp(ASK_EVERY, LOOK_EVERY)).await;
+            tokio::time::sleep((began.elapsed() / 8).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)).await;
         }
     }
 }

@@ -1,12 +1,11 @@
-//! Moving a database node to another address, on this machine or from one machine to another.
+//! Moves a database node to another address, on this machine or another.
 //!
-//! A customer node keeps its name and its seat. Nobody else is told: it starts at its new address, with an empty directory and a
-//! cluster file that counts one move more, and introduces itself to the others, which it finds by that file; they follow it, and so
-//! do frontends and launchers by the statuses of the others (`db-node/group/src/broadcast/whereabouts.rs`). To its group it is a
-//! new disk. Where it goes to another machine, that one's launcher starts it: by the same command there, or by `up` with the file
-//! that this launcher has written.
+//! A customer node keeps its name and member id. It starts at the new address with an empty directory and a
+//! higher move count, and announces itself to its peers, which treat it as a new disk. Frontends and
+//! launchers learn the address from the peers' statuses. On another machine, that machine's launcher starts
+//! it: by the same command, or by `up` with the file written here.
 //!
-//! A product node that moves is a new one, in a new seat, which its group takes in before it lets the old one go (`members`).
+//! A product node is replaced by a new member, which joins before the old one is removed.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -23,39 +22,39 @@ use crate::error::ClusterError;
 use crate::plan;
 use crate::process::{Place, Process, Spec};
 
-/// No group lets a node go if fewer are left.
-const PRODUCT_NODES_LEFT: usize = 3;
-/// Whoever does not answer so many times in a row is gone. Once may be a pause of its machine.
-const ASKED_WHETHER_GONE: usize = 3;
+/// The group refuses a removal that would leave fewer nodes.
+const PRODUCT_NODES_MIN: usize = 3;
+/// Consecutive failed probes after which a node counts as down. A single one may be a stall.
+const PROBES_UNTIL_DOWN: usize = 3;
 
-/// What became of a node that was to be moved.
+/// The outcome of [`Cluster::move_node`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Moved {
-    /// It runs there, and its group has taken it in.
+    /// The node runs on this machine and has rejoined its group.
     Here {
         /// Its name.
         name: String,
-        /// Where it is.
+        /// Its new address.
         address: SocketAddr,
     },
-    /// It is to be started on another machine.
+    /// The node must be started on another machine.
     ToBeStarted {
         /// Its name.
         name: String,
-        /// Where it is to be.
+        /// Its new address.
         address: SocketAddr,
-        /// The cluster file that says so.
+        /// The cluster file to start it with.
         file: PathBuf,
     },
-    /// Another one has come in its place.
+    /// A new member has replaced the node.
     Anew {
-        /// The name of the one that went.
+        /// The removed node.
         old: String,
-        /// The name of the one that came.
+        /// The added node.
         new: String,
-        /// Where that is.
+        /// The address of the added node.
         address: SocketAddr,
-        /// What a person has to see to for the one that went.
+        /// The remaining manual step for the removed node, if any.
         left_to_do: Option<String>,
     },
 }
@@ -83,13 +82,16 @@ impl fmt::Display for Moved {
 }
 
 impl Cluster {
-    /// Moves a database node to another address. A customer node keeps its name: it is stopped if it runs here, and if the address is
-    /// one of this machine, started there with an empty directory, and waited for until its group has brought it up to date and taken
-    /// it in. A product node goes, and another one comes.
+    /// Moves a database node to `address`.
+    ///
+    /// A customer node keeps its name, and is stopped if it runs here. If `address` is local, it starts there
+    /// with an empty directory, and the call waits until it has rejoined. A product node is replaced by a new
+    /// member.
     ///
     /// # Errors
-    /// It is no database node, the address is another's or taken, it still runs elsewhere, or its group has no majority without it:
-    /// then it keeps its data. Or it can't be started there, or is not taken in in time.
+    /// - It is not a database node, the address is taken, it still runs elsewhere, or its group has no quorum
+    ///   without it; it then keeps its data.
+    /// - It can't be started, or does not rejoin in time.
     pub async fn move_node(
         &self,
         name: &str,
@@ -127,33 +129,33 @@ impl Cluster {
         address: SocketAddr,
         within: Duration,
     ) -> Result<Moved, ClusterError> {
-        let _one_at_a_time = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeUnderWay)?;
+        let _change_guard = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeUnderWay)?;
         let place = if plan::is_local(address) { Place::Here } else { Place::Elsewhere };
         if place == Place::Here {
             plan::check_free([(name.as_str(), address)].into_iter()).await?;
         }
-        self.check_group_without(&name, Role::Customer).await?;
+        self.check_quorum_without(&name, Role::Customer).await?;
         let file = self.file();
-        let moves = self.heard_moves(&name).max(file.moves_of(&name)).saturating_add(1);
-        let with_it = file.with_moved_node(&name, address, moves);
-        with_it.validate()?;
+        let moves = self.reported_move_count(&name).max(file.moves_of(&name)).saturating_add(1);
+        let updated = file.with_moved_node(&name, address, moves);
+        updated.validate()?;
         let old = self.processes().into_iter().find(|process| process.spec.name == name);
         let Some(old) = old else { return Err(ClusterError::NotADatabase { name }) };
         if old.spec.place == Place::Elsewhere || self.moved_to(&name).is_some() {
             self.check_gone(&old).await?;
         }
         if place == Place::Here {
-            crate::certificates::provide(&with_it, &name, Some(old.spec.address))?;
+            crate::certificates::provide(&updated, &name, Some(old.spec.address))?;
         }
-        let nobody_starts_it = self.inner.setting_aside.lock().await;
+        let start_guard = self.inner.setting_aside.lock().await;
         let why = if place == Place::Here { "replaced" } else { "moved" };
         self.end_and_set_aside(&old, (place == Place::Here).then_some(address), why).await?;
-        // From here on it is there, also if this launcher dies: `up` goes on from the file.
-        self.write(with_it)?;
+        // The commit point: if the launcher crashes after it, `up` resumes from the file.
+        self.write(updated)?;
         let spec = Spec { address, place, ..old.spec.clone() };
         let new = Arc::new(Process::new(spec, self.inner.closed.clone()));
-        self.exchange(&new);
-        drop(nobody_starts_it);
+        self.replace_process(&new);
+        drop(start_guard);
         if place == Place::Elsewhere {
             return Ok(Moved::ToBeStarted { name, address, file: file.data.join("cluster.toml") });
         }
@@ -172,7 +174,7 @@ impl Cluster {
             return Err(ClusterError::NotOnThisMachine { address });
         }
         let count = self.file().product.len();
-        if count < PRODUCT_NODES_LEFT {
+        if count < PRODUCT_NODES_MIN {
             return Err(ClusterError::TooFewToMove { name: old, count });
         }
         let new = match self.add_node_at(Role::Product, None, Some(address), within).await {
@@ -187,10 +189,10 @@ impl Cluster {
         }
     }
 
-    /// Makes sure that nothing answers in this node's name where it was.
+    /// Checks that the node no longer answers at its old address.
     async fn check_gone(&self, old: &Process) -> Result<(), ClusterError> {
         let (name, address) = (&old.spec.name, self.address_of(old));
-        for _ in 0..ASKED_WHETHER_GONE {
+        for _ in 0..PROBES_UNTIL_DOWN {
             match self.inner.prober.node_status(old.spec.role, address).await {
                 Ok(status) if status.node == *name => {
                     return Err(ClusterError::StillRuns { name: name.clone(), address });
@@ -202,8 +204,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Puts a process in the place of the one of the same name.
-    fn exchange(&self, new: &Arc<Process>) {
+    /// Replaces the process of the same name in the table.
+    fn replace_process(&self, new: &Arc<Process>) {
         if new.spec.place == Place::Here {
             crate::logs::keep_bounded(new.spec.log.clone(), Arc::downgrade(new));
         }
@@ -215,26 +217,26 @@ impl Cluster {
         self.inner.changes.send_replace(());
     }
 
-    /// Takes note of what a customer node says of those that have moved: another launcher may have moved them.
-    pub(super) fn hear(&self, moved: &[MovedMember]) {
+    /// Records the moves that a customer node reports, which another launcher may have made.
+    pub(super) fn record_moves(&self, moved: &[MovedMember]) {
         let file = self.file();
-        let mut heard = self.inner.heard.lock();
+        let mut reported_moves = self.inner.reported_moves.lock();
         for MovedMember { name, address, moves } in moved {
             let is_known = file.customer.iter().any(|node| node.name == *name);
-            let is_news = *moves > heard.get(name).map_or(0, |(moves, _)| *moves);
-            if let (true, true, Ok(Address(address))) = (is_known, is_news, address.parse()) {
-                heard.insert(name.clone(), (*moves, address));
+            let is_newer = *moves > reported_moves.get(name).map_or(0, |(moves, _)| *moves);
+            if let (true, true, Ok(Address(address))) = (is_known, is_newer, address.parse()) {
+                reported_moves.insert(name.clone(), (*moves, address));
             }
         }
     }
 
-    fn heard_moves(&self, name: &str) -> u32 {
-        self.inner.heard.lock().get(name).map_or(0, |(moves, _)| *moves)
+    fn reported_move_count(&self, name: &str) -> u32 {
+        self.inner.reported_moves.lock().get(name).map_or(0, |(moves, _)| *moves)
     }
 
-    /// Where a process has moved to since this launcher's file was written.
+    /// The node's new address, if it has moved since this launcher's file was written.
     pub(super) fn moved_to(&self, name: &str) -> Option<SocketAddr> {
-        let (moves, address) = *self.inner.heard.lock().get(name)?;
+        let (moves, address) = *self.inner.reported_moves.lock().get(name)?;
         (moves > self.file().moves_of(name)).then_some(address)
     }
 
@@ -242,11 +244,10 @@ impl Cluster {
         self.moved_to(&process.spec.name).unwrap_or(process.spec.address)
     }
 
-    /// The name of a process of the file, on whatever machine it is, or of who plays the part of that name, or was stopped by it.
+    /// Like `resolve_stopped`, but also accepts a remote process, whose machine may be lost.
     pub(super) async fn known_name(&self, name: &str) -> Result<String, ClusterError> {
         let file = self.file();
         match file.processes().find(|(_, other, _)| *other == name) {
-            // On another machine, too: that may be gone for good.
             Some((_, name, _)) => Ok(name.to_owned()),
             None => self.resolve_stopped(name).await,
         }

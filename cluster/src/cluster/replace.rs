@@ -1,4 +1,4 @@
-//! Replacing a database node: it gets an empty data directory, and its group takes it in as the new member that it then is.
+//! Replaces a database node in place: it restarts with an empty data directory and rejoins as a new member.
 
 use std::fs::{DirBuilder, DirEntry};
 use std::io::ErrorKind;
@@ -19,32 +19,32 @@ use crate::prober::Checksums;
 use crate::process::{Place, Process, Spec};
 use crate::status::ClusterStatus;
 
-/// How long a group may take to get ready before one of its nodes is taken away: several times what a change of members takes.
-const SETTLES_WITHIN: Duration = Duration::from_secs(3);
-/// How often it is asked meanwhile.
-const ASK_AGAIN: Duration = Duration::from_millis(50);
+/// How long to wait for a quorum of the other nodes: several times the length of a membership change.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Cluster {
-    /// Stops a database node if it runs, sets its data directory aside, starts it with an empty one, and waits until its group
-    /// has brought it up to date and taken it in. Tells its name.
+    /// Stops a database node, sets its data directory aside, starts it with an empty one, and waits until it
+    /// has caught up and rejoined. Returns its name.
     ///
     /// # Errors
-    /// Another change of members is under way; or it is no database node; or its group has no majority without it, and then
-    /// it keeps its data; or it can't be started, or is not taken in in time.
+    /// - Another membership change is in progress, it is not a database node, or its group has no quorum
+    ///   without it; it then keeps its data.
+    /// - It can't be started, or does not rejoin in time.
     pub async fn replace_node(&self, name: &str, within: Duration) -> Result<String, ClusterError> {
-        // Two at a time would each find a majority that the other one takes away.
-        let _one_at_a_time = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeUnderWay)?;
+        // Two concurrent replacements could each count the other's node towards a quorum.
+        let _change_guard = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeUnderWay)?;
         let process = self.named(&self.resolve_stopped(name).await?)?;
         let name = process.spec.name.clone();
         let role = process.spec.role;
         if !matches!(role, Role::Customer | Role::Product) {
             return Err(ClusterError::NotADatabase { name });
         }
-        self.check_group_without(&name, role).await?;
+        self.check_quorum_without(&name, role).await?;
         if let Some(address) = self.moved_to(&name) {
             return Err(ClusterError::Elsewhere { name, address });
         }
-        let nobody_starts_it = self.inner.setting_aside.lock().await;
+        let start_guard = self.inner.setting_aside.lock().await;
         self.end_and_set_aside(
             &process,
             Some(self.file().listen_address(&name, process.spec.address).0),
@@ -52,13 +52,13 @@ impl Cluster {
         )
         .await?;
         process.start().await?;
-        drop(nobody_starts_it);
+        drop(start_guard);
         self.wait_ready_of(&[&name], within).await?;
         Ok(name)
     }
 
-    /// Ends a node if it runs here, and sets its data aside. If that can't be, or an address that is needed next is taken, it runs again as
-    /// before.
+    /// Stops a node and sets its data aside. If that fails or `needed` is taken, a node that was running is
+    /// restarted.
     pub(super) async fn end_and_set_aside(
         &self,
         process: &Process,
@@ -72,8 +72,9 @@ impl Cluster {
         }
         let done = async {
             if process.spec.place == Place::Here {
-                // Now that it is gone: another launcher may have taken away another one meanwhile, and finds this one missing, too.
-                self.check_group_without(name, *role).await?;
+                // Check again after the exit: if another launcher stopped a node concurrently, at least one
+                // of us sees both missing.
+                self.check_quorum_without(name, *role).await?;
             }
             if let Some(address) = needed {
                 plan::check_free([(name.as_str(), address)].into_iter()).await?;
@@ -87,10 +88,10 @@ impl Cluster {
         done
     }
 
-    /// What an empty directory forgets must be known to the others. They get a while for it: while a group changes its members,
-    /// none of them is ready for a moment.
-    pub(super) async fn check_group_without(&self, name: &str, role: Role) -> Result<(), ClusterError> {
-        let until = Instant::now() + SETTLES_WITHIN;
+    /// Checks that the other nodes form a quorum, so that wiping this one loses nothing. Retries, because all
+    /// nodes are briefly unready during a membership change.
+    pub(super) async fn check_quorum_without(&self, name: &str, role: Role) -> Result<(), ClusterError> {
+        let until = Instant::now() + QUORUM_TIMEOUT;
         loop {
             let status = self.status(Checksums::Skip).await;
             let group = status.processes.iter().filter(|process| process.role == role);
@@ -103,11 +104,11 @@ impl Cluster {
             if Instant::now() >= until {
                 return Err(ClusterError::GroupNeedsIt { name: name.to_owned(), ready, members });
             }
-            sleep(ASK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// How many are ready of the members that were added with another machine's file.
+    /// Counts the ready members that were added through another machine's file.
     async fn ready_unlisted(&self, status: &ClusterStatus, role: Role) -> usize {
         let mut unlisted = status.members(role);
         unlisted.retain(|member| status.processes.iter().all(|process| process.name != *member));
@@ -117,16 +118,16 @@ impl Cluster {
         let known =
             self.known_members().await.into_iter().filter(|member| unlisted.remove(member.name.as_str()));
         let addresses: Vec<Address> = known.filter_map(|member| member.address.parse().ok()).collect();
-        let told = join_all(addresses.into_iter().map(|address| self.inner.prober.ready(role, address.0)));
-        told.await.iter().flatten().count()
+        let probes = join_all(addresses.into_iter().map(|address| self.inner.prober.ready(role, address.0)));
+        probes.await.iter().flatten().count()
     }
 }
 
-/// Renames a directory to what it was, why it is set aside, and the lowest number that is free. Of a link it is the target that is
-/// renamed, and made anew: the node stays on its disk.
+/// Renames a directory to `NAME.WHY-N`, with the lowest free N. For a symlink, it renames and recreates the
+/// target, so that the node stays on its disk.
 pub(crate) fn set_aside(directory: &Path, why: &str) -> Result<(), ClusterError> {
     if !directory.exists() {
-        // A link leads nowhere if an earlier attempt ended between its two steps.
+        // The link dangles if an earlier attempt stopped between renaming and recreating.
         let Ok(leads_to) = directory.read_link() else { return Ok(()) };
         let target = directory.with_file_name(leads_to);
         return DirBuilder::new().mode(0o700).create(&target).map_err(ClusterError::io("create", &target));
@@ -148,7 +149,7 @@ pub(crate) fn set_aside(directory: &Path, why: &str) -> Result<(), ClusterError>
     let free = (1..=u32::MAX).map(numbered).find(|path| !path.exists());
     let aside = free.unwrap_or_else(|| numbered(0));
     match std::fs::rename(directory, &aside) {
-        // As where a new disk is mounted.
+        // For example, the mount point of a new disk.
         Err(_) if is_blank(directory) => Ok(()),
         Err(error) if error.kind() == ErrorKind::ResourceBusy => {
             Err(ClusterError::MountPoint { path: directory.to_owned() })
@@ -157,11 +158,11 @@ pub(crate) fn set_aside(directory: &Path, why: &str) -> Result<(), ClusterError>
     }
 }
 
-/// Whether there is no more in it than in a new file system.
+/// Whether it is as empty as a new file system.
 fn is_blank(directory: &Path) -> bool {
-    let is_nothing =
+    let is_lost_and_found =
         |entry: std::io::Result<DirEntry>| entry.is_ok_and(|entry| entry.file_name() == "lost+found");
-    directory.read_dir().is_ok_and(|mut entries| entries.all(is_nothing))
+    directory.read_dir().is_ok_and(|mut entries| entries.all(is_lost_and_found))
 }
 
 #[cfg(test)]
@@ -169,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_whose_directory_is_a_link_stays_where_that_leads() {
+    fn a_symlinked_directory_is_recreated_at_its_target() {
         let root = tempfile::tempdir().unwrap();
         let (link, target) = (root.path().join("product-1"), root.path().join("disk/node"));
         std::fs::create_dir_all(target.join("log")).unwrap();
@@ -179,7 +180,7 @@ mod tests {
         assert!(root.path().join("disk/node.replaced-1/log").is_dir());
         std::fs::remove_dir(&target).unwrap();
         set_aside(&link, "replaced").unwrap();
-        assert!(link.is_symlink() && target.is_dir(), "what was begun is finished");
+        assert!(link.is_symlink() && target.is_dir(), "an interrupted attempt is completed");
     }
 
     #[test]

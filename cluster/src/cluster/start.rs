@@ -1,4 +1,4 @@
-//! Starting a cluster: its data directory is taken, the processes get what they read, and those that belong here are started.
+//! Startup: locks the data directory, writes the cluster files, and spawns the local processes.
 
 use std::fs::{DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt;
@@ -22,15 +22,15 @@ use crate::prober::Prober;
 use crate::process::{Place, Process, Spec};
 
 impl Cluster {
-    /// Starts the cluster and waits until all of it is ready. If that fails, whatever was started is stopped again.
+    /// Starts the cluster and waits until all local processes are ready. On failure it stops them.
     ///
     /// # Errors
-    /// An address is taken, a process ends at start, something is not ready in time, or the data directory is in use.
+    /// An address is taken, a process exits or is not ready in time, or the data directory is in use.
     pub async fn start(options: StartOptions) -> Result<Cluster, ClusterError> {
         let cluster = Self::begin(&options).await?;
-        let own = cluster.own();
+        let local = cluster.local();
         let ready = tokio::select! {
-            ready = cluster.wait_for(&own, options.ready_within) => ready,
+            ready = cluster.wait_for(&local, options.ready_within) => ready,
             () = options.shutdown.stop.cancelled() => Err(ClusterError::Interrupted),
         };
         if ready.is_err() {
@@ -39,25 +39,27 @@ impl Cluster {
         ready.map(|()| cluster)
     }
 
-    /// Starts the cluster and does not wait until it is ready: [`Cluster::wait_serving`] does, and [`Cluster::wait_ready`].
+    /// Starts the cluster without waiting. Follow it with [`Cluster::wait_serving`] or
+    /// [`Cluster::wait_ready`].
     ///
     /// # Errors
-    /// An address is taken, a process can't be started at all, or the data directory is in use. Then nothing runs.
+    /// An address is taken, a process can't be spawned, or the data directory is in use. Nothing is left
+    /// running.
     pub async fn begin(options: &StartOptions) -> Result<Cluster, ClusterError> {
-        let cluster = Self::launch(options).await?;
-        let own = cluster.own();
-        if let Err(error) = try_join_all(own.iter().map(|process| process.start())).await {
+        let cluster = Self::prepare(options).await?;
+        let local = cluster.local();
+        if let Err(error) = try_join_all(local.iter().map(|process| process.start())).await {
             cluster.stop().await;
             return Err(error);
         }
         Ok(cluster)
     }
 
-    /// Takes the data directory and writes what the processes will read; starts none of them.
-    async fn launch(options: &StartOptions) -> Result<Cluster, ClusterError> {
+    /// Locks the data directory and writes the cluster files.
+    async fn prepare(options: &StartOptions) -> Result<Cluster, ClusterError> {
         let mut file = options.file.clone();
         file.data = std::path::absolute(&file.data).map_err(ClusterError::io("find", &file.data))?;
-        file = members::with_remembered_changes(file)?;
+        file = members::with_recorded_changes(file)?;
         file.validate()?;
         if let Some(tls) = &mut file.tls {
             tls.make_absolute().map_err(ClusterError::io("find", &tls.ca))?;
@@ -72,7 +74,7 @@ impl Cluster {
         plan::wait_for_names(&file).await;
         let here = || file.processes().filter(|(_, name, address)| plan::belongs_here(&file, name, *address));
         if !data.exists() {
-            // Nobody runs on this data, so whoever has the ports is a stranger: leave nothing behind for that.
+            // Check before creating the directory, so that a port conflict leaves nothing behind.
             plan::check_free(here().flat_map(|(_, name, address)| plan::listeners(&file, name, address)))
                 .await?;
         }
@@ -98,7 +100,7 @@ impl Cluster {
             address,
             program: program.clone(),
             config: if options.views.contains_key(name) { view(name) } else { config.clone() },
-            first_config: None,
+            join_config: None,
             log: log(name),
             cores: options.cores.clone(),
             place: if plan::belongs_here(&file, name, address) { Place::Here } else { Place::Elsewhere },
@@ -106,13 +108,13 @@ impl Cluster {
         let closed = CancellationToken::new();
         let process = |spec| Arc::new(Process::new(spec, closed.clone()));
         let processes: Vec<_> = file.processes().map(spec).map(process).collect();
-        let own = || processes.iter().map(|process| &process.spec).filter(|spec| spec.place == Place::Here);
-        if own().next().is_none() {
+        let local = || processes.iter().map(|process| &process.spec).filter(|spec| spec.place == Place::Here);
+        if local().next().is_none() {
             return Err(ClusterError::NothingLocal);
         }
-        let addresses = own().flat_map(|spec| plan::listeners(&file, &spec.name, spec.address));
-        match control::was_left_behind(&data) {
-            // What the last launcher had started is about to end.
+        let addresses = local().flat_map(|spec| plan::listeners(&file, &spec.name, spec.address));
+        match control::has_stale_socket(&data) {
+            // The crashed launcher's children are about to exit.
             true => plan::check_free_within(ORPHANS_END_WITHIN + Duration::from_secs(1), addresses).await?,
             false => plan::check_free(addresses).await?,
         }
@@ -130,7 +132,7 @@ impl Cluster {
             changing: tokio::sync::Mutex::default(),
             setting_aside: tokio::sync::Mutex::default(),
             prober,
-            heard: Mutex::default(),
+            reported_moves: Mutex::default(),
             closed,
             stop: options.shutdown.stop.clone(),
             hurry: options.shutdown.hurry.clone(),
@@ -138,14 +140,14 @@ impl Cluster {
             _ports: options.ports.clone(),
         };
         let cluster = Cluster { inner: Arc::new(inner) };
-        for process in cluster.own() {
+        for process in cluster.local() {
             logs::keep_bounded(process.spec.log.clone(), Arc::downgrade(&process));
         }
         Ok(cluster)
     }
 }
 
-/// Locked by the launcher that runs on a data directory, until it ends.
+/// The file that a launcher keeps locked until it exits.
 pub(crate) fn lock_path(data: &Path) -> PathBuf {
     run_directory(data).join("lock")
 }
@@ -160,8 +162,7 @@ fn lock(data: &Path) -> Result<File, ClusterError> {
     }
 }
 
-/// The program that runs now. It may be replaced on disk by another build at any time, and processes that are started later have to
-/// be of the same one: where the kernel gives the running program, that is taken.
+/// Prefers `/proc/self/exe`, so that later restarts use this build even if the binary is replaced on disk.
 fn this_program() -> Result<PathBuf, ClusterError> {
     let running = Path::new("/proc/self/exe");
     match running.exists() {

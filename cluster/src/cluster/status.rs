@@ -1,4 +1,4 @@
-//! What is known of each process of a running cluster.
+//! Cluster status from the launcher's process table and from probes.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -13,19 +13,19 @@ use crate::process::{Life, Place, Process, Spec, Wanted};
 use crate::status::{ClusterStatus, Condition, ProcessStatus};
 
 impl Cluster {
-    /// What is known of each process now.
+    /// Probes all processes.
     pub async fn status(&self, checksums: Checksums) -> ClusterStatus {
         let (file, processes) = (self.file(), self.processes());
-        let heard = self.inner.heard.lock().clone();
-        let mut told = self.statuses_of(&processes, checksums).await;
-        if *self.inner.heard.lock() != heard {
-            // Some of them are elsewhere, as was only heard now.
-            told = self.statuses_of(&processes, checksums).await;
+        let reported_moves = self.inner.reported_moves.lock().clone();
+        let mut statuses = self.statuses_of(&processes, checksums).await;
+        if *self.inner.reported_moves.lock() != reported_moves {
+            // The probes revealed new addresses.
+            statuses = self.statuses_of(&processes, checksums).await;
         }
-        ClusterStatus { cluster: file.cluster.clone(), data: file.data.clone(), processes: told }
+        ClusterStatus { cluster: file.cluster.clone(), data: file.data.clone(), processes: statuses }
     }
 
-    /// The same for the database nodes alone, which costs the cluster no reads.
+    /// Probes only the database nodes, which causes no quorum reads.
     pub(crate) async fn status_of_databases(&self) -> ClusterStatus {
         let (file, mut nodes) = (self.file(), self.processes());
         nodes.retain(|process| matches!(process.spec.role, Role::Customer | Role::Product));
@@ -40,7 +40,7 @@ impl Cluster {
     async fn status_of(&self, process: &Process, checksums: Checksums) -> ProcessStatus {
         let Spec { name, role, address, .. } = &process.spec;
         let life = process.life();
-        // What runs here is told of, even if it is only what was left of it.
+        // A running local process is reported even if its node has moved away.
         let moved_to = self.moved_to(name).filter(|_| life.pid().is_none());
         let mut status = ProcessStatus::new(name, *role, moved_to.unwrap_or(*address));
         status.pid = life.pid();
@@ -57,32 +57,32 @@ impl Cluster {
                 status.died = (wanted == Wanted::No).then(|| how.to_string());
             }
             Life::Paused { .. } => status.not_ready_because = Some("paused".into()),
-            _ if status.condition != Condition::Dead => self.ask(&mut status, checksums).await,
+            _ if status.condition != Condition::Dead => self.probe(&mut status, checksums).await,
             _ => {}
         }
         status
     }
 
-    async fn ask(&self, status: &mut ProcessStatus, checksums: Checksums) {
-        let heard = self.inner.prober.ask(status, checksums).await;
+    async fn probe(&self, status: &mut ProcessStatus, checksums: Checksums) {
+        let reported_moves = self.inner.prober.probe(status, checksums).await;
         if status.role == Role::Financial {
             let ledger = self.file().data_of(&status.name);
-            status.disk_bytes = ledger.is_dir().then(|| bytes_in(&ledger));
+            status.disk_bytes = ledger.is_dir().then(|| disk_usage(&ledger));
         }
-        match heard {
-            Ok(moved) => self.hear(&moved),
+        match reported_moves {
+            Ok(moved) => self.record_moves(&moved),
             Err(why) => status.not_ready_because = Some(why),
         }
     }
 }
 
-/// What the files of a directory take on disk.
-fn bytes_in(directory: &Path) -> u64 {
+/// The disk usage of a directory tree.
+fn disk_usage(directory: &Path) -> u64 {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     let bytes = entries.map(|entry| match entry.metadata() {
-        Ok(about) if about.is_dir() => bytes_in(&entry.path()),
-        Ok(about) => about.blocks() * 512,
-        // It is gone meanwhile.
+        Ok(metadata) if metadata.is_dir() => disk_usage(&entry.path()),
+        Ok(metadata) => metadata.blocks() * 512,
+        // Deleted since it was listed.
         Err(_) => 0,
     });
     bytes.sum()

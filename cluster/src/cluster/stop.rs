@@ -1,4 +1,4 @@
-//! Stopping a cluster: who needs others ends before them, so that calls that are under way are answered.
+//! Graceful shutdown. Processes stop before their dependencies, so that requests in flight complete.
 
 use std::time::Duration;
 
@@ -8,33 +8,34 @@ use futures::future::join_all;
 use super::{Cluster, GRACE};
 use crate::process::{Life, Process};
 
-/// Those of one stage end together, and the next stage begins when they have.
+/// Each stage stops concurrently, after the previous one has exited.
 const STAGES: [&[Role]; 3] =
     [&[Role::Buyer, Role::Seller], &[Role::Financial], &[Role::Customer, Role::Product]];
 
 impl Cluster {
-    /// Stops all processes, for good: tells them, and kills those that take too long, or all at once when it has to hurry
-    /// ([`StartOptions::shutdown`](crate::StartOptions::shutdown)). Tells the names of those that it killed.
+    /// Stops all processes permanently. Kills those that exceed [`GRACE`], or all of them on the `hurry`
+    /// signal of [`StartOptions::shutdown`](crate::StartOptions::shutdown). Returns the names of those
+    /// killed.
     pub async fn stop(&self) -> Vec<String> {
         self.inner.closed.cancel();
-        let own = self.own();
-        let dead: Vec<bool> = own.iter().map(|process| process.life().is_down()).collect();
-        let in_order = async {
-            // Calls may wait for what stands still.
-            let paused = own.iter().filter(|process| process.stands_still());
+        let local = self.local();
+        let dead: Vec<bool> = local.iter().map(|process| process.life().is_down()).collect();
+        let graceful = async {
+            // Requests in flight may be waiting for a frozen process.
+            let paused = local.iter().filter(|process| process.is_frozen());
             join_all(paused.map(|process| process.resume())).await;
             for roles in STAGES {
-                let stage = own.iter().filter(|process| roles.contains(&process.spec.role));
+                let stage = local.iter().filter(|process| roles.contains(&process.spec.role));
                 join_all(stage.map(|process| end(process, GRACE))).await;
             }
         };
         tokio::select! {
-            () = in_order => {}
+            () = graceful => {}
             () = self.inner.hurry.cancelled() => {
-                join_all(own.iter().map(|process| end(process, Duration::ZERO))).await;
+                join_all(local.iter().map(|process| end(process, Duration::ZERO))).await;
             }
         }
-        let killed = own.iter().zip(dead).filter(|(process, was_dead)| {
+        let killed = local.iter().zip(dead).filter(|(process, was_dead)| {
             !was_dead && matches!(process.life(), Life::Down { how, .. } if how.is_kill())
         });
         killed.map(|(process, _)| process.spec.name.clone()).collect()

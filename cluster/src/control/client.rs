@@ -1,4 +1,4 @@
-//! The caller's side: one wish, one answer.
+//! The control socket's client: one request for each connection.
 
 use std::fs::File;
 use std::io;
@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
-use super::{Request, Response, Way};
+use super::{Request, Response, SocketPath};
 use crate::cluster::lock_path;
 
 const RESPONSE_BYTES_MAX: u64 = 4 << 20;
 
-/// Why a launcher did not do what was asked.
+/// A failed request to a launcher.
 #[derive(Debug, thiserror::Error)]
 pub enum ControlError {
     /// There is no launcher on that data directory.
@@ -21,18 +21,18 @@ pub enum ControlError {
          with --data"
     )]
     NotRunning(PathBuf),
-    /// The conversation broke off.
+    /// The connection failed.
     #[error("the launcher does not answer: {0}")]
     Broken(io::Error),
-    /// The launcher is about to end.
+    /// The launcher is shutting down.
     #[error("the cluster is being stopped")]
     Stopping,
-    /// The launcher says no.
+    /// The launcher returned an error.
     #[error("{0}")]
     Refused(String),
 }
 
-/// Stops the cluster that runs on this data directory and its launcher, and waits until they are gone. Tells its name.
+/// Stops the cluster on this data directory, and waits for its launcher to exit. Returns the cluster's name.
 ///
 /// # Errors
 /// As [`call`].
@@ -47,12 +47,12 @@ pub async fn stop(data: &Path) -> Result<String, ControlError> {
     Ok(name)
 }
 
-/// Asks the launcher that runs on this data directory.
+/// Sends a request to the launcher of this data directory.
 ///
 /// # Errors
-/// None runs there, it broke off, or it said no.
+/// No launcher runs there, the connection fails, or the request is refused.
 pub async fn call(data: &Path, request: &Request) -> Result<Response, ControlError> {
-    let connected = async { UnixStream::connect(&Way::to_socket(data)?.path).await };
+    let connected = async { UnixStream::connect(&SocketPath::of(data)?.path).await };
     let mut stream = connected.await.map_err(|error| match error.kind() {
         io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused => {
             ControlError::NotRunning(data.to_owned())

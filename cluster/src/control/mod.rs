@@ -1,7 +1,7 @@
-//! How other programs steer a running launcher: JSON lines over a Unix socket in its data directory.
+//! The launcher's control socket: JSON lines over a Unix socket in the data directory.
 //!
-//! Everything goes through the launcher, because it is the parent of all processes: it alone can start one again, and
-//! knows for sure which of them live. The socket lies in a directory that only its owner may enter.
+//! All requests go through the launcher because, as the parent, only it can restart a process and knows which
+//! are alive. The socket's directory is accessible only to its owner.
 
 mod client;
 mod running;
@@ -26,58 +26,57 @@ pub use running::RunningCluster;
 pub use server::{Server, serve};
 
 const SOCKET: &str = "control.sock";
-/// Where Linux shows a process its open files, directories too.
 const OPEN_FILES: &str = "/proc/self/fd";
 
-/// A wish, one line of JSON.
+/// A request to the launcher, as one line of JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "lowercase")]
 pub enum Request {
-    /// Tell what is known of each process.
+    /// Report the status of each process.
     Status {
-        /// Also the checksums of the databases' states.
+        /// Include state checksums.
         #[serde(default)]
         checksums: bool,
-        /// The slot of the customer group and the log index of the product group that they are to be of.
+        /// The customer slot and the product log index at which to compute them.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         at: Option<(u64, u64)>,
     },
-    /// End a process at once.
+    /// Send SIGKILL.
     Kill {
         /// Its name, or an alias.
         name: String,
     },
-    /// Tell a process to stop, and wait until it has.
+    /// Send SIGTERM and wait for the exit.
     Terminate {
         /// Its name, or an alias.
         name: String,
     },
-    /// Make a process stand still.
+    /// Send SIGSTOP.
     Pause {
         /// Its name, or an alias.
         name: String,
     },
-    /// Let a process go on.
+    /// Send SIGCONT.
     Resume {
         /// Its name.
         name: String,
     },
-    /// Start a process again, and do not wait until it is ready.
+    /// Restart a process without waiting for readiness.
     Start {
         /// Its name.
         name: String,
     },
-    /// Start a process again. Waits until it is ready; for a database node only if a majority of its group runs.
+    /// Restart a process and wait until it is ready, unless its group lacks a quorum.
     Restart {
         /// Its name, or an alias.
         name: String,
     },
-    /// Start a database node with an empty data directory, and wait until its group has taken it in.
+    /// Restart a database node with an empty data directory, and wait until it has rejoined.
     #[serde(rename = "replace-node")]
     ReplaceNode {
         /// Its name, or an alias.
         name: String,
-        /// Where it is to be from then on, if that is another place.
+        /// Its new address, if it moves.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         address: Option<agora_net::Address>,
     },
@@ -86,11 +85,11 @@ pub enum Request {
     AddNode {
         /// Which database.
         database: Role,
-        /// What it is to be called, if that matters.
+        /// Its name; by default the next number.
         #[serde(default)]
         name: Option<String>,
     },
-    /// Remove a database node: its group lets it go, it is stopped, and what it had is set aside.
+    /// Remove a database node from its group, stop it, and set its data aside.
     #[serde(rename = "remove-node")]
     RemoveNode {
         /// Its name, or an alias.
@@ -101,7 +100,7 @@ pub enum Request {
 }
 
 impl Request {
-    /// The wish for a status with these checksums.
+    /// A status request with these checksums.
     pub fn status(checksums: Checksums) -> Request {
         let at = match checksums {
             Checksums::At { customer, product } => Some((customer, product)),
@@ -111,53 +110,51 @@ impl Request {
     }
 }
 
-/// The answer, one line of JSON.
+/// The launcher's response, as one line of JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Response {
-    /// To a status request.
+    /// The result of a status request.
     Status(ClusterStatus),
-    /// Done, to the process of this name.
+    /// Success, with the name of the process.
     Done(String),
-    /// Done, and what there is to say of it.
+    /// Success, with a message for the user.
     Told(String),
-    /// Not done, and why.
+    /// Failure, with its cause.
     Error(String),
-    /// Not done: the cluster is being stopped.
+    /// Refused during shutdown.
     Stopping,
 }
 
-/// The socket of the launcher of a data directory.
 fn socket_path(data: &Path) -> PathBuf {
     run_directory(data).join(SOCKET)
 }
 
-/// A way to that socket which the system takes: it wants paths of about a hundred bytes at most.
+/// A path to the control socket that fits the roughly 100 bytes of `sun_path`. A longer one is shortened
+/// through `/proc/self/fd`.
 #[derive(Debug)]
-struct Way {
+struct SocketPath {
     path: PathBuf,
-    /// Open for as long as the path leads through it.
+    /// Keeps the descriptor in `path` open.
     _directory: Option<File>,
 }
 
-impl Way {
-    /// # Errors
-    /// The path is too long, and the directory can't be opened.
-    fn to_socket(data: &Path) -> io::Result<Way> {
+impl SocketPath {
+    fn of(data: &Path) -> io::Result<SocketPath> {
         let path = socket_path(data);
         if SocketAddr::from_pathname(&path).is_ok() {
-            return Ok(Way { path, _directory: None });
+            return Ok(SocketPath { path, _directory: None });
         }
         let directory = File::open(run_directory(data))?;
         let path = Path::new(OPEN_FILES).join(directory.as_raw_fd().to_string()).join(SOCKET);
-        Ok(Way { path, _directory: Some(directory) })
+        Ok(SocketPath { path, _directory: Some(directory) })
     }
 }
 
-/// Checks that the launcher of this data directory can have a socket there.
+/// Checks that this data directory can hold a control socket.
 ///
 /// # Errors
-/// The path is too long, and this system has no way around that.
+/// The path is too long, and the system has no `/proc/self/fd`.
 pub(crate) fn check_path(data: &Path) -> Result<(), ClusterError> {
     let is_short = SocketAddr::from_pathname(socket_path(data)).is_ok();
     if is_short || Path::new(OPEN_FILES).exists() {
@@ -166,8 +163,8 @@ pub(crate) fn check_path(data: &Path) -> Result<(), ClusterError> {
     Err(ClusterError::PathTooLong(data.to_owned()))
 }
 
-/// Whether the last launcher of this data directory, which must not run any more, ended without any order.
-pub(crate) fn was_left_behind(data: &Path) -> bool {
+/// Whether the previous launcher crashed. The caller must hold the lock.
+pub(crate) fn has_stale_socket(data: &Path) -> bool {
     socket_path(data).exists()
 }
 
@@ -184,9 +181,9 @@ mod tests {
             let data = scratch.path().join(name);
             std::fs::create_dir_all(run_directory(&data)).unwrap();
             check_path(&data).unwrap();
-            let listener = UnixListener::bind(Way::to_socket(&data).unwrap().path).unwrap();
-            assert!(was_left_behind(&data));
-            UnixStream::connect(Way::to_socket(&data).unwrap().path).unwrap();
+            let listener = UnixListener::bind(SocketPath::of(&data).unwrap().path).unwrap();
+            assert!(has_stale_socket(&data));
+            UnixStream::connect(SocketPath::of(&data).unwrap().path).unwrap();
             drop(listener);
         }
     }

@@ -1,4 +1,4 @@
-//! The launcher's side: takes wishes, one line each, and carries them out.
+//! The control socket's server.
 
 use std::fs::Permissions;
 use std::io;
@@ -13,49 +13,50 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Request, Response, Way};
+use super::{Request, Response, SocketPath};
 use crate::cluster::{Cluster, Removed};
 use crate::error::ClusterError;
 use crate::prober::Checksums;
 use crate::status::{ClusterStatus, Condition, ProcessStatus};
 
 const REQUEST_BYTES_MAX: u64 = 4096;
-/// Callers at a time; more of them wait.
-const CALLERS_MAX: usize = 16;
-/// How long a restarted process may take to get ready before the caller hears that it is not.
-const RESTART_WITHIN: Duration = Duration::from_secs(15);
-/// Who can't use its data says so and ends.
-const DIES_WITHIN: Duration = Duration::from_secs(2);
-/// How long a node with an empty directory may take to be brought up to date and taken in.
-const REPLACE_WITHIN: Duration = Duration::from_secs(120);
-/// How long a new node may take to be brought up to date and to have a vote.
-const ADD_WITHIN: Duration = Duration::from_secs(120);
+/// Further connections wait in the backlog.
+const CONNECTIONS_MAX: usize = 16;
+/// Time limit for a restarted process to become ready.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(15);
+/// Long quorum for a node with unusable data to exit.
+const EARLY_EXIT_WINDOW: Duration = Duration::from_secs(2);
+/// Time limit for an emptied node to catch up and rejoin.
+const REPLACE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Time limit for a new node to become a voter.
+const ADD_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Serves callers for as long as it lives: also while the cluster stops, so that nobody takes it for gone.
-#[must_use = "nobody is served once it is dropped"]
+/// Serves the control socket until dropped. Keep it during shutdown, so that clients don't assume that the
+/// cluster is gone.
+#[must_use = "dropping it closes the socket"]
 #[derive(Debug)]
 pub struct Server {
-    way: Way,
+    socket: SocketPath,
     _serving: AbortOnDropHandle<()>,
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // A launcher that finds it there knows that the last one ended without this.
-        std::fs::remove_file(&self.way.path).ok();
+        // A leftover socket tells the next launcher that this one crashed.
+        std::fs::remove_file(&self.socket.path).ok();
     }
 }
 
-/// Serves callers. The wish of one to stop cancels the token.
+/// Opens the control socket. A stop request cancels `stop`.
 ///
 /// # Errors
 /// The socket can't be opened.
 pub fn serve(cluster: Cluster, stop: CancellationToken) -> Result<Server, ClusterError> {
     let data = cluster.file().data.clone();
-    let way = Way::to_socket(&data).map_err(ClusterError::io("open a socket in", &data))?;
-    let path = &way.path;
+    let socket = SocketPath::of(&data).map_err(ClusterError::io("open a socket in", &data))?;
+    let path = &socket.path;
     match std::fs::remove_file(path) {
-        // What an earlier launcher left: this one holds the lock of the directory.
+        // The socket was stale, since we hold the directory's lock.
         Ok(()) => {}
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(ClusterError::io("remove the old socket", path)(error)),
@@ -64,20 +65,20 @@ pub fn serve(cluster: Cluster, stop: CancellationToken) -> Result<Server, Cluste
     std::fs::set_permissions(path, Permissions::from_mode(0o600))
         .map_err(ClusterError::io("protect", path))?;
     let serving = tokio::spawn(async move {
-        let callers = Arc::new(Semaphore::new(CALLERS_MAX));
+        let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         loop {
-            let Ok(place) = Arc::clone(&callers).acquire_owned().await else { break };
+            let Ok(permit) = Arc::clone(&connections).acquire_owned().await else { break };
             let Ok((stream, _)) = listener.accept().await else { continue };
             let (cluster, stop) = (cluster.clone(), stop.clone());
             tokio::spawn(async move {
                 if let Err(error) = answer(stream, &cluster, &stop).await {
                     tracing::debug!(%error, "control socket client disconnected");
                 }
-                drop(place);
+                drop(permit);
             });
         }
     });
-    Ok(Server { way, _serving: AbortOnDropHandle::new(serving) })
+    Ok(Server { socket, _serving: AbortOnDropHandle::new(serving) })
 }
 
 async fn answer(stream: UnixStream, cluster: &Cluster, stop: &CancellationToken) -> io::Result<()> {
@@ -86,9 +87,9 @@ async fn answer(stream: UnixStream, cluster: &Cluster, stop: &CancellationToken)
     BufReader::new(reader.take(REQUEST_BYTES_MAX)).read_line(&mut line).await?;
     let (response, end) = match serde_json::from_str(&line) {
         Ok(Request::Stop) => (Response::Done(cluster.file().cluster.clone()), true),
-        // Nobody shall take what ends now for something that has gone wrong.
+        // Exits during shutdown must not look like failures.
         Ok(_) if stop.is_cancelled() => (Response::Stopping, false),
-        Ok(request) => match carry_out(cluster, request).await {
+        Ok(request) => match execute(cluster, request).await {
             Response::Error(_) if stop.is_cancelled() => (Response::Stopping, false),
             response => (response, false),
         },
@@ -103,7 +104,7 @@ async fn answer(stream: UnixStream, cluster: &Cluster, stop: &CancellationToken)
     Ok(())
 }
 
-async fn carry_out(cluster: &Cluster, request: Request) -> Response {
+async fn execute(cluster: &Cluster, request: Request) -> Response {
     let done = match request {
         Request::Status { checksums, at } => {
             let checksums = match (checksums, at) {
@@ -119,12 +120,12 @@ async fn carry_out(cluster: &Cluster, request: Request) -> Response {
         Request::Resume { name } => cluster.resume(&name).await,
         Request::Start { name } => cluster.restart(&name).await,
         Request::Restart { name } => return restart(cluster, &name).await.unwrap_or_else(refusal),
-        Request::ReplaceNode { name, address: None } => cluster.replace_node(&name, REPLACE_WITHIN).await,
+        Request::ReplaceNode { name, address: None } => cluster.replace_node(&name, REPLACE_TIMEOUT).await,
         Request::ReplaceNode { name, address: Some(address) } => {
-            let moved = cluster.move_node(&name, address.0, REPLACE_WITHIN).await;
+            let moved = cluster.move_node(&name, address.0, REPLACE_TIMEOUT).await;
             return moved.map_or_else(refusal, |moved| Response::Told(moved.to_string()));
         }
-        Request::AddNode { database, name } => cluster.add_node(database, name, ADD_WITHIN).await,
+        Request::AddNode { database, name } => cluster.add_node(database, name, ADD_TIMEOUT).await,
         Request::RemoveNode { name } => match cluster.remove_node(&name).await {
             Ok(Removed { name, left_to_do: Some(left) }) => {
                 return Response::Told(format!("{name}: removed; {left}"));
@@ -143,11 +144,11 @@ fn refusal(error: ClusterError) -> Response {
 async fn restart(cluster: &Cluster, name: &str) -> Result<Response, ClusterError> {
     let name = cluster.restart(name).await?;
     let Some(why) = why_never_ready(&name, &cluster.status(Checksums::Skip).await) else {
-        cluster.wait_ready_of(&[&name], RESTART_WITHIN).await?;
+        cluster.wait_ready_of(&[&name], RESTART_TIMEOUT).await?;
         return Ok(Response::Done(name));
     };
-    match cluster.wait_ready_of(&[&name], DIES_WITHIN).await {
-        // It may think for a moment that others are there.
+    match cluster.wait_ready_of(&[&name], EARLY_EXIT_WINDOW).await {
+        // It may briefly report ready before it notices the missing peers.
         Ok(()) | Err(ClusterError::NotReady { .. }) => {
             Ok(Response::Told(format!("{name}: restarted; {why}")))
         }
@@ -155,16 +156,16 @@ async fn restart(cluster: &Cluster, name: &str) -> Result<Response, ClusterError
     }
 }
 
-/// What keeps a database node from serving however long it is waited for: that most of its group do not run.
+/// Explains why a database node can't become ready, if no majority of its group is running.
 fn why_never_ready(name: &str, status: &ClusterStatus) -> Option<String> {
     let role = status.processes.iter().find(|process| process.name == name)?.role;
     let group = || status.processes.iter().filter(|process| process.role == role);
     let runs = |node: &&ProcessStatus| matches!(node.condition, Condition::Up | Condition::Elsewhere);
     let (all, running) = (group().count(), group().filter(runs).count());
-    let enough = all / 2 + 1;
+    let quorum = all / 2 + 1;
     let is_node = matches!(role, Role::Customer | Role::Product);
-    (is_node && running < enough)
-        .then(|| format!("{running} of its database's {all} nodes are running; a quorum needs {enough}"))
+    (is_node && running < quorum)
+        .then(|| format!("{running} of its database's {all} nodes are running; a quorum needs {quorum}"))
 }
 
 #[cfg(test)]
@@ -172,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_node_of_a_database_without_a_majority_waits_in_vain() {
+    fn only_database_nodes_need_a_quorum_to_become_ready() {
         let process = |name: &str, role, condition| ProcessStatus {
             condition,
             ..ProcessStatus::new(name, role, ([127, 0, 0, 1], 1).into())

@@ -1,20 +1,18 @@
-//! What must be true of the marketplace if nothing is lost, doubled or invented: kept by the story itself, beside the
-//! databases.
+//! The expected state of the marketplace, tracked independently of the databases.
 
 use std::collections::BTreeMap;
 
 use agora_clients::model::Purchase;
 use agora_clients::{Cents, ItemId};
 
-/// An item as it must be.
+/// The expected state of an item.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Expected {
     pub name: String,
     pub seller: u64,
     pub price: Cents,
-    /// Units listed by its seller, all in all.
+    /// Total units ever listed.
     pub listed: u64,
-    /// Units sold.
     pub sold: u64,
     pub thumbs_up: u64,
     pub thumbs_down: u64,
@@ -26,7 +24,6 @@ impl Expected {
     }
 }
 
-/// All items and purchases, as they must be.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Books {
     pub items: BTreeMap<ItemId, Expected>,
@@ -34,7 +31,7 @@ pub(crate) struct Books {
 }
 
 impl Books {
-    /// Notes a purchase that was acknowledged.
+    /// Records an acknowledged purchase.
     pub fn bought(&mut self, purchase: &Purchase) {
         for line in &purchase.lines {
             if let Some(item) = self.items.get_mut(&line.item_id) {
@@ -60,7 +57,7 @@ impl Books {
         Cents(self.purchases.iter().map(|purchase| purchase.total.0).sum())
     }
 
-    /// Up, down and units sold, over all items of a seller.
+    /// Thumbs up, thumbs down and units sold, over all items of a seller.
     pub fn rating(&self, seller: u64) -> (u64, u64, u64) {
         let own = self.items.values().filter(|item| item.seller == seller);
         own.fold((0, 0, 0), |(up, down, sold), item| {

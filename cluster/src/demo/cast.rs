@@ -1,4 +1,4 @@
-//! Who plays: sellers and buyers, and what they do when a payment is declined.
+//! The demo's sellers and buyers.
 
 use agora_clients::model::{Card, NewAccount, Purchase};
 use agora_clients::{BuyerClient, ClientOptions, Error, SellerClient, Start};
@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use crate::endpoints::Endpoints;
 
-/// Nine payments of ten are approved, so this many declines in a row are one in 10^20.
+/// One payment in ten is declined, so all tries fail with probability 10^-20.
 const PAYMENT_TRIES: u32 = 20;
 
 #[derive(Clone, Debug)]
@@ -26,7 +26,6 @@ pub(crate) struct Buyer {
     pub client: BuyerClient,
 }
 
-/// Everyone.
 #[derive(Clone, Debug)]
 pub(crate) struct Cast {
     pub mina: Seller,
@@ -39,7 +38,7 @@ pub(crate) struct Cast {
 impl Cast {
     pub fn new(endpoints: &Endpoints) -> anyhow::Result<Self> {
         let options = |server: usize| ClientOptions { start: Start::At(server), ..ClientOptions::default() };
-        // Names are taken for good, so a second story on the same data needs others.
+        // Usernames are never freed, so each run needs its own.
         let run = Uuid::new_v4().simple().to_string();
         let username = |name: &str| format!("{}-{}", name.to_lowercase(), run.get(..8).unwrap_or(&run));
         let seller = |name: &'static str, server| {
@@ -81,7 +80,7 @@ impl Seller {
     }
 }
 
-/// A purchase, and under which key it was asked for.
+/// A purchase with its idempotency key.
 #[derive(Clone, Debug)]
 pub(crate) struct Bought {
     pub purchase: Purchase,
@@ -110,8 +109,7 @@ impl Buyer {
         }
     }
 
-    /// Buys the cart. A declined payment is tried again under another key, as a person would press the button again; that
-    /// the decline left the cart as it was is checked on the way.
+    /// Buys the cart. After a declined payment, checks that the cart is intact and retries with a new key.
     pub async fn buy(&self) -> Result<Bought, BuyError> {
         for declined in 0..PAYMENT_TRIES {
             let key = Uuid::new_v4().to_string();
@@ -131,7 +129,6 @@ impl Buyer {
     }
 }
 
-/// Why nothing was bought.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BuyError {
     #[error(transparent)]
@@ -152,8 +149,7 @@ impl BuyError {
 }
 
 impl Bought {
-    /// For people: how much, for how much, and whether it took several tries.
-    pub fn told(&self) -> String {
+    pub fn summary(&self) -> String {
         let units: u32 = self.purchase.lines.iter().map(|line| line.quantity).sum();
         let units = if units == 1 { "1 unit".to_owned() } else { format!("{units} units") };
         let tries = match self.declined {
@@ -165,7 +161,7 @@ impl Bought {
     }
 }
 
-/// That a call was refused with this code, as it should have been.
+/// Checks that a call was refused with this code.
 pub(crate) fn refused<T>(result: Result<T, Error>, code: &str) -> anyhow::Result<()> {
     match result {
         Err(error) if error.code() == Some(code) => Ok(()),

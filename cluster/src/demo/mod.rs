@@ -1,26 +1,22 @@
-//! The demonstration: a short shopping story against a cluster whose processes are killed on the way, and then a check of
-//! everything that was promised.
+//! The demo: a short shopping story during which processes are killed, followed by a check of the guarantees.
 //!
-//! - `narrator`: tells each step and how long it took.
-//! - `cast`: who plays: two sellers, three buyers, and how they behave.
-//! - `books`: what must be true if nothing is lost, doubled or invented.
-//! - `story`: the chapters.
-//! - `promises`: the check at the end, against the databases and the financial service.
+//! - `narrator`: prints each step and its duration;
+//! - `cast`: two sellers and three buyers;
+//! - `books`: the expected state;
+//! - `story`: the chapters;
+//! - `guarantees`: the final check against the databases and the ledger.
 
 mod books;
 mod cast;
+mod guarantees;
 mod narrator;
-mod promises;
 mod story;
 
 pub(crate) use narrator::Narrator;
 
 use crate::cluster::Cluster;
 
-/// Plays the story and checks the promises.
-///
-/// # Errors
-/// A step failed or a promise was broken; which, was told already.
+/// Plays the story and checks the guarantees. A failed step is printed before it is returned.
 pub(crate) async fn play(cluster: &Cluster, narrator: &mut Narrator) -> anyhow::Result<()> {
     let mut story = story::Story::new(cluster, narrator)?;
     story.open_the_market().await?;
@@ -34,5 +30,5 @@ pub(crate) async fn play(cluster: &Cluster, narrator: &mut Narrator) -> anyhow::
     story.bring_everyone_back().await?;
     story.lose_all_databases().await?;
     let (books, cast) = story.end();
-    promises::check(cluster, narrator, &books, &cast).await
+    guarantees::check(cluster, narrator, &books, &cast).await
 }

@@ -1,4 +1,4 @@
-//! Tells the story: chapters, and steps with what came of them and how long they took.
+//! Prints the demo's chapters and steps, with results and durations.
 
 use std::fmt::Display;
 use std::time::{Duration, Instant};
@@ -9,7 +9,6 @@ use crate::cli::out;
 
 const WIDTH: usize = 84;
 
-/// Tells the story on standard output.
 #[derive(Debug, Default)]
 pub(crate) struct Narrator {
     steps: usize,
@@ -20,28 +19,28 @@ impl Narrator {
         out::line(&format!("\n{title}"));
     }
 
-    /// A step: done and told, or told as what failed.
+    /// Runs a step and prints whether it succeeded.
     pub async fn step<T, W: Display>(
         &mut self,
         what: W,
-        doing: impl Future<Output = anyhow::Result<T>>,
+        action: impl Future<Output = anyhow::Result<T>>,
     ) -> anyhow::Result<T> {
-        self.step_with(what, doing, |_| String::new()).await
+        self.step_with(what, action, |_| String::new()).await
     }
 
-    /// A step that also tells what came of it.
+    /// Like `step`, and also prints the result.
     pub async fn step_with<T, W: Display>(
         &mut self,
         what: W,
-        doing: impl Future<Output = anyhow::Result<T>>,
+        action: impl Future<Output = anyhow::Result<T>>,
         result: impl FnOnce(&T) -> String,
     ) -> anyhow::Result<T> {
-        let begun = Instant::now();
-        match doing.await {
+        let started = Instant::now();
+        match action.await {
             Ok(value) => {
                 let result = result(&value);
                 let text = if result.is_empty() { what.to_string() } else { format!("{what}: {result}") };
-                self.done(&text, begun.elapsed());
+                self.done(&text, started.elapsed());
                 Ok(value)
             }
             Err(error) => {
@@ -51,7 +50,7 @@ impl Narrator {
         }
     }
 
-    /// How many steps were told.
+    /// The number of successful steps.
     pub fn steps(&self) -> usize {
         self.steps
     }

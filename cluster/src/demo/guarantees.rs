@@ -1,4 +1,4 @@
-//! The check at the end: everything that must be true is looked up where it is kept, and compared with the books.
+//! The final check: compares the three stores with the expected state.
 
 use std::time::Duration;
 
@@ -18,43 +18,44 @@ use crate::cluster::Cluster;
 use crate::prober::Checksums;
 use crate::verify::{Verdict, compare};
 
-const QUERY_WITHIN: Duration = Duration::from_secs(30);
-/// How long replicas that were away may take to catch up, on a machine that has little time for them.
-const CATCH_UP_WITHIN: Duration = Duration::from_secs(60);
-const ASK_EVERY: Duration = Duration::from_millis(50);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Generous, for a loaded machine.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Checks every promise of which the story can tell.
 pub(crate) async fn check(
     cluster: &Cluster,
-    tell: &mut Narrator,
+    narrator: &mut Narrator,
     books: &Books,
     cast: &Cast,
 ) -> anyhow::Result<()> {
-    tell.chapter("Checking the guarantees");
-    tell.step_with(
-        "the stock of every item is what was listed minus what was sold",
-        stock(books, cast),
-        items,
-    )
-    .await?;
-    tell.step_with("every purchase is in its buyer's history, once", history(books, cast), |n| {
-        format!("{n}")
-    })
-    .await?;
-    tell.step_with(
-        "the bank charged every purchase, once, and nothing else",
-        charges(cluster, books),
-        |total| format!("${total}"),
-    )
-    .await?;
-    tell.step_with("units listed = on sale + reserved + sold", totals(cluster, books), |t| {
-        format!("{} = {} + {} + {}", t.units_listed, t.units_on_sale, t.units_reserved, t.units_sold)
-    })
-    .await?;
-    tell.step("sellers' ratings and units sold add up", ratings(books, cast)).await?;
+    narrator.chapter("Checking the guarantees");
+    narrator
+        .step_with(
+            "the stock of every item is what was listed minus what was sold",
+            stock(books, cast),
+            items,
+        )
+        .await?;
+    narrator
+        .step_with("every purchase is in its buyer's history, once", history(books, cast), |n| format!("{n}"))
+        .await?;
+    narrator
+        .step_with(
+            "the bank charged every purchase, once, and nothing else",
+            charges(cluster, books),
+            |total| format!("${total}"),
+        )
+        .await?;
+    narrator
+        .step_with("units listed = on sale + reserved + sold", totals(cluster, books), |t| {
+            format!("{} = {} + {} + {}", t.units_listed, t.units_on_sale, t.units_reserved, t.units_sold)
+        })
+        .await?;
+    narrator.step("sellers' ratings and units sold add up", ratings(books, cast)).await?;
     for role in [Role::Customer, Role::Product] {
         let what = format!("all replicas of the {role} database agree");
-        tell.step_with(what, replicas(cluster, role), |checksum| format!("checksum {checksum}")).await?;
+        narrator.step_with(what, replicas(cluster, role), |checksum| format!("checksum {checksum}")).await?;
     }
     Ok(())
 }
@@ -100,7 +101,7 @@ async fn history(books: &Books, cast: &Cast) -> anyhow::Result<usize> {
     Ok(found.len())
 }
 
-/// The bank's books, as far as they matter here.
+/// The relevant part of the response to `GET /ledger`.
 #[derive(Debug, Deserialize)]
 struct Ledger {
     charged: Charged,
@@ -130,7 +131,7 @@ async fn totals(cluster: &Cluster, books: &Books) -> anyhow::Result<Totals> {
     let nodes = cluster.file().product.iter().map(|node| (node.name.clone(), node.address)).collect();
     let database = Database::<Product>::connect(nodes, Options::default()).patient();
     let question = Query { body: Some(query::Body::GetTotals(GetTotals {})) };
-    let answer = database.query(&question, std::time::Instant::now() + QUERY_WITHIN).await?;
+    let answer = database.query(&question, std::time::Instant::now() + QUERY_TIMEOUT).await?;
     let Some(response::Body::Totals(totals)) = answer.body else { bail!("unexpected response: {answer:?}") };
     let sum = totals.units_on_sale + totals.units_reserved + totals.units_sold;
     ensure!(totals.units_listed == sum, "the books do not balance: {totals:?}");
@@ -153,7 +154,7 @@ async fn ratings(books: &Books, cast: &Cast) -> anyhow::Result<()> {
 
 async fn replicas(cluster: &Cluster, role: Role) -> anyhow::Result<String> {
     let members = cluster.file().processes().filter(|(of, _, _)| *of == role).count();
-    let deadline = Instant::now() + CATCH_UP_WITHIN;
+    let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     loop {
         let verdict = compare(&cluster.status(Checksums::Compute).await, role);
         match verdict {
@@ -163,7 +164,7 @@ async fn replicas(cluster: &Cluster, role: Role) -> anyhow::Result<String> {
                 return Err(anyhow::anyhow!("{late:?}"))
                     .context("they did not reach the same log position in time");
             }
-            _ => tokio::time::sleep(ASK_EVERY).await,
+            _ => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
 }
