@@ -14,7 +14,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tokio::time::sleep;
 
-use crate::common::{Launcher, PATIENCE, all_hold_the_same, done, small_cluster_of, until, write};
+use crate::common::{Launcher, PATIENCE, done, small_cluster_of, until, until_replicas_agree, write};
 use crate::market::{card, lamp, log_in, now_ms, set_clocks, sign_up, until_version};
 
 const DAY_MS: i64 = 86_400_000;
@@ -67,7 +67,7 @@ async fn date_error_ms(buyer: &BuyerClient, item: ItemId) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_clock_step_neither_stops_time_nor_hurries_it() {
+async fn log_time_follows_elapsed_time_across_clock_steps() {
     if !agora_sabotage::ARMED {
         return crate::skip::skip("setting clocks needs the feature `sabotage`");
     }
@@ -118,5 +118,5 @@ async fn a_clock_step_neither_stops_time_nor_hurries_it() {
     }
     let keyless = reqwest::Client::new().delete(format!("http://{}/v1/cart", file.buyer[0].address));
     assert_eq!(keyless.bearer_auth(buyer.token().unwrap()).send().await.unwrap().status(), 204);
-    all_hold_the_same("customer", 3, &file.data);
+    until_replicas_agree("customer", 3, &file.data);
 }

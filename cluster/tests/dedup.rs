@@ -85,7 +85,7 @@ async fn a_user_cannot_acknowledge_the_call_of_another() {
         bob.with_key(&later).add_to_cart(listed.item_id, 1).await.unwrap();
     }
 
-    // At the retry, the token names no user any more.
+    // By the retry, the token has been revoked.
     let (url, key) = (format!("http://{}/v1/session", file.buyer[0].address), call.following().new_key());
     for _attempt in 0..2 {
         let logout = reqwest::Client::new().delete(&url).bearer_auth(ada.token().unwrap());
@@ -94,7 +94,7 @@ async fn a_user_cannot_acknowledge_the_call_of_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_fills_the_table_with_refusals_gets_429_and_nobody_else() {
+async fn only_the_user_who_fills_the_table_gets_429() {
     let directory = tempfile::tempdir().unwrap();
     let mut file = small_cluster(&directory.path().join("data"));
     file.admission.dedup_mebibytes = 1;

@@ -1,20 +1,20 @@
-//! The demonstration, as a newcomer runs it.
+//! `demo`, as a new user runs it.
 
 use std::process::{Command, Stdio};
 
 use crate::common::{PROGRAM, cluster, text};
 
 #[test]
-fn the_demonstration_tells_its_story_keeps_every_promise_and_leaves_nothing_behind() {
+fn the_demo_passes_its_checks_and_cleans_up() {
     let temporary = tempfile::tempdir().unwrap();
     let mut command = Command::new(PROGRAM);
     command.args(["demo", "--ready-within", "2m"]).env("TMPDIR", temporary.path()).stdin(Stdio::null());
     let output = command.output().unwrap();
     let story = text(&output.stdout);
     assert!(output.status.success(), "{story}\n{}", text(&output.stderr));
-    for told in [
+    for expected in [
         "19 processes are ready",
-        // Of each kind the one that is in use: clients go to another one when theirs is late.
+        // The number varies, because clients fail over from a slow frontend.
         "kill -9 buyer-",
         "kill -9 seller-",
         "kill -9 product-leader",
@@ -26,7 +26,7 @@ fn the_demonstration_tells_its_story_keeps_every_promise_and_leaves_nothing_behi
         "all replicas of the product database agree",
         "all guarantees held",
     ] {
-        assert!(story.contains(told), "{told:?} is missing:\n{story}");
+        assert!(story.contains(expected), "{expected:?} is missing:\n{story}");
     }
     assert!(!story.contains('✗'), "{story}");
     let left: Vec<_> = std::fs::read_dir(temporary.path()).unwrap().collect();
@@ -35,7 +35,7 @@ fn the_demonstration_tells_its_story_keeps_every_promise_and_leaves_nothing_behi
 }
 
 #[test]
-fn a_directory_with_something_in_it_is_left_alone() {
+fn a_non_empty_directory_is_refused_and_unchanged() {
     let used = tempfile::tempdir().unwrap();
     std::fs::write(used.path().join("cluster.toml"), "").unwrap();
     let output = cluster(&["demo"], used.path());

@@ -1,4 +1,4 @@
-//! The examples are what they claim to be.
+//! Checks the example cluster files.
 
 use std::path::Path;
 

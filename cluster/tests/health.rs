@@ -54,12 +54,12 @@ fn an_idle_group_that_cannot_commit_is_unavailable() {
     }
     until("healthy again", || run_in(home, "health").0 == 0);
     for role in ["customer", "product"] {
-        all_hold_the_same(role, 3, data);
+        until_replicas_agree(role, 3, data);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_with_a_broken_link_is_not_plainly_up() {
+async fn a_broken_link_is_reported_as_degraded() {
     let home = tempfile::tempdir().unwrap();
     let (home, file) = (home.path(), small_cluster_of(3, 3, &home.path().join("data")));
     write(&file, home);
@@ -103,8 +103,8 @@ fn status_says_why_a_term_began() {
         ("pause", "because {} sent no heartbeats"),
     ] {
         until("healthy", || run_in(home, "health").0 == 0);
-        let said = done(&[verb, "product-leader"], data);
-        let (leader, _) = said.split_once(':').unwrap();
+        let printed = done(&[verb, "product-leader"], data);
+        let (leader, _) = printed.split_once(':').unwrap();
         until_status(home, reason, |status| status.contains(&reason.replace("{}", leader)));
         restart(leader, data);
     }

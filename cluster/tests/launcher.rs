@@ -1,4 +1,4 @@
-//! The launcher with a small real cluster: started, steered, stopped; and nothing is left behind.
+//! Starts, controls and stops small clusters of real processes.
 
 use std::net::TcpListener;
 use std::os::unix::fs::MetadataExt;
@@ -6,9 +6,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::common::{
-    Launcher, PATIENCE, PROGRAM, alive, all_hold_the_same, cluster, done, gone_within, ready, refused,
-    replace, restart, small_cluster, small_cluster_of, small_cluster_with, stands_still, status_of, text,
-    until, write,
+    Launcher, PATIENCE, PROGRAM, alive, cluster, done, gone_within, ready, refused, replace, restart,
+    small_cluster, small_cluster_of, small_cluster_with, status_of, text, until, until_frozen,
+    until_replicas_agree, write,
 };
 use agora_clients::model::NewAccount;
 use agora_clients::{BuyerClient, ClientOptions};
@@ -16,7 +16,7 @@ use agora_cluster::{Cluster, Condition, Life, StartOptions};
 use nix::sys::signal::Signal;
 
 #[test]
-fn a_cluster_is_steered_while_it_runs_and_goes_on_from_its_disks() {
+fn a_cluster_obeys_commands_and_restarts_from_disk() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     let config = write(&small_cluster(&data), directory.path());
@@ -27,9 +27,9 @@ fn a_cluster_is_steered_while_it_runs_and_goes_on_from_its_disks() {
     let environment =
         std::fs::read(format!("/proc/{}/environ", status_of("product-1", &data)["pid"])).unwrap();
     assert!(text(&environment).contains("MIMALLOC_PURGE_DELAY="));
-    let told = asked_themselves(&config, "up");
-    assert_eq!(told["replicas"]["product"]["verdict"], "agree", "{told}");
-    steer(&data);
+    let printed = direct_status(&config, "up");
+    assert_eq!(printed["replicas"]["product"]["verdict"], "agree", "{printed}");
+    check_process_commands(&data);
     for keeps_secrets in ["customer-1", "product-1", "financial"] {
         let mode = std::fs::metadata(data.join(keeps_secrets)).unwrap().mode();
         assert_eq!(mode & 0o077, 0, "others may look into {keeps_secrets}");
@@ -40,7 +40,7 @@ fn a_cluster_is_steered_while_it_runs_and_goes_on_from_its_disks() {
     assert_eq!(launcher.ended(), Some(0));
     assert_eq!(alive(&pids), [] as [u32; 0]);
     assert!(refused(&["status"], &data).contains("no cluster runs on"));
-    asked_themselves(&config, "silent");
+    direct_status(&config, "silent");
 
     let mut again = Launcher::up(&config);
     log_in(&again);
@@ -50,17 +50,17 @@ fn a_cluster_is_steered_while_it_runs_and_goes_on_from_its_disks() {
     assert_eq!(again.ended(), Some(0));
 }
 
-/// What the processes say themselves, all of which are in this state, to somebody who has only their cluster file.
-fn asked_themselves(config: &Path, state: &str) -> serde_json::Value {
+/// Fetches the status without the launcher, and asserts that all processes are in `state`.
+fn direct_status(config: &Path, state: &str) -> serde_json::Value {
     let arguments = ["status", "--verify", "--json", "--config", config.to_str().unwrap()];
     let output = std::process::Command::new(PROGRAM).args(arguments).output().unwrap();
     let is_up = state == "up";
     assert_eq!(output.status.success(), is_up, "{}", text(&output.stderr));
-    let told: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
-    let processes = told["processes"].as_array().unwrap();
-    let is_so = |process: &serde_json::Value| process["state"] == state && process["ready"] == is_up;
-    assert!(processes.len() == 5 && processes.iter().all(is_so), "{told}");
-    told
+    let printed: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    let processes = printed["processes"].as_array().unwrap();
+    let condition = |process: &serde_json::Value| process["state"] == state && process["ready"] == is_up;
+    assert!(processes.len() == 5 && processes.iter().all(condition), "{printed}");
+    printed
 }
 
 #[test]
@@ -77,12 +77,12 @@ fn a_database_node_is_replaced_by_one_with_an_empty_disk() {
     assert_ne!(before["disk"], after["disk"]);
     assert_eq!(after["seats"][1], after["disk"]);
     assert!(data.join("customer-2.replaced-1").is_dir());
-    // One of the others may be away now: what the new one says counts.
+    // The quorum now needs the replacement.
     done(&["kill", "customer-1"], &data);
     log_in(&launcher);
 }
 
-fn steer(data: &Path) {
+fn check_process_commands(data: &Path) {
     let before = ready("seller-1", data);
     assert_eq!((&before["state"], &before["up"]), (&"up".into(), &true.into()));
     assert!(done(&["kill", "seller-1"], data).contains("seller-1: killed"));
@@ -90,7 +90,7 @@ fn steer(data: &Path) {
     assert_eq!((&dead["state"], &dead["not_ready_because"]), (&"dead".into(), &"exited: SIGKILL".into()));
     assert!(refused(&["kill", "seller-1"], data).contains("seller-1 is not running"));
     done(&["restart", "seller-1"], data);
-    // The command has waited until it was ready. It may be late to say so again, but it listens.
+    // The command waited for readiness. Another probe may time out, but is not refused.
     assert_ne!(status_of("seller-1", data)["not_ready_because"], "not listening yet");
     let back = ready("seller-1", data);
     assert_eq!(back["state"], "up");
@@ -104,8 +104,8 @@ fn steer(data: &Path) {
     assert!(refused(&["kill", "product-7"], data).contains("unknown process \"product-7\""));
     assert!(refused(&["replace-node", "seller-1"], data).contains("not a database node"));
     assert!(refused(&["replace-node", "customer-1"], data).contains("can't be replaced now"));
-    until("the table tells who leads", || done(&["status"], data).contains("LEADER"));
-    all_hold_the_same("customer", 1, data);
+    until("the table shows the leader", || done(&["status"], data).contains("LEADER"));
+    until_replicas_agree("customer", 1, data);
 }
 
 fn buyer(launcher: &Launcher) -> BuyerClient {
@@ -132,7 +132,7 @@ async fn try_to_log_in(launcher: &Launcher) {
 }
 
 #[test]
-fn a_node_that_gives_up_because_its_disk_is_full_is_started_again() {
+fn a_node_that_exits_on_a_full_disk_is_restarted() {
     if !agora_sabotage::ARMED {
         return crate::skip::skip("filling a disk needs the feature `chaos/sabotage`");
     }
@@ -143,7 +143,7 @@ fn a_node_that_gives_up_because_its_disk_is_full_is_started_again() {
     let full = data.join("sabotage/customer-1");
     std::fs::create_dir(data.join("sabotage")).unwrap();
     std::fs::write(&full, "full=yes").unwrap();
-    until("it gives up", || {
+    until("it exits", || {
         try_to_log_in(&launcher);
         status_of("customer-1", &data)["state"] == "dead"
     });
@@ -151,9 +151,9 @@ fn a_node_that_gives_up_because_its_disk_is_full_is_started_again() {
     ready("customer-1", &data);
     log_in(&launcher);
 
-    // Unless it is killed, be it while it is down: two seconds later it would have been started again.
+    // `kill` cancels the pending restart, which was due in two seconds.
     std::fs::write(&full, "full=yes").unwrap();
-    until("it gives up again", || {
+    until("it exits again", || {
         try_to_log_in(&launcher);
         status_of("customer-1", &data)["state"] == "dead"
     });
@@ -165,22 +165,22 @@ fn a_node_that_gives_up_because_its_disk_is_full_is_started_again() {
 }
 
 #[test]
-fn nothing_is_left_when_the_launcher_itself_is_killed_not_even_what_stood_still() {
+fn killing_the_launcher_ends_even_frozen_children() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     let mut launcher = Launcher::up(&write(&small_cluster(&data), directory.path()));
     let pids = launcher.pids();
     assert_eq!(alive(&pids).len(), 5);
     done(&["pause", "customer-1"], &data);
-    // The command waits for that, but not for ever.
-    stands_still(status_of("customer-1", &data)["pid"].as_u64().unwrap() as u32);
+    // The command's own wait has a short timeout.
+    until_frozen(status_of("customer-1", &data)["pid"].as_u64().unwrap() as u32);
     launcher.signal(Signal::SIGKILL);
     launcher.ended();
     assert!(gone_within(&pids, PATIENCE), "still alive: {:?}", alive(&pids));
 }
 
 #[test]
-fn ctrl_c_stops_everything_what_stands_still_too() {
+fn ctrl_c_stops_even_frozen_children() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     let mut launcher = Launcher::up(&write(&small_cluster(&data), directory.path()));
@@ -192,7 +192,7 @@ fn ctrl_c_stops_everything_what_stands_still_too() {
 }
 
 #[test]
-fn nodes_that_have_changed_places_in_the_file_do_not_start_and_say_so() {
+fn reordered_nodes_refuse_to_start() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     let mut file = small_cluster_of(2, 2, &data);
@@ -213,16 +213,16 @@ fn nodes_that_have_changed_places_in_the_file_do_not_start_and_say_so() {
 }
 
 #[test]
-fn a_taken_port_is_told_with_who_needs_it_before_anything_starts() {
+fn a_taken_port_is_reported_before_anything_starts() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     let file = small_cluster(&data);
     let holder = TcpListener::bind(file.seller[0].address).unwrap();
     let config = write(&file, directory.path());
-    let told = refused(&["up", "--config", config.to_str().unwrap()], &data);
+    let printed = refused(&["up", "--config", config.to_str().unwrap()], &data);
     let port = holder.local_addr().unwrap().port();
-    assert!(told.contains(&format!("port {port} is taken, and seller-1 needs it")), "{told}");
-    assert!(told.contains("nothing was started"), "{told}");
+    assert!(printed.contains(&format!("port {port} is taken, and seller-1 needs it")), "{printed}");
+    assert!(printed.contains("nothing was started"), "{printed}");
     assert!(!data.exists(), "something is left behind");
 }
 
@@ -231,8 +231,8 @@ fn the_standard_cluster_starts_on_the_ports_that_its_base_gives() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     let data = data.to_str().unwrap();
-    // These are below the ports that other tests choose from, which are theirs before they listen. The cluster does not need the base
-    // itself: whoever runs this test, too, sees by it that the ports are taken. Others may listen on some of them, and are avoided.
+    // Stay below the range that other tests reserve. The cluster doesn't use the base port, so binding it
+    // locks the range against concurrent runs of this test. Ranges with foreign listeners are skipped.
     let free = |base: u16| {
         let claim = TcpListener::bind(("127.0.0.1", base)).ok()?;
         let file = agora_cluster::standard(base, data.into()).unwrap();
@@ -244,12 +244,12 @@ fn the_standard_cluster_starts_on_the_ports_that_its_base_gives() {
     assert_eq!(launcher.pids().len(), 19);
     let address = |offset: u16| format!("127.0.0.1:{}", base + offset);
     let url = |offset: u16| format!("http://{}", address(offset));
-    let told = &launcher.ready;
-    assert_eq!(told["customer_db"][0], address(101));
-    assert_eq!(told["product_db"][4], address(205));
-    assert_eq!(told["financial"], url(1000));
-    assert_eq!(told["seller"][0], url(1101));
-    assert_eq!(told["buyer"][3], url(1204));
+    let printed = &launcher.ready;
+    assert_eq!(printed["customer_db"][0], address(101));
+    assert_eq!(printed["product_db"][4], address(205));
+    assert_eq!(printed["financial"], url(1000));
+    assert_eq!(printed["seller"][0], url(1101));
+    assert_eq!(printed["buyer"][3], url(1204));
     let pids = launcher.pids();
     launcher.signal(Signal::SIGINT);
     assert_eq!(launcher.ended(), Some(0));
@@ -257,7 +257,7 @@ fn the_standard_cluster_starts_on_the_ports_that_its_base_gives() {
 }
 
 #[test]
-fn a_base_port_without_room_is_wrong_usage() {
+fn a_base_port_out_of_range_is_a_usage_error() {
     let directory = tempfile::tempdir().unwrap();
     for port in ["0", "64332", "65535", "65536", "-1"] {
         let output = cluster(&["up", "--base-port", port], directory.path());
@@ -266,21 +266,21 @@ fn a_base_port_without_room_is_wrong_usage() {
 }
 
 #[test]
-fn a_process_that_dies_at_start_is_told_with_the_end_of_its_log() {
+fn an_exit_during_startup_is_reported_with_the_log_tail() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
-    // A file where the node wants its directory.
+    // A file in place of the node's directory.
     std::fs::create_dir_all(&data).unwrap();
     std::fs::write(data.join("product-1"), "in the way").unwrap();
     let config = write(&small_cluster(&data), directory.path());
-    let told = refused(&["up", "--config", config.to_str().unwrap()], &data);
-    assert!(told.contains("product-1 exited during startup (exit code"), "{told}");
-    assert!(told.contains("product-1.log"), "{told}");
+    let printed = refused(&["up", "--config", config.to_str().unwrap()], &data);
+    assert!(printed.contains("product-1 exited during startup (exit code"), "{printed}");
+    assert!(printed.contains("product-1.log"), "{printed}");
     assert!(std::fs::metadata(data.join("logs/product-1.log")).unwrap().len() > 0);
 }
 
 #[test]
-fn a_damaged_node_does_not_keep_the_others_from_serving_and_is_replaced() {
+fn a_cluster_starts_without_a_corrupt_node_and_replaces_it() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     let config = write(&small_cluster_with(3, &data), directory.path());
@@ -298,7 +298,7 @@ fn a_damaged_node_does_not_keep_the_others_from_serving_and_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_program_starts_kills_and_restarts_processes_and_a_dropped_cluster_is_gone() {
+async fn the_library_controls_processes_and_kills_them_on_drop() {
     let directory = tempfile::tempdir().unwrap();
     let mut options = StartOptions::from_file(small_cluster(directory.path()));
     options.program = Some(PROGRAM.into());
@@ -315,7 +315,7 @@ async fn another_program_starts_kills_and_restarts_processes_and_a_dropped_clust
     let status = cluster.status(agora_cluster::Checksums::Skip).await;
     let conditions = status.processes.iter().filter(|process| process.condition == Condition::Dead);
     assert_eq!(conditions.map(|process| process.name.as_str()).collect::<Vec<_>>(), ["buyer-1"]);
-    // Database nodes tell it themselves, and may be late to.
+    // Only the ledger's size is known without a probe, which may time out.
     let ledger = status.processes.iter().find(|process| process.name == "financial").unwrap();
     assert!(ledger.disk_bytes.is_some_and(|bytes| bytes > 0), "{ledger:?}");
     let pids: Vec<u32> = status.processes.iter().filter_map(|process| process.pid).collect();
@@ -326,7 +326,7 @@ async fn another_program_starts_kills_and_restarts_processes_and_a_dropped_clust
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_that_are_killed_and_started_again_one_after_the_other_do_not_end_the_start() {
+async fn a_rolling_restart_does_not_abort_startup() {
     let directory = tempfile::tempdir().unwrap();
     let mut options = StartOptions::from_file(small_cluster_of(1, 3, directory.path()));
     options.program = Some(PROGRAM.into());
@@ -335,22 +335,22 @@ async fn nodes_that_are_killed_and_started_again_one_after_the_other_do_not_end_
     for node in nodes {
         cluster.pause(node).await.unwrap();
     }
-    let steered = async {
+    let restarts = async {
         for node in nodes {
             cluster.kill(node).await.unwrap();
-            // Who waits has its turn, and sees it dead.
+            // Let `wait_serving` observe the exit.
             tokio::time::sleep(Duration::from_millis(50)).await;
             cluster.restart(node).await.unwrap();
         }
     };
-    let (missing, ()) = tokio::join!(cluster.wait_serving(PATIENCE, PATIENCE), steered);
+    let (missing, ()) = tokio::join!(cluster.wait_serving(PATIENCE, PATIENCE), restarts);
     let missing = missing.unwrap();
     assert!(missing.iter().all(|why| why.to_string().starts_with("product-3")), "{missing:?}");
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_was_paused_or_killed_as_the_leader_is_brought_back_by_that_name_though_another_one_leads() {
+async fn an_alias_resumes_or_restarts_the_process_that_it_stopped() {
     let directory = tempfile::tempdir().unwrap();
     let mut options = StartOptions::from_file(small_cluster_of(1, 3, directory.path()));
     options.program = Some(PROGRAM.into());
@@ -370,7 +370,7 @@ async fn who_was_paused_or_killed_as_the_leader_is_brought_back_by_that_name_tho
     let killed = cluster.kill("product-leader").await.unwrap();
     another_leads(&killed).await;
     assert_eq!(cluster.restart("product-leader").await.unwrap(), killed);
-    // Nobody is away any more: the name means who leads now. Between the two questions that may change, but not each time.
+    // With all nodes up, the alias means the current leader. Retry if it changes between the two calls.
     for attempt in 1.. {
         cluster.wait_ready(PATIENCE).await.unwrap();
         let leader = cluster.resolve("product-leader").await.unwrap();

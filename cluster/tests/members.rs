@@ -1,4 +1,4 @@
-//! A database whose nodes are added, removed and replaced while it is written to, with real processes.
+//! Membership changes and recovery, with real processes under write load.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -7,8 +7,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::common::{
-    Launcher, PATIENCE, all_hold_the_same, cluster, done, processes, ready, refused, remove, replace,
-    restart, small_cluster_of, status_of, text, until, write,
+    Launcher, PATIENCE, cluster, done, processes, ready, refused, remove, replace, restart, small_cluster_of,
+    status_of, text, until, until_replicas_agree, write,
 };
 use agora_clients::model::{Condition, NewAccount, NewItem, Page};
 use agora_clients::{Cents, ClientOptions, ItemId, SellerClient};
@@ -16,7 +16,7 @@ use agora_process::ClusterFile;
 use agora_storage::{Directory, Identity, KeyValue};
 use nix::sys::signal::Signal;
 
-/// A seller who puts one more unit of an item on sale and looks how many there are, again and again, until told to stop.
+/// A seller that keeps adding one unit to an item and reading the quantity back.
 struct Load {
     acknowledged: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
@@ -45,7 +45,7 @@ async fn put_on_sale(launcher: &Launcher) -> ItemId {
     seller.register_item(&item).await.unwrap().item_id
 }
 
-/// One unit more, and how many there are then.
+/// Adds one unit, and returns the new quantity.
 #[tokio::main(flavor = "current_thread")]
 async fn units(launcher: &Launcher, item: ItemId) -> u64 {
     let seller = seller(launcher);
@@ -60,10 +60,10 @@ impl Load {
         let load = async move {
             seller.login("sam", "secret").await.unwrap();
             while !stopped.load(Ordering::Relaxed) {
-                // The client repeats it with the same key, so that it counts once: nobody is to see an error.
+                // The client retries with the same key, so this must succeed exactly once.
                 let units = seller.update_units(item, 1).await.unwrap().quantity;
                 let listed = seller.items(&Page::default()).await.unwrap().items;
-                assert_eq!(listed[0].quantity, units, "a read from before a write that was acknowledged");
+                assert_eq!(listed[0].quantity, units, "stale read");
                 counted.fetch_add(1, Ordering::Relaxed);
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
@@ -73,17 +73,17 @@ impl Load {
         Load { acknowledged, stop, thread }
     }
 
-    fn goes_on(&self) {
+    fn assert_progress(&self) {
         let before = self.acknowledged.load(Ordering::Relaxed);
         let begun = Instant::now();
         while self.acknowledged.load(Ordering::Relaxed) < before + 2 {
-            assert!(begun.elapsed() < PATIENCE, "writes stand still");
+            assert!(begun.elapsed() < PATIENCE, "writes have stalled");
             assert!(!self.thread.is_finished(), "the load has ended with an error");
             std::thread::sleep(Duration::from_millis(5));
         }
     }
 
-    /// Ends it, and tells how many units it has put on sale.
+    /// Stops it, and returns the number of units added.
     fn end(self) -> u64 {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.join().unwrap();
@@ -106,32 +106,32 @@ fn a_product_node_is_added_and_the_leader_removed_under_load_and_nothing_is_lost
 
     let item = put_on_sale(&launcher);
     let load = Load::on(&launcher, item);
-    load.goes_on();
+    load.assert_progress();
     assert!(done(&["add-node", "product"], &data).contains("product-4: added as a voter"));
     let new = ready("product-4", &data);
-    // If the leader was silent for a moment, this one may lead.
+    // It may have won an election if the leader stalled.
     assert!(new["raft_role"] == "follower" || new["raft_role"] == "leader", "{new}");
-    load.goes_on();
-    // They never rest, and the one that is not needed for a majority lags behind.
-    all_hold_the_same("product", 4, &data);
+    load.assert_progress();
+    // Compares under load, while the node outside the quorum lags.
+    until_replicas_agree("product", 4, &data);
     let removed = remove("product-leader", &data);
     let removed = removed.split_once(':').unwrap().0.to_owned();
     assert!(data.join(format!("{removed}.removed-1")).is_dir() && !data.join(&removed).exists());
     assert!(processes(&data).iter().all(|process| process["name"] != *removed));
-    load.goes_on();
-    // The new one is steered like the others, and is needed now: without another one it is one of two.
+    load.assert_progress();
+    // The new node can be killed and restarted, and counts towards the quorum.
     done(&["kill", "product-4"], &data);
-    load.goes_on();
+    load.assert_progress();
     restart("product-4", &data);
     let old = (1..=3).map(|n| format!("product-{n}")).find(|name| *name != removed).unwrap();
     done(&["kill", &old], &data);
-    load.goes_on();
+    load.assert_progress();
     restart(&old, &data);
     let written = load.end();
-    all_hold_the_same("product", 3, &data);
+    until_replicas_agree("product", 3, &data);
     assert_eq!(units(&launcher, item), 1 + written + 1);
 
-    // Started again by the file of the first day, it is the group that it has become.
+    // A restart with the original file keeps the new membership.
     launcher.signal(Signal::SIGTERM);
     assert_eq!(launcher.ended(), Some(0));
     let mut again = Launcher::up(&config);
@@ -143,67 +143,70 @@ fn a_product_node_is_added_and_the_leader_removed_under_load_and_nothing_is_lost
         .collect();
     assert!(names.len() == 3 && names.contains(&"product-4".to_owned()) && !names.contains(&removed));
     assert_eq!(units(&again, item), 1 + written + 2);
-    all_hold_the_same("product", 3, &data);
+    until_replicas_agree("product", 3, &data);
     again.signal(Signal::SIGTERM);
     assert_eq!(again.ended(), Some(0));
 }
 
 #[test]
-fn product_nodes_are_replaced_under_load_and_count_and_nothing_is_lost_with_their_disks() {
+fn product_nodes_are_replaced_under_load_without_loss() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     let launcher = Launcher::up(&write(&small_cluster_of(1, 3, &data), directory.path()));
     let item = put_on_sale(&launcher);
     let load = Load::on(&launcher, item);
-    load.goes_on();
+    load.assert_progress();
     let mut old: Vec<String> = (1..=3).map(|n| format!("product-{n}")).collect();
     for role in ["follower", "leader"] {
-        // Any other one, if none that has this role still has its first disk.
+        // Falls back to any node that has not been replaced.
         let has_role = |name: &&String| status_of(name, &data)["raft_role"] == role;
         let next = old.iter().find(has_role).unwrap_or(&old[0]).clone();
-        let told = replace(&[&next], &data);
-        let (replaced, what) = told.split_once(": ").unwrap();
-        assert!(what.starts_with("replaced and rejoined"), "{told}");
+        let printed = replace(&[&next], &data);
+        let (replaced, what) = printed.split_once(": ").unwrap();
+        assert!(what.starts_with("replaced and rejoined"), "{printed}");
         assert!(data.join(format!("{replaced}.replaced-1")).is_dir());
         old.retain(|name| name != replaced);
-        load.goes_on();
+        load.assert_progress();
     }
-    // Without the last one that has its first disk, both votes of the new ones are needed, and all that they know.
+    // Without the last original node, the quorum is the two replacements.
     done(&["kill", &old[0]], &data);
-    load.goes_on();
+    load.assert_progress();
     restart(&old[0], &data);
     let written = load.end();
-    all_hold_the_same("product", 3, &data);
+    until_replicas_agree("product", 3, &data);
     assert_eq!(units(&launcher, item), 1 + written + 1);
 }
 
 #[test]
-fn databases_that_lost_most_of_their_nodes_begin_anew_with_what_one_of_them_has() {
+fn recover_rebuilds_both_databases_from_one_survivor_each() {
     let directory = tempfile::tempdir().unwrap();
     let (data, into) = (directory.path().join("the data"), directory.path().join("recovered"));
     let config = write(&small_cluster_of(3, 3, &data), directory.path());
     let mut launcher = Launcher::up(&config);
     let item = put_on_sale(&launcher);
-    // What the nodes that are left have not heard of would be lost.
+    // Writes that have not reached the survivors would be lost.
     for database in ["customer", "product"] {
-        all_hold_the_same(database, 3, &data);
+        until_replicas_agree(database, 3, &data);
     }
     let recover = |node| ["recover", node, "--into", into.to_str().unwrap()];
-    let told = refused(&recover("product-3"), &data);
-    assert!(told.contains("in use") && !into.join("product-1").exists(), "{told}");
+    let printed = refused(&recover("product-3"), &data);
+    assert!(printed.contains("in use") && !into.join("product-1").exists(), "{printed}");
     launcher.crash();
     for lost in ["customer-1", "customer-2", "product-1", "product-2"] {
         std::fs::remove_dir_all(data.join(lost)).unwrap();
     }
     let mut commands = String::new();
     for left in ["customer-3", "product-3"] {
-        let told = done(&recover(left), &data);
-        told.lines().filter(|line| line.starts_with("  ")).for_each(|line| commands += &format!("{line}\n"));
-        // It has its own data still.
+        let printed = done(&recover(left), &data);
+        printed
+            .lines()
+            .filter(|line| line.starts_with("  "))
+            .for_each(|line| commands += &format!("{line}\n"));
+        // A second run must not overwrite the result.
         assert!(refused(&recover(left), &data).contains("already exists"));
     }
     assert_eq!(commands.lines().count(), 6, "{commands}");
-    // Whoever is not sure that it worked does it again.
+    // The printed commands must be idempotent.
     for _ in 0..2 {
         std::process::Command::new("sh").args(["-c", &commands]).status().unwrap();
     }
@@ -211,13 +214,13 @@ fn databases_that_lost_most_of_their_nodes_begin_anew_with_what_one_of_them_has(
     let launcher = Launcher::up(&config);
     assert_eq!(units(&launcher, item), 2);
     for database in ["customer", "product"] {
-        all_hold_the_same(database, 3, &data);
+        until_replicas_agree(database, 3, &data);
     }
 }
 
-/// The state is written to disk a fifth of a second later, so what came just before the end is in the log alone.
+/// The state store is flushed after 200 ms, so the last writes before a crash are only in the WAL.
 #[test]
-fn a_database_begins_anew_with_the_last_that_its_node_was_told() {
+fn recover_includes_writes_that_are_only_in_the_wal() {
     let directory = tempfile::tempdir().unwrap();
     let (data, into) = (directory.path().join("data"), directory.path().join("recovered"));
     let config = write(&small_cluster_of(1, 1, &data), directory.path());
@@ -233,7 +236,7 @@ fn a_database_begins_anew_with_the_last_that_its_node_was_told() {
     assert_eq!(units(&launcher, item), 3);
 }
 
-/// Puts recovered directories in the place of the nodes' own.
+/// Replaces the nodes' directories with the recovered ones.
 fn put_in_place(recovered: &Path, data: &Path) {
     for entry in std::fs::read_dir(recovered).unwrap() {
         let (new, own) = (entry.as_ref().unwrap().path(), data.join(entry.unwrap().file_name()));
@@ -249,28 +252,31 @@ fn the_names_and_numbers_of_added_nodes_are_checked() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     let launcher = Launcher::up(&write(&small_cluster_of(1, 1, &data), directory.path()));
-    let told = refused(&["add-node", "product", "--name", "product-1"], &data);
-    assert!(told.contains("two processes are called \"product-1\""), "{told}");
-    let told = refused(&["add-node", "product", "--name", "../x"], &data);
-    assert!(told.contains("a name is"), "{told}");
+    let printed = refused(&["add-node", "product", "--name", "product-1"], &data);
+    assert!(printed.contains("two processes are called \"product-1\""), "{printed}");
+    let printed = refused(&["add-node", "product", "--name", "../x"], &data);
+    assert!(printed.contains("a name is"), "{printed}");
     assert!(done(&["add-node", "product", "--name", "spare"], &data).contains("spare: added as a voter"));
     assert!(!data.join("run/spare.joining.toml").exists());
     drop(launcher);
 }
 
 #[test]
-fn a_node_that_was_added_and_not_written_down_keeps_its_disk_and_is_gone_on_with() {
+fn an_unrecorded_addition_is_resumed_with_its_data() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     let config = write(&small_cluster_of(1, 2, &data), directory.path());
     let mut launcher = Launcher::up(&config);
     let (add, in_the_way) = (["add-node", "product", "--name", "spare"], data.join("cluster.toml.new"));
     std::fs::create_dir(&in_the_way).unwrap();
-    let told = refused(&add, &data);
-    assert!(told.contains("spare was added and is running") && told.contains(&add.join(" ")), "{told}");
+    let printed = refused(&add, &data);
+    assert!(
+        printed.contains("spare was added and is running") && printed.contains(&add.join(" ")),
+        "{printed}"
+    );
     std::fs::remove_dir(&in_the_way).unwrap();
-    let told = refused(&add, &data);
-    assert!(told.contains("two processes are called"), "{told}");
+    let printed = refused(&add, &data);
+    assert!(printed.contains("two processes are called"), "{printed}");
     ready("spare", &data);
     launcher.signal(Signal::SIGTERM);
     assert_eq!(launcher.ended(), Some(0));
@@ -279,36 +285,36 @@ fn a_node_that_was_added_and_not_written_down_keeps_its_disk_and_is_gone_on_with
     assert!(processes(&data).iter().all(|process| process["name"] != "spare"));
     assert!(done(&add, &data).contains("spare: added as a voter"));
     assert!(!data.join("spare.replaced-1").exists());
-    all_hold_the_same("product", 3, &data);
+    until_replicas_agree("product", 3, &data);
 }
 
 #[test]
-fn a_replica_that_differs_in_one_letter_is_found_out_and_can_be_replaced() {
+fn a_diverged_replica_is_detected_and_replaced() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     let file = small_cluster_of(1, 3, &data);
     let config = write(&file, directory.path());
     let mut launcher = Launcher::up(&config);
     put_on_sale(&launcher);
-    all_hold_the_same("product", 3, &data);
+    until_replicas_agree("product", 3, &data);
     launcher.signal(Signal::SIGTERM);
     assert_eq!(launcher.ended(), Some(0));
     let node = Identity { cluster: file.cluster, node: "product-3".into(), database: "product".into() };
     misspell(&data.join("product-3"), &node);
 
     let _launcher = Launcher::up(&config);
-    until("it is found out", || {
+    until("the divergence is detected", || {
         let output = cluster(&["status", "--verify"], &data);
-        let told = text(&output.stdout);
-        assert!(!told.contains("product replicas: all 3 agree"), "{told}");
+        let printed = text(&output.stdout);
+        assert!(!printed.contains("product replicas: all 3 agree"), "{printed}");
         let names_it = |line: &str| line.contains("product replicas: DIFFER") && line.contains("product-3");
-        told.lines().any(names_it) && output.status.code() == Some(1)
+        printed.lines().any(names_it) && output.status.code() == Some(1)
     });
     replace(&["product-3"], &data);
-    all_hold_the_same("product", 3, &data);
+    until_replicas_agree("product", 3, &data);
 }
 
-/// Makes a lamb of the lamp in a node's state, as a bug would: all checksums of its files are right.
+/// Changes "lamp" to "lamb" in a node's state while keeping its file checksums valid, as a bug would.
 fn misspell(directory: &Path, node: &Identity) {
     let directory = Directory::open(directory, node).unwrap();
     let state = directory.state();

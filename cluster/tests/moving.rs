@@ -1,5 +1,5 @@
-//! Database nodes that move to other addresses while the cluster serves, with real processes: who looks for them follows, nothing is
-//! lost, and what was left of them does no harm.
+//! Moves database nodes under load, with real processes. Peers and frontends follow, no write is lost, and a
+//! stale instance is harmless.
 
 use std::fs::File;
 use std::net::{SocketAddr, TcpListener};
@@ -12,15 +12,15 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use crate::common::{
-    Launcher, PROGRAM, all_hold_the_same, cluster, done, ready, refused, replace, restart, small_cluster,
-    small_cluster_of, status_of, text, until, write,
+    Launcher, PROGRAM, cluster, done, ready, refused, replace, restart, small_cluster, small_cluster_of,
+    status_of, text, until, until_replicas_agree, write,
 };
 use agora_clients::model::{Condition, NewAccount, NewItem};
 use agora_clients::{BuyerClient, Cents, ClientOptions, ItemId, SellerClient};
 use agora_process::ClusterFile;
 use nix::sys::signal::Signal;
 
-/// An address of this machine that nobody else takes.
+/// A reserved local address.
 fn free_address() -> SocketAddr {
     small_cluster(Path::new("nowhere")).customer[0].address
 }
@@ -31,7 +31,7 @@ fn log_says(what: &str, log: &Path) {
     });
 }
 
-/// A customer node that this launcher does not know of, as that of another machine.
+/// A customer node outside this launcher, as if on another machine.
 struct Foreign(Child);
 
 impl Foreign {
@@ -77,11 +77,11 @@ async fn put_on_sale(launcher: &Launcher) -> ItemId {
     item
 }
 
-/// A buyer who puts one more unit into the cart, again and again, until told to stop.
+/// A buyer that keeps adding one unit to the cart.
 struct Load {
     acknowledged: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
-    /// How many there are in the cart in the end.
+    /// Returns the final quantity in the cart.
     thread: JoinHandle<u64>,
 }
 
@@ -92,7 +92,7 @@ impl Load {
         let load = async move {
             buyer.login("ada", "secret").await.unwrap();
             while !stopped.load(Ordering::Relaxed) {
-                // The client repeats it with the same key, so that it counts once: nobody is to see an error.
+                // The client retries with the same key, so this must succeed exactly once.
                 buyer.add_to_cart(item, 1).await.unwrap();
                 counted.fetch_add(1, Ordering::Relaxed);
                 tokio::time::sleep(Duration::from_millis(2)).await;
@@ -104,31 +104,31 @@ impl Load {
         Load { acknowledged, stop, thread }
     }
 
-    fn goes_on(&self) {
+    fn assert_progress(&self) {
         let before = self.acknowledged.load(Ordering::Relaxed);
-        until("writes go on", || {
+        until("writes make progress", || {
             assert!(!self.thread.is_finished(), "the load has ended with an error");
             self.acknowledged.load(Ordering::Relaxed) >= before + 5
         });
     }
 
-    /// Ends it: what was acknowledged is there, and once.
+    /// Stops it, and asserts that each acknowledged write was applied once.
     fn end(self) {
         self.stop.store(true, Ordering::Relaxed);
         assert_eq!(self.thread.join().unwrap(), self.acknowledged.load(Ordering::Relaxed));
     }
 }
 
-/// Writes go on with two of the five customer nodes dead: the others count, each of them.
-fn others_count(dead: [&str; 2], load: &Load, data: &Path) {
+/// Asserts progress with two of five customer nodes dead, so that the other three must all vote.
+fn assert_quorum_without(dead: [&str; 2], load: &Load, data: &Path) {
     dead.iter().for_each(|name| drop(done(&["kill", name], data)));
-    load.goes_on();
+    load.assert_progress();
     dead.iter().for_each(|name| restart(name, data));
-    load.goes_on();
+    load.assert_progress();
 }
 
 #[test]
-fn a_customer_node_moves_to_another_port_under_load_and_all_that_look_for_it_follow() {
+fn peers_and_frontends_follow_a_moved_customer_node() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     let file = small_cluster_of(5, 1, &data);
@@ -151,10 +151,10 @@ fn a_customer_node_moves_to_another_port_under_load_and_all_that_look_for_it_fol
 
     let item = put_on_sale(&launcher);
     let load = Load::on(&launcher, item);
-    load.goes_on();
+    load.assert_progress();
     let (before, new) = (ready("customer-2", &data), free_address());
-    let told = replace(&["customer-2", "--address", &new.to_string()], &data);
-    assert!(told.contains(&format!("customer-2: moved to {new} and rejoined")), "{told}");
+    let printed = replace(&["customer-2", "--address", &new.to_string()], &data);
+    assert!(printed.contains(&format!("customer-2: moved to {new} and rejoined")), "{printed}");
     let after = ready("customer-2", &data);
     assert_eq!(after["address"], new.to_string());
     assert_ne!(before["disk"], after["disk"]);
@@ -162,32 +162,32 @@ fn a_customer_node_moves_to_another_port_under_load_and_all_that_look_for_it_fol
     assert!(data.join("customer-2.replaced-1").is_dir());
     let written = ClusterFile::read(&data.join("cluster.toml")).unwrap();
     assert_eq!((written.customer[1].address, written.moves_of("customer-2")), (new, 1));
-    load.goes_on();
+    load.assert_progress();
     log_says("a node has moved", &data.join("logs/buyer-1.log"));
-    others_count(["customer-4", "customer-5"], &load, &data);
+    assert_quorum_without(["customer-4", "customer-5"], &load, &data);
 
-    // A peer that starts by the file of the first day is told, and counts with the moved one.
+    // A peer that restarts with the original file learns the new address.
     let (changed, cluster_file) = (written.to_toml().unwrap(), data.join("cluster.toml"));
     std::fs::write(&cluster_file, file.to_toml().unwrap()).unwrap();
     restart("customer-3", &data);
     std::fs::write(&cluster_file, changed).unwrap();
-    others_count(["customer-1", "customer-4"], &load, &data);
+    assert_quorum_without(["customer-1", "customer-4"], &load, &data);
 
-    // What was left of it turns up where it was.
+    // The stale instance comes back at its old address.
     let (elsewhere, old_file) = (directory.path().join("elsewhere"), directory.path().join("old.toml"));
     std::fs::create_dir(&elsewhere).unwrap();
     std::fs::rename(data.join("customer-2.replaced-1"), elsewhere.join("customer-2")).unwrap();
     let old = ClusterFile { data: elsewhere, ..file };
     std::fs::write(&old_file, old.to_toml().unwrap()).unwrap();
     let log = directory.path().join("old.log");
-    let _left = Foreign::start("customer-2", &old_file, &log);
+    let _stale = Foreign::start("customer-2", &old_file, &log);
     log_says(&format!("customer-2 was moved to {new}"), &log);
-    others_count(["customer-1", "customer-5"], &load, &data);
+    assert_quorum_without(["customer-1", "customer-5"], &load, &data);
     assert_eq!(ready("customer-2", &data)["disk"], after["disk"]);
     load.end();
-    all_hold_the_same("customer", 5, &data);
+    until_replicas_agree("customer", 5, &data);
 
-    // Started again by the file of the first day, it is where it went.
+    // A restart with the original file keeps the new address.
     launcher.signal(Signal::SIGTERM);
     assert_eq!(launcher.ended(), Some(0));
     let again = Launcher::up(&config);
@@ -201,23 +201,23 @@ fn a_customer_node_moves_to_another_machine_and_back() {
     let data = directory.path().join("data");
     let file = small_cluster_of(3, 1, &data);
     let launcher = Launcher::up(&write(&file, directory.path()));
-    // Nobody has this address.
-    let told = replace(&["customer-2", "--address", "192.0.2.7:7102"], &data);
-    assert!(told.contains("customer-2: stopped here and assigned to 192.0.2.7:7102"), "{told}");
-    assert!(told.contains("agora up --config"), "{told}");
+    // An address reserved for documentation.
+    let printed = replace(&["customer-2", "--address", "192.0.2.7:7102"], &data);
+    assert!(printed.contains("customer-2: stopped here and assigned to 192.0.2.7:7102"), "{printed}");
+    assert!(printed.contains("agora up --config"), "{printed}");
     assert!(data.join("customer-2.moved-1").is_dir() && !data.join("customer-2").exists());
     let away = status_of("customer-2", &data);
     assert_eq!((&away["state"], &away["ready"]), (&"elsewhere".into(), &false.into()));
     assert!(refused(&["kill", "customer-2"], &data).contains("is not a process of this launcher"));
-    let told = refused(&["replace-node", "customer-3", "--address", "192.0.2.7:7103"], &data);
-    assert!(told.contains("no majority would be left"), "{told}");
-    // Its machine came to nothing.
+    let printed = refused(&["replace-node", "customer-3", "--address", "192.0.2.7:7103"], &data);
+    assert!(printed.contains("no majority would be left"), "{printed}");
+    // It never started there, so move it back.
     let back = file.customer[1].address.to_string();
     assert!(replace(&["customer-2", "--address", &back], &data).contains("and rejoined"));
     let written = ClusterFile::read(&data.join("cluster.toml")).unwrap();
     assert_eq!(written.moves_of("customer-2"), 2);
 
-    // Another launcher has started it elsewhere, after it was killed here: this one sees where it is.
+    // This launcher discovers a move that another one made.
     done(&["kill", "customer-2"], &data);
     let (new, other_file) = (free_address(), directory.path().join("other.toml"));
     std::fs::create_dir(directory.path().join("other")).unwrap();
@@ -227,49 +227,52 @@ fn a_customer_node_moves_to_another_machine_and_back() {
     let _foreign = Foreign::start("customer-2", &other_file, &directory.path().join("other.log"));
     let is_there = || {
         let status = status_of("customer-2", &data);
-        // The others, too, are not ready for the moment in which they take it in.
+        // All nodes are briefly unready during the epoch change that admits it.
         let all_are_ready = (1..=3).all(|n| status_of(&format!("customer-{n}"), &data)["ready"] == true);
         status["address"] == new.to_string() && status["state"] == "elsewhere" && all_are_ready
     };
-    until("it is seen where it is", is_there);
+    until("its new address is reported", is_there);
     let elsewhere = free_address().to_string();
     until("it is not moved while it still runs", || {
-        let told = refused(&["replace-node", "customer-2", "--address", &elsewhere], &data);
-        // While too few of the others are ready, that is said first.
-        assert!(told.contains("still runs at") || told.contains("can't be replaced now"), "{told}");
-        told.contains("still runs at")
+        let printed = refused(&["replace-node", "customer-2", "--address", &elsewhere], &data);
+        // A missing quorum is reported first.
+        assert!(printed.contains("still runs at") || printed.contains("can't be replaced now"), "{printed}");
+        printed.contains("still runs at")
     });
-    // What is started here now is what was left of it.
+    // A local restart now starts the stale instance.
     let status =
         || status_of("customer-2", &data)["not_ready_because"].as_str().unwrap_or_default().to_owned();
     let mut restart = Command::new(PROGRAM);
     restart.args(["restart", "customer-2", "--data"]).arg(&data).stdout(Stdio::null()).stderr(Stdio::null());
     let mut restart = restart.spawn().unwrap();
-    until("it says what it is", || status().contains(&format!("it was moved to {new}")));
+    until("it reports the move", || status().contains(&format!("it was moved to {new}")));
     done(&["kill", "customer-2"], &data);
     restart.wait().unwrap();
-    until("it is seen where it is", is_there);
+    until("its new address is reported", is_there);
     let item = put_on_sale(&launcher);
     let load = Load::on(&launcher, item);
-    load.goes_on();
+    load.assert_progress();
     done(&["kill", "customer-3"], &data);
-    load.goes_on();
+    load.assert_progress();
     load.end();
 }
 
 #[test]
-fn a_product_node_goes_and_another_one_comes_where_it_is_wanted() {
+fn moving_a_product_node_adds_one_member_and_removes_the_other() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     let file = small_cluster_of(1, 3, &data);
     let launcher = Launcher::up(&write(&file, directory.path()));
     let item = put_on_sale(&launcher);
     let load = Load::on(&launcher, item);
-    let told = refused(&["replace-node", "product-2", "--address", "192.0.2.7:7202"], &data);
-    assert!(told.contains("run this command on the destination machine"), "{told}");
+    let printed = refused(&["replace-node", "product-2", "--address", "192.0.2.7:7202"], &data);
+    assert!(printed.contains("run this command on the destination machine"), "{printed}");
     let new = free_address();
-    let told = done(&["replace-node", "product-2", "--address", &new.to_string()], &data);
-    assert!(told.contains(&format!("product-4: added as a voter at {new}, replacing product-2")), "{told}");
+    let printed = done(&["replace-node", "product-2", "--address", &new.to_string()], &data);
+    assert!(
+        printed.contains(&format!("product-4: added as a voter at {new}, replacing product-2")),
+        "{printed}"
+    );
     let written = ClusterFile::read(&data.join("cluster.toml")).unwrap();
     let names: Vec<_> = written.product.iter().map(|node| node.name.as_str()).collect();
     assert_eq!(
@@ -277,6 +280,6 @@ fn a_product_node_goes_and_another_one_comes_where_it_is_wanted() {
         (&["product-1", "product-3", "product-4"][..], new)
     );
     done(&["kill", "product-1"], &data);
-    load.goes_on();
+    load.assert_progress();
     load.end();
 }

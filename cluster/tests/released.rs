@@ -15,7 +15,7 @@ use agora_process::{ClusterFile, LogStore};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::common::{Launcher, all_hold_the_same, done, small_cluster_of, write};
+use crate::common::{Launcher, done, small_cluster_of, until_replicas_agree, write};
 use crate::market::{card, log_in, until_version};
 
 fn unpack(log: &str) -> TempDir {
@@ -76,8 +76,8 @@ async fn serves_everything(mut file: ClusterFile, fixture: &Path) {
     }
     buyer.purchase(&card()).await.unwrap();
     done(&["audit"], &file.data);
-    all_hold_the_same("customer", 3, &file.data);
-    all_hold_the_same("product", 3, &file.data);
+    until_replicas_agree("customer", 3, &file.data);
+    until_replicas_agree("product", 3, &file.data);
 }
 
 #[tokio::test(flavor = "multi_thread")]

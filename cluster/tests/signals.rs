@@ -1,4 +1,4 @@
-//! Commands that start processes, told to stop once, twice, early and late: they leave nothing behind.
+//! Commands that start processes clean up after one or two signals, during and after startup.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -14,7 +14,7 @@ use agora_process::ClusterFile;
 use nix::sys::signal::Signal;
 
 const INTERRUPTED: Option<i32> = Some(130);
-/// On a busy machine 19 processes may need more time than a newcomer has patience for.
+/// On a busy machine, 19 processes may exceed the default timeout.
 const DEMO: [&str; 3] = ["demo", "--ready-within", "2m"];
 
 fn tool(args: &[&str]) -> Tool {
@@ -23,7 +23,7 @@ fn tool(args: &[&str]) -> Tool {
     Tool::start(command)
 }
 
-/// An `up` of a small cluster that is ready.
+/// Starts a small cluster and waits until it is ready.
 fn up(directory: &Path) -> Tool {
     let config = write(&small_cluster(&directory.join("data")), directory);
     let mut tool = tool(&["up", "--json", "--config", config.to_str().unwrap()]);
@@ -33,11 +33,11 @@ fn up(directory: &Path) -> Tool {
 }
 
 #[test]
-fn two_signals_at_once_are_one_wish_to_a_demonstration_when_it_plays_and_when_it_starts() {
+fn simultaneous_signals_interrupt_the_demo_once() {
     for (stage, signals) in [
         ("it starts", [Signal::SIGTERM, Signal::SIGINT]),
         ("it plays", [Signal::SIGINT, Signal::SIGTERM]),
-        // A terminal that is closed tells its processes, and so does its shell.
+        // Both a closing terminal and its shell send a signal.
         ("it plays", [Signal::SIGHUP, Signal::SIGTERM]),
     ] {
         let mut tool = tool(&DEMO);
@@ -45,24 +45,24 @@ fn two_signals_at_once_are_one_wish_to_a_demonstration_when_it_plays_and_when_it
             "it starts" => tool.wait_until("starting", |tool| !tool.processes().is_empty()),
             _ => tool.wait_until_it_says("processes are ready"),
         }
-        assert_eq!(tool.files().len(), 1, "it keeps its data somewhere");
+        assert_eq!(tool.files().len(), 1, "expected one temporary directory");
         assert_eq!(tool.told_twice_at_once(signals), INTERRUPTED, "{stage}: {}", tool.output());
     }
 }
 
 #[test]
-fn a_demonstration_that_is_told_again_kills_its_processes_and_clears_up() {
-    let (code, said) = told_to_hurry(|| {
+fn a_second_signal_makes_the_demo_kill_and_clean_up() {
+    let (code, printed) = told_to_hurry(|| {
         let mut tool = tool(&DEMO);
         tool.wait_until_it_says("processes are ready");
-        assert_eq!(tool.files().len(), 1, "it keeps its data somewhere");
+        assert_eq!(tool.files().len(), 1, "expected one temporary directory");
         tool
     });
-    assert_eq!(code, INTERRUPTED, "{said}");
+    assert_eq!(code, INTERRUPTED, "{printed}");
 }
 
 #[test]
-fn a_cluster_ends_in_good_order_however_many_signals_say_so_at_once() {
+fn simultaneous_signals_shut_a_cluster_down_gracefully() {
     let directory = tempfile::tempdir().unwrap();
     let mut tool = up(directory.path());
     assert_eq!(tool.told_twice_at_once([Signal::SIGINT, Signal::SIGTERM]), Some(0), "{}", tool.output());
@@ -70,27 +70,27 @@ fn a_cluster_ends_in_good_order_however_many_signals_say_so_at_once() {
 }
 
 #[test]
-fn calls_that_are_under_way_are_answered_before_a_cluster_ends() {
-    // Frontends wait some seconds for them, and a machine may stand still for longer.
-    assert!((0..4).any(|_| is_a_call_under_way_answered()));
+fn shutdown_drains_requests_in_flight() {
+    // Retries, because a machine stall may outlast the frontends' drain timeout.
+    assert!((0..4).any(|_| drains_a_request()));
 }
 
-fn is_a_call_under_way_answered() -> bool {
+fn drains_a_request() -> bool {
     let directory = tempfile::tempdir().unwrap();
     let mut tool = up(directory.path());
     let file = ClusterFile::read(&directory.path().join("small.toml")).unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let mut tokens = runtime.block_on(opened_shop(&file));
+    let mut tokens = runtime.block_on(open_shop(&file));
     let slow = tokens.pop().unwrap();
     let url = format!("http://{}/v1", file.buyer[0].address);
-    // Each has a place there once it was answered.
+    // Wait for each shopper's first response, which shows that it was admitted.
     let (answered, mut all_were_answered) = tokio::sync::mpsc::channel::<()>(1);
     let shoppers = tokens.into_iter().map(|token| runtime.spawn(shop(url.clone(), token, answered.clone())));
     let shoppers: Vec<_> = shoppers.collect();
     drop(answered);
     assert_eq!(runtime.block_on(all_were_answered.recv()), None);
     let (at, body) = (file.buyer[0].address, r#"{"item_id":"1-1","quantity":1}"#);
-    let mut slow = begun_call(at, &slow, body.len());
+    let mut slow = start_request(at, &slow, body.len());
     tool.signal(Signal::SIGTERM);
     while TcpStream::connect(at).is_ok() {
         std::thread::sleep(Duration::from_millis(5));
@@ -106,8 +106,8 @@ fn is_a_call_under_way_answered() -> bool {
     read.is_ok() && answer.starts_with("HTTP/1.1 200 ")
 }
 
-/// A call that a frontend deals with already, and whose body is still to come.
-fn begun_call(at: SocketAddr, token: &str, length: usize) -> TcpStream {
+/// Starts a request, and returns once the frontend is waiting for its body.
+fn start_request(at: SocketAddr, token: &str, length: usize) -> TcpStream {
     let mut stream = TcpStream::connect(at).unwrap();
     write!(
         stream,
@@ -115,14 +115,14 @@ fn begun_call(at: SocketAddr, token: &str, length: usize) -> TcpStream {
          Content-Length: {length}\r\nExpect: 100-continue\r\n\r\n"
     )
     .unwrap();
-    let mut go_on = [0; b"HTTP/1.1 100 Continue\r\n\r\n".len()];
-    stream.read_exact(&mut go_on).unwrap();
-    assert!(go_on.starts_with(b"HTTP/1.1 100 "), "{}", String::from_utf8_lossy(&go_on));
+    let mut interim = [0; b"HTTP/1.1 100 Continue\r\n\r\n".len()];
+    stream.read_exact(&mut interim).unwrap();
+    assert!(interim.starts_with(b"HTTP/1.1 100 "), "{}", String::from_utf8_lossy(&interim));
     stream
 }
 
-/// The tokens of some buyers, for whom there is an item 1-1.
-async fn opened_shop(file: &ClusterFile) -> Vec<String> {
+/// Lists item 1-1, and returns the tokens of four buyers.
+async fn open_shop(file: &ClusterFile) -> Vec<String> {
     let account = |name: &str| NewAccount::new(name, "secret", name);
     let seller =
         SellerClient::new(vec![file.seller[0].address.to_string()], ClientOptions::default()).unwrap();
@@ -147,7 +147,7 @@ async fn opened_shop(file: &ClusterFile) -> Vec<String> {
     tokens
 }
 
-/// Buys until the frontend is gone: how many answers there were, and those that tell of a failure.
+/// Buys until the frontend exits. Returns the number of responses, and the server errors among them.
 async fn shop(url: String, token: String, first: tokio::sync::mpsc::Sender<()>) -> (usize, Vec<String>) {
     let mut first = Some(first);
     let http = reqwest::Client::builder().no_proxy().build().unwrap();
@@ -172,27 +172,27 @@ async fn shop(url: String, token: String, first: tokio::sync::mpsc::Sender<()>) 
 }
 
 #[test]
-fn a_cluster_that_is_told_again_is_killed_and_says_so() {
+fn a_second_signal_kills_the_cluster() {
     let directory = tempfile::tempdir().unwrap();
-    let (code, said) = told_to_hurry(|| up(directory.path()));
-    assert_eq!(code, INTERRUPTED, "{said}");
-    assert!(said.contains("had to be killed: "), "{said}");
+    let (code, printed) = told_to_hurry(|| up(directory.path()));
+    assert_eq!(code, INTERRUPTED, "{printed}");
+    assert!(printed.contains("had to be killed: "), "{printed}");
 }
 
 #[test]
-fn a_benchmark_that_is_told_again_clears_up() {
-    let (code, said) = told_to_hurry(|| {
+fn a_second_signal_makes_a_benchmark_clean_up() {
+    let (code, printed) = told_to_hurry(|| {
         let mut tool = tool(&["bench", "soak", "--time", "60s", "--clients", "1", "--every", "200ms"]);
         tool.wait_until_it_says(" writes ");
-        assert_eq!(tool.files().len(), 1, "it keeps its data somewhere");
+        assert_eq!(tool.files().len(), 1, "expected one temporary directory");
         tool
     });
-    assert_eq!(code, INTERRUPTED, "{said}");
+    assert_eq!(code, INTERRUPTED, "{printed}");
 }
 
 #[test]
 fn hangups_end_a_cluster_but_not_under_nohup() {
-    // What this process ignores, because it runs under nohup itself, its children would; what it catches, they don't inherit.
+    // Under nohup, children would inherit the ignored SIGHUP. Installing a handler resets it for them.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let _inside = runtime.enter();
     let _caught = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup()).unwrap();

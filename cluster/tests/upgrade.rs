@@ -11,7 +11,7 @@ use agora_process::{ClusterFile, LogStore};
 use agora_storage::{Directory, Identity};
 use tokio_util::sync::CancellationToken;
 
-use crate::common::{Launcher, all_hold_the_same, done, restart, small_cluster_of, until, write};
+use crate::common::{Launcher, done, restart, small_cluster_of, until, until_replicas_agree, write};
 use crate::market::{card, lamp, log_in, now_ms, set_clocks, sign_up, until_version};
 
 /// When the fixtures were written.
@@ -69,8 +69,8 @@ async fn data_of_70edfea_open_whole() {
         assert_eq!(purchases.iter().map(|purchase| purchase.total.0).collect::<Vec<_>>(), [4980, 2490]);
         assert_eq!(buyer.cart().await.unwrap().total, Cents(3 * 2490));
         done(&["audit"], &file.data);
-        all_hold_the_same("customer", 3, &file.data);
-        all_hold_the_same("product", 3, &file.data);
+        until_replicas_agree("customer", 3, &file.data);
+        until_replicas_agree("product", 3, &file.data);
     }
 }
 
@@ -93,7 +93,7 @@ async fn nodes_move_to_the_next_version_one_at_a_time_under_load() {
             counted.store(round, Ordering::Relaxed);
         }
     }));
-    let load_goes_on = || {
+    let assert_progress = || {
         let before = rounds.load(Ordering::Relaxed);
         until("20 more rounds", || load.is_finished() || rounds.load(Ordering::Relaxed) > before + 20);
     };
@@ -101,7 +101,7 @@ async fn nodes_move_to_the_next_version_one_at_a_time_under_load() {
     file.log.max_cluster_version = None;
     std::fs::write(file.data.join("cluster.toml"), file.to_toml().unwrap()).unwrap();
     for node in ["customer-1", "product-1", "customer-2", "product-2"] {
-        load_goes_on();
+        assert_progress();
         restart(node, &file.data);
     }
     for last in ["customer-3", "product-3"] {
@@ -110,9 +110,9 @@ async fn nodes_move_to_the_next_version_one_at_a_time_under_load() {
         restart(last, &file.data);
     }
     until_version(&file, CLUSTER_VERSION);
-    load_goes_on();
+    assert_progress();
     stop.cancel();
     load.await.unwrap();
-    all_hold_the_same("customer", 3, &file.data);
-    all_hold_the_same("product", 3, &file.data);
+    until_replicas_agree("customer", 3, &file.data);
+    until_replicas_agree("product", 3, &file.data);
 }

@@ -1,4 +1,4 @@
-//! What a page can ask for.
+//! The actions that a page can request.
 
 use std::sync::Arc;
 
@@ -128,7 +128,7 @@ impl Actions {
     }
 
     async fn measure(&self, name: String, work: impl Future<Output = Result<Finding>>) -> Result<()> {
-        let _alone = self.measuring.try_lock().ok().context("a scenario or an audit is still running")?;
+        let _guard = self.measuring.try_lock().ok().context("a scenario or an audit is still running")?;
         self.board.update(|view| {
             view.findings.remove(&name);
             view.running = Some(name.clone());

@@ -1,4 +1,4 @@
-//! What the console needs from the program that hosts it.
+//! The interface to the program that hosts the console.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,14 +9,14 @@ use agora_proto::database::StatusReply;
 use async_trait::async_trait;
 use serde::Serialize;
 
-/// A process to ask.
+/// A process to probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     /// Its name in the cluster file.
     pub name: String,
     /// Its tier.
     pub role: Role,
-    /// Where it listens.
+    /// Its address.
     pub address: SocketAddr,
 }
 
@@ -51,7 +51,7 @@ pub trait Launcher: Send + Sync {
 /// A process as its parent sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Life {
-    /// With this process id.
+    /// Running with this process id.
     Running(u32),
     /// Stopped by a signal.
     Frozen,
@@ -59,7 +59,7 @@ pub enum Life {
     Dead,
 }
 
-/// What a launcher can do to a process.
+/// An operation on a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signal {
     /// SIGKILL.
@@ -75,10 +75,10 @@ pub enum Signal {
 /// The result of an audit or a scenario.
 #[derive(Clone, Debug, Serialize)]
 pub struct Finding {
-    /// Whether all was well.
+    /// Whether it found no error.
     pub passed: bool,
-    /// A few words.
+    /// A short summary.
     pub headline: String,
-    /// The figures behind them.
+    /// The supporting figures.
     pub detail: String,
 }

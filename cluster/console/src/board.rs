@@ -1,4 +1,4 @@
-//! Everything that pages show. A page gets the whole history once, and then only what is new.
+//! The state shared with pages. A page receives the whole history once, and then only additions.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::UNIX_EPOCH;
@@ -13,10 +13,10 @@ use crate::events::Tone;
 use crate::slots::Slot;
 use crate::topology::Topology;
 
-/// Of events, and of traffic points: five minutes at one a second.
+/// Bounds both events and traffic points. At one point a second, it is five minutes.
 const HISTORY_MAX: usize = 300;
 
-/// The present.
+/// The current state.
 #[derive(Default, Serialize)]
 pub struct View {
     pub cluster: String,
@@ -25,12 +25,12 @@ pub struct View {
     pub topology: Option<Topology>,
     pub slots: Vec<Slot>,
     pub eras: Eras,
-    /// What the scenario buttons wait for.
+    /// Why scenarios can't start yet.
     pub awaited: Option<String>,
     pub customers: Option<u16>,
     /// The scenario or audit in flight.
     pub running: Option<String>,
-    /// The last result of each.
+    /// The last result of each scenario and of the audit.
     pub findings: BTreeMap<String, Finding>,
     #[serde(skip)]
     pub isolated: BTreeSet<String>,
@@ -57,7 +57,7 @@ pub struct Point {
     pub p99_ms: Option<f64>,
 }
 
-/// How much of the history a page has.
+/// A page's position in the history.
 #[derive(Default)]
 pub struct Cursor {
     events: usize,
@@ -91,7 +91,7 @@ impl Board {
         read(&self.view.borrow())
     }
 
-    /// Changes the view, and tells every page.
+    /// Changes the view and notifies every page.
     pub fn update(&self, change: impl FnOnce(&mut View)) {
         self.view.send_modify(change);
     }
@@ -100,7 +100,7 @@ impl Board {
         self.update(|view| view.log(tone, text));
     }
 
-    /// The point rides on the next frame, which spares the page a repaint.
+    /// The point is sent with the next frame, which saves a repaint.
     pub fn plot(&self, point: Point) {
         self.view.send_if_modified(|view| {
             view.points.push(point);

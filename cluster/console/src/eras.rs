@@ -1,5 +1,5 @@
-//! The latest epochs and terms, merged from the nodes' records. A node forgets them when it restarts, and only
-//! the leader of each knows all of it.
+//! The latest epochs and terms ("eras"), merged from all nodes: a restart loses a node's records, and only an
+//! era's leader has the complete one.
 
 use agora_process::Role;
 use agora_proto::admin;

@@ -19,7 +19,7 @@ pub enum Tone {
     Info,
 }
 
-/// What has been announced, so that nothing is said twice.
+/// Remembers what has been announced, to avoid repeats.
 #[derive(Default)]
 pub struct Announcer {
     states: BTreeMap<String, State>,
@@ -31,37 +31,37 @@ pub struct Announcer {
 }
 
 impl Announcer {
-    /// Polling stops.
+    /// Call when polling stops.
     pub fn pause(&mut self) {
         self.observed.clear();
     }
 
-    pub fn news(&mut self, now: &Topology, eras: &Eras) -> Vec<(Tone, String)> {
+    pub fn events(&mut self, now: &Topology, eras: &Eras) -> Vec<(Tone, String)> {
         self.states.retain(|name, _| now.processes.iter().any(|process| process.name == *name));
         self.observed.retain(|name| now.processes.iter().any(|process| process.name == *name));
-        let mut news: Vec<_> = now.processes.iter().filter_map(|process| self.process(process)).collect();
+        let mut events: Vec<_> = now.processes.iter().filter_map(|process| self.process(process)).collect();
         let before = std::mem::replace(&mut self.outages, now.outages.iter().map(|it| it.role).collect());
         for outage in now.outages.iter().filter(|outage| !before.contains(&outage.role)) {
-            news.push((Tone::Alarm, format!("{}.", outage.headline)));
+            events.push((Tone::Alarm, format!("{}.", outage.headline)));
         }
         for role in before.iter().filter(|role| !self.outages.contains(role)) {
             let text = match role {
                 Role::Customer | Role::Product => format!("The {role} database has its quorum back."),
                 _ => format!("The {role} tier is available again."),
             };
-            news.push((Tone::Good, text));
+            events.push((Tone::Good, text));
         }
         if let Some((name, term)) = now.leader.clone().zip(now.term)
             && self.leader.replace((name.clone(), term)) != self.leader
         {
             let era = eras.terms.iter().find(|era| era.number == term && era.leader == name);
             let explanation = era.map_or(".".into(), Era::explanation);
-            news.push((Tone::Info, format!("{name} is the leader in term {term}{explanation}")));
+            events.push((Tone::Info, format!("{name} is the leader in term {term}{explanation}")));
         }
         if let Some(ring) = &now.ring {
-            news.extend(self.epochs(ring, &eras.epochs).into_iter().map(|text| (Tone::Info, text)));
+            events.extend(self.epochs(ring, &eras.epochs).into_iter().map(|text| (Tone::Info, text)));
         }
-        news
+        events
     }
 
     /// Includes the epochs that came and went between two probes.

@@ -1,7 +1,7 @@
-//! The live console: a web page on loopback that shows a cluster and, given its launcher, breaks it.
+//! The live console: a web page on loopback that shows a cluster and, given its launcher, injects faults.
 //!
 //! `monitor` polls the processes, derives the `topology` and its `events`, and posts them on the `board`.
-//! `server` streams the board to pages, and passes their `actions` on. The crate knows a cluster only through
+//! `server` streams the board to pages and receives their `actions`. The crate knows a cluster only through
 //! [`Observer`] and [`Launcher`].
 
 mod actions;
@@ -44,9 +44,9 @@ pub enum Mode {
         launcher: Arc<dyn Launcher>,
         /// The proxies between them.
         network: Network,
-        /// Where simulated customers shop.
+        /// The shop for simulated customers.
         shop: Shop,
-        /// How many of them start, up to [`CUSTOMERS_MAX`].
+        /// Their initial number, up to [`CUSTOMERS_MAX`].
         customers: u16,
     },
 }

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use crate::board::{Board, Point, now_ms};
 use crate::events::Tone;
 
-/// The most simulated customers.
+/// The maximum number of simulated customers.
 pub const CUSTOMERS_MAX: u16 = 64;
 const THINK_TIME_MAX: Duration = Duration::from_millis(40);
 /// Spreads out the sign-ups, which run Argon2.
@@ -64,7 +64,7 @@ impl Load {
             _ => Shopper::buyer(&shop, n - (n + 2) / 4, rand::random())?,
         };
         loop {
-            // Of uneven length, or all would log in, and run Argon2, at the same moments.
+            // A random length spreads out the logins, which run Argon2.
             shopper.plan(rand::random_range(SCRIPT_CALLS..2 * SCRIPT_CALLS));
             while index < *wanted.borrow() {
                 let Some(sample) = shopper.step().await else { break };

@@ -23,7 +23,7 @@ pub async fn run(observer: Arc<dyn Observer>, board: Arc<Board>) {
             for (new, old) in now.iter().filter_map(|(name, new)| Some((new, before.get(name)?))) {
                 increase.get_or_insert_default().add_increase(old, new);
             }
-            // No scrape is no data, rather than no traffic.
+            // If all scrapes failed, plot a gap rather than zero.
             increase.into_iter().for_each(|increase| board.plot(increase.point(at - since)));
             (since, before) = (at, now);
         }

@@ -1,4 +1,4 @@
-//! The polling loop. A fault is published at the next tick; mere counters once a second.
+//! The polling loop. Faults are published at the next tick, and counters once a second.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -57,7 +57,7 @@ async fn poll(
         tokio::time::sleep(TICK).await;
         collect(&mut probes, launcher, board);
         let now = Topology::of(&probes, &file);
-        if !now.is_like(&shown) {
+        if !now.has_same_state(&shown) {
             changed = Instant::now();
         } else if !is_frame {
             continue;
@@ -66,7 +66,7 @@ async fn poll(
         eras.observe(&probes);
         now.ring.iter().for_each(|ring| slots.observe(ring, &eras.epochs));
         board.update(|view| {
-            announcer.news(&now, &eras).into_iter().for_each(|(tone, text)| view.log(tone, text));
+            announcer.events(&now, &eras).into_iter().for_each(|(tone, text)| view.log(tone, text));
             (view.eras, view.awaited) = (eras.clone(), scenario::awaited(&now));
             (view.topology, view.slots) = (Some(now), slots.recent.clone());
         });

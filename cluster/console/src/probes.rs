@@ -32,17 +32,17 @@ pub enum State {
 }
 
 impl State {
-    /// Whether its peers can count on it.
+    /// Whether it counts towards a quorum.
     pub fn is_live(self) -> bool {
         matches!(self, State::Up | State::Slow | State::Waiting)
     }
 }
 
 type Response = Result<Option<StatusReply>, String>;
-/// With the eras, if they have changed.
+/// A probe in flight. It also fetches the eras if they have changed.
 type Probing = AbortOnDropHandle<(Response, Vec<Era>)>;
 
-/// What is known of one process.
+/// The detector's state for one process.
 pub struct Probe {
     pub target: Target,
     pub life: Option<Life>,
@@ -85,7 +85,7 @@ impl Probe {
         }
     }
 
-    /// Takes in the launcher's word, and the response if it has arrived.
+    /// Records the launcher's state, and the response if it has arrived.
     pub fn collect(&mut self, life: Option<Life>) {
         if life != self.life {
             *self = Probe { life, is_starting: self.life.is_some(), ..Probe::new(self.target.clone()) };

@@ -26,7 +26,7 @@ pub fn awaited(topology: &Topology) -> Option<String> {
     Some(format!("{} to rejoin the ring", outside.name))
 }
 
-/// Whom a scenario kills, if the cluster is fit for it.
+/// The processes that a scenario kills. Fails unless the cluster is healthy.
 pub fn victims(number: u8, topology: &Topology) -> anyhow::Result<Vec<String>> {
     let first = |role| {
         let mut others = topology.processes.iter().filter(|it| topology.leader.as_ref() != Some(&it.name));

@@ -22,7 +22,7 @@ use crate::assets;
 use crate::board::{Board, Cursor};
 use crate::guard::Guard;
 
-/// More wait in the listener's backlog.
+/// Further connections wait in the backlog.
 const CONNECTIONS_MAX: usize = 128;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const BODY_BYTES_MAX: usize = 1024;

@@ -48,9 +48,9 @@ impl Slots {
             self.add(next..=ring.committed.min(next.saturating_add(PINNED - 1)), ring.epoch, &ring.roster);
             next = next.saturating_add(PINNED);
         }
-        let room = SLOTS_MAX - self.recent.len() as u64;
+        let remaining = SLOTS_MAX - self.recent.len() as u64;
         self.add(
-            next.max(ring.committed.saturating_sub(room - 1))..=ring.committed,
+            next.max(ring.committed.saturating_sub(remaining - 1))..=ring.committed,
             ring.epoch,
             &ring.roster,
         );

@@ -1,4 +1,4 @@
-//! What the probes add up to: who leads, who lags, and which tier can't serve.
+//! Derives the leader, replication lag and outages from the probes.
 
 use std::time::Duration;
 
@@ -61,7 +61,7 @@ impl Topology {
     pub fn of(probes: &[Probe], file: &ClusterFile) -> Self {
         let roles = [Role::Product, Role::Customer, Role::Buyer, Role::Seller, Role::Financial];
         let outages: Vec<Outage> = roles.into_iter().filter_map(|role| outage(probes, role)).collect();
-        // A deposed leader may not know it yet: only a live node of a group with a quorum is believed.
+        // A deposed leader may not know it yet, so trust only live nodes of a group with a quorum.
         let serves =
             |probe: &&Probe| probe.state().is_live() && outages.iter().all(|it| it.role != probe.target.role);
         let serving = || probes.iter().filter(serves);
@@ -79,7 +79,7 @@ impl Topology {
     }
 
     /// Whether the two differ only in counters.
-    pub fn is_like(&self, other: &Topology) -> bool {
+    pub fn has_same_state(&self, other: &Topology) -> bool {
         let states =
             |of: &Topology| of.processes.iter().map(|it| (it.state, it.isolated)).collect::<Vec<_>>();
         let epoch = |of: &Topology| of.ring.as_ref().map(|ring| ring.epoch);
@@ -243,14 +243,14 @@ mod tests {
     #[test]
     fn a_fault_from_before_the_page_opened_is_not_marked_as_new() {
         let (mut probes, mut announcer) = (nodes(&[("follower", 1); 5]), Announcer::default());
-        assert_eq!(announcer.news(&topology(&probes), &Eras::default()), []);
+        assert_eq!(announcer.events(&topology(&probes), &Eras::default()), []);
         announcer.pause();
         probes[3].collect(Some(Life::Dead));
         let old = "p4 is down (since an unknown time).";
-        assert_eq!(announcer.news(&topology(&probes), &Eras::default()), [(Tone::Info, old.into())]);
+        assert_eq!(announcer.events(&topology(&probes), &Eras::default()), [(Tone::Info, old.into())]);
         probes[4].collect(Some(Life::Dead));
         assert_eq!(
-            announcer.news(&topology(&probes), &Eras::default()),
+            announcer.events(&topology(&probes), &Eras::default()),
             [(Tone::Fault, "p5 is down.".into())]
         );
     }

@@ -38,7 +38,7 @@ async fn format_1_restores_and_exports_everything() {
 async fn no_id_repeats_when_a_backup_or_a_backup_of_its_restore_is_restored_twice() {
     let root = tempfile::tempdir().unwrap();
     let (first, second) = (PathBuf::from(FIXTURE), root.path().join("1.bak"));
-    // What the original cluster would have given out next.
+    // The ids that the original cluster would have assigned next.
     let (mut sellers, mut items) = (BTreeSet::from([2]), BTreeSet::from([3]));
     for (round, backup) in [&first, &first, &second, &second].into_iter().enumerate() {
         let file = shop(1, 1, &root.path().join(round.to_string()));

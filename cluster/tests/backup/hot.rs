@@ -16,7 +16,9 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::common::{PATIENCE, PROGRAM, all_hold_the_same, cluster, refused, replace, restart, text, until};
+use crate::common::{
+    PATIENCE, PROGRAM, cluster, refused, replace, restart, text, until, until_replicas_agree,
+};
 use crate::market::{card, lamp, sign_up};
 use crate::tool::Tool;
 
@@ -96,7 +98,7 @@ async fn a_backup_under_load_with_minorities_down_is_complete_and_restores_into_
     // A later member has to get the restored state by snapshot, since no log holds it.
     for (database, nodes) in [("customer", 4), ("product", 5)] {
         replace(&[&format!("{database}-2")], &target.data);
-        all_hold_the_same(database, nodes, &target.data);
+        until_replicas_agree(database, nodes, &target.data);
     }
     until("purchases in flight are finished or undone", || balanced(&target.data)["in_flight"] == 0);
     let purchases = rows("purchases", &target.data);

@@ -4,7 +4,7 @@ use agora_clients::model::Page;
 use agora_clients::{BuyerClient, Cents, SellerClient};
 
 use super::*;
-use crate::common::{all_hold_the_same, cluster, refused, text};
+use crate::common::{cluster, refused, text, until_replicas_agree};
 use crate::market::{card, lamp, sign_up};
 
 /// Crashes the cluster, and restarts it with one database recovered from `survivor`.
@@ -46,7 +46,7 @@ async fn a_lost_item_id_is_not_reused_and_the_audit_names_the_lost_sale() {
     let root = tempfile::tempdir().unwrap();
     let file = shop(1, 3, &root.path().join("data"));
     let launcher = Launcher::up(&write(&file, root.path()));
-    all_hold_the_same("product", 3, &file.data);
+    until_replicas_agree("product", 3, &file.data);
     done(&["kill", "product-3"], &file.data);
     let seller: SellerClient = sign_up(&file.seller, "sam").await;
     let lost = seller.register_item(&lamp("lost", 5)).await.unwrap().item_id;

@@ -1,4 +1,4 @@
-//! A launcher as a user starts it, and how to see what it left behind.
+//! Runs the `cluster` program as a user would, and inspects its processes.
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -15,31 +15,31 @@ use serde_json::Value;
 pub const PROGRAM: &str = env!("CARGO_BIN_EXE_cluster");
 /// Generous: the machine may be busy.
 pub const PATIENCE: Duration = Duration::from_secs(60);
-/// The same for a launcher, which else makes do with a majority after half a minute.
+/// By default a launcher settles for a majority after 30 s.
 const READY_WITHIN: [&str; 2] = ["--ready-within", "2m"];
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// One process of each role, on free ports.
 pub fn small_cluster(data: &Path) -> ClusterFile {
     small_cluster_with(1, data)
 }
 
-/// So many customer nodes, and one process of each other role.
+/// Like `small_cluster`, with several customer nodes.
 pub fn small_cluster_with(customer_nodes: usize, data: &Path) -> ClusterFile {
     small_cluster_of(customer_nodes, 1, data)
 }
 
-/// So many customer and product nodes, and one process of each other role.
+/// Like `small_cluster`, with several nodes in each database.
 pub fn small_cluster_of(customer_nodes: usize, product_nodes: usize, data: &Path) -> ClusterFile {
     let options = StartOptions::standard(data, Ports::Free).unwrap();
     let mut file = options.file;
-    // The ports are this test's until its process ends.
+    // Keep the ports reserved until the test process exits.
     std::mem::forget(options.ports);
     file.customer.truncate(customer_nodes);
     file.product.truncate(product_nodes);
     file.buyer.truncate(1);
     file.seller.truncate(1);
-    // A busy machine is no failure.
+    // Avoids load shedding on a busy machine.
     file.admission.answer_within_ms = 10_000;
     file
 }
@@ -51,15 +51,15 @@ pub fn write(file: &ClusterFile, directory: &Path) -> PathBuf {
     path
 }
 
-/// A running `up`. Killed when the test ends, however it does.
+/// A running `up`, killed on drop.
 pub struct Launcher {
     child: Child,
-    /// The line that it printed when it was ready.
+    /// Its JSON ready line.
     pub ready: Value,
 }
 
 impl Launcher {
-    /// Starts what this file says and waits for the ready line.
+    /// Starts this cluster file and waits for the ready line.
     pub fn up(config: &Path) -> Launcher {
         Launcher::start(&["--config", config.to_str().unwrap()])
     }
@@ -69,7 +69,7 @@ impl Launcher {
         Launcher::start_with(&mut Command::new(PROGRAM), arguments)
     }
 
-    /// The same with the environment and standard error of this command.
+    /// Like `start`, with the environment and standard error of `command`.
     pub fn start_with(command: &mut Command, arguments: &[&str]) -> Launcher {
         command.args(["up", "--json"]).args(READY_WITHIN).args(arguments);
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
@@ -84,7 +84,7 @@ impl Launcher {
         }
     }
 
-    /// The process ids of all that it started.
+    /// The process ids of its children.
     pub fn pids(&self) -> Vec<u32> {
         let processes = self.ready["processes"].as_array().unwrap();
         processes.iter().map(|process| process["pid"].as_u64().unwrap() as u32).collect()
@@ -94,14 +94,14 @@ impl Launcher {
         kill(Pid::from_raw(self.child.id() as i32), signal).unwrap();
     }
 
-    /// Ends it, and with it all that it started, as a crash of the machine would.
+    /// Kills it, and waits for its children to exit.
     pub fn crash(&mut self) {
         self.signal(Signal::SIGKILL);
         self.ended();
         assert!(gone_within(&self.pids(), PATIENCE), "still alive: {:?}", alive(&self.pids()));
     }
 
-    /// Waits for its end, and tells its exit code.
+    /// Waits for its exit code.
     pub fn ended(&mut self) -> Option<i32> {
         self.child.wait().unwrap().code()
     }
@@ -114,7 +114,7 @@ impl Drop for Launcher {
     }
 }
 
-/// Runs a command to its end.
+/// Runs a command to completion.
 pub fn cluster(args: &[&str], data: &Path) -> Output {
     Command::new(PROGRAM).args(args).arg("--data").arg(data).stdin(Stdio::null()).output().unwrap()
 }
@@ -123,41 +123,41 @@ pub fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// What a command says that does what it is told.
+/// The standard output of a command that must succeed.
 pub fn done(args: &[&str], data: &Path) -> String {
     let output = cluster(args, data);
     assert!(output.status.success(), "{args:?}: {}", text(&output.stderr));
     text(&output.stdout)
 }
 
-/// What a command says that does not.
+/// The standard error of a command that must fail.
 pub fn refused(args: &[&str], data: &Path) -> String {
     let output = cluster(args, data);
     assert_eq!(output.status.code(), Some(1), "{args:?}: {}", text(&output.stdout));
     text(&output.stderr)
 }
 
-pub fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+pub fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "not so: {what}");
-        std::thread::sleep(LOOK_EVERY);
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out waiting until: {what}");
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
-/// All processes, as `status --json` tells of them.
+/// The processes in `status --json`.
 pub fn processes(data: &Path) -> Vec<Value> {
     let output = cluster(&["status", "--json"], data);
     let status: Value = serde_json::from_slice(&output.stdout).unwrap();
     status["processes"].as_array().unwrap().clone()
 }
 
-/// One of them at this moment. What it says of itself is missing if it is late to answer: whoever needs that waits with `ready`.
+/// One process's status. Self-reported fields are missing if its probe times out; use `ready` for those.
 pub fn status_of(name: &str, data: &Path) -> Value {
     processes(data).into_iter().find(|process| process["name"] == name).unwrap()
 }
 
-/// One of them, once it is ready. Whoever was ready may not be so for a moment, after a pause of the machine.
+/// Waits until a process is ready, which after a machine stall it may briefly not be. Returns its status.
 pub fn ready(name: &str, data: &Path) -> Value {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -166,11 +166,11 @@ pub fn ready(name: &str, data: &Path) -> Value {
             return status;
         }
         assert!(Instant::now() < deadline, "not ready: {status}");
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
-/// Starts a process again and waits until it is ready, for longer than the command itself does.
+/// Restarts a process and waits until it is ready, for longer than the command does.
 pub fn restart(name: &str, data: &Path) {
     let output = cluster(&["restart", name], data);
     let why = text(&output.stderr);
@@ -178,56 +178,54 @@ pub fn restart(name: &str, data: &Path) {
     ready(name, data);
 }
 
-/// Replaces a node, or moves it, and tells what is said of that. As long as too few of the others are ready this is refused, and
-/// nothing is touched: it is tried again.
+/// Runs `replace-node` and returns its output. Retries while it is refused for lack of a quorum.
 pub fn replace(args: &[&str], data: &Path) -> String {
-    let mut told = String::new();
-    until("its group can do without the node", || {
+    let mut printed = String::new();
+    until("the other nodes form a quorum", || {
         let output = cluster(&[&["replace-node"][..], args].concat(), data);
         let (is_done, why) = (output.status.success(), text(&output.stderr));
         assert!(is_done || why.contains("can't be replaced now"), "{args:?}: {why}");
         assert!(!why.contains("tcp connect error"), "{args:?}: {why}");
-        told = text(&output.stdout);
+        printed = text(&output.stdout);
         is_done
     });
-    told
+    printed
 }
 
-/// Removes a product node, and tells what is said of that. While too few of those that would be left answer this is refused, and
-/// nothing is touched: it is tried again.
+/// Runs `remove-node` and returns its output. Retries while it is refused for lack of a quorum.
 pub fn remove(name: &str, data: &Path) -> String {
-    let mut told = String::new();
-    until("most of those that would be left answer", || {
+    let mut printed = String::new();
+    until("the other nodes form a quorum", || {
         let output = cluster(&["remove-node", name], data);
         let (is_done, why) = (output.status.success(), text(&output.stderr));
         assert!(is_done || why.contains("no majority"), "{name}: {why}");
-        told = text(&output.stdout);
+        printed = text(&output.stdout);
         is_done
     });
-    told
+    printed
 }
 
-/// Waits until so many replicas of a database are found to hold the same. Those that are late to answer are not compared.
-pub fn all_hold_the_same(database: &str, count: usize, data: &Path) {
+/// Waits until `count` replicas of a database answer and have equal checksums.
+pub fn until_replicas_agree(database: &str, count: usize, data: &Path) {
     let wanted = format!("{database} replicas: all {count} agree");
     until(&wanted, || {
         let output = cluster(&["status", "--verify"], data);
-        let told = text(&output.stdout);
-        assert!(!told.contains("DIFFER"), "{told}");
-        println!("{told}");
-        output.status.success() && told.contains(&wanted)
+        let printed = text(&output.stdout);
+        assert!(!printed.contains("DIFFER"), "{printed}");
+        println!("{printed}");
+        output.status.success() && printed.contains(&wanted)
     });
 }
 
-/// Of these processes those that live. What is dead and waits to be reaped has no command line any more.
+/// The processes that are alive. A zombie has an empty command line.
 pub fn alive(pids: &[u32]) -> Vec<u32> {
     let lives = |pid: &u32| std::fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| !line.is_empty());
     pids.iter().copied().filter(lives).collect()
 }
 
-/// Waits until a process that was paused stands still with all of its threads. One that waits for a disk does so only then.
-pub fn stands_still(pid: u32) {
-    until("it stands still", || {
+/// Waits until all threads of a paused process have stopped. A thread in disk I/O finishes that first.
+pub fn until_frozen(pid: u32) {
+    until("it is frozen", || {
         let mut threads = std::fs::read_dir(format!("/proc/{pid}/task")).unwrap();
         threads.all(|thread| {
             let status = std::fs::read_to_string(thread.unwrap().path().join("status"));
@@ -236,7 +234,7 @@ pub fn stands_still(pid: u32) {
     });
 }
 
-/// Waits until none of them lives.
+/// Whether all processes exit in time.
 pub fn gone_within(pids: &[u32], patience: Duration) -> bool {
     let deadline = Instant::now() + patience;
     while !alive(pids).is_empty() {
@@ -255,7 +253,7 @@ pub fn command_in(directory: &Path, words: &str) -> Command {
     command
 }
 
-/// The exit code of that, and all that it printed.
+/// Runs `command_in`, and returns the exit code and both outputs.
 pub fn run_in(directory: &Path, words: &str) -> (i32, String) {
     let output = command_in(directory, words).output().unwrap();
     (output.status.code().unwrap(), text(&output.stdout) + &text(&output.stderr))

@@ -1,7 +1,6 @@
-//! A tool that starts processes and keeps temporary files, as a user starts it, and what it leaves behind.
+//! Runs a command, and checks that it leaves no processes or temporary files behind.
 //!
-//! The tool gets a directory for temporary files of its own. Whatever it starts inherits that, so that its processes are found by
-//! it, orphans too.
+//! The command gets its own `TMPDIR`. Its descendants inherit that, which identifies them even as orphans.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -17,22 +16,21 @@ use nix::unistd::Pid;
 
 /// Generous: the machine may be busy.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// So long after a tool has followed a signal, another one is a wish of its own, and not the same one again.
-const A_SECOND_WISH: Duration = Duration::from_millis(1_200);
-/// Has a tool log when it follows a signal…
+/// After this delay a second signal is no longer debounced.
+const PAST_DEBOUNCE: Duration = Duration::from_millis(1_200);
+/// Makes the command log the signals that it handles.
 const LOG: &str = "warn,agora_process=info";
-/// …which comes from there.
-const FOLLOWS: &str = "agora_process::shutdown";
+/// The target of those log lines.
+const SIGNAL_LOG_TARGET: &str = "agora_process::shutdown";
 const ATTEMPTS: usize = 4;
 
-/// A running tool. Killed when the test ends, however it does; then what it started ends by itself.
+/// A running command, killed on drop. Its children then exit by themselves.
 pub struct Tool {
     child: Child,
     home: tempfile::TempDir,
 }
 
 impl Tool {
-    /// Starts a command with its own directory for temporary files.
     pub fn start(mut command: Command) -> Tool {
         let home = tempfile::tempdir().unwrap();
         std::fs::create_dir(home.path().join("tmp")).unwrap();
@@ -42,22 +40,22 @@ impl Tool {
         Tool { child, home }
     }
 
-    /// What it has said.
+    /// Its standard output and standard error so far.
     pub fn output(&self) -> String {
         String::from_utf8_lossy(&std::fs::read(self.home.path().join("output")).unwrap()).into_owned()
     }
 
-    /// What is in its directory for temporary files.
+    /// The contents of its `TMPDIR`.
     pub fn files(&self) -> Vec<PathBuf> {
         let entries = std::fs::read_dir(self.home.path().join("tmp")).unwrap();
         entries.map(|entry| entry.unwrap().path()).collect()
     }
 
-    /// The processes that it started, and that live.
+    /// Its live descendants.
     pub fn processes(&self) -> Vec<u32> {
         let all = std::fs::read_dir("/proc").unwrap();
         let pids = all.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
-        pids.filter(|pid| *pid != self.child.id() && is_of(*pid, self.home.path())).collect()
+        pids.filter(|pid| *pid != self.child.id() && belongs_to(*pid, self.home.path())).collect()
     }
 
     /// Whether it catches this signal.
@@ -67,12 +65,12 @@ impl Tool {
         u64::from_str_radix(mask.trim(), 16).unwrap() >> (signal as i32 - 1) & 1 == 1
     }
 
-    pub fn wait_until(&mut self, what: &str, is_so: impl Fn(&Tool) -> bool) {
+    pub fn wait_until(&mut self, what: &str, condition: impl Fn(&Tool) -> bool) {
         let deadline = Instant::now() + PATIENCE;
         loop {
-            // Looked at first: what it does just before its end counts.
+            // Sampled before the condition, so that output just before the exit counts.
             let (ended, is_late) = (self.child.try_wait().unwrap(), Instant::now() >= deadline);
-            if is_so(self) {
+            if condition(self) {
                 return;
             }
             assert!(ended.is_none() && !is_late, "not {what}, {ended:?}: {}", self.output());
@@ -92,7 +90,7 @@ impl Tool {
         kill(self.pid(), signal).unwrap();
     }
 
-    /// Waits for its end; its exit code. At this very moment nothing may be left of what it started and wrote.
+    /// Waits for its exit code, and asserts that no process or file is left at that moment.
     pub fn ends_without_a_trace(&mut self) -> Option<i32> {
         let code = self.child.wait().unwrap().code();
         let (processes, files) = (self.processes(), self.files());
@@ -101,10 +99,11 @@ impl Tool {
         code
     }
 
-    /// Two signals at once, as `timeout` and terminals send them: they are one wish. (Two of the same arrive as one.) Its exit code.
+    /// Sends two signals at once, as `timeout` and terminals do, which must count as one. The kernel merges
+    /// identical ones. Returns the exit code.
     pub fn told_twice_at_once(&mut self, signals: [Signal; 2]) -> Option<i32> {
         assert!(!self.processes().is_empty(), "there is nothing to leave behind: {}", self.output());
-        // It stands still until both have come. Else this thread could pause between them, for so long that they are two wishes.
+        // Freeze it until both are pending, or a stall of this thread could outlast the debounce window.
         self.signal(Signal::SIGSTOP);
         waitid(Id::Pid(self.pid()), WaitPidFlag::WSTOPPED | WaitPidFlag::WNOWAIT).unwrap();
         signals.into_iter().for_each(|signal| self.signal(signal));
@@ -113,31 +112,31 @@ impl Tool {
     }
 }
 
-/// A tool is told to stop while its processes can't, and then once more: it kills them instead of waiting. Its exit code, and what it
-/// said. Whether it was quick shows in the quickest of several, since the machine may be busy.
+/// Freezes a command's children and interrupts it twice, so that it must kill them instead of waiting.
+/// Returns its exit code and output. Retries, since a busy machine may be slow.
 pub fn told_to_hurry(start: impl Fn() -> Tool) -> (Option<i32>, String) {
     let mut attempts = Vec::new();
     for _ in 0..ATTEMPTS {
         let mut tool = start();
-        let held = Held::hold(tool.processes(), tool.home.path());
-        let told = Instant::now();
+        let held = Frozen::hold(tool.processes(), tool.home.path());
+        let signalled = Instant::now();
         tool.signal(Signal::SIGINT);
-        // It may be late to notice, and counts from then.
-        tool.wait_until_it_says(FOLLOWS);
-        std::thread::sleep(A_SECOND_WISH);
+        // The debounce window starts when it handles the signal.
+        tool.wait_until_it_says(SIGNAL_LOG_TARGET);
+        std::thread::sleep(PAST_DEBOUNCE);
         let is_held_up = tool.child.try_wait().unwrap().is_none() && !tool.processes().is_empty();
         if is_held_up {
             tool.signal(Signal::SIGINT);
         }
         let code = tool.ends_without_a_trace();
-        let took = told.elapsed();
+        let took = signalled.elapsed();
         drop(held);
         if is_held_up && took < agora_cluster::GRACE {
             return (code, tool.output());
         }
         attempts.push(if is_held_up { format!("it took {took:?}") } else { "nothing held it up".into() });
     }
-    panic!("it did not hurry: {attempts:?}");
+    panic!("the second signal did not speed up the shutdown: {attempts:?}");
 }
 
 impl Drop for Tool {
@@ -147,26 +146,26 @@ impl Drop for Tool {
     }
 }
 
-/// Whether a process lives and has its directory for temporary files there.
-fn is_of(pid: u32, home: &Path) -> bool {
+/// Whether a process is alive and has its `TMPDIR` in `home`.
+fn belongs_to(pid: u32, home: &Path) -> bool {
     let Ok(environment) = std::fs::read(format!("/proc/{pid}/environ")) else { return false };
     let wanted = format!("TMPDIR={}", home.join("tmp").display());
     environment.split(|byte| *byte == 0).any(|variable| variable == wanted.as_bytes())
 }
 
-/// Processes that stand still, whoever tells them to go on, until this is dropped.
-struct Held {
+/// Keeps processes frozen until dropped, even if they get SIGCONT.
+struct Frozen {
     release: Arc<AtomicBool>,
     holding: Option<JoinHandle<()>>,
 }
 
-impl Held {
-    fn hold(pids: Vec<u32>, home: &Path) -> Held {
-        assert!(!pids.is_empty(), "nobody to hold");
+impl Frozen {
+    fn hold(pids: Vec<u32>, home: &Path) -> Frozen {
+        assert!(!pids.is_empty(), "no process to freeze");
         let hold = {
             let home = home.to_owned();
             move || {
-                for pid in pids.iter().filter(|pid| is_of(**pid, &home)) {
+                for pid in pids.iter().filter(|pid| belongs_to(**pid, &home)) {
                     kill(Pid::from_raw(*pid as i32), Signal::SIGSTOP).ok();
                 }
             }
@@ -180,11 +179,11 @@ impl Held {
                 std::thread::sleep(Duration::from_millis(1));
             }
         });
-        Held { release, holding: Some(holding) }
+        Frozen { release, holding: Some(holding) }
     }
 }
 
-impl Drop for Held {
+impl Drop for Frozen {
     fn drop(&mut self) {
         self.release.store(true, Ordering::Relaxed);
         self.holding.take().map(JoinHandle::join);
