@@ -4,17 +4,15 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_admin::Prober;
+use agora_backup::{Audit, Books};
 use agora_console::{Console, Finding, Launcher, Life, Mode, Observer, Signal, Target};
+use agora_launcher::Cluster;
 use agora_process::{ClusterFile, Role};
 use agora_proto::admin::Era;
 use agora_proto::database::StatusReply;
 use anyhow::Context;
 use async_trait::async_trait;
-
-use crate::backup;
-use crate::books::{Audit, Books};
-use crate::cluster::Cluster;
-use crate::prober::Prober;
 
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(120);
 const AUDIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -80,32 +78,34 @@ impl Observer for Probing {
     }
 }
 
+pub(crate) struct LocalLauncher(pub Cluster);
+
 #[async_trait]
-impl Launcher for Cluster {
+impl Launcher for LocalLauncher {
     fn life(&self, name: &str) -> Option<Life> {
-        let pid = self.watch(name).ok()?.borrow().pid();
+        let pid = self.0.watch(name).ok()?.borrow().pid();
         Some(match pid {
-            Some(_) if self.is_frozen(name) => Life::Frozen,
+            Some(_) if self.0.is_frozen(name) => Life::Frozen,
             Some(pid) => Life::Running(pid),
-            None if self.has_moved_away(name) => return None,
+            None if self.0.has_moved_away(name) => return None,
             None => Life::Dead,
         })
     }
 
     async fn signal(&self, name: &str, signal: Signal) -> anyhow::Result<()> {
         match signal {
-            Signal::Kill => self.kill(name).await,
-            Signal::Freeze => self.pause(name).await,
-            Signal::Resume => self.resume(name).await,
-            Signal::Restart => self.restart(name).await,
+            Signal::Kill => self.0.kill(name).await,
+            Signal::Freeze => self.0.pause(name).await,
+            Signal::Resume => self.0.resume(name).await,
+            Signal::Restart => self.0.restart(name).await,
         }?;
         Ok(())
     }
 
     async fn wipe(&self, name: &str) -> anyhow::Result<()> {
-        self.replace_node(name, REJOIN_TIMEOUT).await?;
+        self.0.replace_node(name, REJOIN_TIMEOUT).await?;
         // Also deletes the leftovers of wipes that timed out.
-        let (data, prefix) = (self.file().data.clone(), format!("{name}.replaced-"));
+        let (data, prefix) = (self.0.file().data.clone(), format!("{name}.replaced-"));
         let mut entries = tokio::fs::read_dir(data).await?;
         while let Some(entry) = entries.next_entry().await? {
             if entry.file_name().to_string_lossy().starts_with(&prefix) {
@@ -116,9 +116,9 @@ impl Launcher for Cluster {
     }
 
     async fn audit(&self) -> anyhow::Result<Finding> {
-        let (file, runtime) = (self.file(), tokio::runtime::Handle::current());
+        let (file, runtime) = (self.0.file(), tokio::runtime::Handle::current());
         let audit = tokio::task::spawn_blocking(move || {
-            let mut cut = runtime.block_on(backup::snapshot(&file, AUDIT_TIMEOUT))?;
+            let mut cut = runtime.block_on(agora_backup::snapshot(&file, AUDIT_TIMEOUT))?;
             anyhow::Ok(Books::read(&mut cut)?.audit())
         });
         let Audit { balanced, purchases, units_sold, mismatches, .. } = audit.await??;

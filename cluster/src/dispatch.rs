@@ -6,8 +6,6 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
-use agora_process::Role;
-
 /// Runs the server that `argv[0]` names, if any. A program that starts clusters must call it first in `main`:
 ///
 /// ```no_run
@@ -29,15 +27,4 @@ pub fn dispatch() -> Option<ExitCode> {
         _ => return None,
     };
     Some(main(args))
-}
-
-/// The program name of a process, and the arguments that come before `--name` and `--config`.
-pub(crate) fn program_of(role: Role) -> (&'static str, &'static [&'static str]) {
-    match role {
-        Role::Customer => ("db-node", &["customer"]),
-        Role::Product => ("db-node", &["product"]),
-        Role::Buyer => ("buyer-frontend", &[]),
-        Role::Seller => ("seller-frontend", &[]),
-        Role::Financial => ("financial-service", &[]),
-    }
 }

@@ -1,50 +1,37 @@
-//! Launches, watches, steers and measures a whole Agora cluster.
+//! The command line and the demo of an Agora cluster, and one import path for the crates behind them.
 //!
-//! [`Cluster`] is a running cluster: all of its processes that belong on this machine. They are started from the program
-//! that runs now, which is why that program's `main` begins with [`dispatch`]. The commands of the `cluster` program build on it, and so
-//! can any other program that needs a cluster to measure or to break.
-//!
-//! The launcher knows neither what the databases hold nor how they agree. What measures and demonstrates speaks to them as any client does.
+//! [`Cluster`] runs a cluster's local processes by re-executing the current program, whose `main` must
+//! therefore call [`dispatch`] first.
 
 mod access;
-mod asked;
-pub mod backup;
+mod aliases;
 mod bench;
-pub mod books;
-mod certificates;
-mod checkup;
 mod cli;
-mod cluster;
 mod console;
-mod control;
-mod cores;
 mod demo;
 mod dispatch;
-mod endpoints;
-mod error;
-mod health;
-mod logs;
-mod membership;
-mod names;
-mod options;
-mod plan;
-mod prober;
-mod process;
-mod status;
-mod verify;
 
+use aliases::*;
+
+pub use agora_admin::addresses::{STANDARD_BASE, standard};
+pub use agora_admin::{
+    Alias, Checksums, ClusterError, ClusterStatus, Condition, Endpoints, Ports, ProcessStatus, Taken,
+    Verdict, compare,
+};
+pub use agora_launcher::{
+    Cluster, ControlError, ControlServer, Cores, Exit, GRACE, Life, Moved, READY_WITHIN, Removed,
+    RunningCluster, StartOptions, Wanted, serve_control,
+};
 pub use agora_workload::network;
 pub use cli::{command, run, run_matches};
-pub use cluster::{Cluster, GRACE, Moved, Removed};
-pub use control::{ControlError, RunningCluster, Server as ControlServer, serve as serve_control};
-pub use cores::Cores;
 pub use dispatch::dispatch;
-pub use endpoints::Endpoints;
-pub use error::{ClusterError, Taken};
-pub use names::Alias;
-pub use options::{READY_WITHIN, StartOptions};
-pub use plan::{Ports, STANDARD_BASE, standard};
-pub use prober::Checksums;
-pub use process::{Exit, Life, Wanted};
-pub use status::{ClusterStatus, Condition, ProcessStatus};
-pub use verify::{Verdict, compare};
+
+/// Hot backup and restore.
+pub mod backup {
+    pub use agora_backup::{Archive, Progress, Section, backup, restore, snapshot};
+}
+
+/// The audit of a backup or a snapshot.
+pub mod books {
+    pub use agora_backup::{Audit, Books, Mismatch, MismatchKind};
+}

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 use std::time::Instant;
 
+use agora_admin::{Access, out};
 use agora_db_client::{Customer, Database, Options, Product, Schema};
 use agora_process::{ClusterFile, Role};
 use agora_proto::common;
@@ -11,8 +12,6 @@ use agora_proto::product::{self, WithdrawItems};
 use anyhow::{anyhow, bail, ensure};
 use clap::{Args, ValueEnum};
 
-use crate::access::Access;
-use crate::cli::out;
 use crate::cli::source::SourceArgs;
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]

@@ -2,10 +2,10 @@
 
 use std::process::ExitCode;
 
+use agora_admin::out;
+use agora_backup::{Audit, Books};
 use clap::Args;
 
-use crate::books::{Audit, Books};
-use crate::cli::out;
 use crate::cli::source::SourceArgs;
 
 #[derive(Debug, Args)]

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use agora_admin::{INTERRUPTED, listen, out};
 use clap::Args;
 use indicatif::ProgressBar;
 use parking_lot::Mutex;
 
 use crate::cli::source::SourceArgs;
-use crate::cli::{INTERRUPTED, listen, out};
 
 /// Without a terminal, progress is a line for each section and one at this interval.
 const LOG_EVERY: Duration = Duration::from_secs(2);
@@ -35,7 +35,7 @@ pub async fn backup(args: BackupArgs) -> anyhow::Result<ExitCode> {
         spinner.set_message(message);
         spinner.tick();
     };
-    let backup = crate::backup::backup(&cluster, &args.file, args.source.timeout, &progress);
+    let backup = agora_backup::backup(&cluster, &args.file, args.source.timeout, &progress);
     let outcome = shutdown.stop.run_until_cancelled(backup).await;
     spinner.finish_and_clear();
     let Some(bytes) = outcome.transpose()? else {

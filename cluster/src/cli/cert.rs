@@ -3,13 +3,12 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use agora_admin::certificates::{Authority, CA_DAYS, DEFAULT_DAYS};
+use agora_admin::out;
 use agora_net::{Address, AddressError, CertRole};
 use agora_process::Tls;
 use anyhow::ensure;
 use clap::Args;
-
-use crate::certificates::{Authority, CA_DAYS, DEFAULT_DAYS};
-use crate::cli::out;
 
 #[derive(Debug, Args)]
 pub struct CertArgs {

@@ -3,11 +3,12 @@
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use agora_admin::{listen, out};
 use agora_console::Mode;
 use agora_process::ClusterFile;
 use clap::Args;
 
-use crate::cli::{DataArgs, listen, out};
+use crate::cli::target::DataArgs;
 use crate::console::Source;
 
 #[derive(Debug, Args)]

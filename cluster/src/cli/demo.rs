@@ -4,16 +4,14 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use agora_admin::{ClusterError, Ports, interrupted, listen, out, time};
+use agora_launcher::{Cluster, StartOptions};
 use anyhow::{Context, ensure};
 use clap::Args;
 use tempfile::TempDir;
 
-use crate::cli::{demo_web, interrupted, listen, out, time};
-use crate::cluster::Cluster;
+use crate::cli::demo_web;
 use crate::demo::{Narrator, play};
-use crate::error::ClusterError;
-use crate::options::StartOptions;
-use crate::plan::Ports;
 
 #[derive(Debug, Args)]
 pub struct DemoArgs {

@@ -2,19 +2,16 @@
 
 use std::sync::Arc;
 
+use agora_admin::{Endpoints, out};
 use agora_console::{CUSTOMERS_MAX, Mode};
+use agora_launcher::{Cluster, StartOptions, serve_control};
 use agora_workload::network::Network;
 use agora_workload::shoppers::{Profile, Shop};
 use anyhow::Context;
 use clap::Args;
 use tokio_util::sync::CancellationToken;
 
-use crate::cli::out;
-use crate::cluster::Cluster;
-use crate::console::Source;
-use crate::control;
-use crate::endpoints::Endpoints;
-use crate::options::StartOptions;
+use crate::console::{LocalLauncher, Source};
 
 #[derive(Debug, Args)]
 pub struct WebArgs {
@@ -49,11 +46,16 @@ async fn serve(
     network: Network,
     stop: &CancellationToken,
 ) -> anyhow::Result<()> {
-    let _control = control::serve(cluster.clone(), stop.clone())?;
+    let _control = serve_control(cluster.clone(), stop.clone())?;
     let Endpoints { buyer, seller, .. } = cluster.endpoints();
     let [buy, sell] = [&buyer, &seller].map(|urls| urls.first().cloned().unwrap_or_default());
     let shop = Shop::open(seller, buyer, Profile::Demo).await.context("can't stock the shop")?;
-    let mode = Mode::Demo { launcher: Arc::new(cluster.clone()), network, shop, customers: args.customers };
+    let mode = Mode::Demo {
+        launcher: Arc::new(LocalLauncher(cluster.clone())),
+        network,
+        shop,
+        customers: args.customers,
+    };
     let console = Source::Launcher(cluster.clone()).serve(args.console_port.unwrap_or(0), mode).await?;
     out::line(&format!("{} processes are ready, and the shop is stocked.\n", cluster.names().len()));
     let data = cluster.file().data.display().to_string();

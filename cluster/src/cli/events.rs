@@ -3,12 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
+use agora_admin::{ClusterStatus, lost_quorum, out};
+use agora_launcher::Cluster;
 use agora_process::Role;
-
-use crate::cli::out;
-use crate::cluster::Cluster;
-use crate::health::lost_quorum;
-use crate::status::ClusterStatus;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 

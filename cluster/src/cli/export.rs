@@ -3,10 +3,10 @@
 use std::io::{self, BufWriter, ErrorKind};
 use std::process::ExitCode;
 
+use agora_backup::{Format, Table};
 use anyhow::Context;
 use clap::Args;
 
-use crate::books::export::{self, Format, Table};
 use crate::cli::source::SourceArgs;
 
 #[derive(Debug, Args)]
@@ -22,7 +22,12 @@ pub struct ExportArgs {
 
 pub async fn export(args: ExportArgs) -> anyhow::Result<ExitCode> {
     let mut archive = args.source.snapshot().await?;
-    match export::export(&mut archive, args.table, args.format, &mut BufWriter::new(io::stdout().lock())) {
+    match agora_backup::export(
+        &mut archive,
+        args.table,
+        args.format,
+        &mut BufWriter::new(io::stdout().lock()),
+    ) {
         // The reader closed the pipe, as with `| head`.
         Err(error) if error.downcast_ref().map(io::Error::kind) == Some(ErrorKind::BrokenPipe) => {}
         outcome => outcome.context("the export is incomplete")?,

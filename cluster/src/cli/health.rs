@@ -3,11 +3,11 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use agora_admin::{Health, Level, out};
 use clap::Args;
 
 use crate::cli::status::{Source, examine};
-use crate::cli::{DataArgs, out};
-use crate::health::{Health, Level};
+use crate::cli::target::DataArgs;
 
 /// An election or an epoch change should not fail a check, so a bad result is confirmed after this long.
 const CONFIRM_AFTER: Duration = Duration::from_secs(1);

@@ -4,13 +4,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use agora_admin::addresses::{HIGHEST_BASE, STANDARD_BASE, standard, wildcard};
+use agora_admin::certificates::issue_all;
+use agora_admin::out;
 use agora_net::{Address, AddressError};
 use agora_process::{ClusterFile, Endpoint};
 use clap::Args;
-
-use crate::certificates::issue_all;
-use crate::cli::out;
-use crate::plan::{HIGHEST_BASE, STANDARD_BASE, standard, wildcard};
 
 /// With TLS, plain HTTP ports for metrics start this far above the base.
 const METRICS_OFFSET: u16 = 301;

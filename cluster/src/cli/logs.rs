@@ -7,13 +7,12 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use agora_admin::{Alias, Checksums};
 use anyhow::{Context, ensure};
 use clap::Args;
 
-use crate::cli::DataArgs;
 use crate::cli::status::{Source, fetch};
-use crate::names::{self, Alias};
-use crate::prober::Checksums;
+use crate::cli::target::DataArgs;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Of each file, at most this much of the end is read at a time.
@@ -36,7 +35,7 @@ pub struct LogsArgs {
 pub async fn logs(args: LogsArgs) -> anyhow::Result<ExitCode> {
     let directory = args.data.directory()?.join("logs");
     let wanted = match args.name.as_deref().and_then(Alias::parse) {
-        Some(alias) => Some(names::resolve(alias, &fetch(&Source::of(&args.data)?, Checksums::Skip).await?)?),
+        Some(alias) => Some(alias.resolve(&fetch(&Source::of(&args.data)?, Checksums::Skip).await?)?),
         None => args.name,
     };
     let (mut offsets, mut limit) = (BTreeMap::new(), args.lines);

@@ -13,8 +13,6 @@ mod export;
 mod health;
 mod init;
 mod logs;
-mod members;
-pub(crate) mod out;
 mod recover;
 mod request;
 mod restore;
@@ -26,19 +24,17 @@ mod target;
 mod up;
 
 use std::process::ExitCode;
-use std::time::Duration;
 
+use agora_launcher::Request;
 use agora_net::Address;
-use agora_process::{Role, Shutdown};
-use anyhow::Context;
+use agora_process::Role;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use tracing_subscriber::EnvFilter;
 
-use crate::control::{self, Request};
 use target::DataArgs;
 
-/// The conventional exit status after SIGINT.
-const INTERRUPTED: u8 = 130;
+// For bench; only `out` is used here.
+pub(crate) use agora_admin::{INTERRUPTED, interrupted, listen, out, time};
 
 /// Run, operate and benchmark an Agora cluster: five customer-database nodes, five product-database nodes,
 /// four buyer frontends, four seller frontends and a financial service.
@@ -212,22 +208,6 @@ impl From<Database> for Role {
     }
 }
 
-/// Installs the handlers for the shutdown signals.
-fn listen() -> anyhow::Result<Shutdown> {
-    Shutdown::listen().context("can't listen for signals")
-}
-
-/// Parses a duration argument.
-fn time(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text).map_err(|_| "expected a number with a unit, like 90s or 5m".to_owned())
-}
-
-/// Reports an interrupted command, and returns its exit status.
-fn interrupted() -> ExitCode {
-    out::note("interrupted; all processes stopped");
-    ExitCode::from(INTERRUPTED)
-}
-
 /// Runs the command line of this program.
 pub fn run() -> ExitCode {
     run_matches(&command().get_matches())
@@ -334,7 +314,7 @@ async fn execute(command: Command) -> anyhow::Result<ExitCode> {
             request::send(&data.launcher().await?, Request::Terminate { name }, "stopped").await
         }
         Command::Stop(StopArgs { name: None, data }) => {
-            let name = control::stop(&data.launcher().await?).await?;
+            let name = agora_launcher::stop(&data.launcher().await?).await?;
             out::line(&format!("{name}: stopped"));
             Ok(ExitCode::SUCCESS)
         }

@@ -3,13 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use agora_admin::{out, with_recorded_changes};
 use agora_process::ClusterFile;
 use anyhow::Context;
 use clap::Args;
 
-use crate::cli::out;
-use crate::cli::up::DEFAULT_DATA;
-use crate::cluster::with_recorded_changes;
+use crate::cli::target::DEFAULT_DATA;
 
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
@@ -89,7 +88,7 @@ mod tests {
     use agora_process::Endpoint;
 
     use super::*;
-    use crate::plan::standard;
+    use agora_admin::addresses::standard;
 
     #[test]
     fn config_locates_the_data_and_recorded_members_are_merged() {

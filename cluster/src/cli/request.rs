@@ -6,11 +6,9 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use agora_admin::{Checksums, INTERRUPTED, ProcessStatus, out};
+use agora_launcher::{Request, Response, call, fetch_status};
 use agora_process::Role;
-
-use crate::cli::{INTERRUPTED, out};
-use crate::control::{Request, Response, call};
-use crate::status::ProcessStatus;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -18,7 +16,7 @@ pub async fn send(data: &Path, request: Request, done: &str) -> anyhow::Result<E
     match call(data, &request).await? {
         Response::Done(name) => out::line(&format!("{name}: {done}")),
         Response::Told(what) => out::line(&what),
-        Response::Status(_) | Response::Error(_) | Response::Stopping => {}
+        _ => {}
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -42,8 +40,7 @@ pub async fn print_progress(data: &Path) {
     let mut printed: BTreeMap<String, String> = BTreeMap::new();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let Ok(Response::Status(status)) = call(data, &Request::Status { checksums: false, at: None }).await
-        else {
+        let Ok(status) = fetch_status(data, Checksums::Skip).await else {
             continue;
         };
         let is_node = |process: &&ProcessStatus| {

@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use agora_admin::addresses::is_local;
+use agora_admin::{INTERRUPTED, listen, out};
+use agora_backup::Archive;
 use agora_process::ClusterFile;
 use clap::Args;
 
-use crate::backup::Archive;
 use crate::cli::recover::quoted;
-use crate::cli::{INTERRUPTED, listen, out};
-use crate::plan::is_local;
 
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
@@ -31,7 +31,7 @@ pub async fn restore(args: RestoreArgs) -> anyhow::Result<ExitCode> {
     };
     target.data = args.data;
     let shutdown = listen()?;
-    let restored = crate::backup::restore(archive, &target, &shutdown.stop).await;
+    let restored = agora_backup::restore(archive, &target, &shutdown.stop).await;
     if restored.is_err() && shutdown.stop.is_cancelled() {
         out::note("interrupted; nothing was restored");
         return Ok(ExitCode::from(INTERRUPTED));

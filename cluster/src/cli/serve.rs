@@ -4,11 +4,10 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
+use agora_launcher::program_of;
 use agora_process::{ClusterFile, allocator_setting};
 use anyhow::{Context, bail};
 use clap::Args;
-
-use crate::dispatch::program_of;
 
 #[derive(Debug, Args)]
 pub(super) struct ServeArgs {

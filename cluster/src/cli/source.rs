@@ -3,14 +3,13 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use agora_admin::{Checksums, time, with_recorded_changes};
+use agora_backup::Archive;
+use agora_launcher::fetch_status;
 use agora_process::ClusterFile;
 use clap::Args;
 
-use crate::backup::{self, Archive};
-use crate::cli::time;
-use crate::cli::up::DEFAULT_DATA;
-use crate::cluster::with_recorded_changes;
-use crate::control::{Request, call};
+use crate::cli::target::DEFAULT_DATA;
 
 #[derive(Debug, Args)]
 pub struct SourceArgs {
@@ -30,7 +29,7 @@ impl SourceArgs {
         let Some(config) = &self.config else {
             let data = self.data.clone().unwrap_or_else(|| DEFAULT_DATA.into());
             // Another cluster may be running at the addresses of a stopped one, as after a restore.
-            call(&data, &Request::Status { checksums: false, at: None }).await?;
+            fetch_status(&data, Checksums::Skip).await?;
             return Ok(ClusterFile::read(&data.join("cluster.toml"))?);
         };
         let mut file = ClusterFile::read(config)?;
@@ -40,6 +39,6 @@ impl SourceArgs {
     }
 
     pub async fn snapshot(&self) -> anyhow::Result<Archive> {
-        backup::snapshot(&self.cluster_file().await?, self.timeout).await
+        agora_backup::snapshot(&self.cluster_file().await?, self.timeout).await
     }
 }

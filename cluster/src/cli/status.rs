@@ -6,21 +6,15 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use agora_admin::{Checksums, Checkup, ClusterStatus, Health, Verdict, compare, discover, out};
+use agora_launcher::fetch_status;
 use agora_process::{ClusterFile, Role};
-use anyhow::bail;
 use clap::Args;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use crate::asked::discover;
-use crate::checkup::Checkup;
 use crate::cli::table::table;
-use crate::cli::{DataArgs, out};
-use crate::control::{Request, Response, call};
-use crate::health::Health;
-use crate::prober::Checksums;
-use crate::status::ClusterStatus;
-use crate::verify::{Verdict, compare};
+use crate::cli::target::DataArgs;
 
 /// How long to retry comparing replicas that are under write load. There is at least one retry.
 const COMPARE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -157,16 +151,10 @@ pub(super) async fn examine(source: &Source<'_>) -> anyhow::Result<(ClusterStatu
 }
 
 pub(super) async fn fetch(source: &Source<'_>, checksums: Checksums) -> anyhow::Result<ClusterStatus> {
-    let data = match source {
-        Source::Launcher(data) => data,
-        Source::Processes(file) => {
-            return Ok(discover((**file).clone(), checksums).await?);
-        }
-    };
-    match call(data, &Request::status(checksums)).await? {
-        Response::Status(status) => Ok(status),
-        other => bail!("unexpected response from the launcher: {other:?}"),
-    }
+    Ok(match source {
+        Source::Launcher(data) => fetch_status(data, checksums).await?,
+        Source::Processes(file) => discover((**file).clone(), checksums).await?,
+    })
 }
 
 /// Polls until the nodes of each database report checksums at a common position.
@@ -201,7 +189,7 @@ async fn predict_positions(source: &Source<'_>, after: Duration) -> anyhow::Resu
     Ok(Checksums::At { customer, product })
 }
 
-pub(crate) fn describe(verdict: &Verdict) -> String {
+fn describe(verdict: &Verdict) -> String {
     match verdict {
         Verdict::Agree { nodes, silent, applied, checksum } if silent.is_empty() => {
             format!("all {nodes} agree at {applied} (checksum {checksum})")
@@ -223,7 +211,7 @@ pub(crate) fn describe(verdict: &Verdict) -> String {
 /// A line for each group, as seen by a node in its latest epoch or term.
 fn groups(status: &ClusterStatus, checkup: &Checkup) -> Vec<String> {
     let latest = |role| {
-        let nodes = status.processes.iter().filter(|process| process.role == role);
+        let nodes = status.of_role(role);
         nodes.filter(|node| node.term.or(node.epoch).is_some()).max_by_key(|node| node.epoch_or_term())
     };
     let customer = latest(Role::Customer).map(|node| {
@@ -288,7 +276,7 @@ fn clock_skew(status: &ClusterStatus) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::status::{Condition, ProcessStatus};
+    use agora_admin::{Condition, ProcessStatus};
 
     #[test]
     fn the_reasons_for_an_epoch_and_for_an_exclusion_are_shown() {

@@ -1,12 +1,8 @@
 //! The processes of a status as a table of 80 columns, with remarks below it.
 
+use agora_admin::{Checkup, ClusterStatus, Condition, ProcessStatus, group_remarks, out, waits_for_database};
 use agora_net::Address;
 use comfy_table::{CellAlignment, ContentArrangement, Table};
-
-use crate::checkup::{Checkup, group_remarks};
-use crate::cli::out;
-use crate::health::waits_for_database;
-use crate::status::{ClusterStatus, Condition, ProcessStatus};
 
 const HEADER: [&str; 8] = ["process", "state", "pid", "address", "role", "term", "applied", "disk"];
 const NUMERIC: [&str; 4] = ["pid", "term", "applied", "disk"];

@@ -2,19 +2,18 @@
 
 use std::path::PathBuf;
 
+use agora_admin::{Checksums, Members};
+use agora_launcher::fetch_status;
 use agora_process::ClusterFile;
 use anyhow::Context;
 use clap::Args;
 
-use super::members::Members;
-use super::up;
-use crate::control::{self, Request, Response};
-use crate::prober::Checksums;
+pub(super) const DEFAULT_DATA: &str = "data";
 
 #[derive(Debug, Args)]
 pub(super) struct DataArgs {
     /// The data directory of the cluster.
-    #[arg(long, value_name = "DIR", default_value = up::DEFAULT_DATA)]
+    #[arg(long, value_name = "DIR", default_value = DEFAULT_DATA)]
     pub data: PathBuf,
     /// The cluster file. With it, status, health and membership changes need no launcher.
     #[arg(long, value_name = "FILE", conflicts_with = "data")]
@@ -47,10 +46,7 @@ impl DataArgs {
 
 /// A remote cluster's file may name the data directory of an unrelated local one.
 async fn launcher_of(file: &ClusterFile) -> Option<PathBuf> {
-    let Ok(Response::Status(status)) = control::call(&file.data, &Request::status(Checksums::Skip)).await
-    else {
-        return None;
-    };
+    let status = fetch_status(&file.data, Checksums::Skip).await.ok()?;
     let is_same = status.processes.iter().any(|process| process.address == file.financial.address);
     is_same.then(|| file.data.clone())
 }

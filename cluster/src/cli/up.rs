@@ -6,38 +6,28 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_admin::addresses::{HIGHEST_BASE, STANDARD_BASE, belongs_here, standard};
+use agora_admin::{
+    Checksums, ClusterError, Condition, Endpoints, INTERRUPTED, ProcessStatus, certificates, interrupted,
+    listen, out, time,
+};
 use agora_console::Mode;
+use agora_launcher::{Cluster, READY_WITHIN, StartOptions, check_socket_path, serve_control, supervise};
 use agora_net::{Address, Validity};
 use agora_process::{ClusterFile, Tls};
-use backon::{BackoffBuilder, ExponentialBuilder};
 use clap::Args;
 use serde::Serialize;
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::certificates;
+use crate::cli::events;
 use crate::cli::request::print_progress;
-use crate::cli::{INTERRUPTED, events, interrupted, listen, out, time};
-use crate::cluster::Cluster;
-use crate::console::{Source, check_port};
-use crate::control;
-use crate::endpoints::Endpoints;
-use crate::error::ClusterError;
-use crate::options::{READY_WITHIN, StartOptions};
-use crate::plan::{HIGHEST_BASE, STANDARD_BASE, belongs_here, standard};
-use crate::prober::Checksums;
-use crate::process::{Life, Wanted};
-use crate::status::{Condition, ProcessStatus};
+use crate::cli::target::DEFAULT_DATA;
+use crate::console::{LocalLauncher, Source, check_port};
 
-pub(super) const DEFAULT_DATA: &str = "data";
 /// Generous, because large databases load slowly and other machines are started separately.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(600);
 /// Progress is printed once startup takes longer than this.
 const PROGRESS_DELAY: Duration = Duration::from_secs(5);
-const BACKOFF_MIN: Duration = Duration::from_secs(1);
-const BACKOFF_MAX: Duration = Duration::from_secs(60);
-/// The backoff resets once a process has run for this long.
-const BACKOFF_RESET: Duration = Duration::from_secs(120);
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
@@ -74,7 +64,7 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
     let mut options = StartOptions::from_file(cluster_file(&args)?);
     options.shutdown = shutdown.clone();
     check_port(args.console_port)?;
-    control::check_path(&options.file.data)?;
+    check_socket_path(&options.file.data)?;
     out::warning(options.file.plaintext_warning());
     let names = wait_for_names(&options.file, args.ready_within.unwrap_or(QUORUM_TIMEOUT));
     if stop.run_until_cancelled(names).await.is_none() {
@@ -88,17 +78,17 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
     let enough_within = args.ready_within.unwrap_or(QUORUM_TIMEOUT);
     let mut control = None;
     let served = async {
-        control = Some(control::serve(cluster.clone(), stop.clone())?);
+        control = Some(serve_control(cluster.clone(), stop.clone())?);
         let missing = tokio::select! {
             missing = cluster.wait_serving(all_within, enough_within) => missing?,
             () = print_progress_if_slow(&cluster) => return Ok(()),
             () = stop.cancelled() => return Ok(()),
         };
         // Only now, so that it can't take a port that a process is about to bind.
-        let mode = Mode::Operate(Arc::new(cluster.clone()));
+        let mode = Mode::Operate(Arc::new(LocalLauncher(cluster.clone())));
         let console = Source::Launcher(cluster.clone()).serve(args.console_port.unwrap_or(0), mode).await?;
         was_ready = true;
-        supervise(&cluster);
+        supervise(&cluster, events::print);
         let databases = cluster.status_of_databases().await;
         announce(&cluster, console.url().to_owned(), &missing, started.elapsed(), args.json).await?;
         missing.iter().for_each(|why| out::note(&why.to_string()));
@@ -295,66 +285,6 @@ fn concerns(failure: &ClusterError, process: &str) -> bool {
             missing.iter().any(|line| line.starts_with(&format!("{process}: ")))
         }
         _ => false,
-    }
-}
-
-/// Supervises every local process, including those added later.
-fn supervise(cluster: &Cluster) {
-    let cluster = cluster.clone();
-    tokio::spawn(async move {
-        let mut watched = BTreeSet::new();
-        let mut changes = cluster.changes();
-        loop {
-            let present = cluster.named_addresses();
-            for (name, _) in present.difference(&watched) {
-                if let Ok(life) = cluster.watch(name) {
-                    tokio::spawn(restart_on_failure(cluster.clone(), name.clone(), life));
-                }
-            }
-            watched = present;
-            if changes.changed().await.is_err() {
-                return;
-            }
-        }
-    });
-}
-
-/// Reports exits, and restarts a process that failed, as a node does on a full disk. A killed process stays
-/// down, so that users can watch the failover.
-async fn restart_on_failure(cluster: Cluster, name: String, mut life: watch::Receiver<Life>) {
-    let log = cluster.logs().join(format!("{name}.log"));
-    let backoff = ExponentialBuilder::new().with_min_delay(BACKOFF_MIN).with_max_delay(BACKOFF_MAX);
-    let backoff = backoff.without_max_times();
-    let (mut pauses, mut started) = (backoff.build(), Instant::now());
-    while life.changed().await.is_ok() {
-        let Life::Down { how, wanted } = life.borrow_and_update().clone() else { continue };
-        if wanted == Wanted::Yes {
-            if !cluster.is_stopping() {
-                events::print(&format!("{name} exited on request ({how})"));
-            }
-            continue;
-        }
-        let ended = format!("{name} exited unexpectedly ({how}); its log is {}", log.display());
-        if !how.is_failure() {
-            events::print(&ended);
-            continue;
-        }
-        events::print(&format!("{ended}; restarting it"));
-        if started.elapsed() >= BACKOFF_RESET {
-            pauses = backoff.build();
-        }
-        for pause in pauses.by_ref() {
-            sleep(pause).await;
-            // It was restarted, and perhaps killed again, during the pause.
-            if life.has_changed().unwrap_or(true) {
-                break;
-            }
-            started = Instant::now();
-            match cluster.restart_failed(&name).await {
-                Err(error @ ClusterError::Spawn { .. }) => out::note(&error.to_string()),
-                _ => break,
-            }
-        }
     }
 }
 

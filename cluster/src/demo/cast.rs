@@ -1,11 +1,10 @@
 //! The demo's sellers and buyers.
 
+use agora_admin::Endpoints;
 use agora_clients::model::{Card, NewAccount, Purchase};
 use agora_clients::{BuyerClient, ClientOptions, Error, SellerClient, Start};
 use anyhow::bail;
 use uuid::Uuid;
-
-use crate::endpoints::Endpoints;
 
 /// One payment in ten is declined, so all tries fail with probability 10^-20.
 const PAYMENT_TRIES: u32 = 20;

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use agora_admin::{Access, Checksums, Verdict, compare};
 use agora_clients::model::Page;
 use agora_db_client::{Database, Options, Product};
+use agora_launcher::Cluster;
 use agora_process::Role;
 use agora_proto::product::{GetTotals, Query, Totals, query, response};
 use anyhow::{Context, bail, ensure};
@@ -13,10 +15,6 @@ use tokio::time::Instant;
 use super::books::Books;
 use super::cast::Cast;
 use super::narrator::Narrator;
-use crate::access::Access;
-use crate::cluster::Cluster;
-use crate::prober::Checksums;
-use crate::verify::{Verdict, compare};
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Generous, for a loaded machine.

@@ -14,7 +14,7 @@ mod story;
 
 pub(crate) use narrator::Narrator;
 
-use crate::cluster::Cluster;
+use agora_launcher::Cluster;
 
 /// Plays the story and checks the guarantees. A failed step is printed before it is returned.
 pub(crate) async fn play(cluster: &Cluster, narrator: &mut Narrator) -> anyhow::Result<()> {

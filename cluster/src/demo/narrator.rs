@@ -3,9 +3,8 @@
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
+use agora_admin::out;
 use anyhow::Context;
-
-use crate::cli::out;
 
 const WIDTH: usize = 84;
 

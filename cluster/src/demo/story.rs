@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use agora_clients::model::{Condition, NewItem, Page, Search, Vote};
 use agora_clients::{Cents, ItemId};
+use agora_launcher::Cluster;
 use anyhow::{Context, bail, ensure};
 use futures::future::try_join_all;
 
 use super::books::{Books, Expected};
 use super::cast::{Bought, Buyer, Cast, Seller, refused};
 use super::narrator::Narrator;
-use crate::cluster::Cluster;
 
 /// Generous, for a loaded machine.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(60);

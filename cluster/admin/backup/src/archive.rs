@@ -1,0 +1,258 @@
+//! The backup file, format 1. Integers are big-endian.
+//!
+//! ```text
+//! "AGORABAK" | u32 format | config | ledger | customer | product | 4 × u64 section length | SHA-256 of all before
+//! ```
+//!
+//! A database section is a sequence of batches, each a u32 length and a protobuf `Records`. The records are opaque here.
+
+use std::fmt;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
+use std::path::Path;
+
+use agora_machine::{Record, StateMachine};
+use agora_process::ClusterFile;
+use agora_proto::snapshot::Records;
+use anyhow::{Context, ensure};
+use bytes::Bytes;
+use prost::Message;
+use sha2::{Digest, Sha256};
+
+const MAGIC: &[u8; 8] = b"AGORABAK";
+const FORMAT: u32 = 1;
+const HEADER_BYTES: u64 = 12;
+const SECTIONS: usize = 4;
+const CHECKSUM_BYTES: u64 = 32;
+const TRAILER_BYTES: u64 = 8 * SECTIONS as u64 + CHECKSUM_BYTES;
+const CONFIG_BYTES_MAX: u64 = 1 << 20;
+pub(crate) const BATCH_BYTES_MAX: usize = 16 << 20;
+
+/// The parts of a backup, in file order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Section {
+    /// The cluster file.
+    Config,
+    /// The financial service's ledger.
+    Ledger,
+    /// The customer database.
+    Customer,
+    /// The product database.
+    Product,
+}
+
+impl fmt::Display for Section {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Section::Config => "configuration",
+            Section::Ledger => "ledger",
+            Section::Customer => "customer database",
+            Section::Product => "product database",
+        })
+    }
+}
+
+/// Writes an archive in one pass.
+pub(crate) struct Writer<W> {
+    out: W,
+    checksum: Sha256,
+    lengths: [u64; SECTIONS],
+}
+
+impl<W: Write> Writer<W> {
+    pub(crate) fn new(out: W) -> io::Result<Self> {
+        let mut writer = Writer { out, checksum: Sha256::new(), lengths: [0; SECTIONS] };
+        writer.put(MAGIC)?;
+        writer.put(&FORMAT.to_be_bytes())?;
+        Ok(writer)
+    }
+
+    /// Sections must be written in order.
+    pub(crate) fn append(&mut self, section: Section, bytes: &[u8]) -> io::Result<()> {
+        debug_assert!(self.lengths[section as usize + 1..].iter().all(|length| *length == 0));
+        self.lengths[section as usize] += bytes.len() as u64;
+        self.put(bytes)
+    }
+
+    pub(crate) fn finish(mut self) -> io::Result<()> {
+        self.put(self.lengths.map(u64::to_be_bytes).as_flattened())?;
+        self.out.write_all(&self.checksum.finalize())
+    }
+
+    fn put(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.checksum.update(bytes);
+        self.out.write_all(bytes)
+    }
+}
+
+/// Encodes a batch of at most [`BATCH_BYTES_MAX`] for a database section.
+pub(crate) fn encode_batch(batch: &Records) -> Bytes {
+    let body = batch.encode_to_vec();
+    [&(body.len() as u32).to_be_bytes()[..], &body].concat().into()
+}
+
+fn read_batch(section: &mut impl BufRead) -> anyhow::Result<Option<Records>> {
+    if section.fill_buf()?.is_empty() {
+        return Ok(None);
+    }
+    let length = u32::from_be_bytes(read_array(section)?) as usize;
+    ensure!(length <= BATCH_BYTES_MAX, "a batch of {length} bytes exceeds the limit of {BATCH_BYTES_MAX}");
+    let mut body = vec![0; length];
+    section.read_exact(&mut body).context("a batch is truncated")?;
+    Ok(Some(Records::decode(Bytes::from(body))?))
+}
+
+fn read_array<const N: usize>(from: &mut impl Read) -> io::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    from.read_exact(&mut bytes).map(|()| bytes)
+}
+
+/// A backup whose checksum has been verified. All methods block.
+#[derive(Debug)]
+pub struct Archive {
+    file: File,
+    lengths: [u64; SECTIONS],
+}
+
+impl Archive {
+    /// Opens a backup read-only and verifies all of it.
+    ///
+    /// # Errors
+    /// It is unreadable, corrupt, of an unknown format, or not a backup.
+    pub fn open(path: &Path) -> anyhow::Result<Archive> {
+        let open = || {
+            ensure!(path.metadata()?.is_file(), "it is not a regular file");
+            Archive::verify(File::open(path)?)
+        };
+        open().with_context(|| format!("can't use {}", path.display()))
+    }
+
+    pub(crate) fn verify(mut file: File) -> anyhow::Result<Archive> {
+        let size = file.metadata()?.len();
+        let payload = size.checked_sub(HEADER_BYTES + TRAILER_BYTES);
+        let payload =
+            payload.with_context(|| format!("it is truncated or not an Agora backup: {size} bytes"))?;
+        file.rewind()?;
+        ensure!(read_array(&mut file)? == *MAGIC, "it is not an Agora backup, or its header is corrupt");
+        let format = u32::from_be_bytes(read_array(&mut file)?);
+        ensure!(
+            format == FORMAT,
+            "it has backup format {format}, not {FORMAT}: it is corrupt or needs a newer Agora"
+        );
+
+        file.rewind()?;
+        let mut checksum = Sha256::new();
+        io::copy(&mut (&file).take(size - CHECKSUM_BYTES), &mut checksum)?;
+        let computed: [u8; 32] = checksum.finalize().into();
+        ensure!(read_array(&mut file)? == computed, "it is corrupt or truncated: checksum mismatch");
+
+        file.seek(SeekFrom::Start(size - TRAILER_BYTES))?;
+        let mut lengths = [0; SECTIONS];
+        for length in &mut lengths {
+            *length = u64::from_be_bytes(read_array(&mut file)?);
+        }
+        let sum = lengths.into_iter().try_fold(0, u64::checked_add);
+        ensure!(sum == Some(payload), "it is corrupt: its section lengths do not add up to its size");
+        Ok(Archive { file, lengths })
+    }
+
+    /// The configuration of the cluster that was backed up.
+    ///
+    /// # Errors
+    /// It is unreadable or invalid.
+    pub fn config(&mut self) -> anyhow::Result<ClusterFile> {
+        let mut read = || {
+            ensure!(self.lengths[Section::Config as usize] <= CONFIG_BYTES_MAX, "it exceeds 1 MiB");
+            let config: ClusterFile = toml::from_str(&io::read_to_string(self.section(Section::Config)?)?)?;
+            config.validate()?;
+            Ok(config)
+        };
+        read().context("can't load the backup's configuration")
+    }
+
+    pub(crate) fn section(&mut self, section: Section) -> io::Result<impl BufRead + '_> {
+        let before: u64 = self.lengths[..section as usize].iter().sum();
+        self.file.seek(SeekFrom::Start(HEADER_BYTES + before))?;
+        Ok(BufReader::new((&self.file).take(self.lengths[section as usize])))
+    }
+
+    /// Loads a database, which also checks its internal invariants.
+    pub(crate) fn load<M: StateMachine>(&mut self, section: Section) -> anyhow::Result<M> {
+        let (mut input, mut failure) = (self.section(section)?, None);
+        let batches =
+            std::iter::from_fn(|| read_batch(&mut input).map_err(|error| failure = Some(error)).ok()?);
+        let records = batches.fuse().flat_map(|batch| batch.records);
+        let loaded = M::load(records.map(|record| Record { key: record.key, value: record.value }));
+        failure.map_or_else(|| Ok(loaded?), Err).with_context(|| format!("can't load the {section}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use agora_customer::CustomerDb;
+    use agora_product::ProductDb;
+    use rand::rngs::StdRng;
+    use rand::{Rng, SeedableRng};
+
+    use super::*;
+
+    const ALL: [Section; SECTIONS] = [Section::Config, Section::Ledger, Section::Customer, Section::Product];
+
+    fn noise(rng: &mut StdRng) -> Bytes {
+        (0..rng.random_range(0..40)).map(|_| rng.random_range(0..12)).collect()
+    }
+
+    fn written(sections: &[Bytes; SECTIONS]) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        let mut writer = Writer::new(&mut bytes).unwrap();
+        ALL.into_iter().zip(sections).for_each(|(section, content)| writer.append(section, content).unwrap());
+        writer.finish().unwrap();
+        bytes
+    }
+
+    fn verify(bytes: &[u8]) -> anyhow::Result<Archive> {
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(bytes).unwrap();
+        Archive::verify(file)
+    }
+
+    #[test]
+    fn sections_round_trip_and_any_flip_truncation_or_extension_is_refused() {
+        for seed in 0..4 {
+            let mut rng = StdRng::seed_from_u64(seed);
+            let sections = ALL.map(|_| noise(&mut rng));
+            let good = written(&sections);
+            let mut archive = verify(&good).unwrap();
+            for (section, content) in ALL.into_iter().zip(sections).rev() {
+                assert_eq!(content, io::read_to_string(archive.section(section).unwrap()).unwrap());
+            }
+            for at in 0..good.len() {
+                let mut flipped = good.clone();
+                flipped[at] ^= 1 << rng.random_range(0..8);
+                assert!(verify(&flipped).is_err() && verify(&good[..at]).is_err(), "seed {seed}, byte {at}");
+            }
+            assert!(verify(&[&good[..], &[0]].concat()).is_err());
+        }
+    }
+
+    #[test]
+    fn garbage_under_a_valid_checksum_is_an_error() {
+        for seed in 0..300 {
+            let mut rng = StdRng::seed_from_u64(seed);
+            let mut bytes = written(&ALL.map(|_| {
+                let record = agora_proto::snapshot::Record { key: noise(&mut rng), value: noise(&mut rng) };
+                let batch = Records { records: vec![record; rng.random_range(0..2)] };
+                [&encode_batch(&batch)[..], &noise(&mut rng), &[0xff]].concat().into()
+            }));
+            let mut archive = verify(&bytes).unwrap();
+            assert!(archive.config().is_err(), "seed {seed}");
+            assert!(archive.load::<CustomerDb>(Section::Customer).is_err(), "seed {seed}");
+            assert!(archive.load::<ProductDb>(Section::Product).is_err(), "seed {seed}");
+
+            bytes.truncate(bytes.len() - TRAILER_BYTES as usize);
+            bytes.extend(rng.random::<[u8; 8 * SECTIONS]>());
+            bytes.extend(Sha256::digest(&bytes));
+            assert!(verify(&bytes).unwrap_err().to_string().contains("section lengths"), "seed {seed}");
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Each state of the purchase saga balances, and each kind of corruption is named.
+
+use agora_proto::common::{ItemId, Role};
+use agora_proto::customer::{Purchase, PurchaseLine, PurchaseState};
+use agora_proto::product::{Reservation, ReservationState, ReservedLine};
+
+use crate::books::{Books, Charge};
+
+const LAMP: ItemId = ItemId { category: 3, number: 17 };
+
+/// Buyer 1 buys two lamps at 1.50 from seller 7, as purchase "p", and has been charged.
+fn books(purchase: PurchaseState, reservation: ReservationState) -> Books {
+    let (item, quantity, price_cents, seller_id, total_cents) = (Some(LAMP), 2, 150, 7, 300);
+    let bought = if purchase == PurchaseState::Completed { 2 } else { 0 };
+    let units_sold = if reservation == ReservationState::Committed { 2 } else { 0 };
+    let purchase = Purchase {
+        buyer_id: 1,
+        state: purchase.into(),
+        lines: vec![PurchaseLine { item, quantity, price_cents, seller_id, name: "lamp".into() }],
+        total_cents,
+        authorization_id: "a".into(),
+        ..Purchase::default()
+    };
+    let reservation = Reservation {
+        state: reservation.into(),
+        lines: vec![ReservedLine { item, quantity, price_cents, seller_id, name: "lamp".into() }],
+        total_cents,
+        authorization_id: "a".into(),
+        ..Reservation::default()
+    };
+    Books {
+        accounts: [((Role::Buyer, 1), bought), ((Role::Seller, 7), 0), ((Role::Seller, 8), 0)].into(),
+        purchases: [("p".into(), purchase)].into(),
+        owners: [(LAMP, 7)].into(),
+        reservations: [("p".into(), reservation)].into(),
+        sold_by_seller: [(7, units_sold)].into(),
+        units_sold,
+        charges: [("p".into(), Charge { amount_cents: 300, authorization_id: "a".into() })].into(),
+    }
+}
+
+fn sold() -> Books {
+    books(PurchaseState::Completed, ReservationState::Committed)
+}
+
+#[track_caller]
+fn finds<T>(mut books: Books, change: impl FnOnce(&mut Books) -> T, expected: &[&str]) {
+    change(&mut books);
+    let audit = books.audit();
+    assert_eq!(audit.mismatches.iter().map(ToString::to_string).collect::<Vec<_>>(), expected);
+    assert_eq!(audit.balanced, expected.is_empty());
+}
+
+#[test]
+fn every_state_of_the_saga_balances() {
+    for state in [ReservationState::Held, ReservationState::Released] {
+        finds(books(PurchaseState::Started, state), |_| (), &[]);
+        finds(books(PurchaseState::Started, state), |it| it.charges.clear(), &[]);
+    }
+    finds(books(PurchaseState::Started, ReservationState::Committed), |_| (), &[]);
+    finds(sold(), |_| (), &[]);
+    finds(sold(), |it| it.reservations.clear(), &[]);
+    finds(sold(), |it| it.owners.clear(), &[]);
+    let aborted = books(PurchaseState::Aborted, ReservationState::Released);
+    finds(aborted.clone(), |it| it.purchases.get_mut("p").unwrap().void_owed = true, &[]);
+    finds(aborted, |it| it.charges.clear(), &[]);
+}
+
+#[test]
+fn stock_and_purchase_mismatches_are_named() {
+    finds(
+        books(PurchaseState::Completed, ReservationState::Held),
+        |_| (),
+        &[
+            "stock: seller 7: 2 units bought, 0 taken from stock",
+            "stock: in total: 2 units bought, 0 taken from stock",
+            "purchase: purchase p is completed, but its reservation was not committed",
+        ],
+    );
+    finds(
+        sold(),
+        |it| it.purchases.clear(),
+        &[
+            "stock: seller 7: 0 units bought, 2 taken from stock",
+            "stock: in total: 0 units bought, 2 taken from stock",
+            "purchase: purchase p is not on record, but its stock was sold",
+            "purchase: buyer 1: 0 units bought, 2 on the account",
+            "charge: purchase p is not on record, but was charged 3.00",
+        ],
+    );
+    finds(
+        books(PurchaseState::Aborted, ReservationState::Held),
+        |_| (),
+        &[
+            "purchase: purchase p is aborted, but it holds stock",
+            "charge: purchase p is aborted, but was charged 3.00",
+        ],
+    );
+    finds(
+        sold(),
+        |it| it.reservations.get_mut("p").unwrap().lines[0].price_cents = 1,
+        &["purchase: purchase p is completed, but its items or prices differ from its reservation"],
+    );
+}
+
+#[test]
+fn charge_mismatches_are_named() {
+    for paid in [sold(), books(PurchaseState::Started, ReservationState::Committed)] {
+        finds(paid.clone(), |it| it.charges.clear(), &["charge: purchase p of 3.00 has no charge"]);
+        finds(
+            paid.clone(),
+            |it| it.charges.get_mut("p").unwrap().amount_cents = 301,
+            &["charge: purchase p of 3.00 was charged 3.01"],
+        );
+        finds(
+            paid,
+            |it| it.charges.get_mut("p").unwrap().authorization_id = "b".into(),
+            &["charge: purchase p of 3.00 has authorization a, the ledger b"],
+        );
+    }
+}
+
+#[test]
+fn owner_mismatches_are_named() {
+    finds(
+        sold(),
+        |it| it.accounts.clear(),
+        &[
+            "purchase: buyer 1: 2 units bought, 0 on the account",
+            "owner: item 3-17: seller 7 has no account",
+            "owner: purchase p: buyer 1 has no account",
+            "owner: purchase p: seller 7 of item 3-17 has no account",
+        ],
+    );
+    finds(
+        sold(),
+        |it| it.owners.insert(LAMP, 8),
+        &["owner: purchase p: item 3-17 was sold by seller 7, but belongs to 8"],
+    );
+}

@@ -1,0 +1,49 @@
+//! Creates a backup file, or a temporary snapshot.
+
+use std::fs::File;
+use std::path::Path;
+use std::time::Duration;
+
+use agora_process::ClusterFile;
+use anyhow::{Context, ensure};
+
+use crate::archive::Archive;
+use crate::transfer::{Durability, Progress, transfer};
+
+/// Backs a running cluster up into a new file of mode 0600, and returns its size. The file appears complete or not at all.
+///
+/// # Errors
+/// The file exists or can't be written, or a store stays unavailable for `timeout`.
+pub async fn backup(
+    cluster: &ClusterFile,
+    path: &Path,
+    timeout: Duration,
+    progress: Progress<'_>,
+) -> anyhow::Result<u64> {
+    ensure!(path.symlink_metadata().is_err(), "{} already exists: choose another name", path.display());
+    let failed = || format!("can't write {}", path.display());
+    let absolute = std::path::absolute(path).with_context(failed)?;
+    let directory = absolute.parent().with_context(failed)?;
+    let partial = tempfile::Builder::new().prefix(".agora-backup-").tempfile_in(directory);
+    let partial = partial.with_context(failed)?;
+    let bytes = transfer(cluster, partial.as_file(), Durability::Synced, timeout, progress).await?;
+    partial.persist_noclobber(path).map_err(|failure| failure.error).with_context(failed)?;
+    sync_directory(directory)?;
+    Ok(bytes)
+}
+
+/// A consistent cut of a running cluster, in an unnamed temporary file.
+///
+/// # Errors
+/// The file can't be written, or a store stays unavailable for `timeout`.
+pub async fn snapshot(cluster: &ClusterFile, timeout: Duration) -> anyhow::Result<Archive> {
+    let failed = || format!("can't create a temporary file in {}", std::env::temp_dir().display());
+    let file = tempfile::tempfile().with_context(failed)?;
+    transfer(cluster, &file, Durability::Temporary, timeout, &|_, _| {}).await?;
+    tokio::task::spawn_blocking(|| Archive::verify(file)).await?
+}
+
+pub(crate) fn sync_directory(path: &Path) -> anyhow::Result<()> {
+    let synced = File::open(path).and_then(|directory| directory.sync_all());
+    synced.with_context(|| format!("can't sync {}", path.display()))
+}

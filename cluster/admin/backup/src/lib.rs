@@ -1,0 +1,28 @@
+//! Hot backup, restore, audit and export, all based on a consistent cut of a cluster's three stores.
+//!
+//! - `nodes`: finds the database nodes that can serve a cut;
+//! - `cut`: pins the three stores at one consistent point;
+//! - `transfer`, `create`: stream a cut into an archive;
+//! - `archive`: the file format;
+//! - `restore`: turns an archive into a data directory;
+//! - `books`, `audit`, `export`: read, check and print an archive's contents.
+
+mod archive;
+mod audit;
+#[cfg(test)]
+mod audit_tests;
+mod books;
+mod create;
+mod cut;
+mod export;
+mod nodes;
+mod restore;
+mod transfer;
+
+pub use archive::{Archive, Section};
+pub use audit::{Audit, Mismatch, MismatchKind};
+pub use books::Books;
+pub use create::{backup, snapshot};
+pub use export::{Format, Table, export};
+pub use restore::restore;
+pub use transfer::Progress;

@@ -1,0 +1,124 @@
+//! Finds the nodes of a database that serve linearizable reads right now.
+
+use std::time::Duration;
+
+use agora_net::{Address, Dialer};
+use agora_process::{DATABASE_NODES_MAX, Endpoint};
+use agora_proto::admin::BarrierRequest;
+use agora_proto::admin::admin_client::AdminClient;
+use agora_proto::database::StatusRequest;
+use agora_proto::database::database_client::DatabaseClient;
+use agora_proto::database::status_reply::Group;
+use anyhow::{Context, anyhow, bail};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::time::{Instant, timeout, timeout_at};
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+
+use crate::archive::BATCH_BYTES_MAX;
+
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Once one node has answered, the others get this long, plus the time that it took. A frozen one is left out.
+const STRAGGLER_GRACE: Duration = Duration::from_millis(250);
+
+pub(crate) struct Node {
+    identity: BarrierRequest,
+    channel: Channel,
+}
+
+impl Node {
+    async fn probe(dialer: &Dialer, cluster: &str, endpoint: &Endpoint) -> anyhow::Result<Node> {
+        let (name, address) = (&endpoint.name, Address(endpoint.address));
+        let probe = async {
+            let channel = dialer.connect(agora_net::endpoint(address)?).await;
+            let channel =
+                channel.map_err(|error| anyhow!("{name} at {address}: {}", anyhow!(error).root_cause()))?;
+            let node =
+                Node { identity: BarrierRequest { cluster: cluster.into(), node: name.clone() }, channel };
+            node.barrier().await?;
+            Ok(node)
+        };
+        timeout(PROBE_TIMEOUT, probe)
+            .await
+            .ok()
+            .with_context(|| format!("{name}: no answer, or no quorum"))?
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.identity.node
+    }
+
+    pub(crate) fn admin(&self) -> AdminClient<Channel> {
+        AdminClient::new(self.channel.clone()).max_decoding_message_size(BATCH_BYTES_MAX)
+    }
+
+    /// The applied position after a linearizable read.
+    pub(crate) async fn barrier(&self) -> anyhow::Result<u64> {
+        let position = self.admin().barrier(self.identity.clone()).await;
+        Ok(position.map_err(|status| failed(self.name(), &status))?.get_ref().applied)
+    }
+
+    /// The Raft members that this node knows of.
+    async fn members(&self) -> Option<impl Iterator<Item = Endpoint> + use<>> {
+        let mut client = DatabaseClient::new(self.channel.clone());
+        let status = timeout(PROBE_TIMEOUT, client.status(StatusRequest::default())).await.ok()?.ok()?;
+        let Group::Raft(raft) = status.into_inner().group? else { return None };
+        let members = raft.members.into_iter().take(DATABASE_NODES_MAX);
+        Some(members.filter_map(|member| {
+            Some(Endpoint { address: member.address.parse::<Address>().ok()?.0, name: member.name })
+        }))
+    }
+}
+
+pub(crate) fn failed(node: &str, status: &Status) -> anyhow::Error {
+    match status.code() {
+        Code::Unimplemented => anyhow!("{node}: its version has no backup service"),
+        _ => anyhow!("{node}: {}", status.message()),
+    }
+}
+
+/// The responsive nodes of one database.
+pub(crate) struct Nodes {
+    /// The first to answer.
+    pub fastest: Node,
+    others: Vec<Node>,
+}
+
+impl Nodes {
+    pub(crate) async fn find(dialer: &Dialer, cluster: &str, listed: &[Endpoint]) -> anyhow::Result<Nodes> {
+        let mut nodes = Nodes::probe(dialer, cluster, listed).await?;
+        // A member added since the cluster file was written takes commands too, and so has to be held.
+        let members = nodes.fastest.members().await.into_iter().flatten();
+        let added: Vec<_> =
+            members.filter(|member| listed.iter().all(|node| node.name != member.name)).collect();
+        if let Ok(added) = Nodes::probe(dialer, cluster, &added).await {
+            nodes.others.push(added.fastest);
+            nodes.others.extend(added.others);
+        }
+        Ok(nodes)
+    }
+
+    async fn probe(dialer: &Dialer, cluster: &str, endpoints: &[Endpoint]) -> anyhow::Result<Nodes> {
+        let started = Instant::now();
+        let mut probes: FuturesUnordered<_> =
+            endpoints.iter().map(|node| Node::probe(dialer, cluster, node)).collect();
+        let mut failures = Vec::new();
+        let fastest = loop {
+            match probes.next().await {
+                Some(Ok(node)) => break node,
+                Some(Err(error)) => failures.push(error.to_string()),
+                None => bail!("{}", failures.join("; ")),
+            }
+        };
+        let (mut others, deadline) = (Vec::new(), Instant::now() + started.elapsed() + STRAGGLER_GRACE);
+        while let Ok(Some(probed)) = timeout_at(deadline, probes.next()).await {
+            others.extend(probed.ok());
+        }
+        Ok(Nodes { fastest, others })
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Node> {
+        std::iter::once(&self.fastest).chain(&self.others)
+    }
+}

@@ -1,0 +1,139 @@
+//! Streams a cut into an archive, in constant memory. If a source fails, it starts over with a new cut.
+
+use std::fs::File;
+use std::io::{self, Seek};
+use std::time::{Duration, Instant};
+
+use agora_admin::Access;
+use agora_process::ClusterFile;
+use anyhow::Context;
+use backon::{BackoffBuilder, ExponentialBuilder};
+use bytes::Bytes;
+use tokio::sync::mpsc;
+
+use crate::archive::{Section, Writer, encode_batch};
+use crate::cut::{Coordinator, Cut};
+
+const TRANSFERS_MAX: usize = 4;
+const STALL_MAX: Duration = Duration::from_secs(15);
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+const CHUNKS_QUEUED: usize = 8;
+/// One large fsync at the end would stall the WAL of a node that shares the disk.
+const SYNC_EVERY_BYTES: usize = 4 << 20;
+
+/// Called with the section being transferred and the bytes written so far.
+pub type Progress<'a> = &'a (dyn Fn(Section, u64) + Sync);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Durability {
+    Synced,
+    Temporary,
+}
+
+/// Returns the size of the archive.
+pub(crate) async fn transfer(
+    cluster: &ClusterFile,
+    file: &File,
+    durability: Durability,
+    timeout: Duration,
+    progress: Progress<'_>,
+) -> anyhow::Result<u64> {
+    let mut archived = cluster.clone();
+    if let Some(tls) = &mut archived.tls {
+        tls.make_absolute()?;
+    }
+    let config = Bytes::from(archived.to_toml()?);
+    let mut transfers = 1;
+    loop {
+        let cut = take_cut(cluster, timeout).await?;
+        let ((chunks, queued), file) = (mpsc::channel(CHUNKS_QUEUED), file.try_clone()?);
+        let writer = tokio::task::spawn_blocking(move || write(&file, queued, durability));
+        let downloaded = download(config.clone(), cut, Sink { chunks, bytes: 0, progress }).await;
+        let size = writer.await?.context("can't write the snapshot to disk")?;
+        match downloaded {
+            Err(error) if transfers < TRANSFERS_MAX => tracing::warn!("starting over: {error:#}"),
+            outcome => return outcome.map(|()| size),
+        }
+        transfers += 1;
+    }
+}
+
+async fn take_cut(cluster: &ClusterFile, timeout: Duration) -> anyhow::Result<Cut> {
+    let access = Access::of(cluster)?;
+    let backoff = ExponentialBuilder::new().with_min_delay(BACKOFF_MIN).with_max_delay(BACKOFF_MAX);
+    let mut pauses = backoff.with_jitter().without_max_times().build();
+    let (started, mut coordinator) = (Instant::now(), Coordinator::default());
+    loop {
+        match coordinator.attempt(cluster, &access).await {
+            Err(error) if started.elapsed() < timeout => tracing::debug!("retrying the cut: {error:#}"),
+            outcome => {
+                let timeout = humantime::format_duration(timeout);
+                return outcome.with_context(|| format!("no consistent snapshot within {timeout}"));
+            }
+        }
+        tokio::time::sleep(pauses.next().unwrap_or(BACKOFF_MAX)).await;
+    }
+}
+
+struct Sink<'a> {
+    chunks: mpsc::Sender<Option<(Section, Bytes)>>,
+    bytes: u64,
+    progress: Progress<'a>,
+}
+
+impl Sink<'_> {
+    async fn put(&mut self, section: Section, chunk: Bytes) -> anyhow::Result<()> {
+        self.bytes += chunk.len() as u64;
+        (self.progress)(section, self.bytes);
+        Ok(self.chunks.send(Some((section, chunk))).await?)
+    }
+}
+
+async fn download(config: Bytes, mut cut: Cut, mut sink: Sink<'_>) -> anyhow::Result<()> {
+    sink.put(Section::Config, config).await?;
+    while let Some(chunk) = receive(Section::Ledger, cut.ledger.chunk()).await? {
+        sink.put(Section::Ledger, chunk).await?;
+    }
+    for (section, mut pinned) in [(Section::Customer, cut.customer), (Section::Product, cut.product)] {
+        while let Some(batch) = receive(section, pinned.next_batch()).await? {
+            sink.put(section, encode_batch(&batch)).await?;
+        }
+    }
+    Ok(sink.chunks.send(None).await?)
+}
+
+async fn receive<T, E: Into<anyhow::Error>>(
+    section: Section,
+    next: impl Future<Output = Result<T, E>>,
+) -> anyhow::Result<T> {
+    let next = tokio::time::timeout(STALL_MAX, next).await.ok();
+    let next = next.with_context(|| format!("the transfer of the {section} stalled"))?;
+    next.map_err(|error| error.into().context(format!("the transfer of the {section} failed")))
+}
+
+/// Only an explicit `None` writes the trailer, so that a broken transfer never has a valid checksum.
+fn write(
+    mut file: &File,
+    mut chunks: mpsc::Receiver<Option<(Section, Bytes)>>,
+    durability: Durability,
+) -> io::Result<u64> {
+    file.set_len(0)?;
+    file.rewind()?;
+    let sync = || if durability == Durability::Synced { file.sync_data() } else { Ok(()) };
+    let (mut writer, mut unsynced) = (Writer::new(file)?, 0);
+    while let Some(next) = chunks.blocking_recv() {
+        let Some((section, chunk)) = next else {
+            writer.finish()?;
+            sync()?;
+            break;
+        };
+        writer.append(section, &chunk)?;
+        unsynced += chunk.len();
+        if unsynced >= SYNC_EVERY_BYTES {
+            sync()?;
+            unsynced = 0;
+        }
+    }
+    file.stream_position()
+}

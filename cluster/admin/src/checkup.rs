@@ -1,0 +1,197 @@
+//! Active checks for faults that a process does not report itself: a write through each node, its links to
+//! its peers, and a new TLS handshake.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, UNIX_EPOCH};
+
+use agora_net::{Usage, Validity};
+use agora_process::{ClusterFile, Tls};
+use agora_proto::admin::{Era, Inspection, ProbeWriteReply};
+use futures::future::join_all;
+
+use crate::certificates;
+use crate::prober::{Checksums, Prober};
+use crate::status::{ClusterStatus, Condition, ProcessStatus};
+
+/// Followers learn of a commit and publish their position within this time.
+const SETTLE: Duration = Duration::from_millis(200);
+
+/// The results of the checks.
+#[derive(Debug, Default)]
+pub struct Checkup {
+    /// By the name of the process, or of the admin.
+    processes: BTreeMap<String, Checked>,
+}
+
+#[derive(Debug, Default)]
+struct Checked {
+    /// `None` if no write was tried.
+    write: Option<ProbeWriteReply>,
+    inspection: Inspection,
+    /// Overrides the process's own claim to be ready.
+    fault: Option<String>,
+    /// A lesser problem, or the reason why a check was skipped.
+    error: Option<String>,
+    warnings: Vec<String>,
+}
+
+impl Checkup {
+    /// Also corrects `status`: a process that fails a write or presents an invalid certificate is not ready.
+    pub async fn run(file: &ClusterFile, status: &mut ClusterStatus) -> Checkup {
+        let mut admin = Checked::default();
+        match certificates::on_disk(file, Tls::ADMIN).pop() {
+            Some(Validity::Invalid(why)) => admin.error = Some(why),
+            Some(Validity::Expiring(when)) => admin.warnings.push(when),
+            _ => {}
+        }
+        let mut processes = BTreeMap::new();
+        // If it fails, `admin.error` says why.
+        if let Ok(prober) = Prober::of(file) {
+            let is_node = |process: &ProcessStatus| process.applied.is_some() && admin.error.is_none();
+            let all = join_all(status.processes.iter().map(async |process| {
+                let mut checked = Checked::default();
+                if !matches!(process.condition, Condition::Dead | Condition::Paused) {
+                    checked.check_certificate(&prober, file, process).await;
+                }
+                if is_node(process) && checked.fault.is_none() {
+                    checked.check_node(&prober, process).await;
+                }
+                checked
+            }))
+            .await;
+            if all.iter().filter_map(|checked| checked.write.as_ref()).any(|write| !write.cached) {
+                refresh(&prober, status).await;
+            }
+            for (process, checked) in status.processes.iter_mut().zip(all) {
+                if checked.fault.is_some() {
+                    (process.ready, process.not_ready_because) = (false, checked.fault.clone());
+                }
+                processes.insert(process.name.clone(), checked);
+            }
+        }
+        // Links to processes that are already reported as down would only add noise.
+        let answers = |name: &str| status.processes.iter().any(|it| it.name == name && it.applied.is_some());
+        for checked in processes.values_mut() {
+            checked.inspection.unreachable.retain(|link| answers(&link.member));
+        }
+        processes.entry(Tls::ADMIN.into()).or_insert(admin);
+        Checkup { processes }
+    }
+
+    /// The result of the test write through this node, if one was tried.
+    pub(crate) fn write(&self, name: &str) -> Option<&ProbeWriteReply> {
+        self.processes.get(name)?.write.as_ref()
+    }
+
+    /// Whether a link from or to this node is down although both ends answer.
+    pub fn has_broken_link(&self, name: &str) -> bool {
+        self.processes.iter().any(|(from, checked)| {
+            checked.inspection.unreachable.iter().any(|link| from == name || link.member == name)
+        })
+    }
+
+    /// An epoch or a term, as its leader recorded it.
+    pub fn era(&self, leader: &str, number: u64) -> Option<&Era> {
+        self.processes.get(leader)?.inspection.eras.iter().rfind(|era| era.number == number)
+    }
+
+    /// Broken links, and checks that could not be made.
+    pub(crate) fn problems(&self) -> Vec<String> {
+        self.grouped(|checked| {
+            let links = checked.inspection.unreachable.iter();
+            links
+                .map(|link| format!("can't reach {}: {}", link.member, link.reason))
+                .chain(checked.error.clone())
+                .collect()
+        })
+    }
+
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        self.grouped(|checked| checked.warnings.clone())
+    }
+
+    fn grouped(&self, remarks: impl Fn(&Checked) -> Vec<String>) -> Vec<String> {
+        group_remarks(
+            self.processes.iter().flat_map(|(name, checked)| {
+                remarks(checked).into_iter().map(|remark| (name.as_str(), remark))
+            }),
+        )
+    }
+}
+
+impl Checked {
+    async fn check_certificate(&mut self, prober: &Prober, file: &ClusterFile, process: &ProcessStatus) {
+        match prober.certificate(process).await {
+            Some(Ok(Validity::Invalid(why))) => {
+                self.fault = Some(why);
+                return;
+            }
+            Some(Ok(Validity::Expiring(when))) => self.warnings.push(when),
+            Some(Err(why)) if process.ready => {
+                self.error = Some(format!("a new TLS connection failed: {why}"))
+            }
+            _ => {}
+        }
+        match public_certificate(prober, file, process).await {
+            Some(Validity::Invalid(why)) => self.error = Some(why),
+            Some(Validity::Expiring(when)) => self.warnings.push(when),
+            _ => {}
+        }
+        // Only a local process is known to read the files on this machine.
+        let files = process.pid.map(|_| certificates::on_disk(file, &process.name));
+        for validity in files.into_iter().flatten() {
+            if let Validity::Invalid(warning) | Validity::Expiring(warning) = validity
+                && !self.warnings.contains(&warning)
+            {
+                self.warnings.push(warning);
+            }
+        }
+    }
+
+    async fn check_node(&mut self, prober: &Prober, node: &ProcessStatus) {
+        if node.ready {
+            match prober.probe_write(node.role, node.address).await {
+                Ok(write) => self.write = write,
+                Err(why) => self.error = Some(format!("can't probe writes: {why}")),
+            }
+        }
+        if let Some(write) = self.write.as_ref().filter(|write| !write.error.is_empty()) {
+            // An overloaded group still serves.
+            let finding = if write.progressed { &mut self.error } else { &mut self.fault };
+            *finding = Some(format!("a test write failed: {}", write.error));
+        }
+        self.inspection = prober.inspect(node.role, node.address).await.unwrap_or_default();
+    }
+}
+
+/// From a frontend's metrics: a handshake would need the public name, which the cluster file lacks.
+async fn public_certificate(
+    prober: &Prober,
+    file: &ClusterFile,
+    process: &ProcessStatus,
+) -> Option<Validity> {
+    let (files, _) =
+        file.certificates(&process.name).into_iter().find(|(_, usage)| *usage == Usage::Public)?;
+    // The directory may differ on its machine.
+    let label = format!("{}\"}} ", files.cert.file_name()?.to_str()?);
+    let metrics = prober.frontend_metrics(file.metrics_url(&process.name, process.address)).await?;
+    let expiries =
+        metrics.lines().filter(|line| line.starts_with("agora_certificate_expiry_timestamp_seconds"));
+    let expiry = expiries.filter_map(|line| line.split_once(&label)?.1.parse().ok()).min()?;
+    Some(Validity::until("the public certificate", UNIX_EPOCH.checked_add(Duration::from_secs(expiry))?))
+}
+
+/// Test writes move the positions and the sequencer's turn. A checksum keeps its position, and a node that does
+/// not answer again keeps its first answer.
+async fn refresh(prober: &Prober, status: &mut ClusterStatus) {
+    tokio::time::sleep(SETTLE).await;
+    let nodes = status.processes.iter_mut().filter(|node| node.applied.is_some() && node.checksum.is_none());
+    join_all(nodes.map(|node| prober.probe(node, Checksums::Skip))).await;
+}
+
+/// One line for each distinct remark, prefixed with the names that it applies to.
+pub fn group_remarks<'a>(remarks: impl Iterator<Item = (&'a str, String)>) -> Vec<String> {
+    let mut names: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    remarks.for_each(|(name, remark)| names.entry(remark).or_default().push(name));
+    names.iter().map(|(remark, names)| format!("{}: {remark}", names.join(", "))).collect()
+}

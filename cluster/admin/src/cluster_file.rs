@@ -1,0 +1,260 @@
+//! Records membership changes in a cluster file, and merges them into an older copy.
+
+use std::net::SocketAddr;
+use std::path::Path;
+
+use agora_net::Address;
+use agora_process::{ClusterFile, ClusterFileError, Endpoint};
+use agora_proto::database::RaftMember;
+
+use crate::addresses;
+use crate::error::ClusterError;
+
+/// Replaces a cluster file atomically and durably.
+pub fn write_file(file: &ClusterFile, path: &Path) -> Result<(), ClusterError> {
+    let text = file.to_toml()?;
+    let new = path.with_extension("toml.new");
+    let write = || -> std::io::Result<()> {
+        let mut written = std::fs::File::create(&new)?;
+        std::io::Write::write_all(&mut written, text.as_bytes())?;
+        written.sync_all()?;
+        std::fs::rename(&new, path)?;
+        match path.parent() {
+            Some(directory) => std::fs::File::open(directory)?.sync_all(),
+            None => Ok(()),
+        }
+    };
+    write().map_err(ClusterError::io("write", path))
+}
+
+/// Merges into `given` the newer membership changes and moves that its data directory's own file records.
+///
+/// # Errors
+/// That file is unreadable, or records changes of another cluster, or the two files have diverged.
+pub fn with_recorded_changes(given: ClusterFile) -> Result<ClusterFile, ClusterError> {
+    let path = given.data.join("cluster.toml");
+    let own = match ClusterFile::read(&path) {
+        Err(ClusterFileError::Read { error, .. }) if error.kind() == std::io::ErrorKind::NotFound => {
+            return Ok(given);
+        }
+        read => read?,
+    };
+    if own.cluster != given.cluster {
+        let is_changed = own.seats.changes > 0 || !own.moves.is_empty();
+        // Overwriting the file would lose the only record of those changes.
+        return match is_changed {
+            true => Err(ClusterError::AnotherCluster { path, kept: own.cluster, given: given.cluster }),
+            false => Ok(given),
+        };
+    }
+    let given = with_recorded_moves(given, &own);
+    if own.seats.changes < given.seats.changes || own.seats.changes == 0 {
+        return Ok(given);
+    }
+    if own.seats.changes == given.seats.changes {
+        let names = |file: &ClusterFile| {
+            let seats = file.product_seats().into_iter();
+            seats.map(|(member_id, node)| (member_id, node.name.clone())).collect::<Vec<_>>()
+        };
+        return match names(&own) == names(&given) {
+            true => Ok(given),
+            false => Err(ClusterError::ChangedApart { path, changes: own.seats.changes }),
+        };
+    }
+    let address = |node: &Endpoint| {
+        let named = given.product.iter().find(|other| other.name == node.name);
+        named.map_or(node.address, |other| other.address)
+    };
+    let node = |node: &Endpoint| Endpoint { name: node.name.clone(), address: address(node) };
+    let product = own.product.iter().map(node).collect();
+    let mut file = ClusterFile { product, seats: own.seats, ..given };
+    file.prune_listeners();
+    Ok(file)
+}
+
+fn with_recorded_moves(given: ClusterFile, own: &ClusterFile) -> ClusterFile {
+    let moved = own.customer.iter().map(|node| (node, own.moves_of(&node.name)));
+    moved.fold(given, |given, (node, moves)| {
+        let is_there = given.customer.iter().any(|other| other.name == node.name);
+        match is_there && moves > given.moves_of(&node.name) {
+            true => given.with_moved_node(&node.name, node.address, moves),
+            false => given,
+        }
+    })
+}
+
+/// A product node that is about to be added.
+#[non_exhaustive]
+pub struct NewNode {
+    /// Its name.
+    pub name: String,
+    /// Its Raft member id.
+    pub member_id: usize,
+    /// The cluster file, including the node.
+    pub file: ClusterFile,
+}
+
+/// Chooses a name, and a member id above all that the file or the group knows. A member that already has this
+/// address is left from an interrupted attempt, and is reused.
+pub fn new_node(
+    file: &ClusterFile,
+    known: &[RaftMember],
+    name: Option<String>,
+    address: SocketAddr,
+) -> NewNode {
+    let id_of = |member: &RaftMember| usize::try_from(member.seat).unwrap_or_default();
+    let free = known.iter().map(|member| id_of(member).saturating_add(1)).max().unwrap_or_default();
+    let resumed = known.iter().find(|member| {
+        member.address == Address(address).to_string()
+            && name.as_ref().is_none_or(|name| member.name == *name)
+    });
+    let mut from = file.clone();
+    from.seats.next = from.seats.next.max(resumed.map_or(free, id_of));
+    let resumed = resumed.map(|member| member.name.clone()).filter(|name| !name.is_empty());
+    let name = resumed.or(name).unwrap_or_else(|| next_name(&from));
+    let (mut file, member_id) = from.with_product_node(Endpoint { name: name.clone(), address });
+    file.seats.next = file.seats.next.max(free);
+    file.listen.extend(addresses::wildcard(Address(address)).map(|listen| (name.clone(), listen)));
+    // Any other metrics address belongs to one machine.
+    if let Some(&Address(last)) = file.metrics.values().max_by_key(|metrics| metrics.0.port())
+        && (last.ip().is_loopback() || last.ip().is_unspecified())
+        && let Some(port) = last.port().checked_add(1)
+    {
+        file.metrics.insert(name.clone(), Address(SocketAddr::new(last.ip(), port)));
+    }
+    NewNode { name, member_id, file }
+}
+
+/// Numbers are never reused, even after a removal.
+fn next_name(file: &ClusterFile) -> String {
+    let number = |node: &Endpoint| node.name.strip_prefix("product-")?.parse::<usize>().ok();
+    let highest = file.product.iter().filter_map(number).max().unwrap_or_default();
+    format!("product-{}", highest.max(file.seats.next).max(file.product.len()) + 1)
+}
+
+/// The file without a removed product node, whose member id is never reused.
+pub fn without_node(file: &ClusterFile, name: &str, member_id: usize) -> ClusterFile {
+    let mut file = file.without_product_node(name);
+    file.seats.next = file.seats.next.max(member_id + 1);
+    file
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::addresses::standard;
+
+    fn file(data: &Path) -> ClusterFile {
+        standard(20_000, data.to_owned()).unwrap()
+    }
+
+    fn node(name: &str, port: u16) -> Endpoint {
+        Endpoint { name: name.into(), address: ([127, 0, 0, 1], port).into() }
+    }
+
+    #[test]
+    fn a_new_node_gets_listeners_like_the_others() {
+        let (mut file, at) = (file(Path::new("data")), |text: &str| text.parse::<Address>().unwrap());
+        file.metrics.insert("product-1".into(), at("127.0.0.1:9100"));
+        let NewNode { name, file, .. } = new_node(&file, &[], None, at("db4:7206").0);
+        assert_eq!((file.listen[&name], file.metrics[&name]), (at("0.0.0.0:7206"), at("127.0.0.1:9101")));
+    }
+
+    #[test]
+    fn names_are_not_reused() {
+        let file = file(Path::new("data"));
+        assert_eq!(next_name(&file), "product-6");
+        let (more, _) = file.with_product_node(node("product-6", 1));
+        assert_eq!(next_name(&more), "product-7");
+        assert_eq!(next_name(&more.without_product_node("product-6")), "product-7");
+        assert_eq!(next_name(&file.without_product_node("product-2")), "product-6");
+    }
+
+    #[test]
+    fn a_new_member_id_is_unused_in_both_the_file_and_the_group() {
+        let file = file(Path::new("data"));
+        let address: SocketAddr = ([127, 0, 0, 1], 20_299).into();
+        let planned = |known: &[RaftMember], name: Option<&str>| {
+            let NewNode { name, member_id, file } = new_node(&file, known, name.map(str::to_owned), address);
+            file.validate().unwrap();
+            (name, member_id, file.seats.next)
+        };
+        let member = |member_id: u64, at: &str| RaftMember {
+            seat: member_id,
+            name: format!("product-{}", member_id + 1),
+            address: at.into(),
+            votes: true,
+        };
+        assert_eq!(planned(&[], None), ("product-6".into(), 5, 6));
+        let others = [member(2, "10.0.0.1:1"), member(6, "10.0.0.1:2")];
+        assert_eq!(planned(&others, None), ("product-8".into(), 7, 8));
+        assert_eq!(planned(&others, Some("spare")), ("spare".into(), 7, 8));
+        // An addition that committed but was not recorded is resumed.
+        let resumed = [member(5, "127.0.0.1:20299"), member(6, "10.0.0.1:2")];
+        assert_eq!(planned(&resumed, None), ("product-6".into(), 5, 7));
+        assert_eq!(planned(&resumed, Some("product-6")), ("product-6".into(), 5, 7));
+        assert_eq!(planned(&resumed, Some("spare")), ("spare".into(), 7, 8));
+    }
+
+    #[test]
+    fn recorded_membership_applies_unless_the_given_file_is_newer() {
+        let data = tempfile::tempdir().unwrap();
+        let first = file(data.path());
+        let merged = |given: &ClusterFile| with_recorded_changes(given.clone()).unwrap();
+        assert_eq!(merged(&first), first, "there is nothing yet");
+        let (changed, _) = first.with_product_node(node("product-6", 20_299));
+        let changed = changed.without_product_node("product-2");
+        write_file(&changed, &data.path().join("cluster.toml")).unwrap();
+        assert_eq!(merged(&first), changed);
+        let (newer, _) = changed.with_product_node(node("product-7", 20_300));
+        assert_eq!(merged(&newer), newer);
+        // The given file decides the addresses of the nodes that it lists.
+        let moved = ClusterFile { product: standard(21_000, "data".into()).unwrap().product, ..first };
+        let moved = merged(&moved);
+        assert_eq!(moved.product[1], node("product-3", 21_203));
+        assert_eq!(moved.product[4], node("product-6", 20_299));
+        let another = ClusterFile { cluster: "another".into(), ..file(data.path()) };
+        let refused = with_recorded_changes(another.clone()).unwrap_err().to_string();
+        assert!(refused.contains("\"agora\"") && refused.contains("\"another\""), "{refused}");
+        write_file(&file(data.path()), &data.path().join("cluster.toml")).unwrap();
+        assert_eq!(merged(&another), another, "a file without changes may be overwritten");
+    }
+
+    #[test]
+    fn recorded_moves_apply_unless_the_given_file_is_newer() {
+        let data = tempfile::tempdir().unwrap();
+        let first = file(data.path());
+        let at = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
+        let once = first.with_moved_node("customer-2", at(30_000), 1);
+        let (once, _) = once.with_product_node(node("product-6", 20_299));
+        write_file(&once, &data.path().join("cluster.toml")).unwrap();
+        let merged = |given: &ClusterFile| with_recorded_changes(given.clone()).unwrap();
+        assert_eq!(merged(&first), once);
+        let twice = first.with_moved_node("customer-2", at(30_001), 2);
+        let later = merged(&twice);
+        assert_eq!((later.customer[1].address, later.moves_of("customer-2")), (at(30_001), 2));
+        assert_eq!(later.product, once.product);
+        // It may have been taken out of the file by hand.
+        let mut without = first.clone();
+        without.customer.remove(1);
+        merged(&without).validate().unwrap();
+    }
+
+    #[test]
+    fn a_diverged_or_corrupt_file_is_an_error() {
+        let data = tempfile::tempdir().unwrap();
+        let first = file(data.path());
+        let (one, _) = first.with_product_node(node("product-6", 20_299));
+        let other = first.without_product_node("product-2");
+        write_file(&one, &data.path().join("cluster.toml")).unwrap();
+        assert_eq!(with_recorded_changes(one.clone()).unwrap(), one);
+        let diverged = with_recorded_changes(other).unwrap_err().to_string();
+        assert!(diverged.contains("not the same 1 changes"), "{diverged}");
+        std::fs::write(data.path().join("cluster.toml"), "cluster =").unwrap();
+        let corrupt = with_recorded_changes(first).unwrap_err().to_string();
+        assert!(
+            corrupt.contains("can't parse the cluster file") && corrupt.contains("cluster.toml: "),
+            "{corrupt}"
+        );
+    }
+}

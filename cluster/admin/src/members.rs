@@ -1,0 +1,196 @@
+//! Membership changes without a launcher. They talk to the group and update the cluster file; the orchestrator
+//! starts and stops the processes. Each can be repeated after an interruption.
+
+use std::path::Path;
+use std::time::Duration;
+
+use agora_net::Address;
+use agora_process::{ClusterFile, Role};
+use agora_proto::database::ChangeSeatRequest;
+use anyhow::{Context, bail, ensure};
+use tokio::time::{Instant, sleep};
+
+use crate::alias::Alias;
+use crate::cluster_file::{NewNode, new_node, without_node, write_file};
+use crate::data_directory::set_aside;
+use crate::error::ClusterError;
+use crate::membership::{PROPOSAL_TIMEOUT, addition, known_members, propose, removal};
+use crate::prober::{Checksums, Prober};
+use crate::{addresses, certificates, discovery, out};
+
+/// Time limit for a new node to be started, and again for it to catch up.
+const NODE_TIMEOUT: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Changes the membership of a cluster through its cluster file.
+#[derive(Debug)]
+pub struct Members<'a> {
+    path: &'a Path,
+    file: ClusterFile,
+    prober: Prober,
+}
+
+impl<'a> Members<'a> {
+    /// Reads the cluster file.
+    pub fn open(path: &'a Path) -> anyhow::Result<Self> {
+        let file = ClusterFile::read(path)?;
+        Ok(Members { path, prober: Prober::of(&file)?, file })
+    }
+
+    /// Adds a product node once it has been started, and waits until it is a voter.
+    pub async fn add(
+        &mut self,
+        role: Role,
+        name: Option<String>,
+        address: Option<Address>,
+    ) -> anyhow::Result<()> {
+        ensure!(role == Role::Product, ClusterError::FixedMembers { role });
+        let is_requested = |node: &agora_process::Endpoint| match (&name, address) {
+            (Some(name), _) => node.name == *name && address.is_none_or(|at| at.0 == node.address),
+            (None, address) => address == Some(Address(node.address)),
+        };
+        let listed = self.file.product_seats().into_iter().find(|(_, node)| is_requested(node));
+        let (member_id, name, address) = match listed {
+            Some((member_id, node)) => (member_id, node.name.clone(), Address(node.address)),
+            None => {
+                self.list(name, address.context("give --address, or the --name of a node in the file")?)
+                    .await?
+            }
+        };
+        let status = async || self.prober.node_status(Role::Product, address.0).await.map(drop);
+        if status().await.is_err() {
+            out::note(&format!("waiting for {name}: {}", self.how_to_start(&name, address)));
+            wait_for(&name, status).await?;
+        }
+        self.propose(addition(member_id, &name, address.0)).await?;
+        wait_for(&name, async || self.prober.ready(Role::Product, address.0).await).await?;
+        out::line(&format!("{name}: added as a voter"));
+        Ok(())
+    }
+
+    /// Adds a new node to the file, without which it can't start.
+    async fn list(
+        &mut self,
+        name: Option<String>,
+        address: Address,
+    ) -> anyhow::Result<(usize, String, Address)> {
+        let known = known_members(&self.prober, &self.file.product).await;
+        ensure!(!known.is_empty(), "no product node answers; `agora status` says why");
+        let NewNode { name, member_id, file } = new_node(&self.file, &known, name, address.0);
+        self.write(file)?;
+        self.certify(&name);
+        Ok((member_id, name, address))
+    }
+
+    /// Removes a product node.
+    pub async fn remove(&mut self, name: &str) -> anyhow::Result<()> {
+        let name = self.resolve(name).await?;
+        ensure!(
+            self.file.find(Role::Customer, &name).is_err(),
+            ClusterError::FixedMembers { role: Role::Customer }
+        );
+        let known = known_members(&self.prober, &self.file.product).await;
+        let member = known.iter().find(|member| member.name == name).map(|member| member.seat as usize);
+        let listed = self.file.product_seats().into_iter().find(|(_, node)| node.name == name);
+        let member_id = member
+            .or(listed.map(|(member_id, _)| member_id))
+            .with_context(|| format!("{name} is not a product node"))?;
+        self.propose(removal(member_id, &name)).await?;
+        out::line(&format!("{name}: removed; stop its process and discard its data"));
+        let left = without_node(&self.file, &name, member_id);
+        // Only a warning: the file may be a read-only ConfigMap, and the change has committed.
+        out::warning(
+            self.write(left).err().map(|why| format!("take {name} out of the cluster file: {why:#}")),
+        );
+        Ok(())
+    }
+
+    /// Prepares a node to restart empty, in place or at `address`.
+    pub async fn replace(&mut self, name: &str, address: Option<Address>) -> anyhow::Result<()> {
+        let name = self.resolve(name).await?;
+        let status = discovery::probe_following_moves(&self.prober, &mut self.file, Checksums::Skip).await;
+        let node = status.processes.iter().find(|node| node.name == name);
+        let Some(node) = node.filter(|node| matches!(node.role, Role::Customer | Role::Product)) else {
+            bail!(ClusterError::NotADatabase { name });
+        };
+        if let Some(Address(address)) = address {
+            ensure!(address != node.address, ClusterError::AlreadyThere { name, address });
+            if let Some(other) = self.file.product.iter().find(|other| other.address == address) {
+                // A node that is listed but does not vote is left from an interrupted run of this command.
+                let voters = status.furthest(Role::Product).and_then(|node| node.voters.as_ref());
+                let resumes =
+                    node.role == Role::Product && voters.is_some_and(|all| !all.contains(&other.name));
+                ensure!(resumes, ClusterError::AddressOfAnother { name, address, other: other.name.clone() });
+            }
+            if node.role == Role::Product {
+                let added = self.add(Role::Product, None, Some(Address(address))).await;
+                added.with_context(|| {
+                    format!("{name} is still a member; remove it once its successor votes")
+                })?;
+                return self.remove(&name).await;
+            }
+        }
+        ensure!(!node.up, "{name} is running: stop it first; nothing was changed");
+        let ready = status.processes.iter().filter(|other| other.role == node.role && other.ready).count();
+        let members = status.members(node.role).len();
+        ensure!(ready > members / 2, ClusterError::GroupNeedsIt { name, ready, members });
+        let is_here = addresses::belongs_here(&self.file, &name, node.address);
+        if is_here {
+            // A frozen process is silent too, but still holds its port.
+            addresses::check_free(addresses::listeners(&self.file, &name, node.address)).await?;
+        }
+        if let Some(address) = address {
+            self.write(self.file.with_moved_node(&name, address.0, self.file.moves_of(&name) + 1))?;
+            self.certify(&name);
+        }
+        if is_here {
+            set_aside(&self.file.data_of(&name), "replaced")?;
+        }
+        out::line(&format!("{name}: {}", self.how_to_start(&name, address.unwrap_or(Address(node.address)))));
+        Ok(())
+    }
+
+    async fn resolve(&self, name: &str) -> anyhow::Result<String> {
+        let Some(alias) = Alias::parse(name) else { return Ok(name.to_owned()) };
+        Ok(alias.resolve(&discovery::discover(self.file.clone(), Checksums::Skip).await?)?)
+    }
+
+    async fn propose(&self, request: ChangeSeatRequest) -> Result<(), ClusterError> {
+        propose(&self.prober, || self.file.product.clone(), request, PROPOSAL_TIMEOUT).await
+    }
+
+    /// Failure is only a warning: the node's own machine may have the certificate already.
+    fn certify(&self, name: &str) {
+        if let Err(agora_process::ClusterFileError::Invalid(why)) =
+            certificates::provide(&self.file, name, None)
+        {
+            out::warning(Some(why));
+        }
+    }
+
+    fn how_to_start(&self, name: &str, address: Address) -> String {
+        let (host, path) = (address.host(), self.path.display());
+        format!("run `agora serve {name} --config {path}` on {host}, with an empty data directory")
+    }
+
+    /// Rewriting loses comments, so the previous version is kept.
+    fn write(&mut self, file: ClusterFile) -> anyhow::Result<()> {
+        file.validate()?;
+        let path = self.path.canonicalize()?;
+        let old = path.with_extension("toml.old");
+        std::fs::copy(&path, &old).with_context(|| format!("can't write {}", old.display()))?;
+        write_file(&file, &path)?;
+        out::note(&format!("updated {}; copy it to every machine", self.path.display()));
+        self.file = file;
+        Ok(())
+    }
+}
+
+async fn wait_for(name: &str, check: impl AsyncFn() -> Result<(), String>) -> anyhow::Result<()> {
+    let deadline = Instant::now() + NODE_TIMEOUT;
+    while let Err(why) = check().await {
+        ensure!(Instant::now() < deadline, "{name}: {why}; continue with `add-node product --name {name}`");
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}

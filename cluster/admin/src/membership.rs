@@ -1,0 +1,70 @@
+//! Asks the product group about its members and proposes changes, with or without a launcher.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use agora_net::Address;
+use agora_process::{Endpoint, Role};
+use agora_proto::database::change_seat_reply::Outcome;
+use agora_proto::database::status_reply::Group;
+use agora_proto::database::{ChangeSeatRequest, RaftMember, StatusReply};
+use futures::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use crate::error::ClusterError;
+use crate::prober::Prober;
+
+/// Time limit for a membership change to commit.
+pub const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The members that any of these nodes knows of, with repeats.
+pub async fn known_members(prober: &Prober, nodes: &[Endpoint]) -> Vec<RaftMember> {
+    let statuses = join_all(nodes.iter().map(|node| prober.node_status(Role::Product, node.address)));
+    let members = |status: StatusReply| match status.group {
+        Some(Group::Raft(raft)) => raft.members,
+        _ => Vec::new(),
+    };
+    statuses.await.into_iter().flatten().flat_map(members).collect()
+}
+
+/// The request that adds a learner.
+pub fn addition(member_id: usize, name: &str, address: SocketAddr) -> ChangeSeatRequest {
+    let address = Address(address).to_string();
+    ChangeSeatRequest { seat: member_id as u64, name: name.into(), address, remove: false }
+}
+
+/// The request that removes a member.
+pub fn removal(member_id: usize, name: &str) -> ChangeSeatRequest {
+    ChangeSeatRequest { seat: member_id as u64, name: name.into(), address: String::new(), remove: true }
+}
+
+/// Proposes a change through each node in turn, until one reports the group's decision.
+pub async fn propose(
+    prober: &Prober,
+    nodes: impl Fn() -> Vec<Endpoint>,
+    request: ChangeSeatRequest,
+    within: Duration,
+) -> Result<(), ClusterError> {
+    let (name, what) = (request.name.clone(), if request.remove { "removed from" } else { "added to" });
+    let (until, mut why) = (Instant::now() + within, "none of its nodes is running".to_owned());
+    while Instant::now() < until {
+        for node in nodes() {
+            if node.name == name || Instant::now() >= until {
+                continue;
+            }
+            why = match prober.change_seat(node.address, request.clone()).await {
+                Ok(reply) => match reply.outcome() {
+                    Outcome::Done | Outcome::Learning => return Ok(()),
+                    Outcome::Refused => {
+                        return Err(ClusterError::GroupRefuses { name, what, why: reply.why });
+                    }
+                    Outcome::NotNow | Outcome::Unspecified => reply.why,
+                },
+                Err(why) => format!("{}: {why}", node.name),
+            };
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+    Err(ClusterError::Undecided { name, what, waited: within, why })
+}

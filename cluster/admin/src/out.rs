@@ -1,0 +1,81 @@
+//! Terminal output. Unlike `println!`, it ignores write errors, such as a closed pipe after `| head -1`.
+
+use std::io::Write;
+
+use comfy_table::{Table, TableComponent, presets};
+
+/// Prints a line to standard output.
+pub fn line(text: &str) {
+    let mut out = std::io::stdout().lock();
+    drop(writeln!(out, "{text}").and_then(|()| out.flush()));
+}
+
+/// Prints a line to standard error.
+pub fn note(text: &str) {
+    drop(writeln!(std::io::stderr().lock(), "{text}"));
+}
+
+/// Prints an error to standard error.
+pub fn error(text: &str) {
+    note(&format!("error: {text}"));
+}
+
+/// Prints a warning, if any, to standard error.
+pub fn warning(text: Option<String>) {
+    text.into_iter().for_each(|text| note(&format!("warning: {text}")));
+}
+
+/// The width of `status` and `health`.
+pub const COLUMNS: usize = 80;
+
+/// Breaks a line to fit [`COLUMNS`], preferably between clauses, and indents what follows.
+pub fn wrap(text: &str) -> String {
+    let (mut wrapped, mut rest, mut width) = (String::new(), text, COLUMNS);
+    while let Some((end, _)) = rest.char_indices().nth(width) {
+        let fits = &rest[..end];
+        let at = fits.rfind("; ").map(|at| at + 1).or_else(|| fits.rfind(' ')).unwrap_or(end);
+        wrapped.extend([&rest[..at], "\n  "]);
+        (rest, width) = (rest[at..].trim_start(), COLUMNS - 2);
+    }
+    wrapped + rest
+}
+
+/// An empty table in the style of this program: lines above, below and under the header.
+pub fn table() -> Table {
+    let mut table = Table::new();
+    table.load_preset(presets::UTF8_HORIZONTAL_ONLY);
+    for component in [
+        TableComponent::HorizontalLines,
+        TableComponent::LeftBorderIntersections,
+        TableComponent::RightBorderIntersections,
+        TableComponent::MiddleIntersections,
+    ] {
+        table.remove_style(component);
+    }
+    table
+}
+
+/// Formats a size in binary units.
+pub fn bytes(count: u64) -> String {
+    const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
+    let (mut value, mut unit) = (count as f64, 0);
+    while value >= 1024.0 && unit + 1 < UNITS.len() {
+        value /= 1024.0;
+        unit += 1;
+    }
+    let digits = if unit == 0 || value >= 100.0 { 0 } else { 1 };
+    format!("{value:.digits$} {}", UNITS.get(unit).unwrap_or(&""))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::bytes;
+
+    #[test]
+    fn bytes_are_shown_in_the_unit_that_fits() {
+        assert_eq!(
+            [0, 1023, 1024, 1536, 150 << 20, 3 << 40].map(bytes),
+            ["0 B", "1023 B", "1.0 KiB", "1.5 KiB", "150 MiB", "3.0 TiB"]
+        );
+    }
+}

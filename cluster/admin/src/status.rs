@@ -1,0 +1,255 @@
+//! A cluster's status: each process's state, and what it reports about itself.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::UNIX_EPOCH;
+
+use agora_process::Role;
+use agora_proto::database::StatusReply;
+use agora_proto::database::status_reply::Group;
+use serde::{Deserialize, Serialize};
+
+/// A snapshot of all processes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterStatus {
+    /// The cluster's name.
+    pub cluster: String,
+    /// Its data directory.
+    pub data: PathBuf,
+    /// Its processes, in the cluster file's order.
+    pub processes: Vec<ProcessStatus>,
+}
+
+impl ClusterStatus {
+    /// The processes with this role.
+    pub fn of_role(&self, role: Role) -> impl Iterator<Item = &ProcessStatus> {
+        self.processes.iter().filter(move |process| process.role == role)
+    }
+
+    /// The responding node of a database with the highest applied position.
+    pub fn furthest(&self, role: Role) -> Option<&ProcessStatus> {
+        let responding = self.processes.iter().filter(|node| node.role == role && node.applied.is_some());
+        responding.max_by_key(|node| node.applied)
+    }
+
+    /// The product node that says it leads the highest term with a leader. Followers may still name a dead
+    /// one, and a deposed leader may not know it yet.
+    pub fn acting_leader(&self) -> Option<&ProcessStatus> {
+        let claimants = self.processes.iter().filter(|node| node.raft_role.as_deref() == Some("leader"));
+        let leader = claimants.max_by_key(|node| node.term)?;
+        let is_deposed = self.processes.iter().any(|node| node.term > leader.term && node.leader.is_some());
+        (!is_deposed).then_some(leader)
+    }
+
+    /// The names of a database's nodes: those of the cluster file, and voters that were added with another machine's file.
+    pub fn members(&self, role: Role) -> BTreeSet<&str> {
+        let listed = self.of_role(role).map(|node| &node.name);
+        let voters = self.furthest(role).and_then(|node| node.voters.as_ref());
+        listed.chain(voters.into_iter().flatten()).map(String::as_str).collect()
+    }
+}
+
+/// Whether a process runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Condition {
+    /// Running.
+    Up,
+    /// Frozen by SIGSTOP.
+    Paused,
+    /// Not running.
+    Dead,
+    /// Managed by another machine's launcher.
+    Elsewhere,
+    /// Unresponsive, and probed without a launcher.
+    Silent,
+}
+
+impl std::fmt::Display for Condition {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Condition::Up => "up",
+            Condition::Paused => "paused",
+            Condition::Dead => "dead",
+            Condition::Elsewhere => "elsewhere",
+            Condition::Silent => "silent",
+        })
+    }
+}
+
+/// A snapshot of one process. The database fields are `None` for other roles and for unresponsive nodes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProcessStatus {
+    /// Its name.
+    pub name: String,
+    /// Its role.
+    pub role: Role,
+    /// Its advertised address; may stand for a host name, as in [`agora_net::Address`].
+    #[serde(with = "agora_net::serde_address")]
+    pub address: SocketAddr,
+    /// Its process id, while it has one.
+    pub pid: Option<u32>,
+    /// Whether it runs.
+    #[serde(rename = "state")]
+    pub condition: Condition,
+    /// Whether `condition` is [`Condition::Up`].
+    pub up: bool,
+    /// Whether it reports that it can serve.
+    pub ready: bool,
+    /// Why it is not ready.
+    pub not_ready_because: Option<String>,
+    /// Its exit status, if the exit was unexpected.
+    pub died: Option<String>,
+    /// The product group's term, as this node knows it.
+    pub term: Option<u64>,
+    /// The product group's leader, as this node knows it.
+    pub leader: Option<String>,
+    /// Its Raft role: leader, follower, candidate or learner.
+    pub raft_role: Option<String>,
+    /// The product group's voters, as this node knows them.
+    pub voters: Option<Vec<String>>,
+    /// The customer group's epoch, as this node knows it.
+    pub epoch: Option<u64>,
+    /// The node that started that epoch.
+    pub epoch_coordinator: Option<String>,
+    /// Why that epoch started. A restart forgets it.
+    pub epoch_reason: Option<String>,
+    /// Why this customer node is not in the roster.
+    pub outside_because: Option<String>,
+    /// The epoch's sequencers.
+    pub roster: Option<Vec<String>>,
+    /// The sequencer of the next slot.
+    pub next_owner: Option<String>,
+    /// This customer node's disk id.
+    pub disk: Option<String>,
+    /// The voting disk of each customer node, as this node knows it; empty if there is none.
+    pub seats: Option<Vec<String>>,
+    /// The group's learners, as this node knows them.
+    pub learners: Option<Vec<String>>,
+    /// The last position (slot or index) applied to the state.
+    pub applied: Option<u64>,
+    /// The last position known to be committed.
+    pub committed: Option<u64>,
+    /// The last position in the node's log.
+    pub last: Option<u64>,
+    /// The first position in the node's log.
+    pub first: Option<u64>,
+    /// The disk usage of a database node or of the ledger.
+    pub disk_bytes: Option<u64>,
+    /// The fsyncs of a database node or the financial service since it started.
+    pub syncs: Option<u64>,
+    /// The checksum of the node's whole state, if it was asked for.
+    pub checksum: Option<String>,
+    /// The cluster version in force at this node.
+    pub cluster_version: Option<u32>,
+    /// The members that keep it below the newest one that this node implements.
+    pub version_held_by: Option<Vec<String>>,
+    /// Memory taken by idempotency keys that callers chose.
+    pub dedup_bytes: Option<u64>,
+    /// The limit of `dedup_bytes`.
+    pub dedup_budget_bytes: Option<u64>,
+    /// Client sessions on record.
+    pub client_sessions: Option<u64>,
+    /// The node's wall clock minus that of the machine that asked, less the reply's latency.
+    pub clock_skew_ms: Option<i64>,
+}
+
+impl ProcessStatus {
+    /// The status of a process that has not been probed.
+    pub fn new(name: &str, role: Role, address: SocketAddr) -> Self {
+        ProcessStatus {
+            name: name.to_owned(),
+            role,
+            address,
+            pid: None,
+            condition: Condition::Dead,
+            up: false,
+            ready: false,
+            not_ready_because: None,
+            died: None,
+            term: None,
+            leader: None,
+            raft_role: None,
+            voters: None,
+            epoch: None,
+            epoch_coordinator: None,
+            epoch_reason: None,
+            outside_because: None,
+            roster: None,
+            next_owner: None,
+            disk: None,
+            seats: None,
+            learners: None,
+            applied: None,
+            committed: None,
+            last: None,
+            first: None,
+            disk_bytes: None,
+            syncs: None,
+            checksum: None,
+            cluster_version: None,
+            version_held_by: None,
+            dedup_bytes: None,
+            dedup_budget_bytes: None,
+            client_sessions: None,
+            clock_skew_ms: None,
+        }
+    }
+
+    /// Sets `condition` and `up`.
+    pub fn set_condition(&mut self, condition: Condition) {
+        self.condition = condition;
+        self.up = condition == Condition::Up;
+    }
+
+    /// Copies the fields of a database node's reply.
+    pub(crate) fn set_reply(&mut self, reply: StatusReply) {
+        let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
+        self.ready = reply.ready;
+        self.not_ready_because = non_empty(reply.not_ready_because);
+        self.applied = Some(reply.applied);
+        self.last = Some(reply.last);
+        self.first = Some(reply.first);
+        self.disk_bytes = Some(reply.disk_bytes);
+        self.syncs = Some(reply.syncs);
+        self.checksum = non_empty(reply.checksum);
+        if let Some(system) = reply.system {
+            let here = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+            self.clock_skew_ms = Some(system.clock_ms.wrapping_sub(here).cast_signed());
+            self.cluster_version = Some(system.cluster_version);
+            self.version_held_by = Some(system.version_held_by);
+            self.dedup_bytes = Some(system.dedup_bytes);
+            self.dedup_budget_bytes = Some(system.dedup_budget_bytes);
+            self.client_sessions = Some(system.client_sessions);
+        }
+        match reply.group {
+            Some(Group::Raft(raft)) => {
+                self.term = Some(raft.term);
+                self.leader = non_empty(raft.leader);
+                self.raft_role = non_empty(raft.role);
+                self.voters = Some(raft.voters);
+                self.learners = Some(raft.learners);
+                self.committed = Some(raft.committed);
+            }
+            Some(Group::Broadcast(broadcast)) => {
+                self.epoch = Some(broadcast.epoch_counter);
+                self.epoch_coordinator = non_empty(broadcast.epoch_coordinator);
+                self.epoch_reason = non_empty(broadcast.epoch_reason);
+                self.outside_because = non_empty(broadcast.outside_because);
+                self.roster = Some(broadcast.roster);
+                self.next_owner = non_empty(broadcast.next_owner);
+                self.disk = non_empty(broadcast.disk);
+                self.seats = Some(broadcast.seats);
+                self.learners = Some(broadcast.learners);
+                self.committed = Some(broadcast.committed);
+            }
+            None => {}
+        }
+    }
+
+    /// Its epoch or term, or 0 if unknown.
+    pub fn epoch_or_term(&self) -> u64 {
+        self.term.or(self.epoch).unwrap_or(0)
+    }
+}

@@ -1,0 +1,168 @@
+//! Waits until all processes are ready, or enough of them to serve.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use agora_admin::ClusterError;
+use agora_process::Role;
+use futures::StreamExt;
+use futures::future::try_join_all;
+use futures::stream::FuturesUnordered;
+use tokio::time::Instant;
+
+use crate::cluster::Cluster;
+use crate::process::{Life, Process};
+
+/// Polling backs off between these intervals, to leave the CPU to the starting processes.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+impl Cluster {
+    /// Waits until every running local process is ready.
+    ///
+    /// # Errors
+    /// One of them exits, or `within` elapses.
+    pub async fn wait_ready(&self, within: Duration) -> Result<(), ClusterError> {
+        let mut running = self.local();
+        running.retain(|process| process.life() != Life::NotStarted && !process.life().is_down());
+        self.wait_for(&running, within).await
+    }
+
+    /// Waits until these processes are ready.
+    ///
+    /// # Errors
+    /// One of them is unknown or exits, or `within` elapses.
+    pub async fn wait_ready_of(&self, names: &[&str], within: Duration) -> Result<(), ClusterError> {
+        let processes = names.iter().map(|name| self.named(name)).collect::<Result<Vec<_>, _>>()?;
+        self.wait_for(&processes, within).await
+    }
+
+    /// Waits until all local processes are ready. If some exit or exceed `all_within`, it settles for a
+    /// majority of each database and one local process of each other role. Returns why the rest are not
+    /// ready.
+    ///
+    /// # Errors
+    /// Too many exit, or are not ready within `enough_within`.
+    pub async fn wait_serving(
+        &self,
+        all_within: Duration,
+        enough_within: Duration,
+    ) -> Result<Vec<ClusterError>, ClusterError> {
+        let began = Instant::now();
+        let mut deadline = began + all_within;
+        loop {
+            match self.serving_at(began, deadline).await {
+                Err(ClusterError::NotReady { .. }) if began.elapsed() < enough_within => {
+                    deadline = Instant::now() + POLL_INTERVAL_MAX;
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    async fn serving_at(&self, began: Instant, deadline: Instant) -> Result<Vec<ClusterError>, ClusterError> {
+        let wait =
+            |process: Arc<Process>| async move { (self.wait_for_one(&process, deadline).await, process) };
+        let mut outcomes: FuturesUnordered<_> = self.local().into_iter().map(wait).collect();
+        let (mut dead, mut late_roles, mut late) = (Vec::<(Arc<Process>, _)>::new(), Vec::new(), Vec::new());
+        let roles_of = |dead: &[(Arc<Process>, ClusterError)], late_roles: &[Role]| -> Vec<Role> {
+            dead.iter().map(|(process, _)| process.spec.role).chain(late_roles.iter().copied()).collect()
+        };
+        while let Some((outcome, process)) = outcomes.next().await {
+            let started_again = dead.extract_if(.., |(process, _)| !process.life().is_down());
+            outcomes.extend(started_again.map(|(process, _)| wait(process)));
+            let role = process.spec.role;
+            match outcome {
+                Ok(None) => {}
+                Ok(Some(reason)) => {
+                    late.push(reason);
+                    late_roles.push(role);
+                }
+                Err(died) if self.serves_without(role, count(&roles_of(&dead, &late_roles), role) + 1) => {
+                    dead.push((process, died));
+                }
+                // Too few are left to serve.
+                Err(died) => return Err(died),
+            }
+        }
+        let missing = roles_of(&dead, &late_roles);
+        let mut reasons: Vec<_> = dead.into_iter().map(|(_, died)| died).collect();
+        if !late.is_empty() {
+            let waited = Duration::from_secs(began.elapsed().as_secs());
+            let late = ClusterError::NotReady { waited, missing: late };
+            // If all local nodes of a database are late, its state is unknown.
+            let may_serve = |role: &Role| {
+                let is_known = !late_roles.contains(role) || count(&missing, *role) < self.count_here(*role);
+                is_known && self.serves_without(*role, count(&missing, *role))
+            };
+            if !missing.iter().all(may_serve) {
+                return Err(late);
+            }
+            reasons.push(late);
+        }
+        Ok(reasons)
+    }
+
+    /// Whether the cluster can serve without `missing` local processes of this role. Remote database nodes
+    /// count as ready.
+    fn serves_without(&self, role: Role, missing: usize) -> bool {
+        let all = self.processes().iter().filter(|process| process.spec.role == role).count();
+        match role {
+            Role::Customer | Role::Product => missing <= all.saturating_sub(1) / 2,
+            Role::Buyer | Role::Seller | Role::Financial => missing < self.count_here(role),
+        }
+    }
+
+    fn count_here(&self, role: Role) -> usize {
+        self.local().iter().filter(|process| process.spec.role == role).count()
+    }
+
+    pub(crate) async fn wait_for(
+        &self,
+        processes: &[Arc<Process>],
+        within: Duration,
+    ) -> Result<(), ClusterError> {
+        let deadline = Instant::now() + within;
+        let outcomes = processes.iter().map(|process| self.wait_for_one(process, deadline));
+        // Report the first exit rather than the timeouts that it causes.
+        let missing = try_join_all(outcomes).await?;
+        let missing: Vec<String> = missing.into_iter().flatten().collect();
+        if missing.is_empty() { Ok(()) } else { Err(ClusterError::NotReady { waited: within, missing }) }
+    }
+
+    /// Returns `None` once it is ready, or its reason at the deadline.
+    async fn wait_for_one(
+        &self,
+        process: &Process,
+        deadline: Instant,
+    ) -> Result<Option<String>, ClusterError> {
+        let mut life = process.watch();
+        let died = life.wait_for(Life::is_down);
+        tokio::pin!(died);
+        let began = Instant::now();
+        loop {
+            let probed = tokio::select! {
+                _ = &mut died => return Err(died_at_start(process)),
+                probed = self.inner.prober.ready(process.spec.role, process.spec.address) => probed,
+            };
+            let Err(why) = probed else { return Ok(None) };
+            if Instant::now() >= deadline {
+                return Ok(Some(format!("{}: {why}", process.spec.name)));
+            }
+            tokio::time::sleep((began.elapsed() / 8).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)).await;
+        }
+    }
+}
+
+fn count(roles: &[Role], role: Role) -> usize {
+    roles.iter().filter(|other| **other == role).count()
+}
+
+pub(crate) fn died_at_start(process: &Process) -> ClusterError {
+    let how = match process.life() {
+        Life::Down { how, .. } => how.to_string(),
+        _ => "unknown".to_owned(),
+    };
+    let log = process.spec.log.clone();
+    ClusterError::DiedAtStart { name: process.spec.name.clone(), how, tail: process.log_tail(), log }
+}

@@ -1,0 +1,117 @@
+//! Replaces a database node in place: it restarts with an empty data directory and rejoins as a new member.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use agora_admin::{Checksums, ClusterError, ClusterStatus, addresses, set_aside};
+use agora_net::Address;
+use agora_process::Role;
+use futures::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use crate::cluster::{Cluster, GRACE};
+use crate::process::{Place, Process, Spec};
+
+/// How long to wait for a quorum of the other nodes: several times the length of a membership change.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+impl Cluster {
+    /// Stops a database node, sets its data directory aside, starts it with an empty one, and waits until it
+    /// has caught up and rejoined. Returns its name.
+    ///
+    /// # Errors
+    /// - Another membership change is in progress, it is not a database node, or its group has no quorum
+    ///   without it; it then keeps its data.
+    /// - It can't be started, or does not rejoin in time.
+    pub async fn replace_node(&self, name: &str, within: Duration) -> Result<String, ClusterError> {
+        // Two concurrent replacements could each count the other's node towards a quorum.
+        let _change_guard = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeUnderWay)?;
+        let process = self.named(&self.resolve_stopped(name).await?)?;
+        let name = process.spec.name.clone();
+        let role = process.spec.role;
+        if !matches!(role, Role::Customer | Role::Product) {
+            return Err(ClusterError::NotADatabase { name });
+        }
+        self.check_quorum_without(&name, role).await?;
+        if let Some(address) = self.moved_to(&name) {
+            return Err(ClusterError::Elsewhere { name, address });
+        }
+        let start_guard = self.inner.setting_aside.lock().await;
+        self.end_and_set_aside(
+            &process,
+            Some(self.file().listen_address(&name, process.spec.address).0),
+            "replaced",
+        )
+        .await?;
+        process.start().await?;
+        drop(start_guard);
+        self.wait_ready_of(&[&name], within).await?;
+        Ok(name)
+    }
+
+    /// Stops a node and sets its data aside. If that fails or `needed` is taken, a node that was running is
+    /// restarted.
+    pub(crate) async fn end_and_set_aside(
+        &self,
+        process: &Process,
+        needed: Option<SocketAddr>,
+        why: &str,
+    ) -> Result<(), ClusterError> {
+        let Spec { name, role, .. } = &process.spec;
+        let ran = process.life().pid().is_some();
+        if ran {
+            process.end(GRACE).await?;
+        }
+        let done = async {
+            if process.spec.place == Place::Here {
+                // Check again after the exit: if another launcher stopped a node concurrently, at least one
+                // of us sees both missing.
+                self.check_quorum_without(name, *role).await?;
+            }
+            if let Some(address) = needed {
+                addresses::check_free([(name.as_str(), address)].into_iter()).await?;
+            }
+            set_aside(&self.file().data_of(name), why)
+        };
+        let done = done.await;
+        if ran && done.is_err() {
+            process.start().await?;
+        }
+        done
+    }
+
+    /// Checks that the other nodes form a quorum, so that wiping this one loses nothing. Retries, because all
+    /// nodes are briefly unready during a membership change.
+    pub(crate) async fn check_quorum_without(&self, name: &str, role: Role) -> Result<(), ClusterError> {
+        let until = Instant::now() + QUORUM_TIMEOUT;
+        loop {
+            let status = self.status(Checksums::Skip).await;
+            let group = status.of_role(role);
+            let ready = group.filter(|process| process.name != name && process.ready).count()
+                + self.ready_unlisted(&status, role).await;
+            let members = status.members(role).len();
+            if ready > members / 2 {
+                return Ok(());
+            }
+            if Instant::now() >= until {
+                return Err(ClusterError::GroupNeedsIt { name: name.to_owned(), ready, members });
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Counts the ready members that were added through another machine's file.
+    async fn ready_unlisted(&self, status: &ClusterStatus, role: Role) -> usize {
+        let mut unlisted = status.members(role);
+        unlisted.retain(|member| status.processes.iter().all(|process| process.name != *member));
+        if unlisted.is_empty() {
+            return 0;
+        }
+        let known =
+            self.known_members().await.into_iter().filter(|member| unlisted.remove(member.name.as_str()));
+        let addresses: Vec<Address> = known.filter_map(|member| member.address.parse().ok()).collect();
+        let probes = join_all(addresses.into_iter().map(|address| self.inner.prober.ready(role, address.0)));
+        probes.await.iter().flatten().count()
+    }
+}

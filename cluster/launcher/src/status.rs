@@ -1,0 +1,88 @@
+//! Cluster status from the launcher's process table and from probes.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use agora_admin::{Checksums, ClusterStatus, Condition, ProcessStatus};
+use agora_process::Role;
+use futures::future::join_all;
+
+use crate::cluster::Cluster;
+use crate::process::{Life, Place, Process, Spec, Wanted};
+
+impl Cluster {
+    /// Probes all processes.
+    pub async fn status(&self, checksums: Checksums) -> ClusterStatus {
+        let (file, processes) = (self.file(), self.processes());
+        let reported_moves = self.inner.reported_moves.lock().clone();
+        let mut statuses = self.statuses_of(&processes, checksums).await;
+        if *self.inner.reported_moves.lock() != reported_moves {
+            // The probes revealed new addresses.
+            statuses = self.statuses_of(&processes, checksums).await;
+        }
+        ClusterStatus { cluster: file.cluster.clone(), data: file.data.clone(), processes: statuses }
+    }
+
+    /// Probes only the database nodes, which causes no quorum reads.
+    pub async fn status_of_databases(&self) -> ClusterStatus {
+        let (file, mut nodes) = (self.file(), self.processes());
+        nodes.retain(|process| matches!(process.spec.role, Role::Customer | Role::Product));
+        let processes = self.statuses_of(&nodes, Checksums::Skip).await;
+        ClusterStatus { cluster: file.cluster.clone(), data: file.data.clone(), processes }
+    }
+
+    async fn statuses_of(&self, processes: &[Arc<Process>], checksums: Checksums) -> Vec<ProcessStatus> {
+        join_all(processes.iter().map(|process| self.status_of(process, checksums))).await
+    }
+
+    async fn status_of(&self, process: &Process, checksums: Checksums) -> ProcessStatus {
+        let Spec { name, role, address, .. } = &process.spec;
+        let life = process.life();
+        // A running local process is reported even if its node has moved away.
+        let moved_to = self.moved_to(name).filter(|_| life.pid().is_none());
+        let mut status = ProcessStatus::new(name, *role, moved_to.unwrap_or(*address));
+        status.pid = life.pid();
+        status.set_condition(match life {
+            Life::Up { .. } => Condition::Up,
+            Life::Paused { .. } => Condition::Paused,
+            Life::NotStarted | Life::Down { .. } if moved_to.is_some() => Condition::Elsewhere,
+            Life::NotStarted if process.spec.place == Place::Elsewhere => Condition::Elsewhere,
+            Life::NotStarted | Life::Down { .. } => Condition::Dead,
+        });
+        match life {
+            Life::Down { how, wanted } if moved_to.is_none() => {
+                status.not_ready_because = Some(format!("exited: {how}"));
+                status.died = (wanted == Wanted::No).then(|| how.to_string());
+            }
+            Life::Paused { .. } => status.not_ready_because = Some("paused".into()),
+            _ if status.condition != Condition::Dead => self.probe(&mut status, checksums).await,
+            _ => {}
+        }
+        status
+    }
+
+    async fn probe(&self, status: &mut ProcessStatus, checksums: Checksums) {
+        let reported_moves = self.inner.prober.probe(status, checksums).await;
+        if status.role == Role::Financial {
+            let ledger = self.file().data_of(&status.name);
+            status.disk_bytes = ledger.is_dir().then(|| disk_usage(&ledger));
+        }
+        match reported_moves {
+            Ok(moved) => self.record_moves(&moved),
+            Err(why) => status.not_ready_because = Some(why),
+        }
+    }
+}
+
+/// The disk usage of a directory tree.
+fn disk_usage(directory: &Path) -> u64 {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let bytes = entries.map(|entry| match entry.metadata() {
+        Ok(metadata) if metadata.is_dir() => disk_usage(&entry.path()),
+        Ok(metadata) => metadata.blocks() * 512,
+        // Deleted since it was listed.
+        Err(_) => 0,
+    });
+    bytes.sum()
+}
