@@ -1,4 +1,4 @@
-//! The benchmarks that break a cluster, in their short forms.
+//! Short runs of every benchmark.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -9,23 +9,23 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 fn bench(args: &[&str]) -> Value {
-    let (is_success, report) = judged(args);
+    let (is_success, report) = try_bench(args);
     assert!(is_success, "{args:?}: {report}");
     report
 }
 
-/// Whether a benchmark succeeds, and its report, which it also makes if a promise was not kept.
-fn judged(args: &[&str]) -> (bool, Value) {
+/// Whether the benchmark succeeded, and its report, which it writes even if a check failed.
+fn try_bench(args: &[&str]) -> (bool, Value) {
     let mut command = Command::new(PROGRAM);
     let output = command.arg("bench").args(args).args(["--json", "-"]).stdin(Stdio::null()).output().unwrap();
-    let said = text(&output.stderr);
-    println!("{said}");
+    let stderr = text(&output.stderr);
+    println!("{stderr}");
     let report = serde_json::from_slice(&output.stdout);
-    (output.status.success(), report.unwrap_or_else(|error| panic!("{args:?}: no report: {error}\n{said}")))
+    (output.status.success(), report.unwrap_or_else(|error| panic!("{args:?}: no report: {error}\n{stderr}")))
 }
 
 #[test]
-fn writes_go_on_after_the_death_of_the_customer_node_whose_turn_it_is_and_of_the_product_leader() {
+fn writes_resume_after_the_sequencer_or_the_leader_is_killed() {
     for target in ["customer", "product"] {
         let report = bench(&["failover", "--target", target, "--kills", "2", "--clients", "2"]);
         let kills = report["kills"].as_array().unwrap();
@@ -50,19 +50,19 @@ fn writes_resume_under_every_gray_fault_of_the_sequencer_and_of_the_leader() {
 }
 
 #[test]
-fn a_log_is_kept_within_its_bound_for_a_node_that_is_down_which_is_then_sent_the_state_and_serves() {
-    // A disk that stalls again and again keeps a log as long as a defect does; but a defect does so each time.
+fn soak_keeps_logs_bounded_and_the_node_catches_up_from_a_snapshot() {
+    // Repeated disk stalls can delay truncation as a bug would, but a bug does so every time.
     let mut too_long = Vec::new();
-    while let Err(why) = a_node_is_down_for_long() {
+    while let Err(why) = soak_with_a_short_log() {
         too_long.push(why);
         assert!(too_long.len() < 3, "{too_long:#?}");
     }
 }
 
-/// Fails if a log was too long, or if that can't be said. All else must be right each time.
-fn a_node_is_down_for_long() -> Result<(), String> {
+/// Returns an error if a log was too long or the run is inconclusive. Panics on anything else.
+fn soak_with_a_short_log() -> Result<(), String> {
     let args = ["--time", "12s", "--clients", "16", "--every", "1s", "--keep-log", "30"];
-    let (is_success, report) = judged(&[&["soak", "--down", "customer-2"], &args[..]].concat());
+    let (is_success, report) = try_bench(&[&["soak", "--down", "customer-2"], &args[..]].concat());
     assert_eq!(report["verdict"]["kept"], is_success, "{report}");
     assert!(report["writes"].as_u64().unwrap() > 100, "{report}");
     assert_eq!((&report["replicas_equal"], &report["took_state"]), (&5.into(), &true.into()), "{report}");
@@ -72,19 +72,19 @@ fn a_node_is_down_for_long() -> Result<(), String> {
     let (of_logs, others): (Vec<_>, Vec<_>) = promises.iter().partition(is_of_logs);
     assert_eq!((of_logs.len(), others.len()), (1, 6), "{report}");
     assert!(others.iter().all(|promise| promise["kept"] == true), "{report}");
-    // It is back only when a write and a read through it alone were answered.
+    // Catch-up includes a write and a read through this node.
     assert!(report["caught_up_s"].as_f64().unwrap() > 0.0, "{report}");
     let node = |sample: &Value, name: &str| {
         sample["nodes"].as_array().unwrap().iter().find(|node| node["node"] == name).unwrap().clone()
     };
-    // Without the samples to which this node was late to answer.
-    let told_by = |name: &str, phase: &str| {
+    // Skips samples for which the node's status timed out.
+    let samples_of = |name: &str, phase: &str| {
         let samples = report["samples"].as_array().unwrap().iter();
         let samples = samples.filter(|sample| sample["phase"] == phase);
         samples.filter(|sample| node(sample, name)["applied"].is_u64()).collect::<Vec<_>>()
     };
-    assert!(told_by("customer-2", "down").is_empty(), "it is down");
-    let (while_down, back) = (told_by("customer-1", "down"), told_by("customer-2", "back"));
+    assert!(samples_of("customer-2", "down").is_empty(), "it is down");
+    let (while_down, back) = (samples_of("customer-1", "down"), samples_of("customer-2", "back"));
     let (Some(last), Some(in_the_end)) = (while_down.last(), back.last()) else {
         return Err(format!("nodes were late to answer each time: {report}"));
     };
@@ -92,8 +92,8 @@ fn a_node_is_down_for_long() -> Result<(), String> {
     let slots = |sample: &Value, name: &str, what: &str| node(sample, name)[what].as_u64().unwrap();
     let reached = slots(last, "customer-1", "applied");
     assert!(slots(in_the_end, "customer-2", "applied") > reached, "it has what was written without it");
-    // An eighth more than is to be kept stays, and what came since the state was last made durable. That is done every two
-    // seconds; more than half of the time means that it is not done at all.
+    // A log holds its retention, an eighth more, and the slots since the state was last made durable. That
+    // happens every two seconds, so a lag of half the run means that it never does.
     let at_s = |sample: &Value| sample["at_s"].as_f64().unwrap();
     let earlier = while_down.iter().rfind(|sample| at_s(sample) + 5.0 <= at_s(last));
     let lately = reached - earlier.map_or(0, |earlier| slots(earlier, "customer-1", "applied"));
@@ -108,23 +108,24 @@ fn a_node_is_down_for_long() -> Result<(), String> {
 }
 
 #[test]
-fn a_soak_in_which_a_promise_is_not_kept_says_which_and_fails() {
+fn soak_names_a_failed_check_and_exits_with_1() {
     let mut command = Command::new(PROGRAM);
     command.args(["bench", "soak", "--time", "1s", "--clients", "2", "--back-within", "1ms", "--json", "-"]);
     let output = command.stdin(Stdio::null()).output().unwrap();
-    let (told, said) = (text(&output.stdout), text(&output.stderr));
-    assert_eq!(output.status.code(), Some(1), "{said}");
-    let report: Value = serde_json::from_str(&told).unwrap_or_else(|error| panic!("{error}: {told}\n{said}"));
+    let (stdout, stderr) = (text(&output.stdout), text(&output.stderr));
+    assert_eq!(output.status.code(), Some(1), "{stderr}");
+    let report: Value =
+        serde_json::from_str(&stdout).unwrap_or_else(|error| panic!("{error}: {stdout}\n{stderr}"));
     assert_eq!((&report["verdict"]["kept"], &report["caught_up_s"]), (&false.into(), &Value::Null));
     let line = "not met: under load, customer-3 catches up, rejoins the roster and serves calls within 0.0 s";
-    assert!(said.contains(line), "{said}");
-    // The others are judged all the same.
-    assert!(said.contains("\nmet: all calls are answered"), "{said}");
+    assert!(stderr.contains(line), "{stderr}");
+    // The other checks still run.
+    assert!(stderr.contains("\nmet: all calls are answered"), "{stderr}");
 }
 
 #[test]
-fn a_load_tells_what_each_call_costs_and_how_long_a_kill_held_it_up() {
-    // At a fixed rate all calls count that were due, also those that were answered only after the end.
+fn load_reports_cost_per_call_and_recovery_from_a_kill() {
+    // An open loop counts every scheduled call, even if it returns after the end.
     let mut args = vec!["load", "--target", "rest", "--clients", "4", "--warmup", "0", "--seconds", "4"];
     args.extend(["--op", "checkout", "--rate", "20", "--kill", "leader@500ms"]);
     let report = bench(&args);
@@ -156,7 +157,7 @@ fn a_load_tells_what_each_call_costs_and_how_long_a_kill_held_it_up() {
 #[test]
 fn each_customer_node_can_be_measured_by_itself_while_one_is_dead_and_one_is_slow() {
     let load = ["load", "--target", "customer", "--clients", "1", "--warmup", "0", "--seconds", "1"];
-    // At a fixed rate all calls count that were due, even if the machine pauses for the whole second.
+    // An open loop counts every scheduled call, even if the machine stalls for the whole second.
     let conditions = ["--rate", "50", "--node", "each", "--down", "customer-4", "--slow", "customer-2"];
     let reports = bench(&[&load[..], &conditions].concat());
     let reports = reports.as_array().unwrap();
@@ -166,23 +167,24 @@ fn each_customer_node_can_be_measured_by_itself_while_one_is_dead_and_one_is_slo
         assert_eq!((&report["down"], &report["slow"]), (&"customer-4".into(), &"customer-2".into()));
         assert!(report["ops"].as_u64().unwrap() > 0 && report["errors"] == 0, "{report}");
     }
-    // What it has others do comes late, and what others have it do does not matter to most of their calls.
+    // The slow node delays its own calls, but few of the other nodes' calls.
     let p50 = |index: usize| reports[index]["p50_us"].as_u64().unwrap();
     assert!(p50(1) > p50(0).min(p50(2)).min(p50(3)), "{reports:#?}");
 }
 
 #[test]
-fn an_overload_tells_its_curve_and_whether_the_promise_is_kept() {
+fn overload_reports_a_curve_and_matching_verdicts() {
     let folder = tempfile::tempdir().unwrap();
     let report = folder.path().join("report");
     let mut command = Command::new(PROGRAM);
     command.args(["bench", "overload", "--op", "read", "--seconds", "1", "--capacity", "20"]);
     command.args(["--multiples", "1,3", "--json", "-", "--report"]).arg(&report);
     let output = command.stdin(Stdio::null()).output().unwrap();
-    let (told, said) = (text(&output.stdout), text(&output.stderr));
-    println!("{said}");
-    let curve: Value = serde_json::from_str(&told).unwrap_or_else(|error| panic!("{error}: {told}\n{said}"));
-    // How fast this machine is, is not judged here: but the code, the text and the figures say the same.
+    let (stdout, stderr) = (text(&output.stdout), text(&output.stderr));
+    println!("{stderr}");
+    let curve: Value =
+        serde_json::from_str(&stdout).unwrap_or_else(|error| panic!("{error}: {stdout}\n{stderr}"));
+    // Whatever the machine's speed, the exit status, the text and the figures must agree.
     let steps = curve["steps"].as_array().unwrap();
     assert_eq!([&steps[0]["multiple"], &steps[1]["multiple"]], [1.0, 3.0]);
     let figure = |name: &str| steps[1][name].as_f64().unwrap();
@@ -193,42 +195,42 @@ fn an_overload_tells_its_curve_and_whether_the_promise_is_kept() {
         true => "kept",
         false => "not_kept",
     };
-    // Callers who are late themselves can't tell that it is the cluster.
+    // A lagging generator can't blame the cluster.
     let not_kept = if figure("behind_p99_us") > 10_000.0 { "not_judged" } else { "not_kept" };
-    let told_at_once = match figure("refused_p99_us") <= 10_000.0 {
+    let refusals = match figure("refused_p99_us") <= 10_000.0 {
         _ if is_too_little => "not_judged",
         _ if figure("untold_share") > 0.01 => not_kept,
         _ if figure("refused_per_s") == 0.0 => "not_judged",
         true => "kept",
         false => not_kept,
     };
-    let code = match [verdict, told_at_once] {
+    let code = match [verdict, refusals] {
         verdicts if verdicts.contains(&"not_kept") => 1,
         verdicts if verdicts.contains(&"not_judged") => 2,
         _ => 0,
     };
-    assert_eq!(output.status.code(), Some(code), "{said}");
-    assert_eq!([&curve["verdict"]["verdict"], &curve["told"]["verdict"]], [verdict, told_at_once]);
-    let [line, told_line] = [verdict, told_at_once].map(|it| {
+    assert_eq!(output.status.code(), Some(code), "{stderr}");
+    assert_eq!([&curve["verdict"]["verdict"], &curve["told"]["verdict"]], [verdict, refusals]);
+    let [line, refusals_line] = [verdict, refusals].map(|it| {
         format!("{}: ", it.replace('_', " ").replace("kept", "met").replace("judged", "evaluated"))
     });
     let last: Vec<_> =
-        said.lines().filter(|said| said.contains("evaluated: ") || said.contains("met: ")).collect();
-    assert!(last.len() == 2 && last[0].starts_with(&line) && last[1].starts_with(&told_line), "{said}");
+        stderr.lines().filter(|stderr| stderr.contains("evaluated: ") || stderr.contains("met: ")).collect();
+    assert!(last.len() == 2 && last[0].starts_with(&line) && last[1].starts_with(&refusals_line), "{stderr}");
     let file = |name: &str| std::fs::read_to_string(report.join(name)).unwrap();
     assert!(file("overload.md").contains(&line) && file("overload.md").contains("(overload.svg)"));
     assert!(file("overload.svg").contains("goodput (within 1 s)"));
-    assert_eq!(file("overload.json").trim(), told.trim());
+    assert_eq!(file("overload.json").trim(), stdout.trim());
 }
 
 #[test]
 fn in_each_scenario_every_call_is_made_and_no_client_sees_an_error() {
     let folder = tempfile::tempdir().unwrap();
     let report = folder.path().to_str().unwrap();
-    let told = bench(&["scenarios", "--clients", "1", "--runs", "1", "--calls", "40", "--report", report]);
-    let runs = told["runs"].as_array().unwrap();
+    let stdout = bench(&["scenarios", "--clients", "1", "--runs", "1", "--calls", "40", "--report", report]);
+    let runs = stdout["runs"].as_array().unwrap();
     let died: Vec<_> = runs.iter().map(|run| run["died"].as_array().unwrap().len()).collect();
-    assert_eq!(died, [0, 2, 1, 1, 1, 4, 0, 0], "{told}");
+    assert_eq!(died, [0, 2, 1, 1, 1, 4, 0, 0], "{stdout}");
     let sellers = "create_seller login_seller logout_seller get_seller_rating add_item remove_item change_price \
                    update_units all_items_by_seller";
     let buyers = "create_buyer login_buyer logout_buyer display_cart add_to_cart remove_cart save_cart clear_cart \
@@ -244,7 +246,7 @@ fn in_each_scenario_every_call_is_made_and_no_client_sees_an_error() {
 }
 
 #[test]
-fn scenarios_that_are_interrupted_report_what_there_is_and_go_on_from_there() {
+fn interrupted_scenarios_report_partial_results_and_resume() {
     let folder = tempfile::tempdir().unwrap();
     let report = folder.path().join("report");
     let scenarios = |more: &[&str]| {
@@ -278,9 +280,9 @@ fn scenarios_that_are_interrupted_report_what_there_is_and_go_on_from_there() {
 }
 
 #[test]
-fn two_reports_of_whomever_are_compared() {
+fn compare_needs_only_the_documented_fields() {
     let folder = tempfile::tempdir().unwrap();
-    // No more than the documented fields.
+    // Only the documented fields.
     let report = |name: &str, mean_ms: f64| {
         let function =
             json!({"count": 9, "errors": 0, "mean_ms": mean_ms, "p50_ms": 1, "p99_ms": 1, "max_ms": 1});
@@ -301,7 +303,7 @@ fn two_reports_of_whomever_are_compared() {
 }
 
 #[test]
-fn a_load_takes_turns_with_that_of_another_build_and_both_are_compared() {
+fn load_is_interleaved_and_compared_with_another_build() {
     let folder = tempfile::tempdir().unwrap();
     let files = ["other.json", "own.json"].map(|name| folder.path().join(name));
     let mut command = Command::new(PROGRAM);
@@ -319,16 +321,20 @@ fn a_load_takes_turns_with_that_of_another_build_and_both_are_compared() {
     ]);
     command.args(["--rate", "50", "--warmup", "0", "--seconds", "1", "--runs", "2", "--against", PROGRAM]);
     let output = command.arg("--against-json").arg(&files[0]).arg("--json").arg(&files[1]).output().unwrap();
-    let told = text(&output.stdout);
-    assert!(output.status.success() && told.contains("95 % interval"), "{told}\n{}", text(&output.stderr));
+    let stdout = text(&output.stdout);
+    assert!(
+        output.status.success() && stdout.contains("95 % interval"),
+        "{stdout}\n{}",
+        text(&output.stderr)
+    );
     let again = text(&Command::new(PROGRAM).args(["bench", "compare"]).args(&files).output().unwrap().stdout);
     let rows: Vec<_> = again.lines().filter(|line| line.contains("product listing, 50 /s")).collect();
-    assert!(rows.len() >= 3 && rows.iter().all(|row| told.contains(row)), "{told}\n{again}");
+    assert!(rows.len() >= 3 && rows.iter().all(|row| stdout.contains(row)), "{stdout}\n{again}");
     assert!(!again.contains("were not interleaved"), "{again}");
 }
 
 #[test]
-fn a_load_takes_turns_with_one_of_another_size_and_log_while_others_write() {
+fn load_is_interleaved_with_another_size_and_log_under_background_writes() {
     let root = tempfile::tempdir().unwrap();
     let other = root.path().join("other.json");
     let load = ["load", "--target", "product", "--op", "search", "--clients", "2", "--rate", "50"];
@@ -338,7 +344,7 @@ fn a_load_takes_turns_with_one_of_another_size_and_log_while_others_write() {
     let other: Value = serde_json::from_slice(&std::fs::read(other).unwrap()).unwrap();
     assert!(own["twin"].is_string() && own["twin"] == other["twin"], "{own}\n{other}");
     assert!(own["log"].is_null() && other["log"] == "files", "{own}\n{other}");
-    // A disk may stand still for all of one run.
+    // A disk stall may last for a whole run.
     assert!([&own, &other].iter().any(|report| report["writes_beside"].as_u64() > Some(0)), "{own}\n{other}");
     for (report, items) in [(own, 30), (other, 3)] {
         let [listed, ops, errors, writes] =

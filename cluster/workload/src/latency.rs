@@ -1,16 +1,16 @@
-//! Distributions of response times.
+//! Latency histograms.
 
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
-/// Longer ones are counted as this long. It is far beyond every deadline.
+/// Longer latencies saturate. It is far beyond every deadline.
 const HIGHEST_US: u64 = 600_000_000;
-/// Relative precision: three digits.
+/// Significant decimal digits.
 const DIGITS: u8 = 3;
 
-/// Response times in microseconds, to three digits. Kept as a list of the times that occurred, each with how often it did.
+/// Latencies in microseconds, to three significant digits. Serialized as pairs of value and count.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(into = "Vec<(u64, u64)>", try_from = "Vec<(u64, u64)>")]
 pub struct Latencies {
@@ -18,8 +18,10 @@ pub struct Latencies {
 }
 
 impl Latencies {
+    /// An empty histogram.
+    ///
     /// # Errors
-    /// There is no memory for it.
+    /// The histogram can't be created.
     pub fn new() -> anyhow::Result<Self> {
         let histogram = Histogram::new_with_bounds(1, HIGHEST_US, DIGITS);
         Ok(Latencies { histogram: histogram.map_err(|error| anyhow::anyhow!("no histogram: {error}"))? })
@@ -31,7 +33,7 @@ impl Latencies {
         self.histogram.saturating_record(us.max(1));
     }
 
-    /// Takes in those of another distribution.
+    /// Merges another histogram into this one.
     pub fn add(&mut self, other: &Latencies) {
         // Fails only if the other one had wider bounds; all have the same.
         self.histogram.add(&other.histogram).ok();
@@ -47,7 +49,7 @@ impl Latencies {
         self.histogram.mean()
     }
 
-    /// The time within which this share of the calls was answered; 0 if there were none.
+    /// The latency at this quantile, or 0 without any calls.
     pub fn quantile_us(&self, share: f64) -> u64 {
         self.histogram.value_at_quantile(share)
     }
@@ -82,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_distribution_tells_its_mean_quantiles_and_maximum() {
+    fn merged_histograms_give_mean_quantiles_and_maximum() {
         let mut some = Latencies::new().unwrap();
         let mut others = Latencies::new().unwrap();
         for ms in 1..=50 {
@@ -99,18 +101,18 @@ mod tests {
     }
 
     #[test]
-    fn no_calls_have_no_times_and_endless_ones_are_counted() {
+    fn an_empty_histogram_gives_zero_and_huge_values_saturate() {
         let mut none = Latencies::new().unwrap();
         assert_eq!((none.quantile_us(0.99), none.max_us()), (0, 0));
         none.record(Duration::from_secs(1_000_000));
         assert_eq!(none.count(), 1);
     }
     #[test]
-    fn a_distribution_that_was_kept_tells_the_same() {
+    fn serialization_preserves_all_figures() {
         let mut latencies = Latencies::new().unwrap();
         (1..5_000).for_each(|n| latencies.record(Duration::from_micros(n * n)));
-        let kept = serde_json::to_string(&latencies).unwrap();
-        let again: Latencies = serde_json::from_str(&kept).unwrap();
+        let json = serde_json::to_string(&latencies).unwrap();
+        let again: Latencies = serde_json::from_str(&json).unwrap();
         let figures = |of: &Latencies| {
             let quantiles = [0.0, 0.5, 0.99, 0.999].map(|share| of.quantile_us(share));
             (of.count(), of.max_us(), quantiles, of.mean_us().to_bits())

@@ -1,5 +1,4 @@
-//! What was answered well around the moment of the failure: how many calls in each short stretch of time, the longest time
-//! without any, and the longest that one took.
+//! Throughput, the longest gap and the slowest call around a failure.
 
 use std::time::{Duration, Instant};
 
@@ -8,39 +7,39 @@ use serde::{Deserialize, Serialize};
 use crate::gaps::Gaps;
 use crate::shoppers::Sample;
 
-/// How long a stretch is, in milliseconds.
 const BIN_MS: u32 = 25;
-/// So much before the failure, and after it, is kept.
+/// The window around the failure.
 const BEFORE: Duration = Duration::from_millis(1_000);
 const AFTER: Duration = Duration::from_millis(2_000);
-/// What begins within this time after the failure is put down to it.
+/// Gaps and calls that begin this soon after the failure are attributed to it.
 const AFTERMATH: Duration = Duration::from_millis(1_000);
 
-/// Times are in milliseconds after the failure, negative before it. Without a failure: after the middle of the run.
+/// Times are in milliseconds relative to the failure, or to the midpoint of a run without one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Timeline {
     /// The width of a bucket.
     pub bin_ms: u32,
-    /// When the first stretch begins.
+    /// The start of the first bucket.
     pub from_ms: f64,
-    /// Calls that ended well in each stretch.
+    /// Successful calls in each bucket.
     pub successes: Vec<u32>,
-    /// The longest time in which none did, of those that begin within a second after the failure, while most clients asked: from, to.
+    /// Start and end of the longest gap that began within a second of the failure, while most clients were
+    /// active.
     pub gap: (f64, f64),
-    /// The longest that a call took which was under way at any time in that second, but for account creation and login. A failure that holds up
-    /// only some clients, or only some functions, leaves no gap; it shows here.
+    /// The highest latency of a call in flight during that second, excluding account creation and login. It
+    /// reveals failures that stall only some clients or functions, and so leave no gap.
     #[serde(default)]
     pub slowest_call_ms: f64,
 }
 
 impl Timeline {
-    /// That of a run that began then, and in whose middle it happened; until then most clients had calls to make.
+    /// Builds the timeline of a run. Most clients must be active up to `until`.
     pub fn around(samples: &[Sample], began: Instant, failure: Instant, until: Instant) -> Self {
         let ends = ends(samples);
         let from = failure.checked_sub(BEFORE).map_or(began, |from| from.max(began));
         let to = ends.last().copied().unwrap_or(from).min(failure + AFTER).max(from);
         let bin = |at: Instant| (at.duration_since(from).as_millis() / u128::from(BIN_MS)) as usize;
-        // A stretch that is not whole would look like a dip.
+        // A partial last bucket would look like a dip.
         let mut successes = vec![0; bin(to)];
         for end in ends.iter().filter(|end| **end >= from) {
             if let Some(count) = successes.get_mut(bin(*end)) {
@@ -68,7 +67,7 @@ impl Timeline {
     }
 }
 
-/// The longest time between these two moments in which no call ended well, whatever was the cause.
+/// The longest time without a success in this interval, whatever the cause.
 pub fn longest_gap_ms(samples: &[Sample], from: Instant, until: Instant) -> f64 {
     ms(Gaps::new(ends(samples), from, until).longest().length())
 }
@@ -77,19 +76,19 @@ fn ms(time: Duration) -> f64 {
     rounded(time.as_secs_f64() * 1000.0)
 }
 
-/// When calls ended well, the earliest first.
+/// The completion times of successful calls, ascending.
 fn ends(samples: &[Sample]) -> Vec<Instant> {
-    let well = samples.iter().filter(|sample| sample.error.is_none()).map(|sample| sample.ended);
-    let mut ends: Vec<Instant> = well.collect();
+    let successes = samples.iter().filter(|sample| sample.error.is_none()).map(|sample| sample.ended);
+    let mut ends: Vec<Instant> = successes.collect();
     ends.sort_unstable();
     ends
 }
 
 fn slowest_call(samples: &[Sample], failure: Instant) -> Duration {
-    let was_under_way =
+    let was_in_flight =
         |sample: &&Sample| sample.ended >= failure && sample.ended < failure + AFTERMATH + sample.took;
     let calls = samples.iter().filter(|sample| !sample.function.may_hash_password());
-    calls.filter(was_under_way).map(|sample| sample.took).max().unwrap_or_default()
+    calls.filter(was_in_flight).map(|sample| sample.took).max().unwrap_or_default()
 }
 
 /// To three decimals, as reports store figures.
@@ -112,13 +111,13 @@ mod tests {
             ended: at(ms),
             error: None,
         };
-        // A longer gap before the failure is none of its doing.
+        // The longer gap before the failure must not count.
         let samples = [10, 1_500, 1_510, 1_590, 1_600].map(sample);
         let timeline = Timeline::around(&samples, began, at(1_505), at(1_595));
         assert_eq!(timeline.gap, (5.0, 85.0));
         assert_eq!(timeline.gap_ms(), 80.0);
         assert_eq!(timeline.from_ms, -1_000.0);
-        assert_eq!(timeline.successes.iter().sum::<u32>(), 2, "the last stretch is not whole and not shown");
+        assert_eq!(timeline.successes.iter().sum::<u32>(), 2, "the last bucket is not whole and not shown");
         assert_eq!(timeline.successes.len(), (1_600 - 505) / 25);
     }
 
@@ -133,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_that_begins_long_after_the_failure_is_not_put_down_to_it() {
+    fn a_late_gap_is_not_attributed_to_the_failure() {
         let began = Instant::now();
         let until = began + Duration::from_secs(5);
         let samples = searches(began, &[(0, 400), (400, 900), (900, 1_600), (1_600, 5_000)]);
@@ -144,18 +143,18 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_is_held_up_shows_though_others_go_on() {
+    fn one_stalled_client_shows_as_the_slowest_call() {
         let began = Instant::now();
         let at = |ms| began + Duration::from_millis(ms);
         let others = (0..200).map(|n| (10 * n, 10 * n + 10));
-        // The first one was over before the failure.
+        // The first call ends before the failure.
         let calls: Vec<_> = [(0, 499), (499, 800)].into_iter().chain(others).collect();
         let timeline = Timeline::around(&searches(began, &calls), began, at(500), at(2_000));
         assert_eq!((timeline.gap_ms(), timeline.slowest_call_ms), (10.0, 301.0));
     }
 
     #[test]
-    fn a_run_without_answers_has_an_empty_picture() {
+    fn a_run_without_successes_has_no_buckets() {
         let began = Instant::now();
         let timeline = Timeline::around(&[], began, began, began + Duration::from_secs(1));
         assert_eq!((timeline.successes.len(), timeline.gap_ms()), (0, 1_000.0), "all of it is a gap");

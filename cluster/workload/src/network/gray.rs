@@ -143,7 +143,7 @@ impl Network {
         Degraded { network: self.clone(), cuts, holes }
     }
 
-    /// Whom a process calls, and who else calls it.
+    /// The servers that a process calls, and its other callers.
     fn neighbours(&self, process: &str) -> (Vec<&str>, Vec<&str>) {
         let calls = || self.calls.iter().map(|(from, to)| (from.as_str(), to.as_str()));
         let servers: Vec<_> = calls().filter(|(from, _)| *from == process).map(|(_, to)| to).collect();

@@ -1,11 +1,10 @@
-//! Loopback proxies between the processes of a cluster, with which chaos and the benchmarks cut and delay links.
+//! Loopback proxies with which chaos and the benchmarks cut and delay a cluster's links.
 //!
-//! Each process gets a cluster file of its own, in which the others' addresses are those of proxies: one for each pair. What
-//! flows from one process to another flows on the connections that either of them opened, so a link that is cut in one
-//! direction only is cut on both.
+//! Each process gets its own cluster file, with a dedicated proxy as the address of each peer. A one-way cut
+//! affects that direction on all connections of a pair, whichever side opened them.
 //!
-//! Bytes are never lost or reordered within a connection, as TCP never does that either: a cut link holds them back, and they
-//! flow on when it heals, or its connections break. The customer nodes' own link faults do what only messages can suffer.
+//! As with TCP, bytes are never lost or reordered within a connection: a cut either holds them until it heals
+//! or breaks the connection. Message-level faults are injected by the customer nodes themselves.
 
 mod gray;
 mod holes;
@@ -32,11 +31,11 @@ use proxy::Proxy;
 /// In which directions a process is cut off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// It neither hears nor is heard.
+    /// Inbound and outbound.
     Both,
-    /// It is heard, but does not hear.
+    /// Inbound only.
     Deaf,
-    /// It hears, but is not heard.
+    /// Outbound only.
     Mute,
 }
 
@@ -45,21 +44,21 @@ type Pair = (String, String);
 /// Stands for all callers outside the cluster.
 const CLIENTS: &str = "(clients)";
 
-/// Something that is wrong with links.
+/// A fault on the links of one process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
-    /// Whose links.
+    /// The affected process.
     pub process: String,
-    /// Only the one to this process; `None`: all of them.
+    /// Limits the fault to the link to this peer.
     pub peer: Option<String>,
-    /// In which directions, as the process sees it.
+    /// The direction, seen from `process`.
     pub direction: Direction,
-    /// What becomes of what flows there.
+    /// The effect on traffic.
     pub flow: Flow,
 }
 
 impl Cut {
-    /// One of all links of a process.
+    /// A fault on all links of a process.
     #[must_use]
     pub fn of(process: &str, direction: Direction, flow: Flow) -> Self {
         Cut { process: process.to_owned(), peer: None, direction, flow }
@@ -77,19 +76,19 @@ impl Cut {
 #[derive(Clone, Debug)]
 pub struct Network {
     flows: Arc<HashMap<Pair, watch::Sender<Flow>>>,
-    /// All that is wrong now. What becomes of a link is the worst of those that hit it.
+    /// The active cuts. The worst one on a link determines its state.
     cuts: Arc<Mutex<Vec<Cut>>>,
     holes: Holes,
-    /// Who opens connections to whom.
+    /// Pairs of caller and callee.
     calls: Arc<Vec<Pair>>,
     _running: Arc<DropGuard>,
 }
 
 impl Network {
-    /// Starts the proxies for a cluster. Gives each process's own cluster file, by its name, besides.
+    /// Starts the proxies, and returns each process's cluster file by name.
     ///
     /// # Errors
-    /// There is no port for a proxy.
+    /// A proxy can't bind a port.
     pub async fn start(file: &ClusterFile) -> io::Result<(Network, BTreeMap<String, ClusterFile>)> {
         Self::for_callers(file, |role| role.is_some()).await
     }
@@ -137,30 +136,30 @@ impl Network {
         Ok((Network { flows, cuts: Arc::default(), holes, calls, _running: Arc::new(running) }, views))
     }
 
-    /// Lets this be wrong, besides what already is.
+    /// Adds a cut to the active ones.
     pub fn inflict(&self, cut: Cut) {
         let mut cuts = self.cuts.lock();
         cuts.push(cut);
-        self.adapt(&cuts);
+        self.update_flows(&cuts);
     }
 
-    /// Undoes what was inflicted; what else is wrong with the same links stays.
+    /// Removes one cut. Others on the same links stay active.
     pub fn heal(&self, cut: &Cut) {
         let mut cuts = self.cuts.lock();
         if let Some(at) = cuts.iter().position(|other| other == cut) {
             cuts.swap_remove(at);
         }
-        self.adapt(&cuts);
+        self.update_flows(&cuts);
     }
 
     /// Undoes every cut.
     pub fn heal_all(&self) {
         let mut cuts = self.cuts.lock();
         cuts.clear();
-        self.adapt(&cuts);
+        self.update_flows(&cuts);
     }
 
-    fn adapt(&self, cuts: &[Cut]) {
+    fn update_flows(&self, cuts: &[Cut]) {
         for ((from, to), sender) in self.flows.iter() {
             let worst = cuts.iter().filter(|cut| cut.hits(from, to)).map(|cut| cut.flow).max();
             let worst = worst.unwrap_or_default();
@@ -169,7 +168,7 @@ impl Network {
     }
 }
 
-/// Whom a process calls: their names, and where they stand in the cluster file.
+/// The name and the address field of each server that a process calls.
 fn callees<'a>(file: &'a mut ClusterFile, role: Option<Role>, me: &str) -> Vec<(String, &'a mut SocketAddr)> {
     let named = |endpoint: &'a mut Endpoint| (endpoint.name.clone(), &mut endpoint.address);
     let others = |(name, _): &(String, &mut SocketAddr)| name != me;
@@ -253,7 +252,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_stalled_link_holds_back_arrives_when_it_heals() {
+    async fn a_stalled_link_delivers_its_bytes_when_healed() {
         let (network, address) = network().await;
         let mut connection = TcpStream::connect(address).await.unwrap();
         assert_eq!(ask(&mut connection, 1).await.unwrap(), 2);
@@ -282,7 +281,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn links_of_others_go_on() {
+    async fn a_cut_leaves_other_links_open() {
         let (network, address) = network().await;
         network.inflict(Cut::of("customer-3", Direction::Both, Flow::Stalled));
         let only_to = |peer: &str| Cut {
@@ -348,13 +347,12 @@ mod tests {
         assert_eq!(links_cut, [3, 2, 1, 3]);
     }
 
-    /// What becomes of what the one sends to the other.
     fn flow(network: &Network, from: &str, to: &str) -> Flow {
         *network.flows[&(from.to_owned(), to.to_owned())].borrow()
     }
 
     #[tokio::test]
-    async fn a_link_is_as_bad_as_the_worst_of_what_hits_it_and_healing_one_leaves_the_others() {
+    async fn the_worst_cut_wins_and_cuts_heal_independently() {
         let (network, _) = network().await;
         let both = |process, flow| Cut::of(process, Direction::Both, flow);
         let one_way =

@@ -110,7 +110,7 @@ async fn receive<'a>(
         let read = from.read(&mut buffer).await.map(|count| buffer[..count].to_vec());
         let count = read.as_ref().map_or(0, Vec::len);
         if path.swallows(count) {
-            // Later bytes queue behind the lost ones. Reading on only tells when to free the sockets.
+            // Later bytes queue behind the lost ones. Keep reading only to learn when to free the sockets.
             while from.read(&mut buffer).await.is_ok_and(|count| count > 0) {}
             tokio::time::sleep(LINGER).await;
             return Err(io::ErrorKind::TimedOut.into());

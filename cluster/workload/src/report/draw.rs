@@ -1,4 +1,4 @@
-//! How all charts of reports look.
+//! The common style of charts.
 
 use anyhow::Result;
 use plotters::chart::MeshStyle;
@@ -7,7 +7,7 @@ use plotters::coord::ranged1d::ValueFormatter;
 use plotters::coord::types::RangedCoordf64;
 use plotters::prelude::*;
 
-/// Of every chart, in pixels.
+/// The width of every chart, in pixels.
 pub const WIDTH: u32 = 960;
 /// Text.
 pub const INK: RGBColor = RGBColor(34, 40, 49);
@@ -15,9 +15,9 @@ pub const INK: RGBColor = RGBColor(34, 40, 49);
 pub const FAINT: RGBColor = RGBColor(208, 213, 221);
 /// The main series.
 pub const ACCENT: RGBColor = RGBColor(15, 118, 110);
-/// What is bad.
+/// Failures and limits.
 pub const ALARM: RGBColor = RGBColor(214, 69, 65);
-/// Told apart by people with any colour vision (Okabe & Ito, "Color Universal Design", 2008), on white.
+/// A colour-blind-safe palette for a white background (Okabe & Ito, "Color Universal Design", 2008).
 pub const COLOURS: [RGBColor; 8] = [
     RGBColor(34, 40, 49),
     RGBColor(0, 114, 178),
@@ -29,30 +29,30 @@ pub const COLOURS: [RGBColor; 8] = [
     RGBColor(148, 103, 40),
 ];
 
-/// A part of a picture.
+/// A drawing area.
 pub type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 
 /// A chart with two axes, linear by default.
 pub type Plot<'a, 'svg, X = RangedCoordf64, Y = RangedCoordf64> =
     ChartContext<'a, SVGBackend<'svg>, Cartesian2d<X, Y>>;
 
-/// A picture.
+/// A rendered chart.
 #[derive(Clone, Debug)]
 pub struct Chart {
-    /// The name of its file, without the ending.
+    /// The stem of its file name.
     pub name: String,
     /// Its heading.
     pub title: String,
     /// What it shows and how to read it.
     pub caption: &'static str,
-    /// The picture itself.
+    /// The SVG source.
     pub svg: String,
 }
 
-/// Draws on white.
+/// Renders an SVG with a white background.
 ///
 /// # Errors
-/// There is nothing to draw on.
+/// Drawing fails.
 pub fn picture(height: u32, draw: impl FnOnce(&Area) -> Result<()>) -> Result<String> {
     let mut svg = String::new();
     {
@@ -80,16 +80,16 @@ where
     mesh
 }
 
-/// So many pixels high.
+/// The text style for a font size in pixels.
 pub fn text(size: u32) -> TextStyle<'static> {
-    // The SVG gets the size divided by this.
+    // The SVG backend divides sizes by this factor.
     ("sans-serif", f64::from(size) * 1.24).into_font().color(&INK)
 }
 
-/// Which colour is which, in a strip above the picture, which gets the rest of the area.
+/// Draws a legend at the top, and returns the area below it.
 ///
 /// # Errors
-/// There is nothing to draw on.
+/// Drawing fails.
 pub fn below_legend<'a>(area: &Area<'a>, names: &[(String, RGBColor)]) -> Result<Area<'a>> {
     const PER_ROW: usize = 4;
     const ROW: i32 = 20;

@@ -1,4 +1,4 @@
-//! A buyer: searches, fills a cart, saves it, buys, looks back, votes.
+//! A buyer: searches, fills and saves a cart, buys, reads its history and gives feedback.
 
 use agora_clients::model::NewAccount;
 use agora_clients::{BuyerClient, Error, ItemId};
@@ -15,9 +15,9 @@ pub struct Buyer {
     username: String,
     pub created: bool,
     shop: Shop,
-    /// What is in the cart for sure.
+    /// Items known to be in the cart.
     cart: Vec<ItemId>,
-    /// The same of the saved cart, with which each session begins.
+    /// Items known to be in the saved cart, which each login restores.
     saved: Vec<ItemId>,
 }
 
@@ -28,8 +28,8 @@ impl Buyer {
         Ok(Buyer { client, username, created: false, shop: shop.clone(), cart, saved })
     }
 
-    /// What can be done in place of a call that makes no sense just now.
-    pub fn instead(&self, wanted: Function) -> Function {
+    /// Replaces a call whose precondition does not hold.
+    pub fn substitute(&self, wanted: Function) -> Function {
         match wanted {
             Function::CreateBuyer => wanted,
             _ if !self.created => Function::CreateBuyer,
@@ -45,7 +45,7 @@ impl Buyer {
         let client = &self.client;
         match function {
             Function::CreateBuyer => {
-                // Another one each time: an attempt that failed may have taken the last one.
+                // A failed attempt may have registered the previous name.
                 self.username = Uuid::new_v4().simple().to_string();
                 client.create_account(&NewAccount::new(&self.username, PASSWORD, "A buyer")).await?;
                 self.created = true;
@@ -84,7 +84,7 @@ impl Buyer {
             BuyerCall::AddToCart(item, _) if !self.cart.contains(item) => self.cart.push(*item),
             BuyerCall::Purchase => {
                 self.cart.clear();
-                // What was bought is not in the saved cart any more either.
+                // A purchase also empties the saved cart.
                 self.saved.clear();
             }
             _ => {}

@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn functions_are_kept_by_their_names() {
+    fn functions_serialize_as_their_names() {
         for function in Function::ALL {
             assert_eq!(serde_json::to_value(function).unwrap(), function.name());
         }

@@ -1,25 +1,24 @@
-//! Which calls a client makes: one account, a few sessions, and in them a mix in which every function occurs often enough
-//! to say something about its slowest calls.
+//! A client's sequence of calls: one account, a few sessions, and a mix in which every function is frequent
+//! enough to estimate its tail latency.
 
 use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::function::Function;
 
-/// One session in so many calls, and at least two in all.
 const CALLS_PER_SESSION: usize = 250;
 const SESSIONS_MIN: usize = 2;
 
-/// What one kind of client does.
-pub struct Habits {
+/// The calls of a seller or of a buyer.
+pub struct Behaviour {
     pub create: Function,
     pub login: Function,
     pub logout: Function,
-    /// What it does in its sessions, and how often in relation to the others.
+    /// The calls within a session, with their weights.
     pub mix: &'static [(Function, usize)],
 }
 
-pub const SELLER: Habits = Habits {
+pub const SELLER: Behaviour = Behaviour {
     create: Function::CreateSeller,
     login: Function::LoginSeller,
     logout: Function::LogoutSeller,
@@ -33,7 +32,7 @@ pub const SELLER: Habits = Habits {
     ],
 };
 
-pub const BUYER: Habits = Habits {
+pub const BUYER: Behaviour = Behaviour {
     create: Function::CreateBuyer,
     login: Function::LoginBuyer,
     logout: Function::LogoutBuyer,
@@ -52,34 +51,34 @@ pub const BUYER: Habits = Habits {
     ],
 };
 
-/// The calls of one client, exactly so many (or a few more, if that is too few for one of each).
-pub fn script(habits: &Habits, calls: usize, random: &mut impl Rng) -> Vec<Function> {
+/// Exactly `calls` calls, or more if that is too few for one of each.
+pub fn script(behaviour: &Behaviour, calls: usize, random: &mut impl Rng) -> Vec<Function> {
     let sessions = (calls / CALLS_PER_SESSION).max(SESSIONS_MIN);
     let inside = calls.saturating_sub(1 + 2 * sessions);
-    let mut mixed = mix(habits, inside);
+    let mut mixed = mix(behaviour, inside);
     mixed.shuffle(random);
     let per_session = mixed.len().div_ceil(sessions).max(1);
-    let mut script = vec![habits.create];
+    let mut script = vec![behaviour.create];
     for session in mixed.chunks(per_session) {
-        script.push(habits.login);
+        script.push(behaviour.login);
         script.extend_from_slice(session);
-        script.push(habits.logout);
+        script.push(behaviour.logout);
     }
     script
 }
 
-/// So many calls in the proportions of the mix, at least one of each.
-fn mix(habits: &Habits, calls: usize) -> Vec<Function> {
-    let whole: usize = habits.mix.iter().map(|(_, weight)| weight).sum();
+/// Calls in proportion to their weights, at least one of each.
+fn mix(behaviour: &Behaviour, calls: usize) -> Vec<Function> {
+    let whole: usize = behaviour.mix.iter().map(|(_, weight)| weight).sum();
     let share = |weight: usize| (calls * weight / whole.max(1)).max(1);
-    let mut mixed: Vec<Function> = habits
+    let mut mixed: Vec<Function> = behaviour
         .mix
         .iter()
         .flat_map(|(function, weight)| std::iter::repeat_n(*function, share(*weight)))
         .collect();
-    // What rounding left over goes to the most frequent ones, in turn.
+    // The rounding remainder goes to the most frequent functions.
     let missing = calls.saturating_sub(mixed.len());
-    mixed.extend(habits.mix.iter().map(|(function, _)| *function).cycle().take(missing));
+    mixed.extend(behaviour.mix.iter().map(|(function, _)| *function).cycle().take(missing));
     mixed
 }
 
@@ -101,15 +100,15 @@ mod tests {
 
     #[test]
     fn a_script_has_as_many_calls_as_asked_for_and_every_function() {
-        for habits in [&SELLER, &BUYER] {
+        for behaviour in [&SELLER, &BUYER] {
             for calls in [40, 100, 1000, 1234] {
-                let script = script(habits, calls, &mut StdRng::seed_from_u64(1));
+                let script = script(behaviour, calls, &mut StdRng::seed_from_u64(1));
                 let counts = counts(&script);
                 assert_eq!(script.len(), calls);
-                assert_eq!(counts.len(), habits.mix.len() + 3, "{counts:?}");
-                assert_eq!(counts[&habits.create], 1);
-                assert_eq!(counts[&habits.login], counts[&habits.logout]);
-                assert!(counts[&habits.login] >= SESSIONS_MIN);
+                assert_eq!(counts.len(), behaviour.mix.len() + 3, "{counts:?}");
+                assert_eq!(counts[&behaviour.create], 1);
+                assert_eq!(counts[&behaviour.login], counts[&behaviour.logout]);
+                assert!(counts[&behaviour.login] >= SESSIONS_MIN);
             }
         }
     }

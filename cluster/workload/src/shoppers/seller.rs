@@ -1,4 +1,4 @@
-//! A seller: lists items, changes their prices and quantities, looks at them, takes some off sale.
+//! A seller: lists, reads and removes items, and changes their prices and quantities.
 
 use agora_clients::model::{Condition, NewAccount, NewItem, Page};
 use agora_clients::{Cents, Error, ItemId, SellerClient};
@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::function::Function;
 use super::shop::{PASSWORD, Profile, Shop};
 
-/// A demo's sellers hold so many items, in a category apart: they vanish too fast for a person to buy.
+/// A demo's sellers keep few items, in a separate category, because they vanish too fast for a person to buy.
 const DEMO_ITEMS_MAX: usize = 3;
 const DEMO_CATEGORY: u32 = 900;
 const CATEGORIES: u32 = 10;
@@ -37,8 +37,8 @@ impl Seller {
         })
     }
 
-    /// What can be done in place of a call that makes no sense just now.
-    pub fn instead(&self, wanted: Function) -> Function {
+    /// Replaces a call whose precondition does not hold.
+    pub fn substitute(&self, wanted: Function) -> Function {
         match wanted {
             Function::CreateSeller => wanted,
             _ if !self.created => Function::CreateSeller,
@@ -58,7 +58,7 @@ impl Seller {
         let client = &self.client;
         match function {
             Function::CreateSeller => {
-                // Another one each time: an attempt that failed may have taken the last one.
+                // A failed attempt may have registered the previous name.
                 self.username = Uuid::new_v4().simple().to_string();
                 client.create_account(&NewAccount::new(&self.username, PASSWORD, "A seller")).await?;
                 self.created = true;
@@ -86,7 +86,6 @@ impl Seller {
             }
             Function::AllItemsBySeller => drop(client.items(&Page::default()).await?),
             buyers => {
-                // The scripts of sellers hold nothing but what sellers do.
                 return Err(Error::Configuration(format!("{} is not a seller call", buyers.name())));
             }
         }

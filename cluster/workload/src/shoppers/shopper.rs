@@ -12,7 +12,7 @@ use super::script::{BUYER, SELLER, script};
 use super::seller::Seller;
 use super::shop::{Profile, Shop};
 
-/// One call, as it went.
+/// The result of one call.
 #[derive(Clone, Debug)]
 pub struct Sample {
     /// What was called.
@@ -21,7 +21,7 @@ pub struct Sample {
     pub took: Duration,
     /// When it returned.
     pub ended: Instant,
-    /// Of which kind its failure was, if it failed.
+    /// The kind of error, if it failed.
     pub error: Option<String>,
 }
 
@@ -62,16 +62,16 @@ impl Shopper {
 
     /// Replaces the script with one of about this many calls. It starts a new session, and keeps the account.
     pub fn plan(&mut self, calls: usize) {
-        let (habits, has_account) = match &self.client {
+        let (behaviour, has_account) = match &self.client {
             Client::Seller(seller) => (&SELLER, seller.created),
             Client::Buyer(buyer) => (&BUYER, buyer.created),
         };
-        let mut script = script(habits, calls, &mut self.random);
-        script.retain(|function| !has_account || *function != habits.create);
+        let mut script = script(behaviour, calls, &mut self.random);
+        script.retain(|function| !has_account || *function != behaviour.create);
         self.script = script.into_iter();
     }
 
-    /// What is left of the script.
+    /// The number of calls left in the script.
     pub fn calls_left(&self) -> usize {
         self.script.len()
     }
@@ -79,8 +79,8 @@ impl Shopper {
     /// Makes the next call, if the script has one.
     pub async fn step(&mut self) -> Option<Sample> {
         let wanted = self.script.next()?;
-        let function = self.client.instead(wanted);
-        exchange(wanted, function, self.script.as_mut_slice());
+        let function = self.client.substitute(wanted);
+        postpone(wanted, function, self.script.as_mut_slice());
         let began = Instant::now();
         let outcome = self.client.call(function, &mut self.random).await;
         let ended = Instant::now();
@@ -97,10 +97,10 @@ enum Client {
 }
 
 impl Client {
-    fn instead(&self, wanted: Function) -> Function {
+    fn substitute(&self, wanted: Function) -> Function {
         match self {
-            Client::Seller(seller) => seller.instead(wanted),
-            Client::Buyer(buyer) => buyer.instead(wanted),
+            Client::Seller(seller) => seller.substitute(wanted),
+            Client::Buyer(buyer) => buyer.substitute(wanted),
         }
     }
 
@@ -112,14 +112,14 @@ impl Client {
     }
 }
 
-/// What is wanted too early changes places with the next call of what is done instead, so that it is done after all.
-fn exchange(wanted: Function, instead: Function, rest: &mut [Function]) {
-    if let Some(later) = rest.iter_mut().find(|later| **later == instead) {
+/// Swaps a premature call with the next occurrence of its substitute, which preserves the mix.
+fn postpone(wanted: Function, substitute: Function, rest: &mut [Function]) {
+    if let Some(later) = rest.iter_mut().find(|later| **later == substitute) {
         *later = wanted;
     }
 }
 
-/// What is the same for all errors of a kind: not how often or where a call was tried.
+/// Groups errors by dropping the attempt count and the server.
 fn kind(error: Error) -> String {
     match error {
         Error::Refused { code, .. } => code,
@@ -134,13 +134,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_that_makes_no_sense_yet_is_made_later() {
+    fn a_premature_call_is_postponed() {
         use Function::{AddToCart, DisplayCart, RemoveCart, SearchItems};
         let mut rest = [DisplayCart, AddToCart, AddToCart];
-        exchange(RemoveCart, AddToCart, &mut rest);
+        postpone(RemoveCart, AddToCart, &mut rest);
         assert_eq!(rest, [DisplayCart, RemoveCart, AddToCart]);
-        exchange(DisplayCart, DisplayCart, &mut rest);
-        exchange(RemoveCart, SearchItems, &mut rest);
+        postpone(DisplayCart, DisplayCart, &mut rest);
+        postpone(RemoveCart, SearchItems, &mut rest);
         assert_eq!(rest, [DisplayCart, RemoveCart, AddToCart], "what is done as wanted moves nothing");
     }
 }
