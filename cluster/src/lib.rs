@@ -3,15 +3,10 @@
 //! [`Cluster`] runs a cluster's local processes by re-executing the current program, whose `main` must
 //! therefore call [`dispatch`] first.
 
-mod access;
-mod aliases;
-mod bench;
 mod cli;
 mod console;
 mod demo;
 mod dispatch;
-
-use aliases::*;
 
 pub use agora_admin::addresses::{STANDARD_BASE, standard};
 pub use agora_admin::{

@@ -3,7 +3,6 @@
 mod account;
 mod audit;
 mod backup;
-mod bench;
 mod cert;
 mod console;
 mod demo;
@@ -25,6 +24,7 @@ mod up;
 
 use std::process::ExitCode;
 
+use agora_admin::out;
 use agora_launcher::Request;
 use agora_net::Address;
 use agora_process::Role;
@@ -32,9 +32,6 @@ use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand,
 use tracing_subscriber::EnvFilter;
 
 use target::DataArgs;
-
-// For bench; only `out` is used here.
-pub(crate) use agora_admin::{INTERRUPTED, interrupted, listen, out, time};
 
 /// Run, operate and benchmark an Agora cluster: five customer-database nodes, five product-database nodes,
 /// four buyer frontends, four seller frontends and a financial service.
@@ -120,8 +117,7 @@ enum Command {
     /// Start a temporary cluster, shop while processes are killed, and check every guarantee.
     Demo(demo::DemoArgs),
     /// Benchmark a temporary or running cluster.
-    #[command(subcommand)]
-    Bench(bench::BenchCommand),
+    Bench(agora_bench::Bench),
     /// Print a starter cluster file for one or more machines.
     Init(init::InitArgs),
     /// Issue or renew one certificate from the cluster's CA.
@@ -227,9 +223,7 @@ pub fn run_matches(matches: &ArgMatches) -> ExitCode {
     agora_process::raise_open_files();
     let runtime = match cli.command {
         // More workers would take CPU from the cluster without generating more load.
-        Command::Bench(bench::BenchCommand::Load(ref load)) if load.is_beside_its_cluster() => {
-            agora_process::colocated_runtime()
-        }
+        Command::Bench(ref bench) if bench.is_colocated_load() => agora_process::colocated_runtime(),
         _ => tokio::runtime::Builder::new_multi_thread().enable_all().build(),
     };
     let runtime = match runtime {
@@ -319,7 +313,7 @@ async fn execute(command: Command) -> anyhow::Result<ExitCode> {
             Ok(ExitCode::SUCCESS)
         }
         Command::Demo(args) => demo::demo(args).await,
-        Command::Bench(command) => bench::bench(command).await,
+        Command::Bench(bench) => bench.run(option_env!("AGORA_COMMIT")).await,
         Command::Init(args) => init::init(&args),
         Command::Serve(args) => serve::serve(&args),
     }

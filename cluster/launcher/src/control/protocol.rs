@@ -90,6 +90,7 @@ impl Request {
 /// The launcher's response, as one line of JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[non_exhaustive]
 pub enum Response {
     /// The result of a status request.
     Status(ClusterStatus),

@@ -1,0 +1,49 @@
+//! What the clients of both databases share.
+
+use std::time::{Duration, Instant};
+
+use agora_admin::Access;
+use agora_db_client::{CallError, Database, Options, Schema};
+use agora_process::{ClusterFile, Role};
+use agora_proto::common::Refusal;
+use anyhow::Result;
+
+use super::workload::Workload;
+use crate::runner::driver::Failure;
+
+pub const SETUP_CONCURRENCY: usize = 64;
+
+pub fn deadline() -> Instant {
+    Instant::now() + Duration::from_secs(10)
+}
+
+/// A handle for each client, spread over the workload's connections.
+pub fn connect<S: Schema>(
+    file: &ClusterFile,
+    role: Role,
+    workload: &Workload,
+) -> Result<impl Iterator<Item = Database<S>>> {
+    let nodes = if role == Role::Customer { &file.customer } else { &file.product };
+    let nodes: Vec<_> = nodes.iter().map(|node| (node.name.clone(), node.address)).collect();
+    let options = Options { only_node: workload.only_node, ..Options::default() };
+    let dialer = Access::of(file)?.dialer(role);
+    let connect = |_| Database::connect_with(nodes.clone(), options.clone(), dialer.clone()).patient();
+    let connections: Vec<_> = (0..workload.connections).map(connect).collect();
+    Ok(connections.into_iter().cycle().take(workload.clients))
+}
+
+/// The failure for a response of the wrong type, which may be a refusal.
+pub fn unexpected(refusal: Option<&Refusal>) -> Failure {
+    Failure::new(refusal.map_or("unexpected response", |refusal| refusal.code().as_str_name()))
+}
+
+impl From<CallError> for Failure {
+    fn from(error: CallError) -> Self {
+        match error {
+            CallError::Malformed(_) => Failure::new("malformed"),
+            CallError::Overloaded { retry_after: backoff } => Failure { kind: "overloaded".into(), backoff },
+            CallError::Unavailable(_) => Failure::new("unavailable"),
+            CallError::OutcomeUnknown(_) => Failure::new("outcome unknown"),
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! The workloads: clients of each database and of the frontends.
+
+mod customer;
+mod database;
+mod market;
+mod product;
+pub mod rest;
+mod search_reply;
+mod workload;
+
+use agora_process::ClusterFile;
+use anyhow::{Context, Result};
+
+use crate::runner::driver::Client;
+pub use product::preload;
+pub use workload::{NAME_BYTES, NAME_BYTES_MAX, Op, Target, Workload};
+
+/// Creates the clients of a workload, with the accounts, sessions and items that they need.
+pub async fn prepare(file: &ClusterFile, workload: &Workload) -> Result<Vec<Box<dyn Client>>> {
+    let clients = match (workload.target, workload.op) {
+        (Target::Customer, _) => customer::prepare(file, workload).await.map(boxed),
+        (Target::Product, _) => product::prepare(file, workload).await.map(boxed),
+        (Target::Rest, Op::Listing) => rest::sellers(file, workload).await.map(boxed),
+        (Target::Rest, op) => rest::buyers(file, op, workload.clients).await.map(boxed),
+    };
+    clients.context("the clients can't be prepared")
+}
+
+fn boxed(clients: Vec<impl Client + 'static>) -> Vec<Box<dyn Client>> {
+    clients.into_iter().map(|client| Box::new(client) as _).collect()
+}

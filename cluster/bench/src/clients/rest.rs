@@ -1,0 +1,163 @@
+//! Buyers and sellers that call the frontends through the client library.
+
+use agora_clients::model::{Condition, NewAccount, NewItem, Page, Search};
+use agora_clients::{
+    BuyerClient, Cents, Client as Api, ClientOptions, Error, ItemId, Role, SellerClient, Start,
+};
+use agora_process::{ClusterFile, Endpoint, Tls};
+use agora_workload::shoppers::card;
+use anyhow::{Result, ensure};
+use async_trait::async_trait;
+use rand::random_range;
+
+use super::workload::{Op, Workload, concurrently, item_name, price_cents, unique_name};
+use crate::runner::driver::{Client, Failure};
+
+/// Low, because each account costs the frontends a password hash.
+const SETUP_CONCURRENCY: usize = 8;
+const SHOP_ITEMS: usize = 32;
+const SHOP_CATEGORY: u32 = 78;
+const LISTING_CATEGORY: u32 = 79;
+const KEYWORDS: [&str; 4] = ["lamp", "desk", "tea", "book"];
+
+pub struct Buyer {
+    pub api: BuyerClient,
+    /// The item that it reads and buys.
+    pub item: ItemId,
+    seller_id: u64,
+    op: Op,
+    /// The position in a cycle of cart updates or checkout calls.
+    step: u64,
+}
+
+pub struct Seller {
+    api: SellerClient,
+    /// The item that it listed last.
+    item: ItemId,
+    name_bytes: usize,
+}
+
+/// Stocks a shop, and logs in buyers with five units in their carts.
+pub async fn buyers(file: &ClusterFile, op: Op, count: usize) -> Result<Vec<Buyer>> {
+    let seller: SellerClient = connect(file, &file.seller, 1)?.remove(0);
+    let (seller_id, mut items) = (sign_up(&seller).await?, Vec::new());
+    for n in 0..SHOP_ITEMS {
+        let item = NewItem {
+            name: format!("Load {n}"),
+            category: SHOP_CATEGORY,
+            keywords: [n, n + 1].map(keyword).into(),
+            condition: Condition::New,
+            price: Cents(100 + n as u64),
+            quantity: 1_000_000,
+        };
+        items.push(seller.register_item(&item).await?.item_id);
+    }
+    let apis: Vec<BuyerClient> = connect(file, &file.buyer, count)?;
+    let buyers = apis.into_iter().zip(items.into_iter().cycle()).map(|(api, item)| async move {
+        sign_up(&api).await?;
+        api.add_to_cart(item, 5).await?;
+        Ok(Buyer { api, item, seller_id, op, step: 0 })
+    });
+    concurrently(SETUP_CONCURRENCY, buyers).await
+}
+
+pub async fn sellers(file: &ClusterFile, workload: &Workload) -> Result<Vec<Seller>> {
+    let name_bytes = workload.name_bytes;
+    let sellers = connect(file, &file.seller, workload.clients)?.into_iter().map(|api| async move {
+        sign_up(&api).await?;
+        Ok(Seller { item: list(&api, name_bytes).await?, api, name_bytes })
+    });
+    concurrently(SETUP_CONCURRENCY, sellers).await
+}
+
+/// Spreads `count` clients over the frontends. Those that start at the same one share connections.
+fn connect<R: Role>(file: &ClusterFile, frontends: &[Endpoint], count: usize) -> Result<Vec<Api<R>>> {
+    ensure!(!frontends.is_empty(), "the cluster lacks a seller or buyer frontend");
+    let urls: Vec<_> = frontends.iter().map(|frontend| file.url(frontend.address)).collect();
+    let ca = file.tls.as_ref().map(|tls| tls.files(Tls::ADMIN).ca);
+    let pool = |index| {
+        let options = ClientOptions { start: Start::At(index), ..ClientOptions::default() };
+        Api::with_ca_cert(urls.clone(), options, ca.as_deref())
+    };
+    let pools = (0..urls.len().min(count)).map(pool).collect::<Result<Vec<_>, _>>()?;
+    Ok(pools.iter().cycle().take(count).map(Api::sibling).collect())
+}
+
+async fn sign_up<R: Role>(api: &Api<R>) -> Result<u64> {
+    let username = unique_name();
+    let id = api.create_account(&NewAccount::new(&username, "password", "load")).await?;
+    api.login(&username, "password").await?;
+    Ok(id)
+}
+
+async fn list(api: &SellerClient, name_bytes: usize) -> Result<ItemId, Error> {
+    let item = NewItem {
+        name: item_name(name_bytes),
+        category: LISTING_CATEGORY,
+        keywords: [0, 1].map(keyword).into(),
+        condition: Condition::New,
+        price: Cents(price_cents()),
+        quantity: 1,
+    };
+    Ok(api.register_item(&item).await?.item_id)
+}
+
+fn keyword(index: usize) -> String {
+    KEYWORDS[index % KEYWORDS.len()].to_owned()
+}
+
+#[async_trait]
+impl Client for Buyer {
+    async fn call(&mut self) -> Result<(), Failure> {
+        let (api, item) = (&self.api, self.item);
+        match (self.op.draw(), random_range(0..10)) {
+            (Op::Search, _) | (Op::Browse, 0..5) => {
+                let keywords = vec![keyword(random_range(0..KEYWORDS.len()))];
+                api.search(&Search { keywords, ..Search::category(SHOP_CATEGORY) }).await?;
+            }
+            (Op::Read, _) | (Op::Browse, 5..8) => _ = api.item(item).await?,
+            (Op::Browse, 8) => _ = api.seller_rating(self.seller_id).await?,
+            (Op::Browse, _) => _ = api.cart().await?,
+            (Op::Checkout, _) => {
+                match self.step % 3 {
+                    0 => _ = api.purchase(&card()).await?,
+                    1 => _ = api.add_to_cart(item, 1).await?,
+                    _ => _ = api.cart().await?,
+                }
+                self.step += 1;
+            }
+            _ => {
+                self.step += 1;
+                match self.step % 2 {
+                    1 => _ = api.add_to_cart(item, 1).await?,
+                    _ => _ = api.remove_from_cart(item, Some(1)).await?,
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Client for Seller {
+    async fn call(&mut self) -> Result<(), Failure> {
+        match random_range(0..10) {
+            0..4 => self.item = list(&self.api, self.name_bytes).await?,
+            4..8 => _ = self.api.change_price(self.item, Cents(price_cents())).await?,
+            _ => _ = self.api.items(&Page::default()).await?,
+        }
+        Ok(())
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Failure::new(match error {
+            Error::Refused { code, .. } => code,
+            Error::Unavailable(_) => "unavailable".into(),
+            Error::OutcomeUnknown(_) => "outcome unknown".into(),
+            Error::BadAnswer(_) => "bad answer".into(),
+            Error::Configuration(why) => why,
+        })
+    }
+}

@@ -1,0 +1,125 @@
+//! The description of a workload, and the random values that its clients send.
+
+use anyhow::Result;
+use clap::ValueEnum;
+use futures::{StreamExt, TryStreamExt, stream};
+use rand::random_range;
+
+use super::market::Market;
+
+/// The default size of an item name: the longest allowed, in ASCII.
+pub const NAME_BYTES: usize = agora_proto::limits::ITEM_NAME_CHARS;
+pub const NAME_BYTES_MAX: usize = 4 * NAME_BYTES;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Target {
+    /// The customer database nodes, bypassing the frontends.
+    Customer,
+    /// The product database nodes, bypassing the frontends.
+    Product,
+    /// The frontends, over REST.
+    Rest,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Op {
+    /// Cart updates (customer, rest) or price updates (product), each durable on a majority before it is
+    /// acknowledged.
+    Write,
+    /// Linearizable reads: of a cart (customer), of an item (product, rest).
+    Read,
+    /// Four reads for each write.
+    Mixed,
+    /// Searches by keyword (product, rest).
+    Search,
+    /// Browsing: search, and read items, seller ratings and the cart (rest).
+    Browse,
+    /// Buying: add a unit to the cart, read the cart, pay (rest).
+    Checkout,
+    /// Selling: list items, change prices, read own items (rest; product, without the reads).
+    Listing,
+}
+
+impl Target {
+    pub fn offers(self, op: Op) -> bool {
+        match op {
+            Op::Write | Op::Read | Op::Mixed => true,
+            Op::Search | Op::Listing => self != Target::Customer,
+            Op::Browse | Op::Checkout => self == Target::Rest,
+        }
+    }
+}
+
+impl Op {
+    /// The kind of the next call: `Mixed` becomes a read or a write.
+    pub fn draw(self) -> Op {
+        match self {
+            Op::Mixed if random_range(0..5) == 0 => Op::Write,
+            Op::Mixed => Op::Read,
+            op => op,
+        }
+    }
+}
+
+#[derive(Clone)]
+pub struct Workload {
+    pub target: Target,
+    /// One that the target [offers](Target::offers).
+    pub op: Op,
+    pub clients: usize,
+    /// Connections to each database node, shared by the clients.
+    pub connections: usize,
+    /// The index of the only database node to call.
+    pub only_node: Option<usize>,
+    pub name_bytes: usize,
+    /// Items shared by all product clients. Without it, each lists a few of its own.
+    pub market: Option<Market>,
+}
+
+impl Workload {
+    pub fn writes(target: Target, clients: usize, connections: usize) -> Self {
+        let (only_node, market) = (None, None);
+        Workload { target, op: Op::Write, clients, connections, only_node, name_bytes: NAME_BYTES, market }
+    }
+}
+
+/// Runs setup calls, at most `limit` at a time.
+pub async fn concurrently<T>(
+    limit: usize,
+    calls: impl Iterator<Item: Future<Output = Result<T>>>,
+) -> Result<Vec<T>> {
+    stream::iter(calls).buffer_unordered(limit).try_collect().await
+}
+
+/// A random name of this size. Beyond [`NAME_BYTES`] it uses multi-byte characters.
+pub fn item_name(bytes: usize) -> String {
+    const FIRST_OF_WIDTH: [char; 4] = ['a', 'à', '一', '𠀀'];
+    let bytes = bytes.clamp(1, NAME_BYTES_MAX);
+    let characters = bytes.min(NAME_BYTES);
+    let character = |index| {
+        let first = FIRST_OF_WIDTH[(bytes + index) / characters - 1];
+        (first..).nth(random_range(0..16)).unwrap_or(first)
+    };
+    (0..characters).map(character).collect()
+}
+
+pub fn unique_name() -> String {
+    uuid::Uuid::new_v4().simple().to_string()
+}
+
+pub fn price_cents() -> u64 {
+    random_range(100..10_000)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_have_the_requested_size_within_the_character_limit() {
+        for name_bytes in 1..=NAME_BYTES_MAX {
+            let name = item_name(name_bytes);
+            assert_eq!((name.len(), name.chars().count()), (name_bytes, name_bytes.min(32)), "{name}");
+        }
+    }
+}

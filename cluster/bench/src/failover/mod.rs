@@ -1,0 +1,9 @@
+//! How long writes stop when the sequencer or the leader fails: outright in `crash`, partly in `gray`.
+
+mod crash;
+mod gray;
+mod group;
+mod writers;
+
+pub use crash::FailoverArgs;
+pub use gray::GrayArgs;

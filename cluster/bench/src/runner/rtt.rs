@@ -1,0 +1,88 @@
+//! The emulated round-trip time between database nodes.
+
+use std::str::FromStr;
+use std::time::Duration;
+use std::{fmt, io};
+
+use agora_launcher::StartOptions;
+use agora_workload::network::{Cut, Direction, Flow, Network};
+use serde::{Deserialize, Serialize};
+
+const MAX_MS: f64 = 1000.0;
+
+/// In milliseconds. Zero is plain loopback, without proxies.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Rtt(f64);
+
+impl Rtt {
+    pub fn is_zero(&self) -> bool {
+        self.0 == 0.0
+    }
+
+    pub fn duration(self) -> Duration {
+        Duration::from_secs_f64(self.0 / 1e3)
+    }
+
+    /// A suffix for a report's heading.
+    pub fn label(self) -> String {
+        if self.is_zero() { String::new() } else { format!(", RTT {self} ms") }
+    }
+
+    /// Routes the links within each group through delaying proxies. Only addresses change, so this works
+    /// with any build.
+    pub async fn emulate(self, options: &mut StartOptions) -> io::Result<Option<Network>> {
+        if self.is_zero() {
+            return Ok(None);
+        }
+        let (network, views) = Network::within_groups(&options.file).await?;
+        let one_way = Flow::Delayed(self.duration() / 2);
+        for (name, proxied) in views {
+            network.inflict(Cut::of(&name, Direction::Both, one_way));
+            let view = options.views.entry(name).or_insert_with(|| options.file.clone());
+            (view.customer, view.product) = (proxied.customer, proxied.product);
+        }
+        Ok(Some(network))
+    }
+}
+
+impl FromStr for Rtt {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let ms = text.parse().ok().filter(|ms| (0.0..=MAX_MS).contains(ms));
+        ms.map(Rtt).ok_or_else(|| format!("expected milliseconds from 0 to {MAX_MS}, like 10 or 0.5"))
+    }
+}
+
+impl fmt::Display for Rtt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use agora_admin::Ports;
+
+    use super::*;
+
+    #[test]
+    fn only_milliseconds_in_range_parse() {
+        assert_eq!("0.5".parse(), Ok(Rtt(0.5)));
+        for wrong in ["", "-1", "NaN", "inf", "1001", "10ms"] {
+            assert!(wrong.parse::<Rtt>().is_err(), "{wrong}");
+        }
+    }
+
+    #[tokio::test]
+    async fn only_database_nodes_are_proxied_and_they_keep_their_own_settings() {
+        let mut options = StartOptions::standard("data", Ports::Free).unwrap();
+        let mut slow = options.file.clone();
+        slow.links.delay_ms_max = 25;
+        options.views.insert("customer-1".into(), slow);
+        let _network = Rtt(10.0).emulate(&mut options).await.unwrap();
+        let slow = &options.views["customer-1"];
+        assert_eq!((options.views.len(), slow.links.delay_ms_max), (10, 25));
+        assert_ne!(slow.customer[1], options.file.customer[1]);
+    }
+}
