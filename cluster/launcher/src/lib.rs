@@ -3,10 +3,11 @@
 //! [`Cluster`] starts, signals and stops them. Other programs reach it through a control socket, with
 //! [`RunningCluster`] or [`call`].
 //!
-//! The crate links no server. It re-executes the current program under a server's name, so that program's
+//! A child re-executes the current program under a server's name, so that program's
 //! `main` must call `agora_cluster::dispatch` first.
 
 mod cluster;
+mod console;
 mod control;
 mod cores;
 mod logs;

@@ -11,7 +11,7 @@ use anyhow::Context;
 use clap::Args;
 use tokio_util::sync::CancellationToken;
 
-use crate::console::{LocalLauncher, Source};
+use crate::console::Source;
 
 #[derive(Debug, Args)]
 pub struct WebArgs {
@@ -50,12 +50,7 @@ async fn serve(
     let Endpoints { buyer, seller, .. } = cluster.endpoints();
     let [buy, sell] = [&buyer, &seller].map(|urls| urls.first().cloned().unwrap_or_default());
     let shop = Shop::open(seller, buyer, Profile::Demo).await.context("can't stock the shop")?;
-    let mode = Mode::Demo {
-        launcher: Arc::new(LocalLauncher(cluster.clone())),
-        network,
-        shop,
-        customers: args.customers,
-    };
+    let mode = Mode::Demo { launcher: Arc::new(cluster.clone()), network, shop, customers: args.customers };
     let console = Source::Launcher(cluster.clone()).serve(args.console_port.unwrap_or(0), mode).await?;
     out::line(&format!("{} processes are ready, and the shop is stocked.\n", cluster.names().len()));
     let data = cluster.file().data.display().to_string();

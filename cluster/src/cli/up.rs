@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use crate::cli::events;
 use crate::cli::request::print_progress;
 use crate::cli::target::DEFAULT_DATA;
-use crate::console::{LocalLauncher, Source, check_port};
+use crate::console::{Source, check_port};
 
 /// Generous, because large databases load slowly and other machines are started separately.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(600);
@@ -85,7 +85,7 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
             () = stop.cancelled() => return Ok(()),
         };
         // Only now, so that it can't take a port that a process is about to bind.
-        let mode = Mode::Operate(Arc::new(LocalLauncher(cluster.clone())));
+        let mode = Mode::Operate(Arc::new(cluster.clone()));
         let console = Source::Launcher(cluster.clone()).serve(args.console_port.unwrap_or(0), mode).await?;
         was_ready = true;
         supervise(&cluster, events::print);
