@@ -1,4 +1,4 @@
-//! One call on its way through its attempts: what is known of its fate, and how long to wait before the next.
+//! The retry state of one call: whether it may have taken effect, and the backoff before the next attempt.
 
 use std::borrow::Cow;
 use std::pin::Pin;
@@ -15,35 +15,33 @@ use crate::error::CallError;
 use crate::node::Node;
 use crate::pipeline::{Failed, Sent};
 
-/// Pauses after "overloaded" double up to this.
-const OVERLOAD_PAUSE_MOST: Duration = Duration::from_secs(1);
+/// Cap on the exponential backoff after an overload.
+const OVERLOAD_BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// What a call is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Command,
     Query,
 }
 
-/// What a caller wants when the database has too much under way.
+/// What a call does when the database is overloaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OnOverload {
-    /// To be told at once: somebody else waits for the answer, and decides.
-    Tell,
-    /// To have it waited out until the deadline.
-    WaitOut,
+    /// Return the error, so that backpressure reaches the end client.
+    FailFast,
+    /// Back off and retry until the deadline.
+    Retry,
 }
 
-/// Whether another node may have room for a call when one has none.
+/// Whether another node could take a call that an overloaded one rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Elsewhere {
-    /// One that is well.
-    Somebody,
-    /// None, or it would only pass the call on to the same leader.
-    Nobody,
+pub(crate) enum Fallback {
+    OtherNode,
+    /// No other node is healthy, or it would only forward the call to the same leader.
+    None,
 }
 
-/// Attempts that have taken too long. Each of them may be answered yet, and a repeat would get the same answer.
+/// Attempts that timed out or were hedged. They stay in flight, since a retry would get the same response.
 #[derive(Default)]
 pub(crate) struct Late {
     in_flight: Mutex<Vec<Sent>>,
@@ -68,9 +66,10 @@ impl Late {
         attempts.in_doubt = attempts.in_doubt.saturating_sub(self.refused.swap(0, Ordering::Relaxed));
     }
 
-    /// The first response to one of them that counts; waits for ever if none comes. That one failed says nothing of the call.
+    /// The first late response that `counts`. Pends forever without one: a failed attempt does not fail the
+    /// call.
     ///
-    /// Whoever adds an attempt has waited for it in the task that waits here.
+    /// [`Late::add`] wakes nobody, so this task must already have polled the added attempt.
     pub(crate) async fn response(&self, counts: impl Fn(&Bytes) -> bool) -> Bytes {
         std::future::poll_fn(|context| {
             let mut response = Poll::Pending;
@@ -92,23 +91,22 @@ impl Late {
     }
 }
 
-/// One call on its way through its attempts.
 pub(crate) struct Attempts {
     pub(crate) kind: Kind,
     pub(crate) on_overload: OnOverload,
     pub(crate) deadline: Instant,
-    /// How many attempts left open whether the call took effect.
+    /// Attempts that may have taken effect.
     in_doubt: usize,
-    /// When the last attempt that was left early would have timed out.
+    /// When the last hedged attempt would have timed out.
     pub(crate) hedged_until: Option<Instant>,
     overloads: u32,
     failures: u32,
     pub(crate) just_failed: Option<usize>,
-    /// The nodes that have left it open what became of the call: mostly they did not answer in time, and would take as long again.
+    /// Nodes that left the outcome unknown, usually by a timeout that a retry there would hit again.
     pub(crate) silent: Vec<usize>,
-    /// What to tell if no attempt succeeds.
+    /// The cause to report if no attempt succeeds.
     last: Cow<'static, str>,
-    /// Made when the first one is needed.
+    /// Allocated on first use.
     pauses: Option<Box<ExponentialBackoff>>,
 }
 
@@ -129,27 +127,27 @@ impl Attempts {
         }
     }
 
-    /// Decides what becomes of a call that a node has no room for. Ok: it is to be sent again.
+    /// Handles an overloaded node. `Ok` means retry.
     ///
-    /// A caller who wants to be told is told, after one more node was asked if `elsewhere` there is one. But while an earlier
-    /// attempt may have taken effect there is nothing to tell, and only a repeat finds out: then it is waited out all the same.
+    /// A fail-fast call tries at most one other node. But if an earlier attempt may have taken effect,
+    /// `Overloaded` would wrongly mean "not applied", so the call backs off and retries to learn the outcome.
     pub(crate) async fn overloaded(
         &mut self,
         index: usize,
         retry_after: Duration,
-        elsewhere: Elsewhere,
+        fallback: Fallback,
     ) -> Result<(), CallError> {
         let in_doubt = self.is_in_doubt();
         self.overloads += 1;
-        if self.on_overload == OnOverload::Tell && !in_doubt {
-            if self.overloads > 1 || elsewhere == Elsewhere::Nobody {
+        if self.on_overload == OnOverload::FailFast && !in_doubt {
+            if self.overloads > 1 || fallback == Fallback::None {
                 return Err(CallError::Overloaded { retry_after });
             }
             self.just_failed = Some(index);
             return Ok(());
         }
         let doubled = retry_after.saturating_mul(1 << (self.overloads - 1).min(10));
-        let pause = doubled.min(OVERLOAD_PAUSE_MOST.max(retry_after)).mul_f64(rand::random_range(0.75..1.5));
+        let pause = doubled.min(OVERLOAD_BACKOFF_MAX.max(retry_after)).mul_f64(rand::random_range(0.75..1.5));
         let again_at = Instant::now() + pause;
         if again_at >= self.deadline {
             return Err(if in_doubt {
@@ -162,7 +160,7 @@ impl Attempts {
         Ok(())
     }
 
-    /// Notes what happened. Once every node has had its chance, each further attempt waits a little.
+    /// Records a failed attempt. Backs off once there have been as many failures as nodes.
     pub(crate) async fn failed(&mut self, index: usize, node: &Node, failed: Failed, nodes: usize) {
         let why = match failed {
             Failed::NotSent => format!("{} can't be reached", node.name),

@@ -1,4 +1,4 @@
-//! The face of a group for its callers: execute, query, status.
+//! The client of one database group: commands, queries and status.
 
 use std::marker::PhantomData;
 use std::net::SocketAddr;
@@ -21,12 +21,13 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::attempts::{Attempts, Elsewhere, Kind, Late, OnOverload};
+use crate::address_book;
+use crate::attempts::{Attempts, Fallback, Kind, Late, OnOverload};
+use crate::connection;
+use crate::connector::Connector;
 use crate::detector;
 use crate::error::CallError;
-use crate::keeper::{self, Connector};
 use crate::leader::{self, Leader};
-use crate::moved;
 use crate::node::{Health, Node};
 use crate::nodes::Nodes;
 use crate::options::Options;
@@ -34,29 +35,28 @@ use crate::pipeline::{Failed, Outcome, Pipeline};
 use crate::routing::choose;
 use crate::schema::{self, Commands, Schema};
 
-/// How long callers are asked to stay away when this client has too much under way.
+/// The retry delay suggested when this client is at its own in-flight limit.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
-/// So many calls in a row go to one node before the next one has its turn. Calls that are made at the same time then travel
-/// together, and what they cost on the way (messages, slots, confirmations, wake-ups) is shared among them.
-const IN_A_ROW: usize = 64;
+/// Consecutive calls sent to one node in round-robin. Concurrent calls then form a batch, and share messages,
+/// slots, ReadIndex rounds and wake-ups.
+const BATCH_CALLS: usize = 64;
 
-/// With no more calls under way than this the nodes do not share the work, but take turns: one has all of it for a while. Which one
-/// the clock tells, so that all clients ask the same, and what their calls cost on the way is shared among them, too. Where
-/// clocks differ, less is shared, and nothing else.
-const FEW: usize = 64;
-const TURN: Duration = Duration::from_millis(200);
+/// Up to this many calls in flight, one node gets all of them for a [`TIME_SLICE`]. The wall clock picks the
+/// node, so that the calls of all clients are batched together. Clock skew only costs batching.
+const LOW_LOAD_CALLS: usize = 64;
+const TIME_SLICE: Duration = Duration::from_millis(200);
 
-/// So many queries the leader of a group that has one answers alone: others would have to ask it first.
-const LEADERS_SHARE: usize = 32;
+/// Up to this many calls in flight, queries go to the leader, which saves a follower's ReadIndex round trip.
+const LEADER_READS_MAX: usize = 32;
 
-/// A database group. Cheap to clone; the connections close when the last clone is gone.
+/// A client of one database group. Cheap to clone; the connections close when the last clone is dropped.
 ///
-/// It connects at the first call, on the runtime of that call, unless it is [told to](Database::start) before. It must not outlive
-/// that runtime.
+/// It connects on the runtime of its first call, or of [`Database::start`], and must not outlive that
+/// runtime.
 ///
-/// When the nodes have too much under way, a call fails at once, so that whoever waits for it can be told to come back. A
-/// caller that has begun something, and would have to leave it half done, uses a [`patient`](Database::patient) one.
+/// Calls fail fast when the nodes are overloaded. Use [`Database::patient`] for work that must not be left
+/// half done.
 pub struct Database<S> {
     group: Arc<Group>,
     on_overload: OnOverload,
@@ -70,9 +70,9 @@ impl<S> Clone for Database<S> {
 }
 
 impl<S: Schema> Database<S> {
-    /// A client of these nodes, by name and address. Never fails: nodes that are down are tried until they are up. Of the
-    /// product group it learns who was added and who was removed, and of the customer group who has moved, unless it is to ask one
-    /// node only.
+    /// Creates a client of these nodes, given by name and address. Nodes that are down are redialed in the
+    /// background. Unless [`Options::only_node`] is set, it follows the product group's membership and the
+    /// customer group's address changes.
     pub fn connect(nodes: Vec<(String, SocketAddr)>, options: Options) -> Self {
         Self::connect_with(nodes, options, Dialer::default())
     }
@@ -84,37 +84,36 @@ impl<S: Schema> Database<S> {
         let group = Group {
             database: S::DATABASE,
             commands: S::COMMANDS,
-            is_remembered: schema::is_remembered::<S>,
+            is_deduplicated: schema::is_deduplicated::<S>,
             nodes: Arc::new(Nodes::new(nodes, options.moves.clone())),
             calls: Semaphore::new(options.calls_max.min(Semaphore::MAX_PERMITS)),
             connector: Connector { dialer, timeout: options.connect_timeout },
             options,
             leader: Arc::new(Leader::unknown()),
-            turn: AtomicUsize::new(rand::random_range(0..1024 * IN_A_ROW)),
-            came_up: Arc::new(Notify::new()),
+            turn: AtomicUsize::new(rand::random_range(0..1024 * BATCH_CALLS)),
+            connected: Arc::new(Notify::new()),
             sessions: SessionPool::shared(),
             started: OnceLock::new(),
         };
-        Database { group: Arc::new(group), on_overload: OnOverload::Tell, schema: PhantomData }
+        Database { group: Arc::new(group), on_overload: OnOverload::FailFast, schema: PhantomData }
     }
 
-    /// Connects now, on this runtime, so that calls can come from others.
+    /// Connects now, on the current runtime, so that calls can come from other runtimes.
     pub fn start(&self) {
         self.group.start();
     }
 
-    /// The same group over the same connections, for calls that wait until their deadline for an overloaded database to have
-    /// room again, with growing pauses.
+    /// A handle on the same connections whose calls retry an overloaded database, with exponential backoff,
+    /// until their deadline.
     #[must_use]
     pub fn patient(&self) -> Self {
-        Database { on_overload: OnOverload::WaitOut, ..self.clone() }
+        Database { on_overload: OnOverload::Retry, ..self.clone() }
     }
 
-    /// Changes the state, and returns the database's response. Repeats the command at other nodes until the deadline; its
-    /// idempotency key makes that safe.
+    /// Executes a command. Retries at other nodes until the deadline, which the idempotency key makes safe.
     ///
     /// # Errors
-    /// See [`CallError`]. Only `OutcomeUnknown` leaves open whether the command took effect.
+    /// See [`CallError`]. Only after `OutcomeUnknown` may the command have taken effect.
     pub async fn execute(
         &self,
         command: &S::Command,
@@ -163,7 +162,7 @@ impl<S: Schema> Database<S> {
             .map_err(|error| CallError::OutcomeUnknown(format!("the node's response can't be read: {error}")))
     }
 
-    /// Asks the database, linearizably. Repeats the query at other nodes until the deadline.
+    /// Runs a linearizable query. Retries at other nodes until the deadline.
     ///
     /// # Errors
     /// See [`CallError`]; never `OutcomeUnknown`.
@@ -175,7 +174,7 @@ impl<S: Schema> Database<S> {
         self.query_as(query, deadline).await
     }
 
-    /// The same for who needs only some fields of the response, which are those of `R`.
+    /// [`Database::query`], decoding only the fields that `R` has.
     ///
     /// # Errors
     /// Those of [`Database::query`].
@@ -190,8 +189,9 @@ impl<S: Schema> Database<S> {
             .map_err(|error| CallError::Unavailable(format!("the node's response can't be read: {error}")))
     }
 
-    /// What one node, by its index, says of itself; with the checksum of its whole state, if asked for. Indexes are those of the
-    /// nodes that this client was made with, and the next ones, or those of removed nodes, for nodes that were added.
+    /// The status of one node, optionally with the checksum of its state. Nodes are indexed in the order
+    /// given to the constructor. One that joins later takes the index of a removed node, or else the next
+    /// one.
     ///
     /// # Errors
     /// `Unavailable`: there is no such node, or it did not answer in time.
@@ -199,7 +199,7 @@ impl<S: Schema> Database<S> {
         self.group.status(node, StatusRequest { checksum, checksum_at: 0 }).await
     }
 
-    /// The leader's index, if the group has one and it is known just now. A hint.
+    /// The index of the presumed leader, if any. It may be stale.
     pub fn leader(&self) -> Option<usize> {
         self.group.leader.index()
     }
@@ -208,31 +208,32 @@ impl<S: Schema> Database<S> {
 struct Group {
     database: &'static str,
     commands: Commands,
-    is_remembered: fn(&Bytes) -> bool,
+    is_deduplicated: fn(&Bytes) -> bool,
     nodes: Arc<Nodes>,
     options: Options,
     connector: Connector,
-    /// A permit for each call under way.
+    /// A permit for each call in flight.
     calls: Semaphore,
     leader: Arc<Leader>,
-    /// Counts calls, so that nodes share them when there are many.
+    /// The round-robin counter.
     turn: AtomicUsize,
-    came_up: Arc<Notify>,
+    connected: Arc<Notify>,
     sessions: SessionPool,
-    /// Ends the background tasks when the last clone is gone; set with the first call.
+    /// Stops the background tasks on drop.
     started: OnceLock<DropGuard>,
 }
 
 impl Group {
-    /// What is seldom waited for on the way is in boxes: thousands of calls are under way, each as large as the largest of its waits.
+    /// The futures of rare paths are boxed: thousands of calls are in flight, each as large as its largest
+    /// state.
     async fn call(&self, body: Bytes, attempts: &mut Attempts) -> Result<Bytes, CallError> {
         if body.len() > COMMAND_BYTES {
             return Err(CallError::Malformed(format!(
-                "{} bytes, but {COMMAND_BYTES} are the most",
+                "{} bytes, but the limit is {COMMAND_BYTES}",
                 body.len()
             )));
         }
-        let _permit = self.place(attempts).await?;
+        let _permit = self.permit(attempts).await?;
         self.start();
         let (late, kind) = (Late::default(), attempts.kind);
         let span = Span::client(|| format!("{} {kind:?}", self.database));
@@ -240,7 +241,7 @@ impl Group {
             Some(parent) => agora_proto::traceparent::prepend(parent, &body),
             None => body,
         };
-        let counts = |response: &Bytes| kind == Kind::Query || (self.is_remembered)(response);
+        let counts = |response: &Bytes| kind == Kind::Query || (self.is_deduplicated)(response);
         tokio::select! {
             biased;
             response = late.response(counts) => Ok(response),
@@ -248,7 +249,6 @@ impl Group {
         }
     }
 
-    /// Asks one node after the other.
     async fn try_nodes(&self, body: Bytes, attempts: &mut Attempts, late: &Late) -> Result<Bytes, CallError> {
         loop {
             let Some((index, node, began)) = self.node_for(attempts).await else {
@@ -257,8 +257,9 @@ impl Group {
             match self.attempt(&node, began, body.clone(), attempts, late).await {
                 Ok(response) => {
                     node.answered();
-                    // A response that is not remembered tells nothing of an earlier attempt, which may have taken effect.
-                    if attempts.is_in_doubt() && !(self.is_remembered)(&response) {
+                    // A response outside the deduplication table says nothing about an earlier attempt, which
+                    // may have taken effect.
+                    if attempts.is_in_doubt() && !(self.is_deduplicated)(&response) {
                         Box::pin(late.settle(attempts)).await;
                         if attempts.is_in_doubt() {
                             return Err(attempts.give_up());
@@ -268,59 +269,61 @@ impl Group {
                 }
                 Err(Failed::Malformed(why)) => return Err(CallError::Malformed(why)),
                 Err(Failed::Overloaded(retry_after)) => {
-                    let elsewhere = self.elsewhere(index, attempts);
-                    if let Err(error) = Box::pin(attempts.overloaded(index, retry_after, elsewhere)).await {
+                    let fallback = self.fallback(index, attempts);
+                    if let Err(error) = Box::pin(attempts.overloaded(index, retry_after, fallback)).await {
                         Box::pin(late.settle(attempts)).await;
                         return Err(error);
                     }
                 }
                 Err(failed) => {
                     node.failed(began, Instant::now());
-                    self.leader.doubt(index);
+                    self.leader.invalidate(index);
                     Box::pin(attempts.failed(index, &node, failed, self.nodes.all().len())).await;
                 }
             }
         }
     }
 
-    /// A place among the calls under way.
-    async fn place(&self, attempts: &Attempts) -> Result<SemaphorePermit<'_>, CallError> {
-        let mut place = self.calls.try_acquire().ok();
-        if place.is_none() && attempts.on_overload == OnOverload::WaitOut {
-            place =
+    async fn permit(&self, attempts: &Attempts) -> Result<SemaphorePermit<'_>, CallError> {
+        let mut permit = self.calls.try_acquire().ok();
+        if permit.is_none() && attempts.on_overload == OnOverload::Retry {
+            permit =
                 Box::pin(timeout_at(attempts.deadline, self.calls.acquire())).await.ok().and_then(Result::ok);
         }
-        place.ok_or(CallError::Overloaded { retry_after: RETRY_AFTER })
+        permit.ok_or(CallError::Overloaded { retry_after: RETRY_AFTER })
     }
 
-    fn under_way(&self) -> usize {
+    fn in_flight(&self) -> usize {
         self.options.calls_max.saturating_sub(self.calls.available_permits())
     }
 
-    /// Whether it makes sense to ask another node at once when this one has no room.
-    fn elsewhere(&self, index: usize, attempts: &Attempts) -> Elsewhere {
-        let bound = self.options.only_node.is_some()
+    fn fallback(&self, index: usize, attempts: &Attempts) -> Fallback {
+        let is_pinned = self.options.only_node.is_some()
             || attempts.kind == Kind::Command && self.commands == Commands::ToTheLeader;
         let now = Instant::now();
-        let is_well = |(other, node): (usize, &Arc<Node>)| other != index && node.health(now) == Health::Good;
-        if !bound && self.nodes.all().iter().enumerate().any(is_well) {
-            Elsewhere::Somebody
+        let is_healthy =
+            |(other, node): (usize, &Arc<Node>)| other != index && node.health(now) == Health::Good;
+        if !is_pinned && self.nodes.all().iter().enumerate().any(is_healthy) {
+            Fallback::OtherNode
         } else {
-            Elsewhere::Nobody
+            Fallback::None
         }
     }
 
-    /// The node to ask next, and what time it is; waits for one to be connected if none is. None: the deadline has passed.
+    /// The next node to try and the current time. Waits for a connection if there is none; `None` at the
+    /// deadline.
     async fn node_for(&self, attempts: &Attempts) -> Option<(usize, Arc<Node>, Instant)> {
         let preferred = match (attempts.kind, self.commands) {
             (Kind::Command, Commands::ToTheLeader) => self.leader.index(),
-            (Kind::Query, Commands::ToTheLeader) if self.under_way() <= LEADERS_SHARE => self.leader.index(),
+            (Kind::Query, Commands::ToTheLeader) if self.in_flight() <= LEADER_READS_MAX => {
+                self.leader.index()
+            }
             _ => None,
         };
         let turn = self.turn();
         loop {
-            // Listen first and look then, or a node that comes up in between would be missed.
-            let came_up = self.came_up.notified();
+            // Subscribe before checking, so as not to miss a node that connects in between.
+            let connected = self.connected.notified();
             let now = Instant::now();
             if now >= attempts.deadline {
                 return None;
@@ -328,17 +331,17 @@ impl Group {
             if let Some((index, node)) = self.choose(now, turn, preferred, attempts) {
                 return Some((index, node, now));
             }
-            Box::pin(timeout_at(attempts.deadline, came_up)).await.ok()?;
+            Box::pin(timeout_at(attempts.deadline, connected)).await.ok()?;
         }
     }
 
-    /// Whose turn it is.
+    /// The position in the rotation over the nodes.
     fn turn(&self) -> usize {
-        if self.under_way() > FEW {
-            return self.turn.fetch_add(1, Ordering::Relaxed) / IN_A_ROW;
+        if self.in_flight() > LOW_LOAD_CALLS {
+            return self.turn.fetch_add(1, Ordering::Relaxed) / BATCH_CALLS;
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        (now.as_millis() / TURN.as_millis()) as usize
+        (now.as_millis() / TIME_SLICE.as_millis()) as usize
     }
 
     fn choose(
@@ -372,12 +375,12 @@ impl Group {
             Kind::Command => call::Body::Command(body),
             Kind::Query => call::Body::Query(body),
         };
-        // Those that were refused or broke off are no sign that nodes need more time.
+        // Only timeouts suggest that nodes need longer; rejections and broken streams do not.
         let doublings = attempts.silent.len().saturating_sub(1).min(10);
-        let patience = self.options.attempt_timeout.saturating_mul(1 << doublings);
+        let timeout = self.options.attempt_timeout.saturating_mul(1 << doublings);
         let until = match self.options.only_node {
             Some(_) => attempts.deadline,
-            None => attempts.deadline.min(now + patience),
+            None => attempts.deadline.min(now + timeout),
         };
         let mut sent = Arc::clone(&pipeline).send(body, until).await?;
         // Most calls end here, without touching the detector.
@@ -406,7 +409,7 @@ impl Group {
         loop {
             pipeline.liveness.until_silent().await;
             let (all, now) = (self.nodes.all(), Instant::now());
-            let members = all.iter().filter(|node| !node.was_let_go()).count();
+            let members = all.iter().filter(|node| !node.is_removed()).count();
             let responsive = all.iter().filter(|node| node.health(now) > Health::Silent).count();
             if 2 * responsive >= members && unanswered.len() < members / 2 {
                 return;
@@ -420,9 +423,9 @@ impl Group {
             return Err(CallError::Unavailable(format!("the {} group has no node {index}", self.database)));
         };
         let channel = node.channel(&self.connector).map_err(CallError::Unavailable)?;
-        let patience = self.options.status_timeout * if request.checksum { 30 } else { 1 };
+        let timeout = self.options.status_timeout * if request.checksum { 30 } else { 1 };
         let mut client = DatabaseClient::new(channel);
-        match tokio::time::timeout(patience, client.status(request)).await {
+        match tokio::time::timeout(timeout, client.status(request)).await {
             Ok(Ok(reply)) => Ok(reply.into_inner()),
             Ok(Err(status)) => Err(CallError::Unavailable(status.message().to_owned())),
             Err(_) => Err(CallError::Unavailable("no answer in time".into())),
@@ -433,32 +436,32 @@ impl Group {
     fn start(&self) {
         self.started.get_or_init(|| {
             let stop = CancellationToken::new();
-            let (came_up, kept_until) = (Arc::clone(&self.came_up), stop.clone());
+            let (connected, stop_streams) = (Arc::clone(&self.connected), stop.clone());
             let (connector, attempt_timeout) = (self.connector.clone(), self.options.attempt_timeout);
-            let keep = move |node: Arc<Node>| {
-                tokio::spawn(keeper::keep(
+            let connect = move |node: Arc<Node>| {
+                tokio::spawn(connection::maintain(
                     node,
                     connector.clone(),
                     attempt_timeout,
-                    Arc::clone(&came_up),
-                    kept_until.clone(),
+                    Arc::clone(&connected),
+                    stop_streams.clone(),
                 ));
             };
             let all = self.nodes.all();
-            let asked = all
+            let selected = all
                 .iter()
                 .enumerate()
                 .filter(|(index, _)| self.options.only_node.is_none_or(|only| only == *index));
-            asked.for_each(|(_, node)| keep(Arc::clone(node)));
+            selected.for_each(|(_, node)| connect(Arc::clone(node)));
             let nodes = Arc::clone(&self.nodes);
             match self.commands {
                 _ if self.options.only_node.is_some() => {}
                 Commands::ToTheLeader => {
                     let leader = Arc::clone(&self.leader);
-                    tokio::spawn(leader::watch(leader, nodes, self.connector.clone(), keep, stop.clone()));
+                    tokio::spawn(leader::watch(leader, nodes, self.connector.clone(), connect, stop.clone()));
                 }
                 Commands::ToAnyNode => {
-                    tokio::spawn(moved::watch(nodes, self.connector.clone(), keep, stop.clone()));
+                    tokio::spawn(address_book::watch(nodes, self.connector.clone(), connect, stop.clone()));
                 }
             }
             stop.drop_guard()
@@ -467,7 +470,7 @@ impl Group {
 }
 
 #[cfg(test)]
-mod silence_tests;
+mod hedging_tests;
 
 #[cfg(test)]
 mod tests {
@@ -481,12 +484,12 @@ mod tests {
     /// What a scripted node does with a call.
     enum Act {
         Fail(failure::Kind),
-        BreakTheStream,
-        SaySilent,
+        BreakStream,
+        Ignore,
         AnswerAfter(Duration),
     }
 
-    /// Has a node that is nowhere reached all the same.
+    /// Attaches an in-memory stream to a node.
     fn connect(node: &Node) -> (Arc<Pipeline>, Receiver<Call>) {
         let (pipeline, calls) = Pipeline::new();
         let pipeline = Arc::new(pipeline);
@@ -494,11 +497,11 @@ mod tests {
         (pipeline, calls)
     }
 
-    /// A client of so many nodes that act by a script, which is told how many calls a node had before. There are no connections,
-    /// so that time passes on the test's clock only.
+    /// A client of scripted nodes. The script gets the number of earlier calls to the node. Without sockets,
+    /// only virtual time passes.
     fn client_of(nodes: usize, script: fn(usize) -> Act) -> Database<Customer> {
-        let nowhere = |n| (format!("node-{n}"), SocketAddr::from(([127, 0, 0, 1], 1)));
-        let database = Database::connect((0..nodes).map(nowhere).collect(), Options::default());
+        let unreachable = |n| (format!("node-{n}"), SocketAddr::from(([127, 0, 0, 1], 1)));
+        let database = Database::connect((0..nodes).map(unreachable).collect(), Options::default());
         for node in database.group.nodes.all().iter() {
             let node = Arc::clone(node);
             let (mut pipeline, mut calls) = connect(&node);
@@ -512,11 +515,11 @@ mod tests {
                             let body = Some(reply::Body::Failure(failure));
                             pipeline.complete(Reply { id: call.id, body });
                         }
-                        Act::BreakTheStream => {
+                        Act::BreakStream => {
                             pipeline.close();
                             (pipeline, calls) = connect(&node);
                         }
-                        Act::SaySilent => {}
+                        Act::Ignore => {}
                         Act::AnswerAfter(time) => {
                             let pipeline = Arc::clone(&pipeline);
                             tokio::spawn(async move {
@@ -534,28 +537,28 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn no_time_passes_between_a_nodes_overload_and_the_callers_being_told() {
+    async fn overload_fails_a_call_without_backoff() {
         let database = client_of(2, |_| Act::Fail(failure::Kind::Overloaded));
         let began = Instant::now();
         let deadline = began + Duration::from_secs(200);
         for _ in 0..100 {
-            let told = database.execute(&customer::Command::default(), deadline.into()).await;
-            assert_eq!(told, Err(CallError::Overloaded { retry_after: Duration::from_secs(60) }));
-            let told = database.query(&customer::Query::default(), deadline.into()).await;
-            assert_eq!(told, Err(CallError::Overloaded { retry_after: Duration::from_secs(60) }));
+            let outcome = database.execute(&customer::Command::default(), deadline.into()).await;
+            assert_eq!(outcome, Err(CallError::Overloaded { retry_after: Duration::from_secs(60) }));
+            let outcome = database.query(&customer::Query::default(), deadline.into()).await;
+            assert_eq!(outcome, Err(CallError::Overloaded { retry_after: Duration::from_secs(60) }));
         }
         assert_eq!(began.elapsed(), Duration::ZERO);
-        // The clock is not one that stands still anyway.
+        // Control: a backoff does advance the paused clock.
         let patient = database.patient();
-        let told = patient.execute(&customer::Command::default(), deadline.into()).await;
+        let outcome = patient.execute(&customer::Command::default(), deadline.into()).await;
         assert!(
-            matches!(told, Err(CallError::Overloaded { .. })) && began.elapsed() > Duration::from_secs(30)
+            matches!(outcome, Err(CallError::Overloaded { .. })) && began.elapsed() > Duration::from_secs(30)
         );
     }
 
-    /// With slow disks all nodes take long, and a repeat as long as the first attempt.
+    /// With slow disks on all nodes, a retry takes as long as the first attempt.
     #[tokio::test(start_paused = true)]
-    async fn an_answer_counts_although_another_node_was_asked_meanwhile() {
+    async fn a_late_response_completes_a_retried_call() {
         const SLOW: Duration = Duration::from_millis(2600);
         let database = client_of(3, |_| Act::AnswerAfter(SLOW));
         let began = Instant::now();
@@ -565,10 +568,10 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_silent_node_gets_no_more_time_because_others_have_refused() {
+    async fn rejections_do_not_extend_the_attempt_timeout() {
         let database = client_of(1, |before| match before {
             0..4 => Act::Fail(failure::Kind::Unavailable),
-            4 => Act::SaySilent,
+            4 => Act::Ignore,
             _ => Act::AnswerAfter(Duration::ZERO),
         });
         let deadline = Instant::now() + Duration::from_secs(3);
@@ -577,7 +580,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn two_silent_nodes_leave_time_for_a_third() {
-        let database = client_of(3, |_| Act::SaySilent);
+        let database = client_of(3, |_| Act::Ignore);
         let (pipeline, mut calls) = connect(&database.group.nodes.all()[2]);
         tokio::spawn(async move {
             while let Some(call) = calls.recv().await {
@@ -590,11 +593,11 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_may_have_happened_is_told_apart_from_what_did_not() {
+    async fn only_a_possibly_applied_command_has_an_unknown_outcome() {
         let (command, query) = (customer::Command::default(), customer::Query::default());
         let soon = || std::time::Instant::from(Instant::now() + Duration::from_secs(5));
 
-        let silent = client_of(1, |_| Act::SaySilent);
+        let silent = client_of(1, |_| Act::Ignore);
         let unknown = silent.execute(&command, soon()).await;
         assert!(matches!(unknown, Err(CallError::OutcomeUnknown(_))), "{unknown:?}");
         let unavailable = silent.query(&query, soon()).await;
@@ -610,9 +613,9 @@ mod tests {
             "every attempt was refused: {unavailable:?}"
         );
 
-        // Once it may have happened, later refusals do not make it undone.
+        // Later rejections do not resolve an unknown outcome.
         let lost_at_first = client_of(1, |before| match before {
-            0 => Act::BreakTheStream,
+            0 => Act::BreakStream,
             _ => Act::Fail(failure::Kind::Unavailable),
         });
         let unknown = lost_at_first.execute(&command, soon()).await;

@@ -1,23 +1,23 @@
-//! How a call can fail, once repeats are used up.
+//! How a call fails after its retries.
 
 use std::time::Duration;
 
-/// Why there is no response. A refusal by the database's rules is a response, not an error.
+/// Why a call has no response. A refusal by the state machine is a response, not an error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// The database does not understand the call. Nothing happened, and repeating is useless.
+    /// The call is invalid. It had no effect, and a retry would fail too.
     #[error("the database does not understand this call: {0}")]
     Malformed(String),
-    /// The nodes, or this client, have too much under way. Nothing happened.
+    /// The nodes or this client have too many calls in flight. The call had no effect.
     #[error("overloaded; retry after {} ms", retry_after.as_millis())]
     Overloaded {
-        /// When to come back.
+        /// The suggested delay before a retry.
         retry_after: Duration,
     },
-    /// No node could serve before the deadline. Nothing happened.
+    /// No node could serve the call before the deadline. It had no effect.
     #[error("the database is unavailable: {0}")]
     Unavailable(String),
-    /// The command may have happened, or may yet. Repeat it with the same idempotency key.
+    /// The command may have been applied, or may still be. Retry it with the same idempotency key.
     #[error("the outcome is unknown: {0}")]
     OutcomeUnknown(String),
 }

@@ -1,4 +1,4 @@
-//! Who leads the group, and who belongs to it: found out by asking nodes for their status, now and then and when commands fail.
+//! Discovers a Raft group's leader and members by polling node status, periodically and after a failed call.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,130 +13,131 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
-use crate::keeper::Connector;
+use crate::connector::Connector;
 use crate::node::{Health, Node};
 use crate::nodes::Nodes;
 
-/// How often a group that works is asked, and how soon one that does not.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
-const ASK_SOON: Duration = Duration::from_millis(50);
-const ANSWER_WITHIN: Duration = Duration::from_millis(500);
-const NOBODY: usize = usize::MAX;
+/// Poll intervals with and without a responsive leader.
+const SLOW_POLL: Duration = Duration::from_secs(1);
+const FAST_POLL: Duration = Duration::from_millis(50);
+const POLL_TIMEOUT: Duration = Duration::from_millis(500);
+const UNKNOWN: usize = usize::MAX;
 
-/// What is known of the leader. A wrong hint costs a hop, not correctness.
+/// The leader hint. A wrong one costs a hop, not correctness.
 pub(crate) struct Leader {
     index: AtomicUsize,
-    doubted: Notify,
+    invalidated: Notify,
 }
 
 impl Leader {
     pub(crate) fn unknown() -> Self {
-        Leader { index: AtomicUsize::new(NOBODY), doubted: Notify::new() }
+        Leader { index: AtomicUsize::new(UNKNOWN), invalidated: Notify::new() }
     }
 
     pub(crate) fn index(&self) -> Option<usize> {
-        Some(self.index.load(Ordering::Relaxed)).filter(|index| *index != NOBODY)
+        Some(self.index.load(Ordering::Relaxed)).filter(|index| *index != UNKNOWN)
     }
 
-    /// A command to this node failed: it may have lost its lead.
-    pub(crate) fn doubt(&self, index: usize) {
-        let forgot = self.index.compare_exchange(index, NOBODY, Ordering::Relaxed, Ordering::Relaxed);
-        if forgot.is_ok() {
-            self.doubted.notify_one();
+    /// Clears the hint if it names this node, to which a call has failed.
+    pub(crate) fn invalidate(&self, index: usize) {
+        let cleared = self.index.compare_exchange(index, UNKNOWN, Ordering::Relaxed, Ordering::Relaxed);
+        if cleared.is_ok() {
+            self.invalidated.notify_one();
         }
     }
 
     pub(crate) fn learn(&self, index: Option<usize>) {
-        self.index.store(index.unwrap_or(NOBODY), Ordering::Relaxed);
+        self.index.store(index.unwrap_or(UNKNOWN), Ordering::Relaxed);
     }
 }
 
-/// Which founding of the group is followed, and how far it is known to have come.
+/// The group that this client follows. Each bootstrap creates a new group id.
 #[derive(Default)]
-struct Followed {
-    /// 0 as long as no node has told one.
-    name: u64,
-    /// The latest in which somebody was known to lead: a node that is cut off from the others goes on telling of an old leader.
+struct GroupView {
+    /// 0 until a node reports one.
+    id: u64,
+    /// The latest term with a known leader. A partitioned node keeps reporting the leader of an earlier one.
     term: u64,
-    /// The nodes that have told another name when they were last asked.
-    strangers: BTreeSet<usize>,
+    /// Nodes whose last status had another group id.
+    foreign: BTreeSet<usize>,
 }
 
-impl Followed {
-    /// Takes in what the node in this place has said, if anything. Tells whether that was who leads.
-    fn hear(
+impl GroupView {
+    /// Applies a node's status, or its failure to answer. Returns whether it named the current leader.
+    fn observe(
         &mut self,
-        asked: usize,
-        told: Option<RaftStatus>,
+        polled: usize,
+        status: Option<RaftStatus>,
         leader: &Leader,
         nodes: &Nodes,
-        came: impl Fn(Arc<Node>),
+        on_added: impl Fn(Arc<Node>),
     ) -> bool {
-        let told = told.filter(|raft| self.is_or_becomes(raft.group, asked, nodes));
-        if let Some(raft) = &told {
-            nodes.learn(raft.members_since, &raft.members).into_iter().for_each(came);
+        let status = status.filter(|raft| self.accept_group(raft.group, polled, nodes));
+        if let Some(raft) = &status {
+            nodes.learn(raft.members_since, &raft.members).into_iter().for_each(on_added);
         }
-        match told.map(|raft| (raft.term, nodes.place_of(&raft.leader))) {
-            Some((term, Some(leads))) if term >= self.term => {
+        match status.map(|raft| (raft.term, nodes.index_of(&raft.leader))) {
+            Some((term, Some(hint))) if term >= self.term => {
                 self.term = term;
-                leader.learn(Some(leads));
+                leader.learn(Some(hint));
                 return true;
             }
             Some((term, None)) if term > self.term => leader.learn(None),
-            _ if leader.index() == Some(asked) => leader.learn(None),
-            // That a follower is unwell says nothing of its leader.
+            _ if leader.index() == Some(polled) => leader.learn(None),
+            // An unhealthy follower says nothing about the leader.
             _ => {}
         }
         false
     }
 
-    /// Whether a node that tells this name is of the group. One that was founded anew is followed once most nodes belong to it.
-    fn is_or_becomes(&mut self, name: u64, asked: usize, nodes: &Nodes) -> bool {
-        if [0, self.name].contains(&name) {
-            self.strangers.remove(&asked);
+    /// Whether a status with this group id counts. Switches to a newly bootstrapped group once a majority has
+    /// left the old one.
+    fn accept_group(&mut self, id: u64, polled: usize, nodes: &Nodes) -> bool {
+        if [0, self.id].contains(&id) {
+            self.foreign.remove(&polled);
             return true;
         }
-        self.strangers.insert(asked);
-        let present = nodes.all().iter().filter(|node| !node.was_let_go()).count();
-        let is_followed = self.name == 0 || 2 * self.strangers.len() > present;
-        if is_followed {
-            *self = Followed { name, ..Followed::default() };
-            nodes.believe_any_age();
+        self.foreign.insert(polled);
+        let present = nodes.all().iter().filter(|node| !node.is_removed()).count();
+        let should_switch = self.id == 0 || 2 * self.foreign.len() > present;
+        if should_switch {
+            *self = GroupView { id, ..GroupView::default() };
+            nodes.reset_version();
         }
-        is_followed
+        should_switch
     }
 }
 
-/// Asks for who leads, and who the members are, until told to stop: one node after the other, so that a dead one does not block
-/// the view. `came` is told of nodes that are new.
+/// Polls the nodes round-robin, so that a dead one can't hide the leader. Calls `on_added` for each new
+/// member.
 pub(crate) async fn watch(
     leader: Arc<Leader>,
     nodes: Arc<Nodes>,
     connector: Connector,
-    came: impl Fn(Arc<Node>),
+    on_added: impl Fn(Arc<Node>),
     stop: CancellationToken,
 ) {
     let watched = async {
-        let mut followed = Followed::default();
+        let mut view = GroupView::default();
         for turn in 0_usize.. {
             let all = nodes.all();
-            let present: Vec<_> = all.iter().enumerate().filter(|(_, node)| !node.was_let_go()).collect();
-            let mut pause = ASK_SOON;
-            if let Some(&(asked, node)) = present.get(turn % present.len().max(1)) {
-                let told = match node.channel(&connector) {
-                    Ok(channel) if !is_silent(node) => ask(channel).await,
+            let present: Vec<_> = all.iter().enumerate().filter(|(_, node)| !node.is_removed()).collect();
+            let mut pause = FAST_POLL;
+            if let Some(&(polled, node)) = present.get(turn % present.len().max(1)) {
+                let status = match node.channel(&connector) {
+                    Ok(channel) if !is_silent(node) => raft_status(channel).await,
                     _ => None,
                 };
-                let is_known = followed.hear(asked, told, &leader, &nodes, &came);
+                let is_known = view.observe(polled, status, &leader, &nodes, &on_added);
                 // A silent leader is about to be replaced.
-                let leads = leader.index().and_then(|index| nodes.get(index));
-                if is_known && !leads.is_some_and(|node| is_silent(&node)) {
-                    pause = ASK_AGAIN;
+                let hint = leader.index().and_then(|index| nodes.get(index));
+                if is_known && !hint.is_some_and(|node| is_silent(&node)) {
+                    pause = SLOW_POLL;
                 }
             }
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
-                () = leader.doubted.notified() => tokio::time::sleep(ASK_SOON).await,
+                () = leader.invalidated.notified() => tokio::time::sleep(FAST_POLL).await,
             }
         }
     };
@@ -150,18 +151,18 @@ fn is_silent(node: &Node) -> bool {
     node.health(Instant::now()) == Health::Silent
 }
 
-async fn ask(channel: Channel) -> Option<RaftStatus> {
-    match ask_for_group(channel).await? {
+async fn raft_status(channel: Channel) -> Option<RaftStatus> {
+    match group_status(channel).await? {
         Group::Raft(raft) => Some(raft),
         Group::Broadcast(_) => None,
     }
 }
 
-/// What a node says of its group, if it answers.
-pub(crate) async fn ask_for_group(channel: Channel) -> Option<Group> {
+/// The group part of a node's status, if it answers.
+pub(crate) async fn group_status(channel: Channel) -> Option<Group> {
     let mut client = DatabaseClient::new(channel);
-    let asked = client.status(StatusRequest::default());
-    tokio::time::timeout(ANSWER_WITHIN, asked).await.ok()?.ok()?.into_inner().group
+    let polled = client.status(StatusRequest::default());
+    tokio::time::timeout(POLL_TIMEOUT, polled).await.ok()?.ok()?.into_inner().group
 }
 
 #[cfg(test)]
@@ -172,18 +173,18 @@ mod tests {
 
     use super::*;
 
-    struct Client(Followed, Leader, Nodes);
+    struct Client(GroupView, Leader, Nodes);
 
     impl Client {
-        /// Of three nodes, which are called by their places.
+        /// Three nodes, named after their indexes.
         fn new() -> Client {
             let nodes = (0..3).map(|n| Arc::new(Node::new(n.to_string(), ([127, 0, 0, 1], n).into())));
-            Client(Followed::default(), Leader::unknown(), Nodes::new(nodes.collect(), BTreeMap::new()))
+            Client(GroupView::default(), Leader::unknown(), Nodes::new(nodes.collect(), BTreeMap::new()))
         }
 
-        /// Whom it takes for the leader afterwards.
-        fn hears(&mut self, asked: usize, told: Option<RaftStatus>) -> Option<usize> {
-            self.0.hear(asked, told, &self.1, &self.2, drop);
+        /// Returns the resulting leader hint.
+        fn observe(&mut self, polled: usize, status: Option<RaftStatus>) -> Option<usize> {
+            self.0.observe(polled, status, &self.1, &self.2, drop);
             self.1.index()
         }
     }
@@ -193,19 +194,19 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_is_forgotten_if_it_is_unwell_itself_or_a_later_term_has_begun() {
+    fn the_hint_is_cleared_by_an_unhealthy_leader_or_a_later_term() {
         let mut client = Client::new();
-        for unwell in [None, status(7, ""), status(3, "1")] {
-            assert_eq!(client.hears(0, status(7, "2")), Some(2));
-            assert_eq!(client.hears(1, unwell.clone()), Some(2));
-            assert_eq!(client.hears(2, unwell), None);
+        for unhealthy in [None, status(7, ""), status(3, "1")] {
+            assert_eq!(client.observe(0, status(7, "2")), Some(2));
+            assert_eq!(client.observe(1, unhealthy.clone()), Some(2));
+            assert_eq!(client.observe(2, unhealthy), None);
         }
-        client.hears(0, status(7, "2"));
-        assert_eq!(client.hears(1, status(8, "")), None);
+        client.observe(0, status(7, "2"));
+        assert_eq!(client.observe(1, status(8, "")), None);
     }
 
     #[test]
-    fn a_group_that_was_founded_anew_is_followed_whatever_is_left_of_the_old_one() {
+    fn a_new_group_is_followed_once_a_majority_reports_it() {
         let of = |group, members_since, term, leader: &str, names: &str| {
             let member = |name: char| RaftMember {
                 name: name.into(),
@@ -218,10 +219,10 @@ mod tests {
         };
         let (old, new) = (of(11, 50_000, 7, "0", "012"), of(22, 9, 1, "3", "0123"));
         let mut client = Client::new();
-        assert_eq!(client.hears(0, old.clone()), Some(0));
-        assert_eq!(client.hears(1, new.clone()), Some(0), "one of three");
-        assert_eq!(client.hears(0, old.clone()), Some(0));
-        assert_eq!(client.hears(2, new), Some(3));
-        assert_eq!(client.hears(0, old), Some(3));
+        assert_eq!(client.observe(0, old.clone()), Some(0));
+        assert_eq!(client.observe(1, new.clone()), Some(0), "one of three");
+        assert_eq!(client.observe(0, old.clone()), Some(0));
+        assert_eq!(client.observe(2, new), Some(3));
+        assert_eq!(client.observe(0, old), Some(3));
     }
 }

@@ -1,30 +1,30 @@
-//! How a frontend talks to a database group: routing, failover, retries with the same idempotency key.
+//! The client of a database group: routing, failover and idempotent retries.
 //!
-//! A [`Database`] knows the nodes of one group. It keeps one pipelined stream open to each of them, remembers which of them
-//! answer, and repeats a call at another node when one can't serve, or died, or is slow. Repeating is safe: a command
-//! carries its idempotency key, or is idempotent by design. It knows nothing of what the calls mean.
+//! A [`Database`] keeps one pipelined stream to each node of a group and tracks their health. It retries a
+//! call at another node when one is unavailable, down or slow. Retries are safe because every command has an
+//! idempotency key or is idempotent by design. It does not interpret the calls.
 //!
-//! - `database`: the face: calls, deadlines, repeats.
+//! - `database`: the public API and the retry loop.
 //! - `accounts`: typed wrappers for the operator's commands.
-//! - `attempts`: what is known of a call's fate so far.
-//! - `routing`: which node is asked next.
-//! - `node`: one node: whether it is connected, and whether it answers.
-//! - `nodes`: all of them, as the group names them.
-//! - `keeper`: the task that keeps a node's stream open.
-//! - `pipeline`: calls under way on one stream, matched by id.
+//! - `attempts`: the retry state of one call.
+//! - `routing`: node selection.
+//! - `node`, `nodes`: the health of one node, and the member list.
+//! - `connector`, `connection`: channel settings, and the task that keeps a stream open.
+//! - `pipeline`: calls in flight on one stream, matched by id.
 //! - `detector`, `liveness`: probes that tell a silent node from a slow one, and their verdict.
-//! - `leader`: who leads the group, if it is one with a leader, and who is a member of it.
-//! - `moved`: where nodes have moved to, if it is one without.
+//! - `leader`: leader and member discovery in the product group.
+//! - `address_book`: address discovery in the customer group.
 
 mod accounts;
+mod address_book;
 mod attempts;
+mod connection;
+mod connector;
 mod database;
 mod detector;
 mod error;
-mod keeper;
 mod leader;
 mod liveness;
-mod moved;
 mod node;
 mod nodes;
 mod options;

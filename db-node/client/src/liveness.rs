@@ -1,4 +1,4 @@
-//! What calls and the failure detector of a stream tell each other.
+//! State shared between a stream's calls and its failure detector.
 
 use tokio::sync::{Notify, watch};
 
@@ -14,7 +14,7 @@ impl Liveness {
         *self.silent.borrow()
     }
 
-    /// For an overdue call: has the node probed until it is found silent.
+    /// For an overdue call: requests probes, and waits until they find the node silent.
     pub(crate) async fn until_silent(&self) {
         let mut silent = self.silent.subscribe();
         self.overdue.notify_one();

@@ -1,4 +1,4 @@
-//! One node of a group: its stream if it has one, and what is remembered of how it answers.
+//! One node of a group: its stream and its health.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -9,29 +9,29 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
-use crate::keeper::{self, Connector};
+use crate::connector::Connector;
 use crate::pipeline::Pipeline;
 
-/// How long a node is passed over after it failed for the first time; doubles up to the most.
-const PASSED_OVER: Duration = Duration::from_millis(100);
-const PASSED_OVER_MOST: Duration = Duration::from_secs(5);
+/// How long a node is suspect after a failure. Doubles with each consecutive one.
+const PENALTY_MIN: Duration = Duration::from_millis(100);
+const PENALTY_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) address: SocketAddr,
-    /// For statuses, apart from the pipeline: made when first needed.
+    /// For status calls, which bypass the pipeline. Created on first use.
     channel: OnceLock<Result<Channel, String>>,
-    /// Cancelled when the group does not name it any more.
-    let_go: CancellationToken,
+    /// Cancelled when the node leaves the group or this address.
+    removed: CancellationToken,
     state: Mutex<State>,
 }
 
 struct State {
     pipeline: Option<Arc<Pipeline>>,
     failures: u32,
-    /// When the last of them was counted.
+    /// When the last failure was counted.
     failed: Option<Instant>,
-    passed_over_until: Option<Instant>,
+    suspect_until: Option<Instant>,
 }
 
 /// How likely a node is to answer.
@@ -49,31 +49,28 @@ pub(crate) enum Health {
 
 impl Node {
     pub(crate) fn new(name: String, address: SocketAddr) -> Self {
-        let state = State { pipeline: None, failures: 0, failed: None, passed_over_until: None };
-        let (channel, let_go) = (OnceLock::new(), CancellationToken::new());
-        Node { name, address, channel, let_go, state: Mutex::new(state) }
+        let state = State { pipeline: None, failures: 0, failed: None, suspect_until: None };
+        let (channel, removed) = (OnceLock::new(), CancellationToken::new());
+        Node { name, address, channel, removed, state: Mutex::new(state) }
     }
 
-    /// A channel to ask it how it is.
     pub(crate) fn channel(&self, connector: &Connector) -> Result<Channel, String> {
-        let connect = || {
-            keeper::endpoint(self, connector.timeout).map(|endpoint| connector.dialer.connect_lazy(&endpoint))
-        };
+        let connect =
+            || connector.endpoint(self.address).map(|endpoint| connector.dialer.connect_lazy(&endpoint));
         self.channel.get_or_init(|| connect().map_err(|error| error.to_string())).clone()
     }
 
-    /// It belongs to the group no more: there is no need to keep a stream to it.
-    pub(crate) fn let_go(&self) {
-        self.let_go.cancel();
+    /// Ends the node's connection task.
+    pub(crate) fn mark_removed(&self) {
+        self.removed.cancel();
     }
 
-    pub(crate) fn was_let_go(&self) -> bool {
-        self.let_go.is_cancelled()
+    pub(crate) fn is_removed(&self) -> bool {
+        self.removed.is_cancelled()
     }
 
-    /// Waits until it belongs to the group no more.
-    pub(crate) async fn when_let_go(&self) {
-        self.let_go.cancelled().await;
+    pub(crate) async fn until_removed(&self) {
+        self.removed.cancelled().await;
     }
 
     pub(crate) fn pipeline(&self) -> Option<Arc<Pipeline>> {
@@ -82,7 +79,7 @@ impl Node {
 
     pub(crate) fn health(&self, now: Instant) -> Health {
         let state = self.state.lock();
-        match (&state.pipeline, state.passed_over_until) {
+        match (&state.pipeline, state.suspect_until) {
             (None, _) => Health::Down,
             (Some(pipeline), _) if pipeline.liveness.is_silent() => Health::Silent,
             (Some(_), Some(until)) if now < until => Health::Suspect,
@@ -90,35 +87,34 @@ impl Node {
         }
     }
 
-    /// A stream is open. What went wrong on an earlier one counts no more.
+    /// Installs a new stream and resets the failure count.
     pub(crate) fn connected(&self, pipeline: Arc<Pipeline>) {
         let pipeline = Some(pipeline);
-        *self.state.lock() = State { pipeline, failures: 0, failed: None, passed_over_until: None };
+        *self.state.lock() = State { pipeline, failures: 0, failed: None, suspect_until: None };
     }
 
-    /// The stream is gone.
     pub(crate) fn disconnected(&self) {
         self.state.lock().pipeline = None;
     }
 
-    /// It answered.
     pub(crate) fn answered(&self) {
         let mut state = self.state.lock();
         state.failures = 0;
-        state.passed_over_until = None;
+        state.suspect_until = None;
     }
 
-    /// It could not serve, or did not answer in time, a call that began then: others are preferred for a while.
+    /// Records the failure of an attempt that started at `began`. Routing then prefers other nodes for a
+    /// while.
     pub(crate) fn failed(&self, began: Instant, now: Instant) {
         let mut state = self.state.lock();
         if state.failed.is_some_and(|failed| began < failed) {
-            // Of all calls that were under way only the first one tells something new.
+            // Concurrent attempts count as one failure.
             return;
         }
         state.failed = Some(now);
-        let passed_over = PASSED_OVER.saturating_mul(1 << state.failures.min(10)).min(PASSED_OVER_MOST);
+        let penalty = PENALTY_MIN.saturating_mul(1 << state.failures.min(10)).min(PENALTY_MAX);
         state.failures = state.failures.saturating_add(1);
-        state.passed_over_until = Some(now + passed_over);
+        state.suspect_until = Some(now + penalty);
     }
 }
 
@@ -127,20 +123,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_failed_is_passed_over_for_a_while_or_until_it_answers() {
+    fn a_failed_node_is_suspect_until_it_answers_or_the_penalty_ends() {
         let node = Node::new("n".into(), SocketAddr::from(([127, 0, 0, 1], 1)));
         let now = Instant::now();
         assert_eq!(node.health(now), Health::Down);
         node.connected(Arc::new(Pipeline::new().0));
         assert_eq!(node.health(now), Health::Good);
-        let later = now + PASSED_OVER / 2;
+        let later = now + PENALTY_MIN / 2;
         node.failed(now, later);
         assert_eq!(node.health(later), Health::Suspect);
-        assert_eq!(node.health(later + PASSED_OVER), Health::Good);
+        assert_eq!(node.health(later + PENALTY_MIN), Health::Good);
         node.failed(now, later);
-        assert_eq!(node.health(later + PASSED_OVER), Health::Good, "both were under way at the same time");
+        assert_eq!(node.health(later + PENALTY_MIN), Health::Good, "both were in flight at the same time");
         node.failed(later, later);
-        assert_eq!(node.health(later + PASSED_OVER), Health::Suspect, "longer the second time");
+        assert_eq!(node.health(later + PENALTY_MIN), Health::Suspect, "longer the second time");
         node.answered();
         assert_eq!(node.health(now), Health::Good);
     }

@@ -1,11 +1,10 @@
-//! The nodes of a group: at first those of the cluster file, then those that the group itself names, as far as it tells.
+//! The client's member list: seeded from the cluster file, then updated from node status.
 //!
-//! A product node tells with its status who has a seat in the group, and since when. What is newer counts. A node that is known
-//! by its name stays where it is; one that is named no more is let go, and its place here, by which callers know it, is free
-//! for one that is new.
+//! Product nodes report a versioned voter list, and the highest version wins. A known node keeps its address
+//! and index. A removed node's index is reused.
 //!
-//! A customer node tells which nodes have moved, where to, and how often: what is told of more moves counts. At its new address
-//! a node is another one here, in the same place.
+//! Customer nodes report addresses with a move count, and the highest count wins. A moved node gets a new
+//! [`Node`] at the same index.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,14 +15,14 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::node::Node;
 
-/// All nodes by their places. Those that were let go are among them until others take their places.
+/// Nodes by index. A removed one stays until its index is reused.
 pub(crate) type All = Arc<Vec<Arc<Node>>>;
 
 pub(crate) struct Nodes {
     all: RwLock<All>,
-    /// Since when the group has the members that were learned last.
+    /// The version (`members_since`) of the current voter list.
     since: Mutex<u64>,
-    /// How often nodes had moved when they came to where they are, by their names.
+    /// By node name, the move count of its current address.
     moves: Mutex<BTreeMap<String, u32>>,
 }
 
@@ -36,21 +35,20 @@ impl Nodes {
         Arc::clone(&self.all.read())
     }
 
-    pub(crate) fn get(&self, place: usize) -> Option<Arc<Node>> {
-        self.all.read().get(place).filter(|node| !node.was_let_go()).cloned()
+    pub(crate) fn get(&self, index: usize) -> Option<Arc<Node>> {
+        self.all.read().get(index).filter(|node| !node.is_removed()).cloned()
     }
 
-    /// The place of the node of this name.
-    pub(crate) fn place_of(&self, name: &str) -> Option<usize> {
-        self.all.read().iter().position(|node| node.name == name && !node.was_let_go())
+    pub(crate) fn index_of(&self, name: &str) -> Option<usize> {
+        self.all.read().iter().position(|node| node.name == name && !node.is_removed())
     }
 
-    /// Has the next members that are told of count, since whenever they are said to be there.
-    pub(crate) fn believe_any_age(&self) {
+    /// Accepts the next voter list whatever its version.
+    pub(crate) fn reset_version(&self) {
         *self.since.lock() = 0;
     }
 
-    /// Takes over who the members are, if that is news. Returns those to connect to.
+    /// Adopts a newer voter list. Returns the nodes to connect to.
     pub(crate) fn learn(&self, since: u64, members: &[RaftMember]) -> Vec<Arc<Node>> {
         let mut known_since = self.since.lock();
         let voters = || members.iter().filter(|member| member.votes && !member.name.is_empty());
@@ -61,20 +59,20 @@ impl Nodes {
         let mut all: Vec<Arc<Node>> = self.all().to_vec();
         let mut new = Vec::new();
         for member in voters() {
-            let known = all.iter().any(|node| node.name == member.name && !node.was_let_go());
+            let known = all.iter().any(|node| node.name == member.name && !node.is_removed());
             if let (false, Ok(address)) = (known, member.address.parse::<Address>()) {
                 tracing::info!(node = member.name, %address, "a node was added to the group");
                 new.push(Arc::new(Node::new(member.name.clone(), address.0)));
             }
         }
         for node in all.iter().filter(|node| voters().all(|member| member.name != node.name)) {
-            if !node.was_let_go() {
+            if !node.is_removed() {
                 tracing::info!(node = node.name, "a node was removed from the group");
-                node.let_go();
+                node.mark_removed();
             }
         }
         for node in &new {
-            match all.iter_mut().find(|other| other.was_let_go()) {
+            match all.iter_mut().find(|other| other.is_removed()) {
                 Some(free) => *free = Arc::clone(node),
                 None => all.push(Arc::clone(node)),
             }
@@ -83,15 +81,15 @@ impl Nodes {
         new
     }
 
-    /// Takes over where nodes have moved to, as far as that is news. Returns those to connect to.
+    /// Adopts newer addresses. Returns the nodes to connect to.
     pub(crate) fn follow(&self, moved: &[MovedMember]) -> Vec<Arc<Node>> {
         let mut known_moves = self.moves.lock();
         let mut all: Vec<Arc<Node>> = self.all().to_vec();
         let mut new = Vec::new();
         for MovedMember { name, address, moves } in moved {
-            let present = all.iter_mut().find(|node| node.name == *name && !node.was_let_go());
+            let present = all.iter_mut().find(|node| node.name == *name && !node.is_removed());
             let (Some(node), Ok(address)) = (present, address.parse::<Address>()) else { continue };
-            // Only nodes that are known are counted here: there are no more of them than there are nodes.
+            // Only known nodes get an entry, which bounds the map.
             if *moves <= known_moves.get(name).copied().unwrap_or_default() {
                 continue;
             }
@@ -100,7 +98,7 @@ impl Nodes {
                 continue;
             }
             tracing::info!(node = name, from = %Address(node.address), to = %address, "a node has moved");
-            node.let_go();
+            node.mark_removed();
             *node = Arc::new(Node::new(name.clone(), address.0));
             new.push(Arc::clone(node));
         }
@@ -126,7 +124,7 @@ mod tests {
         let member = |n: &u16| RaftMember {
             seat: u64::from(*n),
             name: format!("product-{n}"),
-            // Not where the cluster file says: it knows better for those that it names.
+            // Differs from the cluster file, whose addresses take precedence.
             address: format!("10.0.0.1:{}", 7200 + n),
             votes: true,
         };
@@ -135,25 +133,25 @@ mod tests {
 
     fn present(nodes: &Nodes) -> Vec<(String, u8)> {
         let all = nodes.all();
-        let present = all.iter().filter(|node| !node.was_let_go());
+        let present = all.iter().filter(|node| !node.is_removed());
         present
             .map(|node| (node.name.clone(), if node.address.ip().is_loopback() { 127 } else { 10 }))
             .collect()
     }
 
     #[test]
-    fn who_is_new_comes_and_who_is_gone_goes_and_the_others_stay_where_they_are() {
+    fn a_membership_change_keeps_the_index_and_address_of_other_nodes() {
         let nodes = nodes(3);
         let new = nodes.learn(5, &members(&[1, 3, 6]));
         assert_eq!(new.iter().map(|node| node.name.as_str()).collect::<Vec<_>>(), ["product-6"]);
-        assert_eq!(nodes.place_of("product-2"), None);
-        assert_eq!((nodes.place_of("product-3"), nodes.place_of("product-6")), (Some(2), Some(1)));
+        assert_eq!(nodes.index_of("product-2"), None);
+        assert_eq!((nodes.index_of("product-3"), nodes.index_of("product-6")), (Some(2), Some(1)));
         let expected = [("product-1", 127), ("product-6", 10), ("product-3", 127)];
         assert_eq!(present(&nodes), expected.map(|(name, ip)| (name.to_owned(), ip)));
     }
 
     #[test]
-    fn places_are_used_again() {
+    fn indexes_are_reused() {
         let nodes = nodes(3);
         for n in 4..100 {
             assert_eq!(nodes.learn(n.into(), &members(&[1, 2, n])).len(), 1);
@@ -162,21 +160,23 @@ mod tests {
     }
 
     #[test]
-    fn what_is_old_or_empty_changes_nothing() {
+    fn a_stale_or_empty_voter_list_is_ignored() {
         let nodes = nodes(3);
         nodes.learn(5, &members(&[1, 2, 3, 4]));
-        for (since, told) in [(5, members(&[1])), (4, members(&[1])), (0, members(&[1])), (9, members(&[]))] {
-            assert!(nodes.learn(since, &told).is_empty());
+        for (since, reported) in
+            [(5, members(&[1])), (4, members(&[1])), (0, members(&[1])), (9, members(&[]))]
+        {
+            assert!(nodes.learn(since, &reported).is_empty());
             assert_eq!(present(&nodes).len(), 4);
         }
     }
 
     #[test]
-    fn a_node_that_learns_is_not_asked() {
+    fn learners_are_ignored() {
         let nodes = nodes(3);
-        let mut told = members(&[1, 2, 3, 4]);
-        told[3].votes = false;
-        assert!(nodes.learn(5, &told).is_empty());
+        let mut reported = members(&[1, 2, 3, 4]);
+        reported[3].votes = false;
+        assert!(nodes.learn(5, &reported).is_empty());
         assert_eq!(nodes.learn(6, &members(&[1, 2, 3, 4])).len(), 1);
     }
 
@@ -185,13 +185,13 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_followed_to_where_it_has_moved_and_keeps_its_place() {
+    fn a_moved_node_keeps_its_index() {
         let nodes = nodes(3);
         let old = nodes.get(1).unwrap();
         let new = nodes.follow(&[moved("product-2", "10.0.0.9:1", 1)]);
         assert_eq!(new.iter().map(|node| node.address.to_string()).collect::<Vec<_>>(), ["10.0.0.9:1"]);
-        assert!(old.was_let_go() && Arc::ptr_eq(&new[0], &nodes.get(1).unwrap()));
-        assert_eq!((nodes.place_of("product-2"), nodes.all().len()), (Some(1), 3));
+        assert!(old.is_removed() && Arc::ptr_eq(&new[0], &nodes.get(1).unwrap()));
+        assert_eq!((nodes.index_of("product-2"), nodes.all().len()), (Some(1), 3));
         assert_eq!(nodes.follow(&[moved("product-2", "10.0.0.9:2", 3)]).len(), 1);
         for old in [1, 2, 3] {
             assert!(nodes.follow(&[moved("product-2", "10.0.0.9:1", old)]).is_empty());
@@ -200,21 +200,21 @@ mod tests {
     }
 
     #[test]
-    fn moves_that_the_file_has_seen_of_nobody_or_to_nowhere_change_nothing() {
+    fn stale_unknown_and_malformed_moves_are_ignored() {
         let Nodes { all, .. } = nodes(3);
         let nodes = Nodes::new(all.into_inner().to_vec(), BTreeMap::from([("product-2".to_owned(), 1)]));
-        for told in [
+        for reported in [
             moved("product-2", "10.0.0.9:1", 1),
             moved("product-9", "10.0.0.9:1", 1),
             moved("product-1", "nowhere", 1),
             moved("product-1", "10.0.0.9:1", 0),
         ] {
-            assert!(nodes.follow(&[told]).is_empty());
+            assert!(nodes.follow(&[reported]).is_empty());
         }
         assert!(nodes.all().iter().all(|node| node.address.ip().is_loopback()));
-        assert_eq!(nodes.moves.lock().len(), 1, "nobody makes it grow");
-        // Where it is already.
+        assert_eq!(nodes.moves.lock().len(), 1, "unknown names are not recorded");
+        // Its current address.
         assert!(nodes.follow(&[moved("product-2", "127.0.0.1:7202", 2)]).is_empty());
-        assert!(!nodes.get(1).unwrap().was_let_go());
+        assert!(!nodes.get(1).unwrap().is_removed());
     }
 }

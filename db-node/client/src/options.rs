@@ -1,26 +1,27 @@
-//! How patient and how greedy a client is.
+//! Client configuration.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Bounds and times of a [`Database`](crate::Database). The defaults suit a frontend.
+/// Limits and timeouts of a [`Database`](crate::Database). The defaults suit a frontend.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Calls under way at a time; beyond it a call fails at once with `Overloaded`, or waits if it is a patient one.
+    /// Maximum calls in flight. Further calls fail with `Overloaded`, or wait if they are
+    /// [patient](crate::Database::patient).
     pub calls_max: usize,
-    /// How long one node may take to answer before another one is asked too. Doubles with each further node that leaves the call's fate open.
+    /// Time before a call is also sent to another node. Doubles with each further node that times out.
     ///
-    /// A silent node is left sooner: it is probed after a twentieth of this, and has a tenth plus two round
-    /// trips to respond.
+    /// A call to a silent node is hedged sooner: the node is probed after a twentieth of this, and has a
+    /// tenth plus two round trips to respond.
     pub attempt_timeout: Duration,
-    /// How long opening a stream may take before a second attempt starts beside it; at least 2 s.
+    /// Time before a connection attempt is hedged with a second one; at least 2 s.
     pub connect_timeout: Duration,
-    /// How long a status may take; one with a checksum may take thirty times as long.
+    /// Timeout of a status call. One with a checksum gets thirty times as long.
     pub status_timeout: Duration,
-    /// Only this node is asked, by its index: for load generators and tests.
+    /// Pins all calls to the node with this index, for load generators and tests.
     pub only_node: Option<usize>,
-    /// How often nodes had moved when they came to the addresses that the client is given, by their names; those are left out
-    /// that never did. A node is followed to where it has moved since.
+    /// By node name, the move count of the address given to the client; 0 if absent. Only later moves are
+    /// followed.
     pub moves: BTreeMap<String, u32>,
 }
 

@@ -1,4 +1,4 @@
-//! Calls under way on one stream to one node, matched with their replies by id.
+//! Calls in flight on one stream, matched with their replies by id.
 
 use std::collections::HashMap;
 use std::pin::Pin;
@@ -15,23 +15,19 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::liveness::Liveness;
 
-/// Calls that wait to be written to the stream. A full queue makes callers wait: that is the connection's own back-pressure.
+/// Capacity of the send queue. When it is full, callers wait: the connection's backpressure.
 const QUEUE: usize = 1024;
 
-/// Why a node did not answer an attempt.
+/// Why an attempt failed. Only after `Lost` and `OutcomeUnknown` may it have taken effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Failed {
-    /// The stream was closed before the call was handed to it: it certainly did not happen.
+    /// The stream was closed or its queue stayed full.
     NotSent,
-    /// The stream broke with the call on it: it may have happened.
+    /// The stream broke with the call in flight.
     Lost,
-    /// The node said so: the call did not happen.
     Malformed(String),
-    /// The node said so: the call did not happen.
     Overloaded(Duration),
-    /// The node said so: the call did not happen.
     Unavailable(String),
-    /// The node said so: it may have happened.
     OutcomeUnknown(String),
 }
 
@@ -51,28 +47,28 @@ struct Waiting {
 }
 
 impl Pipeline {
-    /// A pipeline, and the calls that are to be written to its stream.
+    /// A pipeline and the receiver of its send queue.
     pub(crate) fn new() -> (Self, mpsc::Receiver<Call>) {
         let (calls, to_write) = mpsc::channel(QUEUE);
         let waiting = Waiting { next_id: 1, replies: 0, by_id: Some(HashMap::default()) };
         (Pipeline { calls, waiting: Mutex::new(waiting), liveness: Liveness::default() }, to_write)
     }
 
-    /// Hands a call to the stream, if there is room for it by that time. Until this has returned, the call certainly did not happen.
+    /// Queues a call. Cancelling this future sends nothing.
     ///
     /// # Errors
-    /// The stream is closed, or has no room.
+    /// The stream is closed, or its queue is still full at `until`.
     pub(crate) async fn send(self: Arc<Self>, body: call::Body, until: Instant) -> Result<Sent, Failed> {
-        let place = match self.calls.try_reserve() {
-            Ok(place) => place,
+        let permit = match self.calls.try_reserve() {
+            Ok(permit) => permit,
             Err(_) => match Box::pin(timeout_at(until, self.calls.reserve())).await {
-                Ok(Ok(place)) => place,
+                Ok(Ok(permit)) => permit,
                 Ok(Err(_)) | Err(_) => return Err(Failed::NotSent),
             },
         };
         let (answer, answered) = oneshot::channel();
         let Some(id) = self.register(answer) else { return Err(Failed::NotSent) };
-        place.send(Call { id, body: Some(body) });
+        permit.send(Call { id, body: Some(body) });
         Ok(Sent { pipeline: self, id, answered })
     }
 
@@ -99,26 +95,26 @@ impl Pipeline {
         Some(id)
     }
 
-    /// Hands a reply to whoever waits for it. Nobody does when the caller gave up.
+    /// Passes a reply to its caller, unless the call was cancelled.
     pub(crate) fn complete(&self, reply: Reply) {
         let mut waiting = self.waiting.lock();
         waiting.replies += 1;
         let answer = waiting.by_id.as_mut().and_then(|by_id| by_id.remove(&reply.id));
         drop(waiting);
         if let Some(answer) = answer {
-            // The caller may give up in this very moment.
+            // The call may be cancelled concurrently.
             let _ = answer.send(outcome(reply));
         }
     }
 
-    /// Tells all who wait that the stream is gone, and takes no more calls.
+    /// Fails all calls in flight and rejects new ones.
     pub(crate) fn close(&self) {
         let abandoned = self.waiting.lock().by_id.take();
         drop(abandoned);
     }
 }
 
-/// A call that was sent: what becomes of it. Dropping this forgets the call, not its effect.
+/// The future outcome of a sent call. Dropping it does not undo the call.
 pub(crate) struct Sent {
     pipeline: Arc<Pipeline>,
     id: u64,
@@ -157,7 +153,7 @@ fn failed(failure: Failure) -> Failed {
         failure::Kind::Malformed => Failed::Malformed(failure.detail),
         failure::Kind::Overloaded => Failed::Overloaded(Duration::from_millis(failure.retry_after_ms.into())),
         failure::Kind::Unavailable => Failed::Unavailable(failure.detail),
-        // What a later version may say in addition is taken for the worst case.
+        // A kind from a later version is treated as the worst case.
         failure::Kind::OutcomeUnknown | failure::Kind::Unspecified => Failed::OutcomeUnknown(failure.detail),
     }
 }
@@ -204,7 +200,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_waits_for_room_in_the_queue_until_its_time_is_over() {
+    async fn a_full_queue_blocks_a_call_until_its_deadline() {
         let (pipeline, mut to_write) = pipeline();
         for _ in 0..QUEUE {
             drop(send(&pipeline).await.unwrap());
@@ -214,7 +210,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_caller_that_gives_up_leaves_nothing_behind() {
+    async fn a_cancelled_call_is_unregistered() {
         let (pipeline, _to_write) = pipeline();
         drop(send(&pipeline).await);
         assert!(pipeline.waiting.lock().by_id.as_ref().unwrap().is_empty());

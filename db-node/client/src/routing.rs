@@ -1,12 +1,11 @@
-//! Which node is asked next: the leader for commands where there is one, else the healthy ones in turn.
+//! Node selection: the leader where it is preferred, otherwise round-robin over the healthy nodes.
 
 use tokio::time::Instant;
 
 use crate::node::{Health, Node};
 
-/// The best node by health, the `preferred` one among equals, else the next after `turn`. One that has just failed this very
-/// call is asked again only if there is no other, and one that has left it without an answer only after all that have not. A
-/// silent node comes last. None: not one is connected.
+/// The best connected node, if any. In order of priority, it is: not silent; not the one that just failed
+/// this call; not one that left this call unanswered; the healthiest; `preferred`; the first from `turn` on.
 pub(crate) fn choose<'a>(
     nodes: impl ExactSizeIterator<Item = &'a Node> + Clone,
     now: Instant,
@@ -26,7 +25,6 @@ pub(crate) fn choose<'a>(
             index,
         )),
     });
-    // Smaller distances from the turn are better, all else is better when greater.
     candidates
         .max_by_key(|(fresh, health, preferred, distance, _)| {
             (*fresh, *health, *preferred, std::cmp::Reverse(*distance))
@@ -58,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn who_left_a_call_without_an_answer_gets_it_again_only_after_all_others() {
+    fn a_node_that_timed_out_is_retried_after_all_others() {
         let (nodes, now) = (three(), Instant::now());
         for turn in 0..3 {
             assert_eq!(choose(nodes.iter(), now, turn, Some(0), Some(1), &[0, 1]), Some(2));

@@ -8,31 +8,31 @@ use prost::Message;
 /// Where a group's commands are best sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Commands {
-    /// To any member: each orders commands when it is its turn.
+    /// To any member, since the sequencer role rotates.
     ToAnyNode,
-    /// To the leader: others would only pass them on.
+    /// To the leader, since followers would forward them.
     ToTheLeader,
 }
 
-/// What one database understands.
+/// The message types of one database.
 pub trait Schema: Send + Sync + 'static {
-    /// As nodes call it in their status.
+    /// The database's name in node status.
     const DATABASE: &'static str;
     /// Where its commands go.
     const COMMANDS: Commands;
-    /// A change of the state.
+    /// A write.
     type Command: Message;
-    /// A question.
+    /// A read.
     type Query: Message;
-    /// The answer to either.
+    /// The response to either.
     type Response: Message + Default;
-    /// What the database did not want to do.
+    /// The refusal in a response, if it is one.
     fn refusal(response: &Self::Response) -> Option<&Refusal>;
 }
 
-/// Whether a repeat of the command gets this response, too. What depends on the circumstances is not remembered: a repeat may find room
-/// where the first try found none, or the session ended for which that was done.
-pub(crate) fn is_remembered<S: Schema>(response: &Bytes) -> bool {
+/// Whether the deduplication table keeps this response, so that all attempts get it. Transient refusals are
+/// not kept: a limit may clear or a session may end between two attempts.
+pub(crate) fn is_deduplicated<S: Schema>(response: &Bytes) -> bool {
     let Ok(response) = S::Response::decode(response.clone()) else { return false };
     S::refusal(&response).is_none_or(|refusal| {
         !matches!(refusal.code(), Code::RateLimited | Code::InvalidSession | Code::IdempotencyKeyExpired)

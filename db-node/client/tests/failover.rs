@@ -1,4 +1,4 @@
-//! Calls against nodes that refuse, break, stall and lead: where they go, and what the caller is told.
+//! Routing, retries and errors against scripted gRPC nodes that reject calls, break streams or stall.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
 
 use std::net::SocketAddr;
@@ -25,9 +25,9 @@ use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, Streaming};
 
-/// How long anything may take before the test is taken to hang: a machine may stand still for seconds.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Longer than that.
+/// Detects a hung test. It is generous because a machine may stall for seconds.
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// Beyond every deadline.
 const AN_HOUR: Duration = Duration::from_secs(3600);
 
 /// What a scripted node does with a call.
@@ -36,10 +36,10 @@ enum Act {
     Answer,
     Refuse(Code),
     Fail(Kind),
-    /// As an overloaded one that has room again after this time.
+    /// Reports overload with this retry delay.
     FailFor(Duration),
-    BreakTheStream,
-    SaySilent,
+    BreakStream,
+    Ignore,
     /// Stops reading the stream, probes included.
     Freeze,
     /// Occupies the stream for this long, as a large reply on a slow link does.
@@ -48,7 +48,7 @@ enum Act {
 
 type Script = Arc<dyn Fn(usize) -> Act + Send + Sync>;
 
-/// A node that acts by a script, which is told how many calls there were before.
+/// A scripted node. The script gets the number of earlier calls.
 #[derive(Clone)]
 struct Node {
     script: Script,
@@ -88,8 +88,8 @@ impl database_server::Database for Node {
                     Act::Refuse(code) => reply::Body::Response(refusal(code).into()),
                     Act::Fail(kind) => failure(kind, Duration::from_millis(5)),
                     Act::FailFor(time) => failure(Kind::Overloaded, time),
-                    Act::BreakTheStream => return,
-                    Act::SaySilent => continue,
+                    Act::BreakStream => return,
+                    Act::Ignore => continue,
                 };
                 if replies.send(Ok(Reply { id, body: Some(body) })).await.is_err() {
                     return;
@@ -129,7 +129,7 @@ fn refusal(code: Code) -> Vec<u8> {
 struct Group {
     nodes: Vec<(String, SocketAddr)>,
     calls: Vec<Arc<AtomicUsize>>,
-    /// What all of them say of who has moved.
+    /// The address book that all of them report.
     moved: Arc<Mutex<Vec<MovedMember>>>,
     close: CancellationToken,
 }
@@ -177,38 +177,37 @@ fn first(times: usize, act: Act) -> Script {
     Arc::new(move |before| if before < times { act } else { Act::Answer })
 }
 
-/// A client that does not ask another node because one takes long: so it is certain how often each is asked.
-fn unhurried() -> Options {
-    Options { attempt_timeout: PATIENCE, ..Options::default() }
+/// Disables retries on timeout, so that call counts are exact.
+fn without_hedging() -> Options {
+    Options { attempt_timeout: TEST_TIMEOUT, ..Options::default() }
 }
 
-fn in_time() -> Instant {
-    Instant::now() + PATIENCE
+fn test_deadline() -> Instant {
+    Instant::now() + TEST_TIMEOUT
 }
 
-/// Waits until it is so.
-async fn until(what: &str, is_so: impl Fn() -> bool) {
-    let deadline = in_time();
-    while !is_so() {
+async fn until(what: &str, condition: impl Fn() -> bool) {
+    let deadline = test_deadline();
+    while !condition() {
         assert!(Instant::now() < deadline, "not in time: {what}");
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }
 
 async fn execute(database: &Database<Customer>) -> Result<customer::Response, CallError> {
-    database.execute(&customer::Command::default(), in_time()).await
+    database.execute(&customer::Command::default(), test_deadline()).await
 }
 
 async fn query(database: &Database<Customer>) -> Result<customer::Response, CallError> {
-    database.query(&customer::Query::default(), in_time()).await
+    database.query(&customer::Query::default(), test_deadline()).await
 }
 
 #[tokio::test]
-async fn a_node_that_is_down_or_unable_is_passed_over() {
+async fn a_down_or_unavailable_node_is_avoided() {
     let mut group = Group::start(vec![always(Act::Answer), always(Act::Fail(Kind::Unavailable))], "").await;
     group.nodes.push(("node-2".into(), SocketAddr::from(([127, 0, 0, 1], 1))));
-    let database = group.database(unhurried());
-    // The one that answers may be connected last.
+    let database = group.database(without_hedging());
+    // The healthy node may connect last.
     execute(&database).await.unwrap();
     let before = group.calls();
     for _ in 0..20 {
@@ -216,19 +215,19 @@ async fn a_node_that_is_down_or_unable_is_passed_over() {
     }
     let asked = [0, 1].map(|node| group.calls()[node] - before[node]);
     assert_eq!(asked[0], 20);
-    assert!(asked[1] < 20, "it is remembered that a node could not serve: {asked:?}");
+    assert!(asked[1] < 20, "the unavailable node is avoided: {asked:?}");
 }
 
 #[tokio::test]
-async fn a_command_on_a_broken_stream_is_repeated() {
-    let group = Group::start(vec![first(2, Act::BreakTheStream)], "").await;
-    execute(&group.database(unhurried())).await.unwrap();
+async fn a_command_on_a_broken_stream_is_retried() {
+    let group = Group::start(vec![first(2, Act::BreakStream)], "").await;
+    execute(&group.database(without_hedging())).await.unwrap();
     assert_eq!(group.calls(), [3]);
 }
 
 #[tokio::test]
-async fn a_node_that_stalls_is_overtaken_by_another_one() {
-    let group = Group::start(vec![always(Act::SaySilent), always(Act::Answer)], "").await;
+async fn a_call_to_a_stalled_node_fails_over() {
+    let group = Group::start(vec![always(Act::Ignore), always(Act::Answer)], "").await;
     let database =
         group.database(Options { attempt_timeout: Duration::from_millis(30), ..Options::default() });
     for _ in 0..10 {
@@ -237,40 +236,40 @@ async fn a_node_that_stalls_is_overtaken_by_another_one() {
 }
 
 #[tokio::test]
-async fn nodes_that_are_nowhere_are_waited_for_until_the_deadline_only() {
+async fn a_call_to_unreachable_nodes_fails_at_its_deadline() {
     let nodes = vec![("node-0".to_string(), SocketAddr::from(([127, 0, 0, 1], 1)))];
     let database: Database<Customer> = Database::connect(nodes, Options::default());
     let soon = Instant::now() + Duration::from_millis(50);
     let unavailable = database.execute(&customer::Command::default(), soon).await.unwrap_err();
     assert!(matches!(unavailable, CallError::Unavailable(_)), "{unavailable:?}");
-    assert!((soon..soon + PATIENCE).contains(&Instant::now()));
+    assert!((soon..soon + TEST_TIMEOUT).contains(&Instant::now()));
     assert!(database.status(0, false).await.is_err());
     assert!(database.status(7, false).await.is_err());
 }
 
 #[tokio::test]
-async fn overload_is_told_at_once_and_waited_out_by_who_wants_to() {
+async fn overload_fails_fast_unless_the_call_is_patient() {
     let group = Group::start(vec![first(9, Act::Fail(Kind::Overloaded))], "").await;
-    let database = group.database(unhurried());
+    let database = group.database(without_hedging());
     let overloaded = |retry_after| CallError::Overloaded { retry_after };
-    let told = overloaded(Duration::from_millis(5));
-    assert_eq!(execute(&database).await.unwrap_err(), told);
-    assert_eq!(query(&database).await.unwrap_err(), told);
+    let expected = overloaded(Duration::from_millis(5));
+    assert_eq!(execute(&database).await.unwrap_err(), expected);
+    assert_eq!(query(&database).await.unwrap_err(), expected);
     assert_eq!(group.calls(), [2], "each was asked once");
     execute(&database.patient()).await.unwrap();
     assert_eq!(group.calls(), [10]);
 
     let group = Group::start(vec![always(Act::FailFor(AN_HOUR))], "").await;
-    let patient = group.database(unhurried()).patient();
+    let patient = group.database(without_hedging()).patient();
     assert_eq!(execute(&patient).await.unwrap_err(), overloaded(AN_HOUR), "nothing happened");
     assert_eq!(group.calls(), [1], "there is no time to ask again");
 }
 
 #[tokio::test]
-async fn an_overloaded_node_costs_one_try_at_another_one_and_a_leader_none() {
+async fn overload_is_retried_at_one_other_node_except_for_the_leaders_commands() {
     let full = || always(Act::Fail(Kind::Overloaded));
     let group = Group::start(vec![full(), full(), full()], "").await;
-    let database = group.database(unhurried());
+    let database = group.database(without_hedging());
     // Not all nodes are connected at the first calls.
     while group.calls().contains(&0) {
         query(&database).await.unwrap_err();
@@ -282,18 +281,18 @@ async fn an_overloaded_node_costs_one_try_at_another_one_and_a_leader_none() {
     }
 
     let group = Group::start(vec![full(), always(Act::Answer)], "").await;
-    let database = group.database(unhurried());
+    let database = group.database(without_hedging());
     while group.calls().contains(&0) {
-        // Fails as long as the other one is not connected.
+        // Fails until the second node is connected.
         drop(query(&database).await);
     }
     for _ in 0..200 {
-        query(&database).await.expect("one of the two has room");
+        query(&database).await.expect("one node is not overloaded");
     }
 
     let group = Group::start(vec![full(), always(Act::Answer)], "node-0").await;
-    let database: Database<Product> = group.database(unhurried());
-    let deadline = in_time();
+    let database: Database<Product> = group.database(without_hedging());
+    let deadline = test_deadline();
     while database.leader() != Some(0) || group.calls().contains(&0) {
         assert!(Instant::now() < deadline, "the leader is not found");
         drop(database.query(&product::Query::default(), deadline).await);
@@ -301,86 +300,86 @@ async fn an_overloaded_node_costs_one_try_at_another_one_and_a_leader_none() {
     }
     let before = group.calls();
     database.execute(&product::Command::default(), deadline).await.unwrap_err();
-    assert_eq!(group.calls(), [before[0] + 1, before[1]], "others would only pass it on");
+    assert_eq!(group.calls(), [before[0] + 1, before[1]], "a follower would only forward it");
 }
 
 #[tokio::test]
-async fn a_command_that_may_have_happened_is_not_called_undone_because_of_an_overload() {
+async fn overload_does_not_mask_an_unknown_outcome() {
     let lost_at_first = |then: Script| -> Script {
         Arc::new(move |before| match before {
-            0 => Act::BreakTheStream,
+            0 => Act::BreakStream,
             _ => then(before - 1),
         })
     };
-    // Only a repeat finds out, so that is worth waiting for.
+    // Only a retry can resolve the outcome, so the call waits.
     let group = Group::start(vec![lost_at_first(first(3, Act::Fail(Kind::Overloaded)))], "").await;
-    execute(&group.database(unhurried())).await.unwrap();
+    execute(&group.database(without_hedging())).await.unwrap();
     assert_eq!(group.calls(), [5]);
-    // If there is time for that.
+    // Unless the retry delay exceeds the deadline.
     let group = Group::start(vec![lost_at_first(always(Act::FailFor(AN_HOUR)))], "").await;
-    let unknown = execute(&group.database(unhurried())).await.unwrap_err();
+    let unknown = execute(&group.database(without_hedging())).await.unwrap_err();
     assert!(matches!(unknown, CallError::OutcomeUnknown(_)), "{unknown:?}");
     assert_eq!(group.calls(), [2]);
-    // A query can't have done anything.
+    // A query has no effect.
     let group = Group::start(vec![lost_at_first(always(Act::Fail(Kind::Overloaded)))], "").await;
-    let overloaded = query(&group.database(unhurried())).await.unwrap_err();
+    let overloaded = query(&group.database(without_hedging())).await.unwrap_err();
     assert!(matches!(overloaded, CallError::Overloaded { .. }), "{overloaded:?}");
 }
 
 #[tokio::test]
-async fn a_client_with_enough_under_way_says_so_at_once() {
-    let group = Group::start(vec![always(Act::SaySilent)], "").await;
-    let database = group.database(Options { calls_max: 1, ..unhurried() });
-    let under_way = tokio::spawn({
+async fn the_in_flight_limit_fails_fast() {
+    let group = Group::start(vec![always(Act::Ignore)], "").await;
+    let database = group.database(Options { calls_max: 1, ..without_hedging() });
+    let in_flight = tokio::spawn({
         let database = database.clone();
         async move { query(&database).await }
     });
-    until("the call is under way", || group.calls() == [1]).await;
+    until("the call is in flight", || group.calls() == [1]).await;
     assert!(matches!(query(&database).await, Err(CallError::Overloaded { .. })));
-    // Who is patient waits for a place.
+    // A patient call waits for a permit.
     let patient = tokio::spawn(async move { query(&database.patient()).await });
     tokio::task::yield_now().await;
     assert!(!patient.is_finished() && group.calls() == [1]);
-    under_way.abort();
+    in_flight.abort();
     until("the next call has come to the silent node", || group.calls() == [2]).await;
     patient.abort();
 }
 
 #[tokio::test]
-async fn a_refusal_that_is_not_remembered_leaves_open_what_became_of_an_attempt_without_an_answer() {
+async fn a_transient_refusal_does_not_resolve_an_unknown_outcome() {
     for (code, certain) in
         [(Code::InvalidSession, false), (Code::RateLimited, false), (Code::SavedCartConflict, true)]
     {
         let script: Script =
-            Arc::new(move |calls| if calls == 0 { Act::BreakTheStream } else { Act::Refuse(code) });
+            Arc::new(move |calls| if calls == 0 { Act::BreakStream } else { Act::Refuse(code) });
         let group = Group::start(vec![script], "").await;
-        let outcome = execute(&group.database(unhurried())).await;
+        let outcome = execute(&group.database(without_hedging())).await;
         assert_eq!(outcome.is_ok(), certain, "{code:?}: {outcome:?}");
         assert!(certain || matches!(outcome, Err(CallError::OutcomeUnknown(_))), "{outcome:?}");
 
         let group = Group::start(vec![always(Act::Refuse(code))], "").await;
-        execute(&group.database(unhurried())).await.expect("it is the first answer");
+        execute(&group.database(without_hedging())).await.expect("it is the first answer");
     }
 }
 
 #[tokio::test]
-async fn a_call_that_is_malformed_or_too_large_is_not_repeated() {
+async fn a_malformed_or_oversized_call_is_not_retried() {
     let group = Group::start(vec![always(Act::Fail(Kind::Malformed)); 2], "").await;
-    let database = group.database(unhurried());
+    let database = group.database(without_hedging());
     assert!(matches!(execute(&database).await, Err(CallError::Malformed(_))));
     assert_eq!(group.calls().iter().sum::<usize>(), 1);
     let key = vec![0; 100_000].into();
     let idempotency = agora_proto::common::Idempotency { key, ..Default::default() };
     let large = customer::Command { idempotency: Some(idempotency), body: None, ..Default::default() };
-    assert!(matches!(database.execute(&large, in_time()).await, Err(CallError::Malformed(_))));
-    assert_eq!(group.calls().iter().sum::<usize>(), 1, "it never left");
+    assert!(matches!(database.execute(&large, test_deadline()).await, Err(CallError::Malformed(_))));
+    assert_eq!(group.calls().iter().sum::<usize>(), 1, "it was not sent");
 }
 
 #[tokio::test]
 async fn commands_go_to_the_leader() {
     let group = Group::start(vec![always(Act::Answer); 3], "node-1").await;
-    let database: Database<Product> = group.database(unhurried());
-    let deadline = in_time();
+    let database: Database<Product> = group.database(without_hedging());
+    let deadline = test_deadline();
     // The leader may be known before there is a stream to it.
     while database.leader() != Some(1) || group.calls()[1] == 0 {
         assert!(Instant::now() < deadline, "the leader is not found");
@@ -389,7 +388,7 @@ async fn commands_go_to_the_leader() {
     }
     let before = group.calls();
     for _ in 0..9 {
-        // It is forgotten for a moment when nodes take their time to say who leads.
+        // A slow status poll clears the hint briefly.
         until("the leader is known", || database.leader() == Some(1)).await;
         database.execute(&product::Command::default(), deadline).await.unwrap();
     }
@@ -397,12 +396,12 @@ async fn commands_go_to_the_leader() {
 }
 
 #[tokio::test]
-async fn few_calls_go_to_one_node_for_a_while_and_many_are_shared() {
-    const FEW: usize = 64;
-    const IN_A_ROW: usize = 64;
-    const TURN: Duration = Duration::from_millis(200);
+async fn low_load_sticks_to_one_node_and_high_load_is_balanced() {
+    const LOW_LOAD_CALLS: usize = 64;
+    const BATCH_CALLS: usize = 64;
+    const TIME_SLICE: Duration = Duration::from_millis(200);
     let group = Group::start(vec![always(Act::Answer); 3], "").await;
-    let database = group.database(unhurried());
+    let database = group.database(without_hedging());
     // Not all nodes are connected at the first calls.
     while group.calls().contains(&0) {
         query(&database).await.unwrap();
@@ -411,15 +410,15 @@ async fn few_calls_go_to_one_node_for_a_while_and_many_are_shared() {
         group.calls().iter().zip(before).map(|(now, before)| now - before).collect()
     };
     let (before, began) = (group.calls(), Instant::now());
-    for _ in 0..FEW {
+    for _ in 0..LOW_LOAD_CALLS {
         query(&database).await.unwrap();
     }
     let asked = since(&before).iter().filter(|calls| **calls > 0).count() as u128;
-    assert!(asked <= began.elapsed().as_millis() / TURN.as_millis() + 2, "{asked}");
+    assert!(asked <= began.elapsed().as_millis() / TIME_SLICE.as_millis() + 2, "{asked}");
 
     let before = group.calls();
     let mut all_at_once = JoinSet::new();
-    for _ in 0..FEW + 6 * IN_A_ROW {
+    for _ in 0..LOW_LOAD_CALLS + 6 * BATCH_CALLS {
         let database = database.clone();
         all_at_once.spawn(async move { query(&database).await });
     }
@@ -428,22 +427,22 @@ async fn few_calls_go_to_one_node_for_a_while_and_many_are_shared() {
     }
     let mut each = since(&before);
     each.sort_unstable();
-    assert!(each[0] >= 2 * IN_A_ROW && each[2] > 2 * IN_A_ROW, "those beyond the few are shared: {each:?}");
+    assert!(each[0] >= 2 * BATCH_CALLS && each[2] > 2 * BATCH_CALLS, "high load is balanced: {each:?}");
 }
 
 #[tokio::test]
-async fn clients_that_ask_little_ask_the_same_node_which_changes() {
+async fn at_low_load_all_clients_rotate_together() {
     let group = Group::start(vec![always(Act::Answer); 3], "").await;
-    let clients: Vec<_> = (0..20).map(|_| group.database(unhurried())).collect();
-    let (mut has_had_all, until) = ([false; 3], in_time());
-    while has_had_all.contains(&false) {
+    let clients: Vec<_> = (0..20).map(|_| group.database(without_hedging())).collect();
+    let (mut got_all_calls, until) = ([false; 3], test_deadline());
+    while got_all_calls.contains(&false) {
         assert!(Instant::now() < until, "each client asks another node");
         let before = group.calls();
         for client in &clients {
             query(client).await.unwrap();
         }
         for (node, (now, before)) in group.calls().iter().zip(before).enumerate() {
-            has_had_all[node] |= now - before == clients.len();
+            got_all_calls[node] |= now - before == clients.len();
         }
     }
 }
@@ -459,10 +458,10 @@ async fn a_pinned_client_asks_its_node_only() {
 }
 
 #[tokio::test]
-async fn a_node_that_moved_is_followed_to_where_the_others_say_it_is() {
+async fn a_moved_node_is_found_through_the_address_book() {
     let answer = || always(Act::Answer);
     let mut group = Group::start(vec![answer(), answer(), answer()], "").await;
-    // The client's file is from before the last of them moved: nobody is where it says.
+    // The client's cluster file predates the move of the last node.
     let (now, old) = (group.nodes[2].1, SocketAddr::from(([127, 0, 0, 1], 1)));
     group.nodes[2].1 = old;
     let database = group.database(Options::default());
@@ -475,10 +474,10 @@ async fn a_node_that_moved_is_followed_to_where_the_others_say_it_is() {
         moves,
     };
     *group.moved.lock().unwrap() = vec![moved(now, 2)];
-    let asked_by = in_time();
+    let deadline = test_deadline();
     while group.calls()[2] == 0 {
         query(&database).await.unwrap();
-        assert!(Instant::now() < asked_by, "it is not followed");
+        assert!(Instant::now() < deadline, "it is not followed");
     }
 }
 
@@ -489,7 +488,7 @@ async fn a_frozen_node_is_left_before_the_attempt_times_out() {
     let script: Script =
         Arc::new(move |_| if calls.fetch_add(1, Ordering::SeqCst) == 0 { Act::Freeze } else { Act::Answer });
     let group = Group::start(vec![script; 3], "").await;
-    let timeout = PATIENCE / 2;
+    let timeout = TEST_TIMEOUT / 2;
     let database: Database<Customer> =
         group.database(Options { attempt_timeout: timeout, ..Options::default() });
     database.execute(&customer::Command::default(), Instant::now() + timeout).await.unwrap();
@@ -500,14 +499,14 @@ async fn a_frozen_node_is_left_before_the_attempt_times_out() {
 async fn a_stalled_stream_is_replaced_even_if_its_connection_answers_pings() {
     let group = Group::start(vec![first(1, Act::Freeze)], "").await;
     let database = group.database::<Customer>(Options::default());
-    database.execute(&customer::Command::default(), Instant::now() + PATIENCE / 3).await.unwrap();
+    database.execute(&customer::Command::default(), Instant::now() + TEST_TIMEOUT / 3).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_slow_reply_arrives_although_its_stream_was_replaced() {
     let group = Group::start(vec![always(Act::Trickle(Duration::from_secs(2)))], "").await;
     let database = group.database::<Customer>(Options::default());
-    database.execute(&customer::Command::default(), Instant::now() + PATIENCE / 3).await.unwrap();
+    database.execute(&customer::Command::default(), Instant::now() + TEST_TIMEOUT / 3).await.unwrap();
 }
 
 #[tokio::test]
@@ -525,5 +524,5 @@ async fn a_handshake_that_outlasts_the_connect_timeout_is_not_discarded() {
         }
     });
     let database = Database::<Customer>::connect(nodes, Options::default());
-    database.execute(&customer::Command::default(), in_time()).await.unwrap();
+    database.execute(&customer::Command::default(), test_deadline()).await.unwrap();
 }

@@ -54,10 +54,10 @@ async fn bind(address: Address) -> io::Result<TcpListener> {
     Err(ErrorKind::AddrNotAvailable.into())
 }
 
-/// Who opened a connection.
+/// The identity of a connection's client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Caller {
-    /// Anybody: TLS is off, and everything is allowed.
+    /// TLS is off, so everything is allowed.
     Unauthenticated,
     /// A TLS client, with the role of its verified certificate, if any.
     Tls(Option<CertRole>),
@@ -67,7 +67,7 @@ impl Caller {
     /// Checks that the caller has one of these roles.
     ///
     /// # Errors
-    /// What to tell the caller.
+    /// The message for the caller.
     pub fn require(self, allowed: &[CertRole]) -> Result<(), String> {
         let Caller::Tls(role) = self else { return Ok(()) };
         certificate::require(role, allowed).map_err(|why| {

@@ -85,11 +85,11 @@ impl Loaded {
     }
 
     fn validity(&self) -> Validity {
-        self.judge(&self.key.cert, self.usage.unwrap_or(Usage::Client))
+        self.validate(&self.key.cert, self.usage.unwrap_or(Usage::Client))
     }
 
-    /// Judges a chain as a peer with these CAs would.
-    pub fn judge(&self, chain: &[CertificateDer<'_>], usage: Usage) -> Validity {
+    /// Validates a chain as a peer with these CAs would.
+    pub fn validate(&self, chain: &[CertificateDer<'_>], usage: Usage) -> Validity {
         let Some((leaf, intermediates)) = chain.split_first() else {
             return Validity::Invalid("there is no certificate".into());
         };
@@ -135,7 +135,7 @@ impl Loaded {
         Ok(())
     }
 
-    /// A certificate that peers accept must not give way to one that they would refuse.
+    /// A reload must not replace a certificate that peers accept with one that they would refuse.
     fn may_replace(&self, previous: &Loaded) -> Result<(), String> {
         match (previous.validity(), self.validity()) {
             (Validity::Invalid(_), _) => return Ok(()),

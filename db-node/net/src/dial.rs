@@ -39,7 +39,7 @@ impl Dialer {
     /// Opens a gRPC channel.
     ///
     /// # Errors
-    /// The name does not resolve, nobody accepts, or either side refuses the other's certificate.
+    /// The name does not resolve, the connection fails, or either side refuses the other's certificate.
     pub async fn connect(&self, endpoint: Endpoint) -> Result<Channel, transport::Error> {
         endpoint.connect_with_connector(self.connector()).await
     }
@@ -75,7 +75,7 @@ impl Dialer {
         let failed =
             |error: io::Error| io::Error::new(error.kind(), format!("TLS handshake failed: {error}"));
         let mut tls = TlsConnector::from(config).connect(name, tcp).await.map_err(failed)?;
-        // In TLS 1.3 the server judges our certificate after our side of the handshake. Wait for its HTTP/2
+        // In TLS 1.3 the server verifies our certificate after our side of the handshake. Wait for its HTTP/2
         // settings or its alert, which hyper would reduce to "connection closed".
         tls.fill_buf().await.map_err(failed)?;
         Ok(TokioIo::new(Box::new(tls)))

@@ -14,10 +14,10 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const INTERVAL_MIN: Duration = Duration::from_secs(2);
 
 /// Starts an attempt every `interval`, but at most every 2 s, and returns the first success. Earlier attempts
-/// go on for [`HANDSHAKE_TIMEOUT`].
+/// continue for [`HANDSHAKE_TIMEOUT`].
 ///
 /// # Errors
-/// The latest attempt failed. Silence is no failure.
+/// The latest attempt failed. Timeouts are retried forever.
 pub async fn hedged<T, E, F>(interval: Duration, mut attempt: impl FnMut() -> F) -> Result<T, E>
 where
     F: Future<Output = Result<T, E>>,
@@ -47,7 +47,8 @@ mod tests {
 
     use super::*;
 
-    /// Attempts that end so after so many seconds; later ones hang. Returns the outcome and its time.
+    /// The script gives each attempt's seconds and outcome; further attempts hang. Returns the outcome and
+    /// its time.
     async fn run(script: &[(u64, Result<u8, u8>)]) -> (Result<u8, u8>, u64) {
         let (mut script, began) = (script.iter().copied(), Instant::now());
         let outcome = hedged(Duration::ZERO, || {

@@ -13,7 +13,7 @@ use crate::verifier::Verifier;
 use crate::{Address, CertRole, Credentials, Usage, Validity};
 
 impl Credentials {
-    /// Judges the certificate of the server at this address, as its peers would. It has no timeout.
+    /// Validates the certificate of the server at this address, as its peers would. It has no timeout.
     ///
     /// # Errors
     /// The server presented none: it is down, or does not speak TLS.
@@ -26,7 +26,7 @@ impl Credentials {
         match TlsConnector::from(Arc::new(config)).connect(name, tcp).await {
             Ok(tls) => {
                 let chain = tls.get_ref().1.peer_certificates().unwrap_or_default();
-                Ok(self.current().judge(chain, Usage::Process(server, address)))
+                Ok(self.current().validate(chain, Usage::Process(server, address)))
             }
             Err(error) => match error.get_ref().and_then(|cause| cause.downcast_ref()) {
                 Some(cause @ rustls::Error::InvalidCertificate(_)) => Ok(Validity::Invalid(explain(cause))),

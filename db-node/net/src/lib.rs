@@ -1,6 +1,6 @@
 //! How the processes of a cluster reach each other: host names, dialing, listening and TLS.
 //!
-//! It knows neither the cluster file nor what is said on a connection. It is apart from `agora-process` so
+//! It knows neither the cluster file nor the application protocols. It is separate from `agora-process` so
 //! that a library can dial without imposing that crate's allocator.
 
 mod accept;
@@ -28,7 +28,7 @@ pub use requirements::{Usage, Validity};
 /// A connection, with or without TLS.
 pub type Stream = Box<dyn Io>;
 
-/// What a [`Stream`] does.
+/// The traits of a [`Stream`].
 pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}

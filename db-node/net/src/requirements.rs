@@ -41,7 +41,7 @@ pub enum Validity {
 }
 
 impl Validity {
-    /// Judges an expiry date alone. `what` is the subject of the message.
+    /// Checks an expiry date alone. `what` is the subject of the message.
     pub fn until(what: &str, expiry: SystemTime) -> Validity {
         match expiry.duration_since(SystemTime::now()) {
             Err(_) => Validity::Invalid(format!("{what} expired at {}", format_rfc3339_seconds(expiry))),

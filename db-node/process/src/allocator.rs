@@ -1,5 +1,5 @@
-//! Where memory comes from, in all programs but the `buyer` and `seller` command lines. What passes messages on allocates all the time,
-//! and with the system's allocator a tenth of the processors' time went there.
+//! The global allocator of all programs but `buyer` and `seller`. Message handling allocates constantly, and
+//! the system allocator took a tenth of the CPU time.
 
 use mimalloc::MiMalloc;
 
@@ -8,14 +8,14 @@ use crate::Role;
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
-/// What a product node is to have in its environment, unless that says otherwise: no safe function sets it from within.
+/// Milliseconds for which a product node's mimalloc keeps freed memory (ten times as long for large blocks).
+/// It is an environment variable because no safe API sets it.
 ///
-/// For so many milliseconds its allocator keeps memory that was freed, and large blocks ten times as long. Each piece that it gives
-/// back splits a huge page, and by default it does so after 10: a state that has grown then lies in small pages, which cost its
-/// searches a fifteenth of their speed. In return a million items take a quarter more memory.
+/// Each purge splits a huge page. With the default of 10, a grown state ends up in small pages, which slows
+/// search by a fifteenth. The cost is a quarter more memory at a million items.
 const PURGE_DELAY: (&str, &str) = ("MIMALLOC_PURGE_DELAY", "2000");
 
-/// The variable, with its value, that whoever starts a process of this role adds to its own environment for it.
+/// The environment variable and value to set when spawning a process of this role, unless it is already set.
 pub fn allocator_setting(role: Role) -> Option<(&'static str, &'static str)> {
     (role == Role::Product && std::env::var_os(PURGE_DELAY.0).is_none()).then_some(PURGE_DELAY)
 }

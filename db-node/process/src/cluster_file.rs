@@ -1,8 +1,8 @@
-//! The cluster file: all that a process needs to know of the cluster that it belongs to.
+//! The cluster file: the configuration that all processes of a cluster share.
 
 mod frontends;
 mod network;
-mod written;
+mod raw;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,18 +14,18 @@ use serde::{Deserialize, Serialize};
 
 pub use frontends::Accounts;
 pub use network::{Http, Network, Tls};
-use written::Written;
+use raw::RawClusterFile;
 
-/// Directories beside those of the processes, which belong to the launcher: its lock and socket, and what the processes print.
-const LAUNCHERS_OWN: [&str; 2] = ["run", "logs"];
+/// The launcher's subdirectories of the data directory: for its lock and socket, and for process output.
+const RESERVED_NAMES: [&str; 2] = ["run", "logs"];
 
-/// A whole cluster: who its processes are, where they listen, and how they are tuned. The same file serves all of them.
+/// The processes of a cluster, their addresses and their settings.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(from = "Written", into = "Written")]
+#[serde(from = "RawClusterFile", into = "RawClusterFile")]
 pub struct ClusterFile {
-    /// Told apart from other clusters by this name: a node refuses peers of another cluster.
+    /// The cluster's name. A node refuses peers with another one.
     pub cluster: String,
-    /// Where processes keep their data, each in a directory of its own name below it. Relative to the working directory.
+    /// The data directory, relative to the working directory. Each process has a subdirectory of its name.
     pub data: PathBuf,
     /// The members of the customer group, in the order of their indexes.
     pub customer: Vec<Endpoint>,
@@ -37,18 +37,18 @@ pub struct ClusterFile {
     pub seller: Vec<Endpoint>,
     /// The financial service.
     pub financial: Financial,
-    /// What links between customer nodes do to messages, for experiments. By default nothing.
+    /// Fault injection between customer nodes. Off by default.
     pub links: Links,
-    /// How much is taken in at a time, before callers are told to come back.
+    /// Admission control.
     pub admission: Admission,
-    /// How the database nodes keep their logs.
+    /// Log retention and storage.
     pub log: Log,
     /// Overrides of the database nodes' timers.
     pub timing: crate::Timing,
-    /// How often customer nodes were moved to another address, by their names; those that never were are left out. Of two files
-    /// the one with the higher number knows better where a node is. `cluster replace-node --address` writes this.
+    /// By customer node name: how often its address changed; 0 if absent. Between two files, the higher count
+    /// has the newer address. `cluster replace-node --address` writes this.
     pub moves: BTreeMap<String, u32>,
-    /// Which product node has which seat, once nodes were added or removed.
+    /// The product nodes' member ids, once the membership has changed.
     pub seats: Seats,
     /// Turns TLS on for every connection.
     pub tls: Option<Tls>,
@@ -64,16 +64,16 @@ pub struct ClusterFile {
     pub tcp: BTreeMap<String, Address>,
 }
 
-/// The seats of the product nodes: by them the group knows its members. As long as none was added or removed, a node's seat
-/// is its place among the product nodes, counted from 0. `cluster add-node` and `remove-node` write this.
+/// The member ids of the product nodes. Until the first membership change, a node's id is its zero-based
+/// position in the file. `cluster add-node` and `remove-node` write this.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Seats {
-    /// How often nodes were added or removed. Of two files the one with the higher number is newer.
+    /// The number of membership changes. Between two files, the higher one is newer.
     pub changes: u64,
-    /// The seat of the node that is added next. None is given twice.
+    /// The next member id to assign. Ids are never reused.
     pub next: usize,
-    /// By the name of each product node, its seat.
+    /// Member ids by node name.
     pub product: BTreeMap<String, usize>,
 }
 
@@ -83,10 +83,10 @@ impl Seats {
     }
 }
 
-/// The nodes of a database, at most.
+/// Maximum nodes in a database group.
 pub const DATABASE_NODES_MAX: usize = 9;
 
-/// A process by its name and address.
+/// The name and address of a process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Endpoint {
@@ -109,7 +109,7 @@ pub struct Financial {
     /// The share of payments that it approves, 0 to 1.
     #[serde(default = "default_approval_rate")]
     pub approval_rate: f64,
-    /// What its decisions are drawn from, together with the transaction id.
+    /// Seeds its decisions, together with the transaction id.
     #[serde(default)]
     pub seed: u64,
 }
@@ -118,7 +118,7 @@ fn default_approval_rate() -> f64 {
     0.9
 }
 
-/// Faults that each customer node inflicts on the messages that it sends to its peers.
+/// Faults that each customer node injects into its messages to peers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Links {
@@ -126,9 +126,9 @@ pub struct Links {
     pub loss: f64,
     /// The share of messages that are sent twice, 0 to 1.
     pub duplication: f64,
-    /// Each message is held back for a random time up to this, so messages overtake each other.
+    /// Maximum random delay of a message, which also reorders messages.
     pub delay_ms_max: u64,
-    /// What the faults are drawn from.
+    /// Seeds the faults.
     pub seed: u64,
 }
 
@@ -138,32 +138,31 @@ impl Default for Links {
     }
 }
 
-/// More requests, calls or passwords are never under way.
+/// Upper bound of the in-flight limits.
 const COUNT_MAX: usize = 1_000_000;
-/// No node moves more often. A larger number is a mistake, which all others would believe, and no later move could mend.
+/// A larger move count is a mistake that would spread to all nodes, and that no later move could supersede.
 const MOVES_MAX: u32 = 1_000_000;
-/// A node takes at least one call, of the largest size that there is.
-const CALL_BYTES_LEAST: usize = 64 * 1024;
+/// Admits one call of the maximum size.
+const CALL_BYTES_MIN: usize = 64 * 1024;
 
-/// Bounds on what is under way at a time. Whoever comes beyond them is told at once to come back later.
+/// Limits on work in flight. Excess requests are rejected at once, to be retried later.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Admission {
-    /// Requests of one address under way at a frontend, and a quarter more of all together; beyond it: 503. They wait for each
-    /// other in the databases, so this is also how long one waits at most when there is more to do than can be done: as long
-    /// as so many requests take.
+    /// Requests in flight at a frontend from one address; all addresses together get a quarter more. Beyond
+    /// it: 503. Admitted requests queue in the databases, so this also bounds latency under overload.
     pub frontend_requests: usize,
-    /// Requests that one client (a session; before the login, an address) may make at a frontend in a second, and how many
-    /// it may make at once; beyond it: 429.
+    /// Rate limit and burst of one client (a session, or an address before login) at a frontend. Beyond it:
+    /// 429.
     pub client_requests_per_s: u32,
-    /// How long a frontend waits for the databases before it answers 503, or 504 if a change may have happened. Far longer
-    /// than it takes to elect a leader, and shorter than clients wait for an answer. Purchases may take longer.
+    /// How long a frontend waits for the databases before it answers 503, or 504 if a write may have been
+    /// applied. Should be far above an election and below the clients' timeout. Purchases may take longer.
     pub answer_within_ms: u64,
-    /// Commands and queries under way at a database node; beyond it: overloaded.
+    /// Commands and queries in flight at a database node. Beyond it: overloaded.
     pub node_calls: usize,
-    /// What these may take in memory, in bytes, as they came; beyond it: overloaded.
+    /// Their total encoded size. Beyond it: overloaded.
     pub node_call_bytes: usize,
-    /// Passwords being hashed at a time in a frontend.
+    /// Concurrent password hashes in a frontend.
     pub password_hashes: usize,
     /// Memory of each database for idempotency keys that callers chose. The median of its nodes' values counts.
     #[serde(skip_serializing_if = "is_default_dedup_budget")]
@@ -190,7 +189,6 @@ impl Default for Admission {
 }
 
 impl Admission {
-    /// Checks that something is let in at all.
     fn validate(&self) -> Result<(), String> {
         let bounds = [self.frontend_requests, self.node_calls, self.password_hashes];
         if bounds.contains(&0) || self.client_requests_per_s == 0 || self.dedup_mebibytes == 0 {
@@ -201,27 +199,27 @@ impl Admission {
                 "`frontend_requests`, `node_calls` and `password_hashes` under [admission] may be {COUNT_MAX} at most"
             ));
         }
-        // Frontends give every request up after that.
+        // The upper bound is the frontends' request timeout.
         if !(100..=10_000).contains(&self.answer_within_ms) {
             return Err("`admission.answer_within_ms` must be 100 to 10000".into());
         }
-        if self.node_call_bytes < CALL_BYTES_LEAST {
-            return Err(format!("`admission.node_call_bytes` must be at least {CALL_BYTES_LEAST}"));
+        if self.node_call_bytes < CALL_BYTES_MIN {
+            return Err(format!("`admission.node_call_bytes` must be at least {CALL_BYTES_MIN}"));
         }
         Ok(())
     }
 }
 
-/// How much of its log a customer node keeps above what its state covers, and in what a product node keeps its own. A node that was
-/// away for longer than the others' logs reach is sent the whole state.
+/// The customer nodes' log retention and the product nodes' log store. A node that lags beyond the retained
+/// log gets a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Log {
-    /// Slots that are kept, at most.
+    /// Maximum slots retained.
     pub keep_slots: u64,
-    /// Mebibytes that are kept, at most.
+    /// Maximum mebibytes retained.
     pub keep_mebibytes: usize,
-    /// Nodes of one group may differ in this, and it may change from one start to the next.
+    /// The product nodes' log store. It may differ between nodes and change at a restart.
     #[serde(skip_serializing_if = "LogStore::is_default")]
     pub product: LogStore,
     /// Keeps the cluster version from rising above this, so that an upgrade can still be rolled back.
@@ -229,7 +227,7 @@ pub struct Log {
     pub max_cluster_version: Option<u32>,
 }
 
-/// In what a product node keeps its log.
+/// The storage engine of a product node's log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum LogStore {
@@ -241,7 +239,7 @@ pub enum LogStore {
 }
 
 impl LogStore {
-    /// Then it is not written down, and earlier versions can read the file.
+    /// The default is not written, so that builds without the setting can read the file.
     fn is_default(&self) -> bool {
         *self == LogStore::default()
     }
@@ -258,7 +256,7 @@ impl Default for Log {
     }
 }
 
-/// What a process of the cluster is.
+/// The role of a process in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
@@ -286,7 +284,7 @@ impl fmt::Display for Role {
     }
 }
 
-/// Why a cluster file is of no use. Names the file and what to mend.
+/// Why a cluster file is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterFileError {
     /// It can't be read.
@@ -294,42 +292,42 @@ pub enum ClusterFileError {
     Read {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         error: std::io::Error,
     },
-    /// It is not TOML of this shape.
+    /// It is not valid TOML, or does not match the schema.
     #[error("can't parse the cluster file {path}: {error}")]
     Parse {
         /// The file.
         path: PathBuf,
-        /// Where, and why.
+        /// The position and the cause.
         error: Box<toml::de::Error>,
     },
-    /// It has the right shape but makes no cluster.
+    /// It parses but fails validation.
     #[error("invalid cluster file: {0}")]
     Invalid(String),
     /// No process has that name.
     #[error("the cluster file names no {role} \"{name}\"; it has: {known}")]
     NoSuchProcess {
-        /// The role that was asked for.
+        /// The requested role.
         role: Role,
-        /// The name that was asked for.
+        /// The requested name.
         name: String,
-        /// The names that there are.
+        /// The names of the processes with that role.
         known: String,
     },
 }
 
-/// Whether others find a process there: at one port of one machine.
+/// Whether peers can dial this address: it names one host and one port.
 pub fn can_be_found_at(address: SocketAddr) -> bool {
     address.port() != 0 && !address.ip().is_unspecified() && !address.ip().is_multicast()
 }
 
 impl ClusterFile {
-    /// Reads and checks a cluster file.
+    /// Reads and validates a cluster file.
     ///
     /// # Errors
-    /// It can't be read, has another shape, or makes no cluster.
+    /// It is unreadable, malformed or invalid.
     pub fn read(path: &Path) -> Result<Self, ClusterFileError> {
         let text = std::fs::read_to_string(path)
             .map_err(|error| ClusterFileError::Read { path: path.to_owned(), error })?;
@@ -339,10 +337,10 @@ impl ClusterFile {
         Ok(file)
     }
 
-    /// Checks what the shape alone does not.
+    /// Checks the constraints that parsing does not.
     ///
     /// # Errors
-    /// Says what makes this no cluster.
+    /// The first violation.
     pub fn validate(&self) -> Result<(), ClusterFileError> {
         let invalid = |why: String| Err(ClusterFileError::Invalid(why));
         if self.cluster.is_empty() || self.cluster.len() > 64 {
@@ -366,7 +364,7 @@ impl ClusterFile {
             if name.is_empty() || name.len() > 64 || !name.chars().all(plain) {
                 return invalid(format!("{role} \"{name}\": a name is 1 to 64 letters, digits, - or _"));
             }
-            if LAUNCHERS_OWN.contains(&name) {
+            if RESERVED_NAMES.contains(&name) {
                 return invalid(format!("{role} \"{name}\": the name is reserved for a launcher directory"));
             }
             if names.insert(name, role).is_some() {
@@ -400,7 +398,7 @@ impl ClusterFile {
         }
         self.validate_network().map_err(ClusterFileError::Invalid)?;
         self.validate_frontends().map_err(ClusterFileError::Invalid)?;
-        self.validate_seats().map_err(ClusterFileError::Invalid)?;
+        self.validate_member_ids().map_err(ClusterFileError::Invalid)?;
         let is_customer = |name: &String| self.customer.iter().any(|node| node.name == *name);
         if let Some((name, moves)) =
             self.moves.iter().find(|(name, moves)| !is_customer(name) || !(1..=MOVES_MAX).contains(*moves))
@@ -412,7 +410,7 @@ impl ClusterFile {
         self.admission.validate().and(self.timing.validate()).map_err(ClusterFileError::Invalid)
     }
 
-    fn validate_seats(&self) -> Result<(), String> {
+    fn validate_member_ids(&self) -> Result<(), String> {
         let Seats { changes: 1.., next, product } = &self.seats else { return Ok(()) };
         let named: BTreeSet<&str> = self.product.iter().map(|node| node.name.as_str()).collect();
         if product.len() != named.len() || !product.keys().all(|name| named.contains(name.as_str())) {
@@ -423,41 +421,41 @@ impl ClusterFile {
         if product.values().collect::<BTreeSet<_>>().len() != product.len() {
             return Err("[seats.product] gives two nodes the same member id".into());
         }
-        if product.values().any(|seat| seat >= next) || *next > usize::from(u16::MAX) {
+        if product.values().any(|id| id >= next) || *next > usize::from(u16::MAX) {
             return Err(format!("`seats.next` must be above all member ids, and at most {}", u16::MAX));
         }
         Ok(())
     }
 
-    /// The product nodes by their seats.
+    /// The product nodes by member id.
     pub fn product_seats(&self) -> BTreeMap<usize, &Endpoint> {
-        let seat = |(place, node): (usize, &Endpoint)| match self.seats.changes {
-            0 => place,
-            _ => self.seats.product.get(&node.name).copied().unwrap_or(place),
+        let id = |(index, node): (usize, &Endpoint)| match self.seats.changes {
+            0 => index,
+            _ => self.seats.product.get(&node.name).copied().unwrap_or(index),
         };
-        self.product.iter().enumerate().map(|(place, node)| (seat((place, node)), node)).collect()
+        self.product.iter().enumerate().map(|(index, node)| (id((index, node)), node)).collect()
     }
 
-    /// The same cluster with one more product node, in a seat that nobody had before, and which that is.
+    /// A copy with one more product node, and that node's new member id.
     pub fn with_product_node(&self, node: Endpoint) -> (Self, usize) {
-        let mut file = self.with_seats();
-        let seat = file.seats.next;
+        let mut file = self.next_membership();
+        let id = file.seats.next;
         file.seats.next += 1;
-        file.seats.product.insert(node.name.clone(), seat);
+        file.seats.product.insert(node.name.clone(), id);
         file.product.push(node);
-        (file, seat)
+        (file, id)
     }
 
-    /// The same cluster without a product node.
+    /// A copy without this product node.
     pub fn without_product_node(&self, name: &str) -> Self {
-        let mut file = self.with_seats();
+        let mut file = self.next_membership();
         file.seats.product.remove(name);
         file.product.retain(|node| node.name != name);
         file.prune_listeners();
         file
     }
 
-    /// The same cluster with a customer node at another address, which it has come to by so many moves.
+    /// A copy in which a customer node has this address and move count.
     pub fn with_moved_node(&self, name: &str, address: SocketAddr, moves: u32) -> Self {
         let mut file = self.clone();
         file.customer.iter_mut().filter(|node| node.name == name).for_each(|node| node.address = address);
@@ -471,16 +469,16 @@ impl ClusterFile {
         self.moves.get(name).copied().unwrap_or_default()
     }
 
-    /// As it is, with all seats written down, and counted as changed.
-    fn with_seats(&self) -> Self {
+    /// A copy with explicit member ids and one more membership change.
+    fn next_membership(&self) -> Self {
         let seats = self.product_seats();
         let next = seats.keys().next_back().map_or(0, |last| last + 1).max(self.seats.next);
-        let product = seats.into_iter().map(|(seat, node)| (node.name.clone(), seat)).collect();
+        let product = seats.into_iter().map(|(id, node)| (node.name.clone(), id)).collect();
         let seats = Seats { changes: self.seats.changes + 1, next, product };
         ClusterFile { seats, ..self.clone() }
     }
 
-    /// Leaves one process of each other role, so that a machine has its power for those of this one.
+    /// Keeps only one process of every other role, which leaves the machine's CPU to this role.
     pub fn keep_only(&mut self, role: Role) {
         let others = [
             (Role::Customer, &mut self.customer),
@@ -499,7 +497,7 @@ impl ClusterFile {
         self.prune_listeners();
     }
 
-    /// All processes: role, name and address, in the order in which they are best started.
+    /// The role, name and address of every process, in start order.
     pub fn processes(&self) -> impl Iterator<Item = (Role, &str, SocketAddr)> {
         let financial = (Role::Financial, self.financial.name.as_str(), self.financial.address);
         named(Role::Customer, &self.customer)
@@ -526,7 +524,7 @@ impl ClusterFile {
         })
     }
 
-    /// Where a process keeps its data.
+    /// The data directory of a process.
     pub fn data_of(&self, name: &str) -> PathBuf {
         self.data.join(name)
     }
@@ -534,7 +532,7 @@ impl ClusterFile {
     /// The file as TOML.
     ///
     /// # Errors
-    /// It can't be written as TOML: a path that is not Unicode.
+    /// A path is not Unicode.
     pub fn to_toml(&self) -> Result<String, ClusterFileError> {
         toml::to_string_pretty(self).map_err(|error| ClusterFileError::Invalid(error.to_string()))
     }
@@ -544,8 +542,8 @@ fn named(role: Role, endpoints: &[Endpoint]) -> impl Iterator<Item = (Role, &str
     endpoints.iter().map(move |endpoint| (role, endpoint.name.as_str(), endpoint.address))
 }
 
-/// The standard cluster (5 customer nodes, 5 product nodes, 4 frontends of each kind, 1 financial service), with addresses
-/// from the given function, which is asked once a process.
+/// The standard cluster: 5 customer nodes, 5 product nodes, 4 frontends of each kind and the financial
+/// service. Calls `address` once per process.
 pub fn standard_cluster(data: PathBuf, mut address: impl FnMut() -> SocketAddr) -> ClusterFile {
     let mut endpoints = |role: Role, count: usize| -> Vec<Endpoint> {
         (1..=count).map(|n| Endpoint { name: format!("{role}-{n}"), address: address() }).collect()
@@ -591,7 +589,7 @@ mod tests {
     }
 
     #[test]
-    fn the_standard_cluster_is_written_and_read_back() {
+    fn the_standard_cluster_round_trips() {
         let cluster = cluster();
         cluster.validate().unwrap();
         assert_eq!(cluster.processes().count(), 19);
@@ -600,7 +598,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_cluster_is_refused_with_the_reason() {
+    fn validation_errors_name_the_cause() {
         let refused = |change: fn(&mut ClusterFile), reason: &str| {
             let mut cluster = cluster();
             change(&mut cluster);
@@ -620,31 +618,31 @@ mod tests {
         refused(|c| c.admission.node_call_bytes = 1_000, "node_call_bytes");
     }
 
-    fn seats(cluster: &ClusterFile) -> Vec<(usize, &str)> {
-        cluster.product_seats().into_iter().map(|(seat, node)| (seat, node.name.as_str())).collect()
+    fn member_ids(cluster: &ClusterFile) -> Vec<(usize, &str)> {
+        cluster.product_seats().into_iter().map(|(id, node)| (id, node.name.as_str())).collect()
     }
 
     #[test]
-    fn a_node_keeps_its_seat_and_none_is_given_twice() {
+    fn member_ids_are_stable_and_never_reused() {
         let cluster = cluster();
-        assert_eq!(seats(&cluster)[4], (4, "product-5"));
+        assert_eq!(member_ids(&cluster)[4], (4, "product-5"));
         assert!(!cluster.to_toml().unwrap().contains("[seats"));
         let node = |port| Endpoint { name: "product-6".into(), address: ([127, 0, 0, 1], port).into() };
-        let (added, seat) = cluster.with_product_node(node(9_000));
-        assert_eq!(seat, 5);
+        let (added, id) = cluster.with_product_node(node(9_000));
+        assert_eq!(id, 5);
         let removed = added.without_product_node("product-6").without_product_node("product-2");
-        let (again, seat) = removed.with_product_node(node(9_001));
-        assert_eq!((seat, again.seats.changes), (6, 4));
+        let (again, id) = removed.with_product_node(node(9_001));
+        assert_eq!((id, again.seats.changes), (6, 4));
         again.validate().unwrap();
         let read: ClusterFile = toml::from_str(&again.to_toml().unwrap()).unwrap();
         assert_eq!(read, again);
         let expected =
             [(0, "product-1"), (2, "product-3"), (3, "product-4"), (4, "product-5"), (6, "product-6")];
-        assert_eq!(seats(&read), expected);
+        assert_eq!(member_ids(&read), expected);
     }
 
     #[test]
-    fn seats_that_do_not_fit_the_nodes_are_refused() {
+    fn inconsistent_member_ids_are_refused() {
         let (good, _) = cluster().with_product_node(Endpoint {
             name: "product-6".into(),
             address: ([127, 0, 0, 1], 9_000).into(),
@@ -664,7 +662,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_moved_is_written_down_and_read_back() {
+    fn moves_round_trip_and_are_validated() {
         let at = SocketAddr::from(([10, 0, 0, 9], 7_102));
         let moved = cluster().with_moved_node("customer-2", at, 1);
         moved.validate().unwrap();
@@ -686,7 +684,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_process_is_answered_with_those_that_there_are() {
+    fn the_error_for_an_unknown_process_lists_the_known_ones() {
         let error = cluster().find(Role::Buyer, "buyer-9").unwrap_err().to_string();
         assert!(error.contains("buyer-1, buyer-2"), "{error}");
         assert_eq!(cluster().find(Role::Buyer, "buyer-2").unwrap().0, 1);

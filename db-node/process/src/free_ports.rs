@@ -1,19 +1,18 @@
-//! Ports for a cluster that is there for a test or an experiment: free ones, that no other such cluster gets meanwhile.
+//! Port reservation for the clusters of tests and benchmarks.
 //!
-//! A port that was found free is not yet listened on, so two clusters that start at once could choose the same ones. Whoever
-//! chooses claims a whole block, by listening on its first port for as long as the ports are needed; the operating system
-//! takes care that only one can, on the whole machine, and ends the claim of a process that dies.
+//! A port found free stays unbound for a while, so two clusters that start together could pick the same one.
+//! Each therefore locks a block of ports by listening on its first. That lock is machine-wide, and the
+//! operating system releases it when the process dies.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
-/// Below the range from which operating systems draw the local ports of outgoing connections, so that none of these sits on
-/// a node's port while the node is down for a moment.
+/// Below the ephemeral range, so that no outgoing connection takes the port of a node that is restarting.
 const PORTS: std::ops::Range<u16> = 10_240..32_000;
-/// Ports in a block, with the one that is the claim.
+/// Ports in a block, including the lock.
 const BLOCK: u16 = 64;
 
-/// Free ports in a row on 127.0.0.1, claimed until this is dropped.
+/// Consecutive free ports on 127.0.0.1, reserved until this is dropped.
 #[derive(Debug)]
 pub struct FreePorts {
     claim: TcpListener,
@@ -22,16 +21,16 @@ pub struct FreePorts {
 }
 
 impl FreePorts {
-    /// Claims so many.
+    /// Reserves `count` ports.
     ///
     /// # Errors
-    /// More than 63 are wanted, or everything is taken.
+    /// `count` exceeds 63, or no block is free.
     pub fn claim(count: u16) -> io::Result<Self> {
         if count >= BLOCK {
             return Err(io::Error::other(format!("at most {} ports can be claimed at once", BLOCK - 1)));
         }
         let blocks = PORTS.len() as u32 / u32::from(BLOCK);
-        // Those who start at the same time had better not all try the same blocks.
+        // Spreads concurrent processes over the blocks.
         let first = std::process::id().wrapping_mul(0x9e37_79b1) % blocks;
         let block = |n: u32| PORTS.start + ((first + n) % blocks) as u16 * BLOCK;
         (0..blocks).find_map(|n| Self::claim_block(block(n), count)).ok_or_else(|| {
@@ -43,7 +42,7 @@ impl FreePorts {
     fn claim_block(start: u16, count: u16) -> Option<Self> {
         let claim = TcpListener::bind(local(start)).ok()?;
         let (next, end) = (start + 1, start + 1 + count);
-        // Another program, that knows nothing of claims, may listen on some of them.
+        // An unrelated program may be using some of them.
         let all_free = (next..end).all(|port| TcpListener::bind(local(port)).is_ok());
         all_free.then_some(FreePorts { claim, next, end })
     }
@@ -52,7 +51,6 @@ impl FreePorts {
 impl Iterator for FreePorts {
     type Item = SocketAddr;
 
-    /// The next one that was not given out yet.
     fn next(&mut self) -> Option<SocketAddr> {
         debug_assert!(self.claim.local_addr().is_ok());
         let port = (self.next < self.end).then_some(self.next)?;
@@ -72,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_gets_a_port_twice_while_it_is_claimed_though_nobody_listens_on_it_yet() {
+    fn concurrent_claims_get_distinct_blocks() {
         let claim = || std::thread::spawn(|| FreePorts::claim(19).unwrap());
         let claimed: Vec<FreePorts> =
             (0..8).map(|_| claim()).collect::<Vec<_>>().into_iter().map(|it| it.join().unwrap()).collect();
@@ -86,11 +84,11 @@ mod tests {
     }
 
     #[test]
-    fn a_block_in_which_another_program_listens_is_passed_over() {
+    fn a_block_with_a_bound_port_is_skipped() {
         let ports = FreePorts::claim(2).unwrap();
         let start = ports.next - 1;
         assert!(FreePorts::claim_block(start, 2).is_none(), "it is claimed");
-        // Before the claim ends: then another test may look whether this port is free.
+        // Bind before releasing the block: after that, another test may be probing this port.
         let other = TcpListener::bind(local(start + 2)).unwrap();
         drop(ports);
         assert!(FreePorts::claim_block(start, 2).is_none());

@@ -1,4 +1,4 @@
-//! What every process of a cluster does alike: read the cluster file, log, stop when told. And ports for a whole cluster.
+//! The scaffolding of every cluster process: cluster file, logging, runtime, listeners and graceful shutdown.
 //!
 //! It knows neither the databases nor the marketplace.
 

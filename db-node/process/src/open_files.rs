@@ -1,19 +1,18 @@
-//! How many files a process may have open at a time. Each connection is one. What a system allows at first is often far less
-//! than what it allows to whoever asks.
+//! The limit on file descriptors, which bounds connections. The soft limit is often far below the hard one.
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-/// Raises the limit as far as the system lets this process. Without that, all goes on with fewer.
+/// Raises the soft limit to the hard limit. A failure is only logged.
 pub fn raise_open_files() {
-    let raised = getrlimit(Resource::RLIMIT_NOFILE).and_then(|(allowed, most)| {
-        if allowed < most { setrlimit(Resource::RLIMIT_NOFILE, most, most) } else { Ok(()) }
+    let raised = getrlimit(Resource::RLIMIT_NOFILE).and_then(|(soft, hard)| {
+        if soft < hard { setrlimit(Resource::RLIMIT_NOFILE, hard, hard) } else { Ok(()) }
     });
     if let Err(error) = raised {
         tracing::warn!(%error, "can't raise the limit of open files");
     }
 }
 
-/// How many connections to accept at a time, when so many are wanted: fewer if the limit of open files asks for it.
+/// Caps a connection limit to what the limit on open files allows.
 pub fn connections_possible(wanted: usize) -> usize {
     let Ok((open_files, _)) = getrlimit(Resource::RLIMIT_NOFILE) else { return wanted };
     let possible = wanted.min(connections_within(open_files));
@@ -28,7 +27,7 @@ pub fn connections_possible(wanted: usize) -> usize {
     possible
 }
 
-/// A quarter is for all else: data, and the connections to other processes.
+/// Reserves a quarter for data files and outgoing connections.
 fn connections_within(open_files: u64) -> usize {
     usize::try_from(open_files - open_files / 4).unwrap_or(usize::MAX)
 }
@@ -39,12 +38,12 @@ mod tests {
 
     #[test]
     fn the_limit_is_raised_and_connections_are_kept_within_it() {
-        let (_, most) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
-        setrlimit(Resource::RLIMIT_NOFILE, most.min(400), most).unwrap();
+        let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+        setrlimit(Resource::RLIMIT_NOFILE, hard.min(400), hard).unwrap();
         assert_eq!(connections_possible(8_192), 300);
         assert_eq!(connections_possible(200), 200);
         raise_open_files();
-        assert_eq!(getrlimit(Resource::RLIMIT_NOFILE).unwrap(), (most, most));
+        assert_eq!(getrlimit(Resource::RLIMIT_NOFILE).unwrap(), (hard, hard));
         assert!(connections_within(u64::MAX) > 8_192, "a system without a limit");
     }
 }

@@ -1,18 +1,18 @@
 //! Thread priorities. An overloaded frontend must reject requests quickly, so its queued work runs at a lower one.
 
-/// When a thread gets a processor while others want it, too. It loses nothing while there is time for all.
+/// A lowered thread priority. It matters only when the CPU is contended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Turn {
-    /// After those that say no: a third of their time.
+    /// Below the threads that reject requests: a third of their CPU share.
     Second,
-    /// After those that work for a caller, too: a tenth.
+    /// Below request handlers too: a tenth.
     Last,
 }
 
 impl Turn {
-    /// In steps of niceness, each of which leaves a thread four fifths of the time.
+    /// Each step of niceness leaves a thread four fifths of its CPU share.
     #[cfg(target_os = "linux")]
-    fn steps(self) -> i32 {
+    fn niceness(self) -> i32 {
         match self {
             Turn::Second => 5,
             Turn::Last => 10,
@@ -20,11 +20,11 @@ impl Turn {
     }
 }
 
-/// From now on this thread, and those that it starts, let others go first. On systems where threads have no priorities of their own
-/// nothing changes.
+/// Lowers the priority of this thread and of those that it spawns. Does nothing on systems without per-thread
+/// niceness.
 pub fn let_others_go_first(turn: Turn) {
     #[cfg(target_os = "linux")]
-    if let Err(error) = rustix::process::nice(turn.steps()) {
+    if let Err(error) = rustix::process::nice(turn.niceness()) {
         tracing::debug!(%error, ?turn, "can't lower this thread's priority");
     }
     #[cfg(not(target_os = "linux"))]
@@ -38,13 +38,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thread_gives_way_with_those_that_it_starts_and_leaves_others_alone() {
+    fn a_lower_priority_is_inherited_and_spares_other_threads() {
         let before = getpriority_process(None).unwrap();
         let nicer = std::thread::spawn(|| {
             let_others_go_first(Turn::Last);
             std::thread::spawn(|| getpriority_process(None).unwrap()).join().unwrap()
         });
-        assert_eq!(nicer.join().unwrap(), (before + Turn::Last.steps()).min(19));
+        assert_eq!(nicer.join().unwrap(), (before + Turn::Last.niceness()).min(19));
         assert_eq!(getpriority_process(None).unwrap(), before);
     }
 }

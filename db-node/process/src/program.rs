@@ -1,4 +1,4 @@
-//! What the main function of each process of a cluster does.
+//! The shared `main` of the cluster's processes.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -10,25 +10,25 @@ use tracing::Level;
 
 use crate::init_logging;
 
-/// Reads the arguments, the program's name first, and lives the life of a process.
+/// Parses the arguments, which start with the program's name, sets up logging and calls `run`.
 ///
-/// Exit codes: 0 it was told to stop, or only to tell something (`--help`); 1 it could not start or not go on; 2 wrong arguments.
+/// Exit codes: 0 after a graceful shutdown or `--help`, 1 after a failure, 2 for a usage error.
 pub fn run_program<A: Parser>(
     args: impl IntoIterator<Item = OsString>,
-    live: impl FnOnce(&A) -> anyhow::Result<()>,
+    run: impl FnOnce(&A) -> anyhow::Result<()>,
 ) -> ExitCode {
     let args = match A::try_parse_from(args) {
         Ok(args) => args,
         Err(error) => {
-            // There is nobody left to tell if even that can't be printed.
+            // A failure to print can't be reported.
             let _ = error.print();
             return if error.use_stderr() { ExitCode::from(2) } else { ExitCode::SUCCESS };
         }
     };
-    // Processes keep what buyers and sellers trust them with: nobody else on this machine may read it.
+    // The files hold customer data, which other users of the machine must not read.
     umask(Mode::S_IRWXG | Mode::S_IRWXO);
     init_logging();
-    match live(&args) {
+    match run(&args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             if tracing::enabled!(Level::ERROR) {

@@ -10,27 +10,27 @@ use crate::priority::{Turn, let_others_go_first};
 /// A runtime with a worker for each core. Raises the limit on open files.
 ///
 /// # Errors
-/// The system gives no threads.
+/// Threads can't be spawned.
 pub fn runtime() -> std::io::Result<Runtime> {
     open_files::raise_open_files();
     workers().build()
 }
 
-/// A runtime for a process that shares its machine with a whole cluster: half of the cores, since more workers would only wake each
-/// other.
+/// A runtime for a process that shares its machine with a whole cluster. It uses half of the cores, since
+/// more workers would only add wake-ups.
 ///
 /// # Errors
-/// The system gives no threads.
+/// Threads can't be spawned.
 pub fn colocated_runtime() -> std::io::Result<Runtime> {
     open_files::raise_open_files();
     workers().worker_threads(half_of_the_cores()).build()
 }
 
-/// A second runtime, of as many workers that let the first one's go first: for what comes in crowds, so that whoever has little to
-/// do does not wait behind it.
+/// A second runtime with lower-priority workers. Heavy clients run on it, so that light ones do not queue
+/// behind them.
 ///
 /// # Errors
-/// The system gives no threads.
+/// Threads can't be spawned.
 pub fn crowd_runtime() -> std::io::Result<Runtime> {
     workers().thread_name("crowd").on_thread_start(|| let_others_go_first(Turn::Second)).build()
 }
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_crowd_lets_others_go_first() {
+    fn the_second_runtime_has_a_lower_priority() {
         let here = getpriority_process(None).unwrap();
         let crowd = crowd_runtime().unwrap();
         let there =

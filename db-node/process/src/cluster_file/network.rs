@@ -69,7 +69,7 @@ impl Tls {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Http {
-    /// Whose `X-Forwarded-For` header is believed.
+    /// Proxies whose `X-Forwarded-For` header is trusted.
     pub trusted_proxies: Vec<Network>,
     /// Whether each request is logged.
     pub access_log: bool,
@@ -185,7 +185,7 @@ impl ClusterFile {
         self.tcp.retain(|name, _| names.contains(name));
     }
 
-    /// Keeps only what is valid on any machine.
+    /// For a node that moves, keeps only the entries that are valid on any machine.
     pub(super) fn move_listeners(&mut self, name: &str, to: SocketAddr) {
         self.listen.retain(|other, at| other != name || at.0.ip().is_unspecified());
         self.listen.entry(name.to_owned()).and_modify(|at| at.0.set_port(to.port()));

@@ -33,8 +33,8 @@ struct Client {
 
 impl Client {
     fn of(peers: &[Peer]) -> Client {
-        let nowhere = |n: usize| (n.to_string(), SocketAddr::from(([127, 0, 0, 1], 1)));
-        let database = Database::connect((0..peers.len()).map(nowhere).collect(), Options::default());
+        let unreachable = |n: usize| (n.to_string(), SocketAddr::from(([127, 0, 0, 1], 1)));
+        let database = Database::connect((0..peers.len()).map(unreachable).collect(), Options::default());
         // Nothing dials.
         database.group.started.get_or_init(|| CancellationToken::new().drop_guard());
         let client = Client { database, received: Arc::default() };
@@ -73,7 +73,7 @@ impl Client {
         began.elapsed()
     }
 
-    /// The nodes called since the last look.
+    /// Takes the list of nodes called so far.
     fn called(&self) -> Vec<usize> {
         self.received.lock().drain(..).flatten().collect()
     }

@@ -1,4 +1,4 @@
-//! The cluster file as TOML has it, where a frontend has more keys than an [`Endpoint`].
+//! The serde form of the cluster file, in which a frontend has more keys than an [`Endpoint`].
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use super::{Accounts, Admission, ClusterFile, Endpoint, Financial, Http, Links, 
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Written {
+pub(super) struct RawClusterFile {
     cluster: String,
     data: PathBuf,
     customer: Vec<Endpoint>,
@@ -51,8 +51,8 @@ struct Frontend {
     tcp: Option<Address>,
 }
 
-impl From<Written> for ClusterFile {
-    fn from(file: Written) -> Self {
+impl From<RawClusterFile> for ClusterFile {
+    fn from(file: RawClusterFile) -> Self {
         let tcp =
             file.buyer.iter().chain(&file.seller).filter_map(|it| Some((it.name.clone(), it.tcp?))).collect();
         let endpoint = |Frontend { name, address, .. }| Endpoint { name, address: address.0 };
@@ -81,7 +81,7 @@ impl From<Written> for ClusterFile {
     }
 }
 
-impl From<ClusterFile> for Written {
+impl From<ClusterFile> for RawClusterFile {
     fn from(file: ClusterFile) -> Self {
         let frontend = |Endpoint { name, address }| Frontend {
             tcp: file.tcp.get(&name).copied(),
@@ -89,7 +89,7 @@ impl From<ClusterFile> for Written {
             address: Address(address),
         };
         let [buyer, seller] = [file.buyer, file.seller].map(|all| all.into_iter().map(frontend).collect());
-        Written {
+        RawClusterFile {
             buyer,
             seller,
             cluster: file.cluster,

@@ -1,0 +1,35 @@
+//! The settings of gRPC channels to nodes.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use agora_net::{Address, Dialer, HANDSHAKE_TIMEOUT};
+use tonic::transport::Endpoint;
+
+/// The HTTP/2 keep-alive interval and timeout, which detect a dead host.
+const KEEP_ALIVE: Duration = Duration::from_secs(3);
+/// Far above the bytes in flight, so that flow control does not throttle the pipeline.
+const WINDOW_BYTES: u32 = 4 << 20;
+/// A node makes one system call per frame, so a batch of replies should fit into one.
+const FRAME_BYTES: u32 = 256 << 10;
+
+/// How connections to a group's nodes are opened.
+#[derive(Clone)]
+pub(crate) struct Connector {
+    pub dialer: Dialer,
+    pub timeout: Duration,
+}
+
+impl Connector {
+    pub(crate) fn endpoint(&self, address: SocketAddr) -> Result<Endpoint, tonic::transport::Error> {
+        let endpoint = agora_net::endpoint(Address(address))?;
+        Ok(endpoint
+            .connect_timeout(self.timeout.max(HANDSHAKE_TIMEOUT))
+            .initial_stream_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(WINDOW_BYTES)
+            .max_frame_size(FRAME_BYTES)
+            .http2_keep_alive_interval(KEEP_ALIVE)
+            .keep_alive_timeout(KEEP_ALIVE)
+            .keep_alive_while_idle(true))
+    }
+}
