@@ -57,15 +57,15 @@ impl Observer for Probing {
     async fn probe(&self, target: &Target) -> Result<Option<StatusReply>, String> {
         match target.role {
             Role::Customer | Role::Product => {
-                self.prober.node_status(target.role, target.address).await.map(Some)
+                self.prober.node_status(target.role, &target.host_port()).await.map(Some)
             }
             // `/readyz` would cost both databases a quorum read.
-            role => self.prober.http_ready(role, target.address, "healthz").await.map(|()| None),
+            role => self.prober.http_ready(role, &target.host_port(), "healthz").await.map(|()| None),
         }
     }
 
     async fn eras(&self, target: &Target) -> Vec<Era> {
-        self.prober.inspect(target.role, target.address).await.unwrap_or_default().eras
+        self.prober.inspect(target.role, &target.host_port()).await.unwrap_or_default().eras
     }
 
     async fn metrics(&self, target: &Target) -> Option<String> {

@@ -9,8 +9,8 @@ fn the_databases_of_the_three_machines_example_survive_the_loss_of_a_machine() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/three-machines.toml");
     let file = ClusterFile::read(&path).unwrap();
     for group in [&file.customer, &file.product] {
-        for machine in group.iter().map(|node| node.address.ip()) {
-            let lost = group.iter().filter(|node| node.address.ip() == machine).count();
+        for machine in group.iter().map(|node| node.host_port().host()) {
+            let lost = group.iter().filter(|node| node.host_port().host() == machine).count();
             assert!(2 * (group.len() - lost) > group.len(), "without {machine} there is no majority");
         }
     }

@@ -1,7 +1,6 @@
 //! Starts a group member: atomic broadcast for the customer database, Raft for the product database.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use agora_customer::CustomerDb;
@@ -73,7 +72,7 @@ pub(crate) fn machine(kind: Kind) -> MachineKind {
 }
 
 /// The group's members in the cluster file, by member id. A customer node's id is its index.
-pub(crate) fn members(kind: Kind, file: &ClusterFile) -> BTreeMap<usize, (String, SocketAddr)> {
+pub(crate) fn members(kind: Kind, file: &ClusterFile) -> raft::Seats {
     let members = match kind {
         Kind::Customer => file.customer.iter().enumerate().collect(),
         Kind::Product => file.product_seats(),

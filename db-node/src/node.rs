@@ -1,10 +1,9 @@
 //! A node's lifecycle: open the data, start the member, serve, stop.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_net::{Acceptor, Address, Dialer};
+use agora_net::{Acceptor, Dialer, HostPort};
 use agora_process::{ClusterFile, LogStore};
 use agora_proto::{customer, product};
 use agora_storage::{Directory, Identity, Medium, StorageError};
@@ -41,7 +40,7 @@ const PING_AFTER: Duration = Duration::from_secs(10);
 /// Runs a node until shutdown.
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     let file = ClusterFile::read(&args.config)?;
-    let (_, address) = file.find(args.database.role(), &args.name)?;
+    let address = HostPort::from(file.find(args.database.role(), &args.name)?.1);
     let members = member::members(args.database, &file);
     let me = members.iter().find(|(_, (name, _))| *name == args.name).map(|(me, _)| *me);
     let me = me.context("the cluster file gives this node no member id")?;
@@ -56,7 +55,7 @@ async fn start_and_serve(
     kind: Kind,
     name: &str,
     me: usize,
-    address: SocketAddr,
+    address: HostPort,
     file: &ClusterFile,
 ) -> anyhow::Result<()> {
     let stop = agora_process::shutdown_signal()?;
@@ -93,7 +92,7 @@ async fn start_and_serve(
     routes.add_service(service.diagnostics());
     routes.add_service(service.admin(file.cluster.clone(), barrier_query(kind).into()));
     let routes = access::guard(routes.routes().into_axum_router().merge(probes.http()), kind.role().into());
-    tracing::info!(node = name, address = %Address(address), database = kind.name(), "serving");
+    tracing::info!(node = name, %address, database = kind.name(), "serving");
     let served = serve(server.listener, server.acceptor, routes, &service, running, stop).await;
     tracing::info!(node = name, "stopped");
     served

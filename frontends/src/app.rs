@@ -79,7 +79,7 @@ impl App {
         credentials: Option<&Credentials>,
     ) -> anyhow::Result<Arc<Self>> {
         let nodes = |endpoints: &[Endpoint]| {
-            endpoints.iter().map(|e| (e.name.clone(), e.address)).collect::<Vec<_>>()
+            endpoints.iter().map(|e| (e.name.clone(), e.host_port())).collect::<Vec<_>>()
         };
         let options = || agora_db_client::Options {
             moves: cluster.moves.clone(),
@@ -90,12 +90,12 @@ impl App {
         Ok(Arc::new(App {
             role,
             databases: Databases {
-                customer: agora_db_client::Database::connect_with(
+                customer: agora_db_client::Database::new(
                     nodes(&cluster.customer),
                     options(),
                     dialer(CertRole::Customer),
                 ),
-                product: agora_db_client::Database::connect_with(
+                product: agora_db_client::Database::new(
                     nodes(&cluster.product),
                     options(),
                     dialer(CertRole::Product),

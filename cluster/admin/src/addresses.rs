@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use agora_net::Address;
+use agora_net::HostPort;
 use agora_process::{ClusterFile, Endpoint, FreePorts, standard_cluster};
 use tokio::time::{Instant, sleep};
 
@@ -80,40 +80,39 @@ fn set_ports(file: &mut ClusterFile, mut port: impl FnMut(u32, usize) -> u16) {
 }
 
 /// Whether the address belongs to this machine.
-pub fn is_local(address: SocketAddr) -> bool {
+pub fn is_local(address: &HostPort) -> bool {
     local_socket(address).is_some()
 }
 
 /// The local socket address that `address` resolves to, if any.
-fn local_socket(address: SocketAddr) -> Option<SocketAddr> {
+fn local_socket(address: &HostPort) -> Option<SocketAddr> {
     let is_ours = |at: &SocketAddr| at.ip().is_loopback() || TcpListener::bind((at.ip(), 0)).is_ok();
-    Address(address).resolve_blocking().ok()?.into_iter().find(is_ours)
+    address.resolve_blocking().ok()?.into_iter().find(is_ours)
 }
 
 /// Whether a process belongs on this machine: by its address, or behind NAT by the one that it binds.
-pub fn belongs_here(file: &ClusterFile, name: &str, address: SocketAddr) -> bool {
-    let is_ours =
-        |listen: &Address| !listen.0.ip().is_unspecified() && !listen.is_loopback() && is_local(listen.0);
-    is_local(address) || file.listen.get(name).is_some_and(is_ours)
+pub fn belongs_here(file: &ClusterFile, name: &str, address: &HostPort) -> bool {
+    let is_ours = |listen: HostPort| !listen.is_unspecified() && !listen.is_loopback() && is_local(&listen);
+    is_local(address) || file.listen.get(name).is_some_and(|listen| is_ours(listen.host_port()))
 }
 
 /// The wildcard address to bind for a host name, which on its own machine often resolves to the unreachable
 /// 127.0.1.1.
-pub fn wildcard(address: Address) -> Option<Address> {
-    (address.name().is_some() && !address.is_loopback()).then(|| Address(([0; 4], address.0.port()).into()))
+pub fn wildcard(address: &HostPort) -> Option<SocketAddr> {
+    (address.socket_addr().is_none() && !address.is_loopback()).then(|| ([0; 4], address.port()).into())
 }
 
 /// Waits for DNS, which may be late at boot. The wait is bounded because a dead machine's name may never resolve.
 pub async fn wait_for_names(file: &ClusterFile) {
     const TIMEOUT: Duration = Duration::from_secs(30);
-    let resolved = file.processes().map(async |(_, name, address)| {
+    let resolved = file.host_ports().map(async |(_, name, address)| {
         let retrying = async {
-            while Address(address).resolve().await.is_err() {
+            while address.resolve().await.is_err() {
                 tokio::time::sleep(Duration::from_secs(1)).await;
             }
         };
         if tokio::time::timeout(TIMEOUT, retrying).await.is_err() {
-            tracing::warn!("{} does not resolve; assuming that {name} runs elsewhere", Address(address));
+            tracing::warn!("{address} does not resolve; assuming that {name} runs elsewhere");
         }
     });
     futures::future::join_all(resolved).await;
@@ -123,16 +122,17 @@ pub async fn wait_for_names(file: &ClusterFile) {
 pub fn listeners<'a>(
     file: &ClusterFile,
     name: &'a str,
-    address: SocketAddr,
-) -> std::vec::IntoIter<(&'a str, SocketAddr)> {
-    let mut all = vec![(name, file.listen_address(name, address).0)];
-    all.extend(file.metrics.get(name).map(|metrics| (name, metrics.0)));
+    address: &HostPort,
+) -> std::vec::IntoIter<(&'a str, HostPort)> {
+    let mut all = vec![(name, file.bind_address(name, address))];
+    all.extend(file.metrics.get(name).map(|metrics| (name, metrics.host_port())));
     all.into_iter()
 }
 
 /// Checks that an address can be bound.
-pub fn try_bind(address: SocketAddr) -> std::io::Result<()> {
-    TcpListener::bind(local_socket(address).unwrap_or(address)).map(drop)
+pub fn try_bind(address: &HostPort) -> std::io::Result<()> {
+    let socket = address.socket_addr().or_else(|| local_socket(address));
+    TcpListener::bind(socket.ok_or(std::io::ErrorKind::AddrNotAvailable)?).map(drop)
 }
 
 /// Checks that all addresses can be bound.
@@ -140,7 +140,7 @@ pub fn try_bind(address: SocketAddr) -> std::io::Result<()> {
 /// Retries briefly: a concurrent check holds the port for a moment, and so does a child that another thread
 /// forks during a check.
 pub async fn check_free<'a>(
-    processes: impl Iterator<Item = (&'a str, SocketAddr)>,
+    processes: impl Iterator<Item = (&'a str, HostPort)>,
 ) -> Result<(), ClusterError> {
     check_free_within(BIND_TIMEOUT, processes).await
 }
@@ -148,14 +148,14 @@ pub async fn check_free<'a>(
 /// Like [`check_free`], retrying for `timeout`.
 pub async fn check_free_within<'a>(
     timeout: Duration,
-    processes: impl Iterator<Item = (&'a str, SocketAddr)>,
+    processes: impl Iterator<Item = (&'a str, HostPort)>,
 ) -> Result<(), ClusterError> {
     let until = Instant::now() + timeout;
     let mut taken = Vec::new();
     for (name, address) in processes {
-        while let Err(error) = try_bind(address) {
+        while let Err(error) = try_bind(&address) {
             if Instant::now() >= until {
-                taken.push(Taken { name: name.to_owned(), address, error });
+                taken.push(Taken { name: name.to_owned(), address: address.intern()?, error });
                 break;
             }
             sleep(RETRY_INTERVAL).await;
@@ -193,16 +193,16 @@ mod tests {
         let (one, _claim) = standard_on_free_ports("one".into()).unwrap();
         let (other, _other_claim) = standard_on_free_ports("other".into()).unwrap();
         one.validate().unwrap();
-        let addresses = |file: &ClusterFile| file.processes().map(|(_, _, at)| at).collect::<Vec<_>>();
+        let addresses = |file: &ClusterFile| file.host_ports().map(|(_, _, at)| at).collect::<Vec<_>>();
         assert!(addresses(&one).iter().all(|address| !addresses(&other).contains(address)));
-        check_free(one.processes().map(|(_, name, address)| (name, address))).await.unwrap();
+        check_free(one.host_ports().map(|(_, name, address)| (name, address))).await.unwrap();
     }
 
     #[tokio::test]
     async fn a_taken_port_is_reported_with_the_process_that_needs_it() {
         let holder = TcpListener::bind(local(0)).unwrap();
         let address = holder.local_addr().unwrap();
-        let error = check_free([("seller-1", address)].into_iter()).await.unwrap_err().to_string();
+        let error = check_free([("seller-1", address.into())].into_iter()).await.unwrap_err().to_string();
         assert!(
             error.contains(&format!("port {} is taken, and seller-1 needs it", address.port())),
             "{error}"
@@ -211,7 +211,7 @@ mod tests {
 
     #[test]
     fn loopback_is_local_and_a_documentation_address_is_not() {
-        assert!(is_local(local(7101)));
-        assert!(!is_local(SocketAddr::from(([192, 0, 2, 17], 7101))));
+        assert!(is_local(&local(7101).into()));
+        assert!(!is_local(&HostPort::from(([192, 0, 2, 17], 7101))));
     }
 }

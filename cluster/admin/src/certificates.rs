@@ -6,7 +6,7 @@ use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use agora_net::{Address, CertRole, Credentials, PemFiles, Validity};
+use agora_net::{CertRole, Credentials, HostPort, PemFiles, Validity};
 use agora_process::{ClusterFile, ClusterFileError, Tls};
 use anyhow::{Context, ensure};
 use rcgen::{
@@ -85,8 +85,8 @@ pub fn issue_all(file: &ClusterFile, directory: &Path) -> anyhow::Result<Tls> {
     let tls = Tls::in_directory(directory);
     let authority = Authority::open_or_create(&tls.ca)?;
     let mut wanted = BTreeMap::from([(Tls::ADMIN.to_owned(), (CertRole::Admin, BTreeSet::new()))]);
-    for (role, name, address) in file.processes() {
-        wanted.insert(name.to_owned(), (role.into(), BTreeSet::from_iter(hosts_of(Address(address)))));
+    for (role, name, address) in file.host_ports() {
+        wanted.insert(name.to_owned(), (role.into(), BTreeSet::from_iter(hosts_of(&address))));
     }
     for entry in directory.read_dir()? {
         if let Some(name) = entry?.file_name().to_string_lossy().strip_suffix(".pem")
@@ -104,27 +104,23 @@ pub fn issue_all(file: &ClusterFile, directory: &Path) -> anyhow::Result<Tls> {
 }
 
 /// The names under which clients reach this address.
-pub(crate) fn hosts_of(address: Address) -> Vec<String> {
+pub(crate) fn hosts_of(address: &HostPort) -> Vec<String> {
     let aliases = ["localhost", "127.0.0.1"].into_iter().filter(|_| address.is_loopback());
     aliases.map(String::from).filter(|alias| *alias != address.host()).chain([address.host()]).collect()
 }
 
 /// Makes sure that a new or moved node has a certificate for its address, if TLS is on. A move may
 /// still fail, so the previous address stays valid.
-pub fn provide(
-    file: &ClusterFile,
-    name: &str,
-    previous: Option<std::net::SocketAddr>,
-) -> Result<(), ClusterFileError> {
-    let process = file.processes().find(|(_, other, _)| *other == name);
+pub fn provide(file: &ClusterFile, name: &str, previous: Option<&HostPort>) -> Result<(), ClusterFileError> {
+    let process = file.host_ports().find(|(_, other, _)| *other == name);
     let (Some(tls), Some((role, _, address))) = (&file.tls, process) else { return Ok(()) };
-    let (files, host) = (tls.files(name), Address(address).host());
+    let (files, host) = (tls.files(name), address.host());
     if Credentials::load(files.clone()).is_ok_and(|own| own.is_valid_for(&host)) {
         return Ok(());
     }
     let issued = Authority::open(&files.ca).and_then(|authority| {
         ensure!(files.cert != tls.cert, "other processes use the same path");
-        let hosts = [address].into_iter().chain(previous).flat_map(|at| hosts_of(Address(at)));
+        let hosts = [&address].into_iter().chain(previous).flat_map(hosts_of);
         authority.issue(&files, name, role.into(), hosts.collect(), DEFAULT_DAYS)
     });
     let path = files.cert.display();

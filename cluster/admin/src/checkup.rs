@@ -150,7 +150,7 @@ impl Checked {
 
     async fn check_node(&mut self, prober: &Prober, node: &ProcessStatus) {
         if node.ready {
-            match prober.probe_write(node.role, node.address).await {
+            match prober.probe_write(node.role, &node.host_port()).await {
                 Ok(write) => self.write = write,
                 Err(why) => self.error = Some(format!("can't probe writes: {why}")),
             }
@@ -160,7 +160,7 @@ impl Checked {
             let finding = if write.progressed { &mut self.error } else { &mut self.fault };
             *finding = Some(format!("a test write failed: {}", write.error));
         }
-        self.inspection = prober.inspect(node.role, node.address).await.unwrap_or_default();
+        self.inspection = prober.inspect(node.role, &node.host_port()).await.unwrap_or_default();
     }
 }
 

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
-use agora_net::Address;
+use agora_net::{Address, AddressError, HostPort};
 use agora_process::{ClusterFile, ClusterFileError, Endpoint};
 use agora_proto::database::RaftMember;
 
@@ -100,29 +100,30 @@ pub fn new_node(
     file: &ClusterFile,
     known: &[RaftMember],
     name: Option<String>,
-    address: SocketAddr,
-) -> NewNode {
+    address: &HostPort,
+) -> Result<NewNode, AddressError> {
     let id_of = |member: &RaftMember| usize::try_from(member.seat).unwrap_or_default();
     let free = known.iter().map(|member| id_of(member).saturating_add(1)).max().unwrap_or_default();
     let resumed = known.iter().find(|member| {
-        member.address == Address(address).to_string()
-            && name.as_ref().is_none_or(|name| member.name == *name)
+        member.address == address.to_string() && name.as_ref().is_none_or(|name| member.name == *name)
     });
     let mut from = file.clone();
     from.seats.next = from.seats.next.max(resumed.map_or(free, id_of));
     let resumed = resumed.map(|member| member.name.clone()).filter(|name| !name.is_empty());
     let name = resumed.or(name).unwrap_or_else(|| next_name(&from));
-    let (mut file, member_id) = from.with_product_node(Endpoint { name: name.clone(), address });
+    let (mut file, member_id) =
+        from.with_product_node(Endpoint { name: name.clone(), address: address.intern()? });
     file.seats.next = file.seats.next.max(free);
-    file.listen.extend(addresses::wildcard(Address(address)).map(|listen| (name.clone(), listen)));
+    file.listen.extend(addresses::wildcard(address).map(|listen| (name.clone(), Address(listen))));
     // Any other metrics address belongs to one machine.
-    if let Some(&Address(last)) = file.metrics.values().max_by_key(|metrics| metrics.0.port())
+    if let Some(last) = file.metrics.values().map(|metrics| metrics.host_port()).max_by_key(HostPort::port)
+        && let Some(last) = last.socket_addr()
         && (last.ip().is_loopback() || last.ip().is_unspecified())
         && let Some(port) = last.port().checked_add(1)
     {
         file.metrics.insert(name.clone(), Address(SocketAddr::new(last.ip(), port)));
     }
-    NewNode { name, member_id, file }
+    Ok(NewNode { name, member_id, file })
 }
 
 /// Numbers are never reused, even after a removal.
@@ -156,7 +157,7 @@ mod tests {
     fn a_new_node_gets_listeners_like_the_others() {
         let (mut file, at) = (file(Path::new("data")), |text: &str| text.parse::<Address>().unwrap());
         file.metrics.insert("product-1".into(), at("127.0.0.1:9100"));
-        let NewNode { name, file, .. } = new_node(&file, &[], None, at("db4:7206").0);
+        let NewNode { name, file, .. } = new_node(&file, &[], None, &"db4:7206".parse().unwrap()).unwrap();
         assert_eq!((file.listen[&name], file.metrics[&name]), (at("0.0.0.0:7206"), at("127.0.0.1:9101")));
     }
 
@@ -173,9 +174,10 @@ mod tests {
     #[test]
     fn a_new_member_id_is_unused_in_both_the_file_and_the_group() {
         let file = file(Path::new("data"));
-        let address: SocketAddr = ([127, 0, 0, 1], 20_299).into();
+        let address: HostPort = ([127, 0, 0, 1], 20_299).into();
         let planned = |known: &[RaftMember], name: Option<&str>| {
-            let NewNode { name, member_id, file } = new_node(&file, known, name.map(str::to_owned), address);
+            let NewNode { name, member_id, file } =
+                new_node(&file, known, name.map(str::to_owned), &address).unwrap();
             file.validate().unwrap();
             (name, member_id, file.seats.next)
         };

@@ -1,6 +1,6 @@
 //! Cluster status without a launcher, as under an init system: probes the processes in the cluster file.
 
-use agora_net::Address;
+use agora_net::HostPort;
 use agora_process::{ClusterFile, ClusterFileError, Endpoint, Role};
 use futures::future::join_all;
 
@@ -23,8 +23,8 @@ pub async fn discover(
     }
     let members = known_members(&prober, &file.product).await;
     file.product.extend(unlisted.into_iter().filter_map(|name| {
-        let Address(address) = members.iter().find(|member| member.name == name)?.address.parse().ok()?;
-        Some(Endpoint { name, address })
+        let address: HostPort = members.iter().find(|member| member.name == name)?.address.parse().ok()?;
+        Some(Endpoint { name, address: address.intern().ok()? })
     }));
     Ok(probe_following_moves(&prober, &mut file, checksums).await)
 }
@@ -39,7 +39,7 @@ pub(crate) async fn probe_following_moves(
         let probes = file.processes().map(async |(role, name, address)| {
             let mut status = ProcessStatus::new(name, role, address);
             let reply = prober.probe(&mut status, checksums).await;
-            let is_up = reply.is_ok() || prober.is_alive(role, address).await;
+            let is_up = reply.is_ok() || prober.is_alive(role, &status.host_port()).await;
             status.set_condition(if is_up { Condition::Up } else { Condition::Silent });
             let moved = reply.unwrap_or_else(|why| {
                 status.not_ready_because = Some(why);
@@ -51,8 +51,9 @@ pub(crate) async fn probe_following_moves(
         let mut has_changed = false;
         for node in moved.into_iter().flatten() {
             let is_known = file.customer.iter().any(|known| known.name == node.name);
-            if let (true, Ok(Address(address))) =
-                (is_known && node.moves > file.moves_of(&node.name), node.address.parse())
+            if is_known
+                && node.moves > file.moves_of(&node.name)
+                && let Ok(address) = node.address.parse().and_then(|at: HostPort| at.intern())
             {
                 *file = file.with_moved_node(&node.name, address, node.moves);
                 has_changed = true;

@@ -1,6 +1,5 @@
 //! A cluster's addresses in printable form.
 
-use agora_net::Address;
 use agora_process::{ClusterFile, Endpoint};
 
 /// The addresses for clients and tools.
@@ -23,7 +22,7 @@ impl Endpoints {
     pub fn of(file: &ClusterFile) -> Self {
         let urls = |endpoints: &[Endpoint]| endpoints.iter().map(|e| file.url(e.address)).collect();
         let addresses =
-            |endpoints: &[Endpoint]| endpoints.iter().map(|e| Address(e.address).to_string()).collect();
+            |endpoints: &[Endpoint]| endpoints.iter().map(|e| e.host_port().to_string()).collect();
         Endpoints {
             buyer: urls(&file.buyer),
             seller: urls(&file.seller),

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use agora_net::Address;
+use agora_net::{AddressError, HostPort};
 use agora_process::{ClusterFileError, Role};
 
 /// A failed cluster operation.
@@ -131,13 +131,13 @@ pub enum ClusterError {
         path: PathBuf,
     },
     /// Peers could not connect to this address.
-    #[error("{at} is not an address that peers can connect to: give a specific host and port", at = Address(*address))]
+    #[error("{at} is not an address that peers can connect to: give a specific host and port", at = HostPort::from(*address))]
     NoAddress {
         /// The address.
         address: SocketAddr,
     },
     /// The node already has the requested address.
-    #[error("{name} is already at {at}; omit --address to replace it in place", at = Address(*address))]
+    #[error("{name} is already at {at}; omit --address to replace it in place", at = HostPort::from(*address))]
     AlreadyThere {
         /// The node.
         name: String,
@@ -148,7 +148,7 @@ pub enum ClusterError {
     #[error(
         "{at} is the address of {other}. If that node replaces {name}, finish with `agora \
          remove-node {name}`; otherwise choose another address",
-        at = Address(*address)
+        at = HostPort::from(*address)
     )]
     AddressOfPeer {
         /// The node to move.
@@ -159,7 +159,7 @@ pub enum ClusterError {
         other: String,
     },
     /// The address is that of another process.
-    #[error("{at} is the address of {other}; choose another one for {name}", at = Address(*address))]
+    #[error("{at} is the address of {other}; choose another one for {name}", at = HostPort::from(*address))]
     AddressOfAnother {
         /// The node to move.
         name: String,
@@ -172,7 +172,7 @@ pub enum ClusterError {
     #[error(
         "{name} still runs at {at}, outside this launcher: stop it there first with `agora kill \
          {name}`; nothing was changed",
-        at = Address(*address)
+        at = HostPort::from(*address)
     )]
     StillRuns {
         /// The node.
@@ -184,7 +184,7 @@ pub enum ClusterError {
     #[error(
         "{at} is not on this machine: to move a product node, run this command on the destination \
          machine. (Its launcher needs a cluster file with at least one local process, such as a frontend)",
-        at = Address(*address)
+        at = HostPort::from(*address)
     )]
     NotOnThisMachine {
         /// The destination.
@@ -325,7 +325,7 @@ pub enum ClusterError {
         says: String,
     },
     /// There is no port for a new node.
-    #[error("none of the {tried} ports above {at} is free", at = Address(*address))]
+    #[error("none of the {tried} ports above {at} is free", at = HostPort::from(*address))]
     NoPortAbove {
         /// The address of the last node.
         address: SocketAddr,
@@ -353,7 +353,7 @@ pub enum ClusterError {
         paused: Vec<String>,
     },
     /// The process runs on another machine.
-    #[error("{name} is not a process of this launcher: its address {at} is elsewhere", at = Address(*address))]
+    #[error("{name} is not a process of this launcher: its address {at} is elsewhere", at = HostPort::from(*address))]
     Elsewhere {
         /// The process.
         name: String,
@@ -384,10 +384,10 @@ pub struct Taken {
 impl std::fmt::Display for Taken {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Taken { name, address, error } = self;
-        let address = Address(*address);
+        let address = HostPort::from(*address);
         match error.kind() {
             io::ErrorKind::AddrInUse => {
-                write!(f, "port {} is taken, and {name} needs it ({address})", address.0.port())
+                write!(f, "port {} is taken, and {name} needs it ({address})", address.port())
             }
             _ => write!(f, "{name} can't listen on {address}: {error}"),
         }
@@ -408,6 +408,12 @@ fn paused_now(paused: &[String]) -> String {
     match paused {
         [] => "no process is paused".into(),
         paused => format!("paused now: {}", paused.join(", ")),
+    }
+}
+
+impl From<AddressError> for ClusterError {
+    fn from(error: AddressError) -> Self {
+        ClusterFileError::Invalid(error.to_string()).into()
     }
 }
 

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use agora_net::Address;
+use agora_net::HostPort;
 use agora_process::{ClusterFile, Role};
 use agora_proto::database::ChangeSeatRequest;
 use anyhow::{Context, bail, ensure};
@@ -42,28 +42,28 @@ impl<'a> Members<'a> {
         &mut self,
         role: Role,
         name: Option<String>,
-        address: Option<Address>,
+        address: Option<HostPort>,
     ) -> anyhow::Result<()> {
         ensure!(role == Role::Product, ClusterError::FixedMembers { role });
-        let is_requested = |node: &agora_process::Endpoint| match (&name, address) {
-            (Some(name), _) => node.name == *name && address.is_none_or(|at| at.0 == node.address),
-            (None, address) => address == Some(Address(node.address)),
+        let is_requested = |node: &agora_process::Endpoint| match (&name, address.as_ref()) {
+            (Some(name), address) => node.name == *name && address.is_none_or(|at| *at == node.host_port()),
+            (None, address) => address == Some(&node.host_port()),
         };
         let listed = self.file.product_seats().into_iter().find(|(_, node)| is_requested(node));
         let (member_id, name, address) = match listed {
-            Some((member_id, node)) => (member_id, node.name.clone(), Address(node.address)),
+            Some((member_id, node)) => (member_id, node.name.clone(), node.host_port()),
             None => {
                 self.list(name, address.context("give --address, or the --name of a node in the file")?)
                     .await?
             }
         };
-        let status = async || self.prober.node_status(Role::Product, address.0).await.map(drop);
+        let status = async || self.prober.node_status(Role::Product, &address).await.map(drop);
         if status().await.is_err() {
-            out::note(&format!("waiting for {name}: {}", self.how_to_start(&name, address)));
+            out::note(&format!("waiting for {name}: {}", self.how_to_start(&name, &address)));
             wait_for(&name, status).await?;
         }
-        self.propose(addition(member_id, &name, address.0)).await?;
-        wait_for(&name, async || self.prober.ready(Role::Product, address.0).await).await?;
+        self.propose(addition(member_id, &name, &address)).await?;
+        wait_for(&name, async || self.prober.ready(Role::Product, &address).await).await?;
         out::line(&format!("{name}: added as a voter"));
         Ok(())
     }
@@ -72,11 +72,11 @@ impl<'a> Members<'a> {
     async fn list(
         &mut self,
         name: Option<String>,
-        address: Address,
-    ) -> anyhow::Result<(usize, String, Address)> {
+        address: HostPort,
+    ) -> anyhow::Result<(usize, String, HostPort)> {
         let known = known_members(&self.prober, &self.file.product).await;
         ensure!(!known.is_empty(), "no product node answers; `agora status` says why");
-        let NewNode { name, member_id, file } = new_node(&self.file, &known, name, address.0);
+        let NewNode { name, member_id, file } = new_node(&self.file, &known, name, &address)?;
         self.write(file)?;
         self.certify(&name);
         Ok((member_id, name, address))
@@ -106,24 +106,32 @@ impl<'a> Members<'a> {
     }
 
     /// Prepares a node to restart empty, in place or at `address`.
-    pub async fn replace(&mut self, name: &str, address: Option<Address>) -> anyhow::Result<()> {
+    pub async fn replace(&mut self, name: &str, address: Option<HostPort>) -> anyhow::Result<()> {
         let name = self.resolve(name).await?;
         let status = discovery::probe_following_moves(&self.prober, &mut self.file, Checksums::Skip).await;
         let node = status.processes.iter().find(|node| node.name == name);
         let Some(node) = node.filter(|node| matches!(node.role, Role::Customer | Role::Product)) else {
             bail!(ClusterError::NotADatabase { name });
         };
-        if let Some(Address(address)) = address {
-            ensure!(address != node.address, ClusterError::AlreadyThere { name, address });
-            if let Some(other) = self.file.product.iter().find(|other| other.address == address) {
+        let current = node.host_port();
+        if let Some(address) = &address {
+            ensure!(*address != current, ClusterError::AlreadyThere { name, address: node.address });
+            if let Some(other) = self.file.product.iter().find(|other| other.host_port() == *address) {
                 // A node that is listed but does not vote is left from an interrupted run of this command.
                 let voters = status.furthest(Role::Product).and_then(|node| node.voters.as_ref());
                 let resumes =
                     node.role == Role::Product && voters.is_some_and(|all| !all.contains(&other.name));
-                ensure!(resumes, ClusterError::AddressOfAnother { name, address, other: other.name.clone() });
+                ensure!(
+                    resumes,
+                    ClusterError::AddressOfAnother {
+                        name,
+                        address: other.address,
+                        other: other.name.clone()
+                    }
+                );
             }
             if node.role == Role::Product {
-                let added = self.add(Role::Product, None, Some(Address(address))).await;
+                let added = self.add(Role::Product, None, Some(address.clone())).await;
                 added.with_context(|| {
                     format!("{name} is still a member; remove it once its successor votes")
                 })?;
@@ -134,19 +142,19 @@ impl<'a> Members<'a> {
         let ready = status.processes.iter().filter(|other| other.role == node.role && other.ready).count();
         let members = status.members(node.role).len();
         ensure!(ready > members / 2, ClusterError::GroupNeedsIt { name, ready, members });
-        let is_here = addresses::belongs_here(&self.file, &name, node.address);
+        let is_here = addresses::belongs_here(&self.file, &name, &current);
         if is_here {
             // A frozen process is silent too, but still holds its port.
-            addresses::check_free(addresses::listeners(&self.file, &name, node.address)).await?;
+            addresses::check_free(addresses::listeners(&self.file, &name, &current)).await?;
         }
-        if let Some(address) = address {
-            self.write(self.file.with_moved_node(&name, address.0, self.file.moves_of(&name) + 1))?;
+        if let Some(address) = &address {
+            self.write(self.file.with_moved_node(&name, address.intern()?, self.file.moves_of(&name) + 1))?;
             self.certify(&name);
         }
         if is_here {
             set_aside(&self.file.data_of(&name), "replaced")?;
         }
-        out::line(&format!("{name}: {}", self.how_to_start(&name, address.unwrap_or(Address(node.address)))));
+        out::line(&format!("{name}: {}", self.how_to_start(&name, &address.unwrap_or(current))));
         Ok(())
     }
 
@@ -156,7 +164,8 @@ impl<'a> Members<'a> {
     }
 
     async fn propose(&self, request: ChangeSeatRequest) -> Result<(), ClusterError> {
-        propose(&self.prober, || self.file.product.clone(), request, PROPOSAL_TIMEOUT).await
+        let nodes = || self.file.product.iter().map(|node| (node.name.clone(), node.host_port())).collect();
+        propose(&self.prober, nodes, request, PROPOSAL_TIMEOUT).await
     }
 
     /// Failure is only a warning: the node's own machine may have the certificate already.
@@ -168,7 +177,7 @@ impl<'a> Members<'a> {
         }
     }
 
-    fn how_to_start(&self, name: &str, address: Address) -> String {
+    fn how_to_start(&self, name: &str, address: &HostPort) -> String {
         let (host, path) = (address.host(), self.path.display());
         format!("run `agora serve {name} --config {path}` on {host}, with an empty data directory")
     }

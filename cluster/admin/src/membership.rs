@@ -1,9 +1,8 @@
 //! Asks the product group about its members and proposes changes, with or without a launcher.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use agora_net::Address;
+use agora_net::HostPort;
 use agora_process::{Endpoint, Role};
 use agora_proto::database::change_seat_reply::Outcome;
 use agora_proto::database::status_reply::Group;
@@ -20,7 +19,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The members that any of these nodes knows of, with repeats.
 pub async fn known_members(prober: &Prober, nodes: &[Endpoint]) -> Vec<RaftMember> {
-    let statuses = join_all(nodes.iter().map(|node| prober.node_status(Role::Product, node.address)));
+    let statuses = join_all(
+        nodes.iter().map(|node| async move { prober.node_status(Role::Product, &node.host_port()).await }),
+    );
     let members = |status: StatusReply| match status.group {
         Some(Group::Raft(raft)) => raft.members,
         _ => Vec::new(),
@@ -29,8 +30,8 @@ pub async fn known_members(prober: &Prober, nodes: &[Endpoint]) -> Vec<RaftMembe
 }
 
 /// The request that adds a learner.
-pub fn addition(member_id: usize, name: &str, address: SocketAddr) -> ChangeSeatRequest {
-    let address = Address(address).to_string();
+pub fn addition(member_id: usize, name: &str, address: &HostPort) -> ChangeSeatRequest {
+    let address = address.to_string();
     ChangeSeatRequest { seat: member_id as u64, name: name.into(), address, remove: false }
 }
 
@@ -42,18 +43,18 @@ pub fn removal(member_id: usize, name: &str) -> ChangeSeatRequest {
 /// Proposes a change through each node in turn, until one reports the group's decision.
 pub async fn propose(
     prober: &Prober,
-    nodes: impl Fn() -> Vec<Endpoint>,
+    nodes: impl Fn() -> Vec<(String, HostPort)>,
     request: ChangeSeatRequest,
     within: Duration,
 ) -> Result<(), ClusterError> {
     let (name, what) = (request.name.clone(), if request.remove { "removed from" } else { "added to" });
     let (until, mut why) = (Instant::now() + within, "none of its nodes is running".to_owned());
     while Instant::now() < until {
-        for node in nodes() {
-            if node.name == name || Instant::now() >= until {
+        for (node, address) in nodes() {
+            if node == name || Instant::now() >= until {
                 continue;
             }
-            why = match prober.change_seat(node.address, request.clone()).await {
+            why = match prober.change_seat(&address, request.clone()).await {
                 Ok(reply) => match reply.outcome() {
                     Outcome::Done | Outcome::Learning => return Ok(()),
                     Outcome::Refused => {
@@ -61,7 +62,7 @@ pub async fn propose(
                     }
                     Outcome::NotNow | Outcome::Unspecified => reply.why,
                 },
-                Err(why) => format!("{}: {why}", node.name),
+                Err(why) => format!("{node}: {why}"),
             };
         }
         sleep(RETRY_INTERVAL).await;

@@ -3,10 +3,9 @@
 use std::collections::HashMap;
 use std::error::Error;
 use std::io;
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use agora_net::{Address, Validity};
+use agora_net::{HostPort, Validity};
 use agora_process::{ClusterFile, ClusterFileError, Role};
 use agora_proto::admin::diagnostics_client::DiagnosticsClient;
 use agora_proto::admin::{InspectRequest, Inspection, ProbeWriteReply, ProbeWriteRequest};
@@ -64,7 +63,7 @@ pub struct Prober {
     access: Access,
     frontends: reqwest::Client,
     financial: reqwest::Client,
-    nodes: Mutex<HashMap<(Role, SocketAddr), Channel>>,
+    nodes: Mutex<HashMap<(Role, HostPort), Channel>>,
 }
 
 impl Prober {
@@ -83,7 +82,7 @@ impl Prober {
     }
 
     /// Whether the process can serve; if not, why.
-    pub async fn ready(&self, role: Role, address: SocketAddr) -> Result<(), String> {
+    pub async fn ready(&self, role: Role, address: &HostPort) -> Result<(), String> {
         match role {
             Role::Customer | Role::Product => {
                 let status = self.node_status(role, address).await?;
@@ -101,16 +100,16 @@ impl Prober {
         status: &mut ProcessStatus,
         checksums: Checksums,
     ) -> Result<Vec<MovedMember>, String> {
+        let address = status.host_port();
         if !matches!(status.role, Role::Customer | Role::Product) {
-            self.ready(status.role, status.address).await?;
+            self.ready(status.role, &address).await?;
             status.ready = true;
             if status.role == Role::Financial {
-                status.syncs = self.ledger_syncs(status.address).await;
+                status.syncs = self.ledger_syncs(&address).await;
             }
             return Ok(Vec::new());
         }
-        let mut reply =
-            self.node_status_by(status.role, status.address, checksums.request(status.role)).await?;
+        let mut reply = self.node_status_by(status.role, &address, checksums.request(status.role)).await?;
         let moved = match &mut reply.group {
             Some(Group::Broadcast(group)) => std::mem::take(&mut group.moved),
             _ => Vec::new(),
@@ -120,14 +119,14 @@ impl Prober {
     }
 
     /// Fetches a database node's status.
-    pub async fn node_status(&self, role: Role, address: SocketAddr) -> Result<StatusReply, String> {
+    pub async fn node_status(&self, role: Role, address: &HostPort) -> Result<StatusReply, String> {
         self.node_status_by(role, address, StatusRequest::default()).await
     }
 
     async fn node_status_by(
         &self,
         role: Role,
-        address: SocketAddr,
+        address: &HostPort,
         request: StatusRequest,
     ) -> Result<StatusReply, String> {
         let mut client = self.node(role, address)?;
@@ -143,7 +142,7 @@ impl Prober {
     /// Proposes a membership change through a product node.
     pub(crate) async fn change_seat(
         &self,
-        address: SocketAddr,
+        address: &HostPort,
         request: ChangeSeatRequest,
     ) -> Result<ChangeSeatReply, String> {
         let mut client = self.node(Role::Product, address)?;
@@ -158,7 +157,7 @@ impl Prober {
     }
 
     /// A node's latest epochs or terms, and its broken links. `None` if it is silent or predates the call.
-    pub async fn inspect(&self, role: Role, address: SocketAddr) -> Option<Inspection> {
+    pub async fn inspect(&self, role: Role, address: &HostPort) -> Option<Inspection> {
         let mut client = DiagnosticsClient::new(self.channel(role, address).ok()?);
         Some(
             tokio::time::timeout(PROBE_TIMEOUT, client.inspect(InspectRequest {}))
@@ -173,7 +172,7 @@ impl Prober {
     pub(crate) async fn probe_write(
         &self,
         role: Role,
-        address: SocketAddr,
+        address: &HostPort,
     ) -> Result<Option<ProbeWriteReply>, String> {
         use tonic::Code::{PermissionDenied, Unimplemented};
         let mut client = DiagnosticsClient::new(self.channel(role, address)?);
@@ -187,7 +186,7 @@ impl Prober {
 
     /// The certificate that a process presents to a new connection, if TLS is on.
     pub(crate) async fn certificate(&self, process: &ProcessStatus) -> Option<Result<Validity, String>> {
-        let inspecting = self.access.credentials()?.inspect(process.role.into(), Address(process.address));
+        let inspecting = self.access.credentials()?.inspect(process.role.into(), process.host_port());
         let timeout = if process.ready { CHECK_TIMEOUT } else { PROBE_TIMEOUT };
         Some(match tokio::time::timeout(timeout, inspecting).await {
             Ok(inspected) => inspected.map_err(|error| error.to_string()),
@@ -195,16 +194,16 @@ impl Prober {
         })
     }
 
-    fn node(&self, role: Role, address: SocketAddr) -> Result<DatabaseClient<Channel>, String> {
+    fn node(&self, role: Role, address: &HostPort) -> Result<DatabaseClient<Channel>, String> {
         self.channel(role, address).map(DatabaseClient::new)
     }
 
-    fn channel(&self, role: Role, address: SocketAddr) -> Result<Channel, String> {
+    fn channel(&self, role: Role, address: &HostPort) -> Result<Channel, String> {
         let mut nodes = self.nodes.lock();
-        if let Some(channel) = nodes.get(&(role, address)) {
+        if let Some(channel) = nodes.get(&(role, address.clone())) {
             return Ok(channel.clone());
         }
-        let endpoint = agora_net::endpoint(Address(address)).map_err(|error| error.to_string())?;
+        let endpoint = address.endpoint().map_err(|error| error.to_string())?;
         // Without keep-alives, all later probes would hang on a half-open connection.
         let endpoint = endpoint
             .connect_timeout(CHECK_TIMEOUT)
@@ -212,29 +211,26 @@ impl Prober {
             .keep_alive_timeout(KEEP_ALIVE)
             .keep_alive_while_idle(true);
         let channel = self.access.dialer(role).connect_lazy(&endpoint);
-        nodes.insert((role, address), channel.clone());
+        nodes.insert((role, address.clone()), channel.clone());
         Ok(channel)
     }
 
     /// Whether a frontend or the financial service answers, ready or not.
-    pub(crate) async fn is_alive(&self, role: Role, address: SocketAddr) -> bool {
+    pub(crate) async fn is_alive(&self, role: Role, address: &HostPort) -> bool {
         !matches!(role, Role::Customer | Role::Product)
             && self.http_ready(role, address, "healthz").await.is_ok()
     }
 
     /// The financial service's fsync count.
-    async fn ledger_syncs(&self, address: SocketAddr) -> Option<u64> {
+    async fn ledger_syncs(&self, address: &HostPort) -> Option<u64> {
         let answer = self.get(Role::Financial, address, "metrics").await.ok()?;
         let metrics = answer.text().await.ok()?;
         metrics.lines().find_map(|line| line.strip_prefix("agora_financial_syncs_total ")?.parse().ok())
     }
 
-    async fn get(&self, role: Role, address: SocketAddr, path: &str) -> reqwest::Result<reqwest::Response> {
+    async fn get(&self, role: Role, address: &HostPort, path: &str) -> reqwest::Result<reqwest::Response> {
         let http = if role == Role::Financial { &self.financial } else { &self.frontends };
-        http.get(format!("{}://{}/{path}", self.access.scheme(), Address(address)))
-            .timeout(PROBE_TIMEOUT)
-            .send()
-            .await
+        http.get(format!("{}://{address}/{path}", self.access.scheme())).timeout(PROBE_TIMEOUT).send().await
     }
 
     /// Fetches a frontend's metrics.
@@ -244,7 +240,7 @@ impl Prober {
     }
 
     /// Checks that `GET /path` succeeds.
-    pub async fn http_ready(&self, role: Role, address: SocketAddr, path: &str) -> Result<(), String> {
+    pub async fn http_ready(&self, role: Role, address: &HostPort, path: &str) -> Result<(), String> {
         let answer = self.get(role, address, path).await;
         match answer {
             Ok(answer) if answer.status().is_success() => Ok(()),
@@ -290,7 +286,7 @@ mod tests {
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let (prober, address) = (Prober::new(Access::default()), socket.local_addr().unwrap());
         for role in [Role::Customer, Role::Product, Role::Buyer] {
-            assert_eq!(prober.ready(role, address).await.unwrap_err(), NOT_LISTENING);
+            assert_eq!(prober.ready(role, &address.into()).await.unwrap_err(), NOT_LISTENING);
         }
     }
 }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
 
+use agora_net::HostPort;
 use agora_process::Role;
 use agora_proto::database::StatusReply;
 use agora_proto::database::status_reply::Group;
@@ -85,7 +86,7 @@ pub struct ProcessStatus {
     pub name: String,
     /// Its role.
     pub role: Role,
-    /// Its advertised address; may stand for a host name, as in [`agora_net::Address`].
+    /// Its advertised address, [interned](HostPort::intern). Read it with [`Self::host_port`].
     #[serde(with = "agora_net::serde_address")]
     pub address: SocketAddr,
     /// Its process id, while it has one.
@@ -156,6 +157,11 @@ pub struct ProcessStatus {
 }
 
 impl ProcessStatus {
+    /// Its address.
+    pub fn host_port(&self) -> HostPort {
+        self.address.into()
+    }
+
     /// The status of a process that has not been probed.
     pub fn new(name: &str, role: Role, address: SocketAddr) -> Self {
         ProcessStatus {

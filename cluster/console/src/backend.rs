@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use agora_net::HostPort;
 use agora_process::{ClusterFile, Role};
 use agora_proto::admin::Era;
 use agora_proto::database::StatusReply;
@@ -16,8 +17,15 @@ pub struct Target {
     pub name: String,
     /// Its tier.
     pub role: Role,
-    /// Its address.
+    /// Its address, [interned](HostPort::intern). Read it with [`Self::host_port`].
     pub address: SocketAddr,
+}
+
+impl Target {
+    /// Its address.
+    pub fn host_port(&self) -> HostPort {
+        self.address.into()
+    }
 }
 
 /// Read access to the processes. Every call must time out by itself.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_net::Address;
+use agora_net::HostPort;
 use agora_process::{ClusterFile, Role};
 use agora_proto::admin::Era;
 use agora_proto::database::status_reply::Group;
@@ -151,7 +151,7 @@ fn current_era(response: &Response) -> Option<(u64, String)> {
 
 /// Follows the membership: the file's processes, and the moves and additions that only the groups know of.
 pub fn retarget(probes: &mut Vec<Probe>, file: &ClusterFile) {
-    let parse = |text: &str| text.parse().ok().map(|Address(address)| address);
+    let parse = |text: &str| text.parse::<HostPort>().ok()?.intern().ok();
     let listed = file.processes().map(|(role, name, address)| {
         let moves = probes.iter().filter_map(Probe::broadcast).flat_map(|group| &group.moved);
         let newer = moves.filter(|moved| moved.name == name && moved.moves > file.moves_of(name));

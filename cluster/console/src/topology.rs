@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use agora_net::Address;
 use agora_process::{ClusterFile, Role};
 use serde::Serialize;
 
@@ -99,7 +98,7 @@ fn process(probe: &Probe, all: &[Probe], file: &ClusterFile) -> Process {
         state: probe.state(),
         address: match target.role {
             Role::Buyer | Role::Seller => file.url(target.address),
-            _ => Address(target.address).to_string(),
+            _ => target.host_port().to_string(),
         },
         pid: if let Some(Life::Running(pid)) = probe.life { Some(pid) } else { None },
         local: probe.life.is_some(),

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use agora_admin::{Alias, Checksums, ClusterError, Endpoints, Prober, addresses};
+use agora_net::HostPort;
 use agora_process::{ClusterFile, FreePorts};
 use nix::sys::signal::Signal;
 use parking_lot::{Mutex, RwLock};
@@ -51,7 +51,7 @@ pub(crate) struct Inner {
     pub prober: Prober,
     /// The move count and address of each customer node that its group reports as moved, possibly by another
     /// launcher.
-    pub reported_moves: Mutex<BTreeMap<String, (u32, SocketAddr)>>,
+    pub reported_moves: Mutex<BTreeMap<String, (u32, HostPort)>>,
     /// Cancelled by [`Cluster::stop`]. No process starts afterwards.
     pub closed: CancellationToken,
     /// Cancelled when shutdown is requested. Ends the wait for an alias.
@@ -176,7 +176,7 @@ impl Cluster {
             addresses::check_free(addresses::listeners(
                 &self.file(),
                 &process.spec.name,
-                process.spec.address,
+                &process.spec.address,
             ))
             .await?;
             process.start().await?;
@@ -253,8 +253,8 @@ impl Cluster {
     }
 
     /// Identifies the local processes. The address is included because a moved node is a new `Process`.
-    pub(crate) fn named_addresses(&self) -> BTreeSet<(String, SocketAddr)> {
-        self.local().iter().map(|process| (process.spec.name.clone(), process.spec.address)).collect()
+    pub(crate) fn named_addresses(&self) -> BTreeSet<(String, HostPort)> {
+        self.local().iter().map(|process| (process.spec.name.clone(), process.spec.address.clone())).collect()
     }
 
     pub(crate) fn processes(&self) -> Vec<Arc<Process>> {
@@ -297,7 +297,7 @@ impl Cluster {
         if process.spec.place == Place::Here {
             return Ok(Arc::clone(process));
         }
-        Err(ClusterError::Elsewhere { name: name.into(), address: process.spec.address })
+        Err(ClusterError::Elsewhere { name: name.into(), address: process.spec.address.intern()? })
     }
 
     pub(crate) async fn find(&self, name: &str) -> Result<Arc<Process>, ClusterError> {

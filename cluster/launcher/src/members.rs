@@ -5,7 +5,6 @@
 //! cluster's own file once it is a learner. A removed node leaves the file as soon as the removal commits. So
 //! even if the launcher crashes, the file never lists a node that was never a member.
 
-use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +13,7 @@ use agora_admin::membership::PROPOSAL_TIMEOUT;
 use agora_admin::{
     ClusterError, NewNode, addresses, membership, new_node, set_aside, without_node, write_file,
 };
+use agora_net::HostPort;
 use agora_process::{ClusterFile, DATABASE_NODES_MAX, Endpoint, Role};
 use agora_proto::database::{ChangeSeatRequest, RaftMember};
 use tokio::time::{Instant, sleep};
@@ -61,7 +61,7 @@ impl Cluster {
         &self,
         role: Role,
         name: Option<String>,
-        address: Option<SocketAddr>,
+        address: Option<HostPort>,
         within: Duration,
     ) -> Result<String, ClusterError> {
         check_changeable(role)?;
@@ -74,9 +74,9 @@ impl Cluster {
         }
         let address = address.map_or_else(|| next_address(&file), Ok)?;
         let known = self.known_members().await;
-        let NewNode { name, member_id, file: updated, .. } = new_node(&file, &known, name, address);
+        let NewNode { name, member_id, file: updated, .. } = new_node(&file, &known, name, &address)?;
         updated.validate()?;
-        addresses::check_free([(name.as_str(), address)].into_iter()).await?;
+        addresses::check_free([(name.as_str(), address.clone())].into_iter()).await?;
         agora_admin::certificates::provide(&updated, &name, None)?;
         let join_config = run_directory(&file.data).join(format!("{name}.joining.toml"));
         write_file(&updated, &join_config)?;
@@ -167,7 +167,7 @@ impl Cluster {
     /// Proposes the addition, and tries to undo it if the outcome is unknown.
     async fn propose_addition(&self, process: &Process, member_id: usize) -> Result<(), ClusterError> {
         let Spec { name, address, .. } = &process.spec;
-        let request = membership::addition(member_id, name, *address);
+        let request = membership::addition(member_id, name, address);
         let proposed = self.propose(request.clone(), PROPOSAL_TIMEOUT).await;
         // Never undo a refusal: the member id may belong to another node.
         if let Err(ClusterError::Undecided { .. }) = &proposed {
@@ -201,7 +201,7 @@ impl Cluster {
         &self,
         file: &ClusterFile,
         name: &str,
-        address: SocketAddr,
+        address: HostPort,
         join_config: &Path,
     ) -> Result<Spec, ClusterError> {
         let one = self.local().into_iter().next().ok_or(ClusterError::NothingLocal)?;
@@ -223,7 +223,7 @@ impl Cluster {
         let until = Instant::now() + LISTEN_TIMEOUT;
         loop {
             let Spec { name, address, .. } = &process.spec;
-            let Err(why) = self.inner.prober.node_status(Role::Product, *address).await else {
+            let Err(why) = self.inner.prober.node_status(Role::Product, address).await else {
                 return Ok(());
             };
             if matches!(process.life(), Life::Down { .. }) {
@@ -245,7 +245,7 @@ impl Cluster {
             };
             let nodes =
                 self.processes().into_iter().filter(|node| node.spec.role == Role::Product && runs(node));
-            nodes.map(|node| Endpoint { name: node.spec.name.clone(), address: node.spec.address }).collect()
+            nodes.map(|node| (node.spec.name.clone(), node.spec.address.clone())).collect()
         };
         membership::propose(&self.inner.prober, running, request, within).await
     }
@@ -270,15 +270,15 @@ fn check_changeable(role: Role) -> Result<(), ClusterError> {
 }
 
 /// The first free port above the last local product node.
-fn next_address(file: &ClusterFile) -> Result<SocketAddr, ClusterError> {
-    let local = file.product.iter().map(|node| node.address).filter(|address| addresses::is_local(*address));
-    let last = local.max_by_key(SocketAddr::port).ok_or(ClusterError::NothingLocal)?;
-    let taken = |address: SocketAddr| file.processes().any(|(_, _, other)| other == address);
+fn next_address(file: &ClusterFile) -> Result<HostPort, ClusterError> {
+    let local = file.product.iter().map(Endpoint::host_port).filter(addresses::is_local);
+    let last = local.max_by_key(HostPort::port).ok_or(ClusterError::NothingLocal)?;
+    let taken = |address: &HostPort| file.host_ports().any(|(_, _, other)| other == *address);
     let candidates = (1..=PORTS_TRIED).filter_map(|more| last.port().checked_add(more));
     candidates
-        .map(|port| SocketAddr::new(last.ip(), port))
-        .find(|address| !taken(*address) && addresses::try_bind(*address).is_ok())
-        .ok_or(ClusterError::NoPortAbove { address: last, tried: PORTS_TRIED })
+        .map(|port| last.with_port(port))
+        .find(|address| !taken(address) && addresses::try_bind(address).is_ok())
+        .ok_or(ClusterError::NoPortAbove { address: last.intern()?, tried: PORTS_TRIED })
 }
 
 #[cfg(test)]

@@ -6,7 +6,6 @@
 use std::fmt;
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
@@ -14,6 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use agora_admin::{Alias, ClusterError};
+use agora_net::HostPort;
 use agora_process::{LIFELINE_VARIABLE, Role, allocator_setting};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
@@ -114,7 +114,7 @@ impl Life {
 pub(crate) struct Spec {
     pub name: String,
     pub role: Role,
-    pub address: SocketAddr,
+    pub address: HostPort,
     pub program: PathBuf,
     pub config: PathBuf,
     /// Overrides `config` while this file exists.

@@ -143,7 +143,7 @@ impl Cluster {
         loop {
             let probed = tokio::select! {
                 _ = &mut died => return Err(died_at_start(process)),
-                probed = self.inner.prober.ready(process.spec.role, process.spec.address) => probed,
+                probed = self.inner.prober.ready(process.spec.role, &process.spec.address) => probed,
             };
             let Err(why) = probed else { return Ok(None) };
             if Instant::now() >= deadline {

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_admin::{ClusterError, addresses};
-use agora_net::Address;
-use agora_process::{Role, can_be_found_at};
+use agora_net::HostPort;
+use agora_process::Role;
 use agora_proto::database::MovedMember;
 
 use crate::cluster::Cluster;
@@ -61,9 +61,11 @@ pub enum Moved {
 impl fmt::Display for Moved {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Moved::Here { name, address } => write!(f, "{name}: moved to {} and rejoined", Address(*address)),
+            Moved::Here { name, address } => {
+                write!(f, "{name}: moved to {} and rejoined", HostPort::from(*address))
+            }
             Moved::ToBeStarted { name, address, file } => {
-                let (address, file) = (Address(*address), file.display());
+                let (address, file) = (HostPort::from(*address), file.display());
                 write!(
                     f,
                     "{name}: stopped here and assigned to {address} in {file}. Copy this file to that \
@@ -72,7 +74,7 @@ impl fmt::Display for Moved {
                 )
             }
             Moved::Anew { old, new, address, left_to_do } => {
-                let address = Address(*address);
+                let address = HostPort::from(*address);
                 write!(f, "{new}: added as a voter at {address}, replacing {old}, which was removed")?;
                 left_to_do.iter().try_for_each(|left| write!(f, "; {left}"))
             }
@@ -97,8 +99,19 @@ impl Cluster {
         address: SocketAddr,
         within: Duration,
     ) -> Result<Moved, ClusterError> {
+        self.relocate(name, &address.into(), within).await
+    }
+
+    pub(crate) async fn relocate(
+        &self,
+        name: &str,
+        to: &HostPort,
+        within: Duration,
+    ) -> Result<Moved, ClusterError> {
         let name = self.known_name(name).await?;
-        if !can_be_found_at(address) {
+        // For the errors only.
+        let address = to.intern()?;
+        if !to.is_dialable() {
             return Err(ClusterError::NoAddress { address });
         }
         let file = self.file();
@@ -106,7 +119,7 @@ impl Cluster {
         if !matches!(role, Some(Role::Customer | Role::Product)) {
             return Err(ClusterError::NotADatabase { name });
         }
-        match file.processes().find(|(.., other)| *other == address) {
+        match file.host_ports().find(|(.., other)| other == to) {
             Some((_, other, _)) if other == name => return Err(ClusterError::AlreadyThere { name, address }),
             Some((Role::Product, other, _)) if role == Some(Role::Product) => {
                 return Err(ClusterError::AddressOfPeer { name, address, other: other.to_owned() });
@@ -117,25 +130,26 @@ impl Cluster {
             None => {}
         }
         match role {
-            Some(Role::Product) => self.move_product_node(name, address, within).await,
-            _ => self.move_customer_node(name, address, within).await,
+            Some(Role::Product) => self.move_product_node(name, to, within).await,
+            _ => self.move_customer_node(name, to, within).await,
         }
     }
 
     async fn move_customer_node(
         &self,
         name: String,
-        address: SocketAddr,
+        to: &HostPort,
         within: Duration,
     ) -> Result<Moved, ClusterError> {
         let _change_guard = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeUnderWay)?;
-        let place = if addresses::is_local(address) { Place::Here } else { Place::Elsewhere };
+        let place = if addresses::is_local(to) { Place::Here } else { Place::Elsewhere };
         if place == Place::Here {
-            addresses::check_free([(name.as_str(), address)].into_iter()).await?;
+            addresses::check_free([(name.as_str(), to.clone())].into_iter()).await?;
         }
         self.check_quorum_without(&name, Role::Customer).await?;
         let file = self.file();
         let moves = self.reported_move_count(&name).max(file.moves_of(&name)).saturating_add(1);
+        let address = to.intern()?;
         let updated = file.with_moved_node(&name, address, moves);
         updated.validate()?;
         let old = self.processes().into_iter().find(|process| process.spec.name == name);
@@ -144,14 +158,14 @@ impl Cluster {
             self.check_gone(&old).await?;
         }
         if place == Place::Here {
-            agora_admin::certificates::provide(&updated, &name, Some(old.spec.address))?;
+            agora_admin::certificates::provide(&updated, &name, Some(&old.spec.address))?;
         }
         let start_guard = self.inner.setting_aside.lock().await;
         let why = if place == Place::Here { "replaced" } else { "moved" };
-        self.end_and_set_aside(&old, (place == Place::Here).then_some(address), why).await?;
+        self.end_and_set_aside(&old, (place == Place::Here).then(|| to.clone()), why).await?;
         // The commit point: if the launcher crashes after it, `up` resumes from the file.
         self.write(updated)?;
-        let spec = Spec { address, place, ..old.spec.clone() };
+        let spec = Spec { address: to.clone(), place, ..old.spec.clone() };
         let new = Arc::new(Process::new(spec, self.inner.closed.clone()));
         self.replace_process(&new);
         drop(start_guard);
@@ -166,17 +180,18 @@ impl Cluster {
     async fn move_product_node(
         &self,
         old: String,
-        address: SocketAddr,
+        to: &HostPort,
         within: Duration,
     ) -> Result<Moved, ClusterError> {
-        if !addresses::is_local(address) {
+        let address = to.intern()?;
+        if !addresses::is_local(to) {
             return Err(ClusterError::NotOnThisMachine { address });
         }
         let count = self.file().product.len();
         if count < PRODUCT_NODES_MIN {
             return Err(ClusterError::TooFewToMove { name: old, count });
         }
-        let new = match self.add_node_at(Role::Product, None, Some(address), within).await {
+        let new = match self.add_node_at(Role::Product, None, Some(to.clone()), within).await {
             Err(why @ (ClusterError::StillLearning { .. } | ClusterError::NotWrittenDown { .. })) => {
                 return Err(ClusterError::MoveBegun { old, why: Box::new(why) });
             }
@@ -192,9 +207,9 @@ impl Cluster {
     async fn check_gone(&self, old: &Process) -> Result<(), ClusterError> {
         let (name, address) = (&old.spec.name, self.address_of(old));
         for _ in 0..PROBES_UNTIL_DOWN {
-            match self.inner.prober.node_status(old.spec.role, address).await {
+            match self.inner.prober.node_status(old.spec.role, &address).await {
                 Ok(status) if status.node == *name => {
-                    return Err(ClusterError::StillRuns { name: name.clone(), address });
+                    return Err(ClusterError::StillRuns { name: name.clone(), address: address.intern()? });
                 }
                 Ok(_) => return Ok(()),
                 Err(_) => {}
@@ -223,7 +238,7 @@ impl Cluster {
         for MovedMember { name, address, moves } in moved {
             let is_known = file.customer.iter().any(|node| node.name == *name);
             let is_newer = *moves > reported_moves.get(name).map_or(0, |(moves, _)| *moves);
-            if let (true, true, Ok(Address(address))) = (is_known, is_newer, address.parse()) {
+            if let (true, true, Ok(address)) = (is_known, is_newer, address.parse()) {
                 reported_moves.insert(name.clone(), (*moves, address));
             }
         }
@@ -234,13 +249,13 @@ impl Cluster {
     }
 
     /// The node's new address, if it has moved since this launcher's file was written.
-    pub(crate) fn moved_to(&self, name: &str) -> Option<SocketAddr> {
-        let (moves, address) = *self.inner.reported_moves.lock().get(name)?;
+    pub(crate) fn moved_to(&self, name: &str) -> Option<HostPort> {
+        let (moves, address) = self.inner.reported_moves.lock().get(name)?.clone();
         (moves > self.file().moves_of(name)).then_some(address)
     }
 
-    fn address_of(&self, process: &Process) -> SocketAddr {
-        self.moved_to(&process.spec.name).unwrap_or(process.spec.address)
+    fn address_of(&self, process: &Process) -> HostPort {
+        self.moved_to(&process.spec.name).unwrap_or_else(|| process.spec.address.clone())
     }
 
     /// Like `resolve_stopped`, but also accepts a remote process, whose machine may be lost.

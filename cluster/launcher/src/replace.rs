@@ -1,10 +1,9 @@
 //! Replaces a database node in place: it restarts with an empty data directory and rejoins as a new member.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use agora_admin::{Checksums, ClusterError, ClusterStatus, addresses, set_aside};
-use agora_net::Address;
+use agora_net::HostPort;
 use agora_process::Role;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
@@ -35,12 +34,12 @@ impl Cluster {
         }
         self.check_quorum_without(&name, role).await?;
         if let Some(address) = self.moved_to(&name) {
-            return Err(ClusterError::Elsewhere { name, address });
+            return Err(ClusterError::Elsewhere { name, address: address.intern()? });
         }
         let start_guard = self.inner.setting_aside.lock().await;
         self.end_and_set_aside(
             &process,
-            Some(self.file().listen_address(&name, process.spec.address).0),
+            Some(self.file().bind_address(&name, &process.spec.address)),
             "replaced",
         )
         .await?;
@@ -55,7 +54,7 @@ impl Cluster {
     pub(crate) async fn end_and_set_aside(
         &self,
         process: &Process,
-        needed: Option<SocketAddr>,
+        needed: Option<HostPort>,
         why: &str,
     ) -> Result<(), ClusterError> {
         let Spec { name, role, .. } = &process.spec;
@@ -110,8 +109,8 @@ impl Cluster {
         }
         let known =
             self.known_members().await.into_iter().filter(|member| unlisted.remove(member.name.as_str()));
-        let addresses: Vec<Address> = known.filter_map(|member| member.address.parse().ok()).collect();
-        let probes = join_all(addresses.into_iter().map(|address| self.inner.prober.ready(role, address.0)));
+        let addresses: Vec<HostPort> = known.filter_map(|member| member.address.parse().ok()).collect();
+        let probes = join_all(addresses.iter().map(|address| self.inner.prober.ready(role, address)));
         probes.await.iter().flatten().count()
     }
 }

@@ -71,11 +71,11 @@ impl Cluster {
         }
         addresses::wait_for_names(&file).await;
         let here =
-            || file.processes().filter(|(_, name, address)| addresses::belongs_here(&file, name, *address));
+            || file.host_ports().filter(|(_, name, address)| addresses::belongs_here(&file, name, address));
         if !data.exists() {
             // Check before creating the directory, so that a port conflict leaves nothing behind.
             addresses::check_free(
-                here().flat_map(|(_, name, address)| addresses::listeners(&file, name, address)),
+                here().flat_map(|(_, name, address)| addresses::listeners(&file, name, &address)),
             )
             .await?;
         }
@@ -98,22 +98,26 @@ impl Cluster {
         let spec = |(role, name, address): (Role, &str, _)| Spec {
             name: name.to_owned(),
             role,
+            place: if addresses::belongs_here(&file, name, &address) {
+                Place::Here
+            } else {
+                Place::Elsewhere
+            },
             address,
             program: program.clone(),
             config: if options.views.contains_key(name) { view(name) } else { config.clone() },
             join_config: None,
             log: log(name),
             cores: options.cores.clone(),
-            place: if addresses::belongs_here(&file, name, address) { Place::Here } else { Place::Elsewhere },
         };
         let closed = CancellationToken::new();
         let process = |spec| Arc::new(Process::new(spec, closed.clone()));
-        let processes: Vec<_> = file.processes().map(spec).map(process).collect();
+        let processes: Vec<_> = file.host_ports().map(spec).map(process).collect();
         let local = || processes.iter().map(|process| &process.spec).filter(|spec| spec.place == Place::Here);
         if local().next().is_none() {
             return Err(ClusterError::NothingLocal);
         }
-        let addresses = local().flat_map(|spec| addresses::listeners(&file, &spec.name, spec.address));
+        let addresses = local().flat_map(|spec| addresses::listeners(&file, &spec.name, &spec.address));
         match has_stale_socket(&data) {
             // The crashed launcher's children are about to exit.
             true => {

@@ -41,7 +41,12 @@ impl Cluster {
         let life = process.life();
         // A running local process is reported even if its node has moved away.
         let moved_to = self.moved_to(name).filter(|_| life.pid().is_none());
-        let mut status = ProcessStatus::new(name, *role, moved_to.unwrap_or(*address));
+        let mut status = ProcessStatus::new(name, *role, ([0; 4], 0).into());
+        match moved_to.as_ref().unwrap_or(address).intern() {
+            Ok(address) => status.address = address,
+            // Still listed, so that quorum checks count it as a member.
+            Err(error) => return ProcessStatus { not_ready_because: Some(error.to_string()), ..status },
+        }
         status.pid = life.pid();
         status.set_condition(match life {
             Life::Up { .. } => Condition::Up,

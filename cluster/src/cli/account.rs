@@ -87,7 +87,7 @@ async fn withdraw(source: &SourceArgs, seller_id: u64) -> anyhow::Result<()> {
 }
 
 fn connect<S: Schema>(file: &ClusterFile, role: Role) -> anyhow::Result<Database<S>> {
-    let nodes = file.processes().filter(|(its, ..)| *its == role).map(|(_, name, at)| (name.to_owned(), at));
+    let nodes = file.host_ports().filter(|(its, ..)| *its == role).map(|(_, name, at)| (name.to_owned(), at));
     let options = Options { moves: file.moves.clone(), ..Options::default() };
-    Ok(Database::connect_with(nodes.collect(), options, Access::of(file)?.dialer(role)).patient())
+    Ok(Database::new(nodes.collect(), options, Access::of(file)?.dialer(role)).patient())
 }

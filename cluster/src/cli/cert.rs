@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use agora_admin::certificates::{Authority, CA_DAYS, DEFAULT_DAYS};
 use agora_admin::out;
-use agora_net::{Address, AddressError, CertRole};
+use agora_net::{AddressError, CertRole, HostPort};
 use agora_process::Tls;
 use anyhow::ensure;
 use clap::Args;
@@ -29,7 +29,7 @@ pub struct CertArgs {
 }
 
 fn host(text: &str) -> Result<String, AddressError> {
-    Address::new(text.strip_prefix("*.").unwrap_or(text), 1).map(|_| text.to_owned())
+    HostPort::new(text.strip_prefix("*.").unwrap_or(text), 1).map(|_| text.to_owned())
 }
 
 pub fn cert(CertArgs { name, role, host, tls, days }: CertArgs) -> anyhow::Result<ExitCode> {

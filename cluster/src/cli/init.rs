@@ -1,14 +1,13 @@
 //! `init`: prints a cluster file to start from.
 
-use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use agora_admin::addresses::{HIGHEST_BASE, STANDARD_BASE, standard, wildcard};
 use agora_admin::certificates::issue_all;
 use agora_admin::out;
-use agora_net::{Address, AddressError};
-use agora_process::{ClusterFile, Endpoint};
+use agora_net::{Address, AddressError, HostPort};
+use agora_process::ClusterFile;
 use clap::Args;
 
 /// With TLS, plain HTTP ports for metrics start this far above the base.
@@ -19,7 +18,7 @@ pub struct InitArgs {
     /// Name or IP address of a machine; repeat for each. Processes are assigned round-robin, so with three or more
     /// machines each database survives the loss of one [default: 127.0.0.1]
     #[arg(long, value_parser = host)]
-    host: Vec<IpAddr>,
+    host: Vec<HostPort>,
     /// Base for all port numbers.
     #[arg(long, value_name = "PORT", default_value_t = STANDARD_BASE, value_parser = clap::value_parser!(u16).range(1..=HIGHEST_BASE.into()))]
     base_port: u16,
@@ -32,13 +31,14 @@ pub struct InitArgs {
     tls: Option<PathBuf>,
 }
 
-fn host(text: &str) -> Result<IpAddr, AddressError> {
-    Address::new(text, 1).map(|address| address.0.ip())
+/// The port is assigned later.
+fn host(text: &str) -> Result<HostPort, AddressError> {
+    HostPort::new(text, 0)
 }
 
 pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
     let mut file = standard(args.base_port, args.data.clone())?;
-    assign_round_robin(&mut file, &args.host);
+    assign_round_robin(&mut file, &args.host)?;
     file.validate()?;
     if let Some(directory) = &args.tls {
         file.tls = Some(issue_all(&file, directory)?);
@@ -47,8 +47,8 @@ pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
         file.metrics = file.processes().map(|(_, name, _)| name.to_owned()).zip(ports).collect();
     }
     file.listen = file
-        .processes()
-        .filter_map(|(_, name, at)| Some((name.to_owned(), wildcard(Address(at))?)))
+        .host_ports()
+        .filter_map(|(_, name, at)| Some((name.to_owned(), Address(wildcard(&at)?))))
         .collect();
     out::warning(file.plaintext_warning());
     out::line("# Use the same file on every machine. `agora up --config FILE` starts the processes whose");
@@ -57,18 +57,15 @@ pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn assign_round_robin(file: &mut ClusterFile, hosts: &[IpAddr]) {
-    let Some(first) = hosts.first() else { return };
-    let assign = |endpoints: &mut Vec<Endpoint>| {
-        for (endpoint, host) in endpoints.iter_mut().zip(hosts.iter().cycle()) {
-            endpoint.address.set_ip(*host);
+fn assign_round_robin(file: &mut ClusterFile, hosts: &[HostPort]) -> Result<(), AddressError> {
+    let Some(first) = hosts.first() else { return Ok(()) };
+    for tier in [&mut file.customer, &mut file.product, &mut file.seller, &mut file.buyer] {
+        for (endpoint, host) in tier.iter_mut().zip(hosts.iter().cycle()) {
+            endpoint.address = host.with_port(endpoint.host_port().port()).intern()?;
         }
-    };
-    assign(&mut file.customer);
-    assign(&mut file.product);
-    assign(&mut file.seller);
-    assign(&mut file.buyer);
-    file.financial.address = SocketAddr::new(*first, file.financial.address.port());
+    }
+    file.financial.address = first.with_port(file.financial.host_port().port()).intern()?;
+    Ok(())
 }
 
 #[cfg(test)]
@@ -78,12 +75,13 @@ mod tests {
     #[test]
     fn no_machine_has_a_majority_of_a_database_when_there_are_three() {
         let mut file = standard(STANDARD_BASE, "data".into()).unwrap();
-        let hosts: Vec<IpAddr> = (1..=3).map(|n| IpAddr::from([10, 0, 0, n])).collect();
-        assign_round_robin(&mut file, &hosts);
+        let hosts: Vec<HostPort> = (1..=3).map(|n| host(&format!("db{n}")).unwrap()).collect();
+        assign_round_robin(&mut file, &hosts).unwrap();
         file.validate().unwrap();
         for host in hosts {
             for group in [&file.customer, &file.product] {
-                assert!(group.iter().filter(|node| node.address.ip() == host).count() <= 2);
+                let nodes = group.iter().filter(|node| node.host_port().host() == host.host()).count();
+                assert!((1..=2).contains(&nodes));
             }
         }
     }

@@ -26,7 +26,7 @@ use std::process::ExitCode;
 
 use agora_admin::out;
 use agora_launcher::Request;
-use agora_net::Address;
+use agora_net::HostPort;
 use agora_process::Role;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use tracing_subscriber::EnvFilter;
@@ -168,7 +168,7 @@ struct ReplaceNodeArgs {
     name: String,
     /// The node's new address, like 10.0.0.7:7102 [default: unchanged]
     #[arg(long, value_name = "HOST:PORT")]
-    address: Option<Address>,
+    address: Option<HostPort>,
     #[command(flatten)]
     data: DataArgs,
 }
@@ -182,7 +182,7 @@ struct AddNodeArgs {
     name: Option<String>,
     /// Its address, without a launcher [default: that of --name in the cluster file]
     #[arg(long, value_name = "HOST:PORT")]
-    address: Option<Address>,
+    address: Option<HostPort>,
     #[command(flatten)]
     data: DataArgs,
 }

@@ -42,12 +42,12 @@ pub async fn restore(args: RestoreArgs) -> anyhow::Result<ExitCode> {
         args.file.display(),
         quoted(&target.data)
     ));
-    for (_, name, address) in target.processes() {
-        if !is_local(address) && target.data_of(name).exists() {
+    for (_, name, address) in target.host_ports() {
+        if !is_local(&address) && target.data_of(name).exists() {
             out::line(&format!(
                 "  First copy {} to the data directory on {}.",
                 quoted(&target.data_of(name)),
-                agora_net::Address(address).host()
+                address.host()
             ));
         }
     }

@@ -47,6 +47,6 @@ impl DataArgs {
 /// A remote cluster's file may name the data directory of an unrelated local one.
 async fn launcher_of(file: &ClusterFile) -> Option<PathBuf> {
     let status = fetch_status(&file.data, Checksums::Skip).await.ok()?;
-    let is_same = status.processes.iter().any(|process| process.address == file.financial.address);
+    let is_same = status.processes.iter().any(|process| process.host_port() == file.financial.host_port());
     is_same.then(|| file.data.clone())
 }

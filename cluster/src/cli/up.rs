@@ -13,7 +13,7 @@ use agora_admin::{
 };
 use agora_console::Mode;
 use agora_launcher::{Cluster, READY_WITHIN, StartOptions, check_socket_path, serve_control, supervise};
-use agora_net::{Address, Validity};
+use agora_net::Validity;
 use agora_process::{ClusterFile, Tls};
 use clap::Args;
 use serde::Serialize;
@@ -114,7 +114,7 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
 /// Reports bad certificates now, rather than after a timeout. Only a bad admin certificate is fatal, since
 /// the launcher can reach no process without it.
 fn check_certificates(file: &ClusterFile) -> anyhow::Result<()> {
-    let local = file.processes().filter(|(_, name, address)| belongs_here(file, name, *address));
+    let local = file.host_ports().filter(|(_, name, address)| belongs_here(file, name, address));
     for name in std::iter::once(Tls::ADMIN).chain(local.map(|(_, name, _)| name)) {
         for validity in certificates::on_disk(file, name) {
             match validity {
@@ -133,11 +133,12 @@ fn check_certificates(file: &ClusterFile) -> anyhow::Result<()> {
 async fn wait_for_names(file: &ClusterFile, within: Duration) {
     let (deadline, mut warned) = (Instant::now() + within, BTreeSet::new());
     loop {
-        let lookups = futures::future::join_all(file.processes().map(|(.., at)| Address(at).resolve())).await;
+        let lookups =
+            futures::future::join_all(file.host_ports().map(async |(.., at)| at.resolve().await)).await;
         let failures: Vec<_> =
             lookups.into_iter().filter_map(|found| Some(found.err()?.to_string())).collect();
         let is_settled =
-            failures.is_empty() || file.processes().any(|(_, name, at)| belongs_here(file, name, at));
+            failures.is_empty() || file.host_ports().any(|(_, name, at)| belongs_here(file, name, &at));
         let then = if is_settled { "taking it for another machine" } else { "retrying" };
         for failure in failures {
             out::warning(warned.insert(failure.clone()).then(|| format!("{failure}; {then}")));

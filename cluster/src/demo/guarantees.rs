@@ -126,8 +126,9 @@ async fn charges(cluster: &Cluster, books: &Books) -> anyhow::Result<agora_clien
 }
 
 async fn totals(cluster: &Cluster, books: &Books) -> anyhow::Result<Totals> {
-    let nodes = cluster.file().product.iter().map(|node| (node.name.clone(), node.address)).collect();
-    let database = Database::<Product>::connect(nodes, Options::default()).patient();
+    let nodes = cluster.file().product.iter().map(|node| (node.name.clone(), node.host_port())).collect();
+    let database =
+        Database::<Product>::new(nodes, Options::default(), agora_net::Dialer::default()).patient();
     let question = Query { body: Some(query::Body::GetTotals(GetTotals {})) };
     let answer = database.query(&question, std::time::Instant::now() + QUERY_TIMEOUT).await?;
     let Some(response::Body::Totals(totals)) = answer.body else { bail!("unexpected response: {answer:?}") };

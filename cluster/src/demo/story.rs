@@ -197,7 +197,7 @@ impl<'a> Story<'a> {
         let file = self.cluster.file();
         let mut frontends = file.buyer.iter().chain(&file.seller);
         let at =
-            frontends.find(|frontend| url.trim_end_matches('/').ends_with(&frontend.address.to_string()));
+            frontends.find(|frontend| url.trim_end_matches('/').ends_with(&frontend.host_port().to_string()));
         at.map(|frontend| frontend.name.clone()).with_context(|| format!("no frontend is at {url}"))
     }
 

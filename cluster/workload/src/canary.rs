@@ -57,6 +57,6 @@ pub fn connect<S: Schema>(file: &ClusterFile) -> Result<Database<S>, TlsError> {
         _ => (Role::Product, &file.product),
     };
     let dialer = Dialer::new(file.credentials(Tls::ADMIN)?.as_ref(), role.into());
-    let nodes = nodes.iter().map(|node| (node.name.clone(), node.address)).collect();
-    Ok(Database::connect_with(nodes, Options::default(), dialer).patient())
+    let nodes = nodes.iter().map(|node| (node.name.clone(), node.host_port())).collect();
+    Ok(Database::new(nodes, Options::default(), dialer).patient())
 }

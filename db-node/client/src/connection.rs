@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use agora_net::{Address, hedged};
+use agora_net::hedged;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{Call, Reply};
 use backon::{BackoffBuilder, ExponentialBuilder};
@@ -88,7 +88,7 @@ async fn connect(node: &Node, connector: &Connector) -> Option<Stream> {
 }
 
 async fn open(node: &Node, connector: &Connector) -> Result<Stream, OpenError> {
-    let channel: Channel = connector.dialer.connect(connector.endpoint(node.address)?).await?;
+    let channel: Channel = connector.dialer.connect(connector.endpoint(&node.address)?).await?;
     let began = Instant::now();
     let (pipeline, to_write) = Pipeline::new();
     let replies = DatabaseClient::new(channel).pipeline(Coalesced::new(to_write)).await?;
@@ -134,7 +134,7 @@ async fn serve(
     connected: &Notify,
 ) -> Option<Stream> {
     let Stream { pipeline, replies, rtt } = stream;
-    tracing::debug!(node = node.name, address = %Address(node.address), "connected");
+    tracing::debug!(node = node.name, address = %node.address, "connected");
     node.connected(Arc::clone(&pipeline));
     connected.notify_waiters();
     let monitor = detector::monitor(Arc::clone(&pipeline), attempt_timeout, rtt);

@@ -1,9 +1,8 @@
 //! The settings of gRPC channels to nodes.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use agora_net::{Address, Dialer, HANDSHAKE_TIMEOUT};
+use agora_net::{Dialer, HANDSHAKE_TIMEOUT, HostPort};
 use tonic::transport::Endpoint;
 
 /// The HTTP/2 keep-alive interval and timeout, which detect a dead host.
@@ -21,9 +20,9 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
-    pub(crate) fn endpoint(&self, address: SocketAddr) -> Result<Endpoint, tonic::transport::Error> {
-        let endpoint = agora_net::endpoint(Address(address))?;
-        Ok(endpoint
+    pub(crate) fn endpoint(&self, address: &HostPort) -> Result<Endpoint, tonic::transport::Error> {
+        Ok(address
+            .endpoint()?
             .connect_timeout(self.timeout.max(HANDSHAKE_TIMEOUT))
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES)

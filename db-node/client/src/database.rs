@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use agora_net::Dialer;
+use agora_net::{Dialer, HostPort};
 use agora_proto::SessionPool;
 use agora_proto::common::Code;
 use agora_proto::database::database_client::DatabaseClient;
@@ -70,15 +70,20 @@ impl<S> Clone for Database<S> {
 }
 
 impl<S: Schema> Database<S> {
-    /// Creates a client of these nodes, given by name and address. Nodes that are down are redialed in the
-    /// background. Unless [`Options::only_node`] is set, it follows the product group's membership and the
-    /// customer group's address changes.
+    /// [`Database::connect_with`] without TLS.
     pub fn connect(nodes: Vec<(String, SocketAddr)>, options: Options) -> Self {
         Self::connect_with(nodes, options, Dialer::default())
     }
 
-    /// [`Database::connect`] through a dialer, for TLS.
+    /// [`Database::new`] with [interned](HostPort::intern) addresses.
     pub fn connect_with(nodes: Vec<(String, SocketAddr)>, options: Options, dialer: Dialer) -> Self {
+        Self::new(nodes.into_iter().map(|(name, address)| (name, address.into())).collect(), options, dialer)
+    }
+
+    /// Creates a client of these nodes, given by name and address. Nodes that are down are redialed in the
+    /// background. Unless [`Options::only_node`] is set, it follows the product group's membership and the
+    /// customer group's address changes.
+    pub fn new(nodes: Vec<(String, HostPort)>, options: Options, dialer: Dialer) -> Self {
         let nodes =
             nodes.into_iter().map(|(name, address)| Arc::new(Node::new(name, address))).collect::<Vec<_>>();
         let group = Group {

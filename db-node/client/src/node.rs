@@ -1,9 +1,9 @@
 //! One node of a group: its stream and its health.
 
-use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use agora_net::HostPort;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -18,7 +18,7 @@ const PENALTY_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) struct Node {
     pub(crate) name: String,
-    pub(crate) address: SocketAddr,
+    pub(crate) address: HostPort,
     /// For status calls, which bypass the pipeline. Created on first use.
     channel: OnceLock<Result<Channel, String>>,
     /// Cancelled when the node leaves the group or this address.
@@ -48,7 +48,7 @@ pub(crate) enum Health {
 }
 
 impl Node {
-    pub(crate) fn new(name: String, address: SocketAddr) -> Self {
+    pub(crate) fn new(name: String, address: HostPort) -> Self {
         let state = State { pipeline: None, failures: 0, failed: None, suspect_until: None };
         let (channel, removed) = (OnceLock::new(), CancellationToken::new());
         Node { name, address, channel, removed, state: Mutex::new(state) }
@@ -56,7 +56,7 @@ impl Node {
 
     pub(crate) fn channel(&self, connector: &Connector) -> Result<Channel, String> {
         let connect =
-            || connector.endpoint(self.address).map(|endpoint| connector.dialer.connect_lazy(&endpoint));
+            || connector.endpoint(&self.address).map(|endpoint| connector.dialer.connect_lazy(&endpoint));
         self.channel.get_or_init(|| connect().map_err(|error| error.to_string())).clone()
     }
 
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn a_failed_node_is_suspect_until_it_answers_or_the_penalty_ends() {
-        let node = Node::new("n".into(), SocketAddr::from(([127, 0, 0, 1], 1)));
+        let node = Node::new("n".into(), HostPort::from(([127, 0, 0, 1], 1)));
         let now = Instant::now();
         assert_eq!(node.health(now), Health::Down);
         node.connected(Arc::new(Pipeline::new().0));

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use agora_net::Address;
+use agora_net::HostPort;
 use agora_proto::database::{MovedMember, RaftMember};
 use parking_lot::{Mutex, RwLock};
 
@@ -60,9 +60,9 @@ impl Nodes {
         let mut new = Vec::new();
         for member in voters() {
             let known = all.iter().any(|node| node.name == member.name && !node.is_removed());
-            if let (false, Ok(address)) = (known, member.address.parse::<Address>()) {
+            if let (false, Ok(address)) = (known, member.address.parse::<HostPort>()) {
                 tracing::info!(node = member.name, %address, "a node was added to the group");
-                new.push(Arc::new(Node::new(member.name.clone(), address.0)));
+                new.push(Arc::new(Node::new(member.name.clone(), address)));
             }
         }
         for node in all.iter().filter(|node| voters().all(|member| member.name != node.name)) {
@@ -88,18 +88,18 @@ impl Nodes {
         let mut new = Vec::new();
         for MovedMember { name, address, moves } in moved {
             let present = all.iter_mut().find(|node| node.name == *name && !node.is_removed());
-            let (Some(node), Ok(address)) = (present, address.parse::<Address>()) else { continue };
+            let (Some(node), Ok(address)) = (present, address.parse::<HostPort>()) else { continue };
             // Only known nodes get an entry, which bounds the map.
             if *moves <= known_moves.get(name).copied().unwrap_or_default() {
                 continue;
             }
             known_moves.insert(name.clone(), *moves);
-            if node.address == address.0 {
+            if node.address == address {
                 continue;
             }
-            tracing::info!(node = name, from = %Address(node.address), to = %address, "a node has moved");
+            tracing::info!(node = name, from = %node.address, to = %address, "a node has moved");
             node.mark_removed();
-            *node = Arc::new(Node::new(name.clone(), address.0));
+            *node = Arc::new(Node::new(name.clone(), address));
             new.push(Arc::clone(node));
         }
         if !new.is_empty() {
@@ -111,12 +111,11 @@ impl Nodes {
 
 #[cfg(test)]
 mod tests {
-    use std::net::SocketAddr;
 
     use super::*;
 
     fn nodes(count: u16) -> Nodes {
-        let node = |n| Node::new(format!("product-{n}"), SocketAddr::from(([127, 0, 0, 1], 7200 + n)));
+        let node = |n| Node::new(format!("product-{n}"), HostPort::from(([127, 0, 0, 1], 7200 + n)));
         Nodes::new((1..=count).map(|n| Arc::new(node(n))).collect(), BTreeMap::new())
     }
 
@@ -134,9 +133,7 @@ mod tests {
     fn present(nodes: &Nodes) -> Vec<(String, u8)> {
         let all = nodes.all();
         let present = all.iter().filter(|node| !node.is_removed());
-        present
-            .map(|node| (node.name.clone(), if node.address.ip().is_loopback() { 127 } else { 10 }))
-            .collect()
+        present.map(|node| (node.name.clone(), if node.address.is_loopback() { 127 } else { 10 })).collect()
     }
 
     #[test]
@@ -211,7 +208,7 @@ mod tests {
         ] {
             assert!(nodes.follow(&[reported]).is_empty());
         }
-        assert!(nodes.all().iter().all(|node| node.address.ip().is_loopback()));
+        assert!(nodes.all().iter().all(|node| node.address.is_loopback()));
         assert_eq!(nodes.moves.lock().len(), 1, "unknown names are not recorded");
         // Its current address.
         assert!(nodes.follow(&[moved("product-2", "127.0.0.1:7202", 2)]).is_empty());

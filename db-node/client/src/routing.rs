@@ -34,15 +34,13 @@ pub(crate) fn choose<'a>(
 
 #[cfg(test)]
 mod tests {
-    use std::net::SocketAddr;
     use std::sync::Arc;
 
     use super::*;
     use crate::pipeline::Pipeline;
 
     fn three() -> Vec<Node> {
-        let nodes: Vec<_> =
-            (0..3).map(|n| Node::new(n.to_string(), SocketAddr::from(([127, 0, 0, 1], n)))).collect();
+        let nodes: Vec<_> = (0..3).map(|n| Node::new(n.to_string(), ([127, 0, 0, 1], n).into())).collect();
         nodes.iter().for_each(|node| node.connected(Arc::new(Pipeline::new().0)));
         nodes
     }

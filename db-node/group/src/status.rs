@@ -76,7 +76,7 @@ pub enum Protocol {
 pub struct MovedMember {
     /// The member id.
     pub member: usize,
-    /// The current address.
+    /// The current address, [interned](agora_net::HostPort::intern).
     pub address: SocketAddr,
     /// The move count. Of two addresses, the one with the higher count wins.
     pub moves: u32,

@@ -16,7 +16,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::credentials::PROVIDER;
 use crate::pacing::paced;
-use crate::{Address, CertRole, Credentials, HANDSHAKE_TIMEOUT, READ_BUFFER_BYTES, Stream, certificate};
+use crate::{CertRole, Credentials, HANDSHAKE_TIMEOUT, HostPort, READ_BUFFER_BYTES, Stream, certificate};
 
 /// Reads bypass a buffer this small. HTTP/1.1 has many connections and small requests.
 const UNBUFFERED: usize = 1;
@@ -24,27 +24,29 @@ const LINGER: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Binds an address. For a host name, waits until it resolves to this machine.
-///
-/// # Errors
-/// The port is taken or forbidden, or the IP address is not local.
-pub async fn listen(address: Address) -> io::Result<TcpListener> {
-    loop {
-        let error = match bind(address).await {
-            Ok(listener) => return Ok(listener),
-            Err(error) => error,
-        };
-        if address.name().is_none()
-            || matches!(error.kind(), ErrorKind::AddrInUse | ErrorKind::PermissionDenied)
-        {
-            return Err(io::Error::new(error.kind(), format!("can't listen on {address}: {error}")));
+impl HostPort {
+    /// Binds this address. For a host name, waits until it resolves to this machine.
+    ///
+    /// # Errors
+    /// The port is taken or forbidden, or the IP address is not local.
+    pub async fn listen(&self) -> io::Result<TcpListener> {
+        loop {
+            let error = match bind(self).await {
+                Ok(listener) => return Ok(listener),
+                Err(error) => error,
+            };
+            if self.socket_addr().is_some()
+                || matches!(error.kind(), ErrorKind::AddrInUse | ErrorKind::PermissionDenied)
+            {
+                return Err(io::Error::new(error.kind(), format!("can't listen on {self}: {error}")));
+            }
+            tracing::warn!(address = %self, %error, "waiting for the name to resolve to this machine");
+            sleep(RETRY_INTERVAL).await;
         }
-        tracing::warn!(%address, %error, "waiting for the name to resolve to this machine");
-        sleep(RETRY_INTERVAL).await;
     }
 }
 
-async fn bind(address: Address) -> io::Result<TcpListener> {
+async fn bind(address: &HostPort) -> io::Result<TcpListener> {
     for candidate in address.resolve().await? {
         match TcpListener::bind(candidate).await {
             Err(error) if error.kind() == ErrorKind::AddrNotAvailable => {}

@@ -85,11 +85,11 @@ impl Loaded {
     }
 
     fn validity(&self) -> Validity {
-        self.validate(&self.key.cert, self.usage.unwrap_or(Usage::Client))
+        self.validate(&self.key.cert, self.usage.as_ref().unwrap_or(&Usage::Client))
     }
 
     /// Validates a chain as a peer with these CAs would.
-    pub fn validate(&self, chain: &[CertificateDer<'_>], usage: Usage) -> Validity {
+    pub fn validate(&self, chain: &[CertificateDer<'_>], usage: &Usage) -> Validity {
         let Some((leaf, intermediates)) = chain.split_first() else {
             return Validity::Invalid("there is no certificate".into());
         };
@@ -102,7 +102,7 @@ impl Loaded {
             (Validity::Valid, Ok(())) => {}
         }
         // rustls ignores the dates of a root, but other clients do not.
-        let roots = self.authorities.iter().filter(|_| usage != Usage::Public);
+        let roots = self.authorities.iter().filter(|_| *usage != Usage::Public);
         for issuer in intermediates.iter().chain(roots) {
             if let Validity::Expiring(when) | Validity::Invalid(when) =
                 requirements::period("a CA certificate", issuer)
@@ -117,7 +117,7 @@ impl Loaded {
         &self,
         leaf: &CertificateDer<'_>,
         chain: &[CertificateDer<'_>],
-        usage: Usage,
+        usage: &Usage,
     ) -> Result<(), rustls::Error> {
         if usage.needs_client_auth() {
             self.clients.verify_client_cert(leaf, chain, UnixTime::now())?;
@@ -242,7 +242,7 @@ impl Credentials {
             if is_new || state.is_rejected {
                 state.contents = contents.clone();
                 let parsed = contents.and_then(|contents| {
-                    self.files.parse(&contents, state.loaded.usage, Some(&state.loaded))
+                    self.files.parse(&contents, state.loaded.usage.clone(), Some(&state.loaded))
                 });
                 state.is_rejected = parsed.is_err();
                 match parsed {
@@ -288,7 +288,7 @@ impl PemFiles {
         let servers = WebPkiServerVerifier::builder_with_provider(roots.clone(), PROVIDER.clone()).build();
         let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), PROVIDER.clone()).build();
         let (servers, clients) = (servers.map_err(bad_ca)?, clients.map_err(bad_ca)?);
-        if let Some((usage, leaf)) = usage.zip(key.cert.first()) {
+        if let Some((usage, leaf)) = usage.as_ref().zip(key.cert.first()) {
             usage.check(leaf).map_err(|why| unusable(&self.cert, why))?;
         }
         let loaded = Loaded { key: key.into(), servers, clients, roots, authorities, usage };

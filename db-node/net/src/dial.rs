@@ -13,17 +13,19 @@ use tonic::transport::{self, Channel, Endpoint, Uri};
 use tower::util::BoxService;
 
 use crate::verifier::Verifier;
-use crate::{Address, CertRole, Credentials, READ_BUFFER_BYTES, Stream};
+use crate::{CertRole, Credentials, HostPort, READ_BUFFER_BYTES, Stream};
 
 /// How long one IP address of a name may take before the next is tried.
 const FALLBACK_AFTER: Duration = Duration::from_millis(300);
 
-/// A gRPC endpoint to tune and then pass to a [`Dialer`].
-///
-/// # Errors
-/// The address makes no URI.
-pub fn endpoint(address: Address) -> Result<Endpoint, transport::Error> {
-    Endpoint::from_shared(format!("http://{address}"))
+impl HostPort {
+    /// A gRPC endpoint to tune and then pass to a [`Dialer`].
+    ///
+    /// # Errors
+    /// The address makes no URI.
+    pub fn endpoint(&self) -> Result<Endpoint, transport::Error> {
+        Endpoint::from_shared(format!("http://{self}"))
+    }
 }
 
 /// Connects to servers of one role. The default uses no TLS.
@@ -65,8 +67,8 @@ impl Dialer {
 
     async fn dial(self, uri: Uri) -> io::Result<TokioIo<Stream>> {
         let authority = uri.authority().map_or("", |authority| authority.as_str());
-        let address: Address = authority.parse().map_err(io::Error::other)?;
-        let tcp = connect(address).await?;
+        let address: HostPort = authority.parse().map_err(io::Error::other)?;
+        let tcp = connect(&address).await?;
         tcp.set_nodelay(true)?;
         let Some(verifier) = self.0 else { return Ok(TokioIo::new(Box::new(tcp))) };
         let config = std::sync::Arc::new(verifier.config(b"h2").map_err(io::Error::other)?);
@@ -82,7 +84,7 @@ impl Dialer {
     }
 }
 
-async fn connect(address: Address) -> io::Result<TcpStream> {
+async fn connect(address: &HostPort) -> io::Result<TcpStream> {
     let found = address.resolve().await?;
     let (last, others) = found.split_last().ok_or(io::ErrorKind::AddrNotAvailable)?;
     let mut first_error = None;

@@ -10,14 +10,14 @@ use tokio_rustls::TlsConnector;
 
 use crate::requirements::explain;
 use crate::verifier::Verifier;
-use crate::{Address, CertRole, Credentials, Usage, Validity};
+use crate::{CertRole, Credentials, HostPort, Usage, Validity};
 
 impl Credentials {
     /// Validates the certificate of the server at this address, as its peers would. It has no timeout.
     ///
     /// # Errors
     /// The server presented none: it is down, or does not speak TLS.
-    pub async fn inspect(&self, server: CertRole, address: Address) -> io::Result<Validity> {
+    pub async fn inspect(&self, server: CertRole, address: HostPort) -> io::Result<Validity> {
         let mut config =
             Verifier { credentials: self.clone(), server }.config(b"h2").map_err(io::Error::other)?;
         config.alpn_protocols.clear();
@@ -26,7 +26,7 @@ impl Credentials {
         match TlsConnector::from(Arc::new(config)).connect(name, tcp).await {
             Ok(tls) => {
                 let chain = tls.get_ref().1.peer_certificates().unwrap_or_default();
-                Ok(self.current().validate(chain, Usage::Process(server, address)))
+                Ok(self.current().validate(chain, &Usage::Process(server, address)))
             }
             Err(error) => match error.get_ref().and_then(|cause| cause.downcast_ref()) {
                 Some(cause @ rustls::Error::InvalidCertificate(_)) => Ok(Validity::Invalid(explain(cause))),

@@ -4,11 +4,12 @@
 //! that a library can dial without imposing that crate's allocator.
 
 mod accept;
-mod address;
 mod certificate;
+mod compat;
 mod credentials;
 mod dial;
 mod hedge;
+mod host_port;
 mod inspect;
 mod pacing;
 mod requirements;
@@ -17,12 +18,13 @@ mod verifier;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
-pub use accept::{Acceptor, Caller, listen};
-pub use address::{Address, AddressError, serde_address};
+pub use accept::{Acceptor, Caller};
 pub use certificate::CertRole;
+pub use compat::{Address, endpoint, listen, serde_address};
 pub use credentials::{Credentials, PemFiles, TlsError};
-pub use dial::{Dialer, endpoint};
+pub use dial::Dialer;
 pub use hedge::{HANDSHAKE_TIMEOUT, hedged};
+pub use host_port::{AddressError, HostPort};
 pub use requirements::{Usage, Validity};
 
 /// A connection, with or without TLS.

@@ -11,19 +11,19 @@ use x509_cert::der::Decode;
 use x509_cert::der::oid::db::rfc5280::{ID_KP_CLIENT_AUTH, ID_KP_SERVER_AUTH};
 use x509_cert::ext::pkix::ExtendedKeyUsage;
 
-use crate::Address;
+use crate::HostPort;
 use crate::certificate::{self, CertRole};
 
 const WARN_BEFORE: Duration = Duration::from_secs(14 * 86_400);
 
 /// What a certificate is used for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Usage {
     /// Calling the cluster, as an operator does.
     Client,
     /// Running a process with this role, which others reach at this address.
-    Process(CertRole, Address),
+    Process(CertRole, HostPort),
     /// A frontend's public name. The issuer need not be the cluster's CA.
     Public,
 }
@@ -54,22 +54,22 @@ impl Validity {
 }
 
 impl Usage {
-    pub(crate) fn needs_client_auth(self) -> bool {
+    pub(crate) fn needs_client_auth(&self) -> bool {
         !matches!(self, Usage::Public | Usage::Process(CertRole::Financial, _))
     }
 
     /// Checks what depends on neither the time nor the CAs: role, host and extended key usage.
-    pub(crate) fn check(self, leaf: &CertificateDer<'_>) -> Result<(), String> {
+    pub(crate) fn check(&self, leaf: &CertificateDer<'_>) -> Result<(), String> {
         if let Usage::Process(role, address) = self {
-            certificate::require(CertRole::of(leaf), &[role]).map_err(|why| format!("the {why}"))?;
-            if !address.0.ip().is_unspecified() && !names_host(leaf, &address.host()) {
+            certificate::require(CertRole::of(leaf), &[*role]).map_err(|why| format!("the {why}"))?;
+            if !address.is_unspecified() && !names_host(leaf, &address.host()) {
                 return Err(wrong_host(leaf, &address.host()));
             }
         }
         // Without the extension, every purpose is allowed.
         let Some(ExtendedKeyUsage(allowed)) = extended_key_usage(leaf) else { return Ok(()) };
         let purposes = [
-            (self != Usage::Client, ID_KP_SERVER_AUTH, "serverAuth"),
+            (*self != Usage::Client, ID_KP_SERVER_AUTH, "serverAuth"),
             (self.needs_client_auth(), ID_KP_CLIENT_AUTH, "clientAuth"),
         ];
         match purposes.into_iter().find(|(is_needed, oid, _)| *is_needed && !allowed.contains(oid)) {

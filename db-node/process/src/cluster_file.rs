@@ -9,7 +9,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use agora_net::{Address, serde_address};
+use agora_net::{Address, HostPort, serde_address};
 use serde::{Deserialize, Serialize};
 
 pub use frontends::Accounts;
@@ -92,9 +92,16 @@ pub const DATABASE_NODES_MAX: usize = 9;
 pub struct Endpoint {
     /// Unique in the cluster: `customer-1`, `buyer-2`.
     pub name: String,
-    /// Where others find it. It may stand for a host name: print and dial it as an [`Address`].
+    /// Its advertised address, [interned](HostPort::intern). Read it with [`Self::host_port`].
     #[serde(with = "serde_address")]
     pub address: SocketAddr,
+}
+
+impl Endpoint {
+    /// Its address.
+    pub fn host_port(&self) -> HostPort {
+        self.address.into()
+    }
 }
 
 /// The financial service.
@@ -103,7 +110,7 @@ pub struct Endpoint {
 pub struct Financial {
     /// Its name.
     pub name: String,
-    /// Where others find it. It may stand for a host name: print and dial it as an [`Address`].
+    /// Its advertised address, [interned](HostPort::intern). Read it with [`Self::host_port`].
     #[serde(with = "serde_address")]
     pub address: SocketAddr,
     /// The share of payments that it approves, 0 to 1.
@@ -112,6 +119,13 @@ pub struct Financial {
     /// Seeds its decisions, together with the transaction id.
     #[serde(default)]
     pub seed: u64,
+}
+
+impl Financial {
+    /// Its address.
+    pub fn host_port(&self) -> HostPort {
+        self.address.into()
+    }
 }
 
 fn default_approval_rate() -> f64 {
@@ -318,9 +332,9 @@ pub enum ClusterFileError {
     },
 }
 
-/// Whether peers can dial this address: it names one host and one port.
+/// See [`HostPort::is_dialable`].
 pub fn can_be_found_at(address: SocketAddr) -> bool {
-    address.port() != 0 && !address.ip().is_unspecified() && !address.ip().is_multicast()
+    HostPort::from(address).is_dialable()
 }
 
 impl ClusterFile {
@@ -359,7 +373,7 @@ impl ClusterFile {
         }
         let mut names = BTreeMap::new();
         let mut addresses = BTreeMap::new();
-        for (role, name, address) in self.processes() {
+        for (role, name, address) in self.host_ports() {
             let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
             if name.is_empty() || name.len() > 64 || !name.chars().all(plain) {
                 return invalid(format!("{role} \"{name}\": a name is 1 to 64 letters, digits, - or _"));
@@ -370,13 +384,12 @@ impl ClusterFile {
             if names.insert(name, role).is_some() {
                 return invalid(format!("two processes are called \"{name}\""));
             }
-            let address = Address(address);
-            if !can_be_found_at(address.0) {
+            if !address.is_dialable() {
                 return invalid(format!(
                     "\"{name}\" has the address {address}, which peers can't connect to: give the name or IP address of one machine and a port"
                 ));
             }
-            if let Some(other) = addresses.insert(address, name) {
+            if let Some(other) = addresses.insert(address.clone(), name) {
                 return invalid(format!("\"{other}\" and \"{name}\" have the same address {address}"));
             }
         }
@@ -460,7 +473,7 @@ impl ClusterFile {
         let mut file = self.clone();
         file.customer.iter_mut().filter(|node| node.name == name).for_each(|node| node.address = address);
         file.moves.insert(name.to_owned(), moves);
-        file.move_listeners(name, address);
+        file.move_listeners(name, address.port());
         file
     }
 
@@ -498,6 +511,11 @@ impl ClusterFile {
     }
 
     /// The role, name and address of every process, in start order.
+    pub fn host_ports(&self) -> impl Iterator<Item = (Role, &str, HostPort)> {
+        self.processes().map(|(role, name, address)| (role, name, address.into()))
+    }
+
+    /// [`ClusterFile::host_ports`] with [interned](HostPort::intern) addresses.
     pub fn processes(&self) -> impl Iterator<Item = (Role, &str, SocketAddr)> {
         let financial = (Role::Financial, self.financial.name.as_str(), self.financial.address);
         named(Role::Customer, &self.customer)
@@ -507,7 +525,7 @@ impl ClusterFile {
             .chain(named(Role::Buyer, &self.buyer))
     }
 
-    /// The position of a process among those of its role, and its address.
+    /// The position of a process among those of its role, and its [interned](HostPort::intern) address.
     ///
     /// # Errors
     /// No process of that role has the name.

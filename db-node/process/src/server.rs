@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use agora_net::{Acceptor, Credentials, listen};
+use agora_net::{Acceptor, Credentials, HostPort};
 use agora_telemetry::Exporter;
 use tokio::net::TcpListener;
 
@@ -32,7 +32,7 @@ impl Server {
     /// # Errors
     /// There is no such process, its certificate is unusable, or a port is taken.
     pub async fn bind(file: &ClusterFile, role: Role, name: &str) -> anyhow::Result<Server> {
-        let (_, address) = file.find(role, name)?;
+        let address = HostPort::from(file.find(role, name)?.1);
         let database = role.to_string();
         let is_node = matches!(role, Role::Customer | Role::Product);
         agora_telemetry::install(is_node.then_some(("database", database.as_str())).as_slice())?;
@@ -53,9 +53,9 @@ impl Server {
             Some(own) => acceptor(role, own.clone(), public),
             None => Acceptor::Plain,
         };
-        let listener = listen(file.listen_address(name, address)).await?;
+        let listener = file.bind_address(name, &address).listen().await?;
         let metrics = match file.metrics.get(name) {
-            Some(address) => Some(listen(*address).await?),
+            Some(address) => Some(address.host_port().listen().await?),
             None => None,
         };
         Ok(Server { listener, acceptor, credentials, metrics, exporter })

@@ -1,6 +1,6 @@
 //! Forwards membership changes to the group.
 
-use agora_group::raft::{Changed, Roster, SeatChange};
+use agora_group::raft::{Changed, MembershipChange, Roster};
 use agora_proto::database::change_seat_reply::Outcome;
 use agora_proto::database::{ChangeSeatReply, ChangeSeatRequest};
 use tonic::Status;
@@ -11,7 +11,7 @@ pub(super) async fn change(
 ) -> Result<ChangeSeatReply, Status> {
     let change = parse(request).map_err(Status::invalid_argument)?;
     let changed = match roster {
-        Some(roster) => roster.change(change).await,
+        Some(roster) => roster.submit(change).await,
         None => Changed::Refused("the members of this group are fixed".into()),
     };
     let (outcome, why) = match changed {
@@ -24,7 +24,7 @@ pub(super) async fn change(
     Ok(ChangeSeatReply { outcome: outcome.into(), why })
 }
 
-fn parse(request: ChangeSeatRequest) -> Result<SeatChange, String> {
+fn parse(request: ChangeSeatRequest) -> Result<MembershipChange, String> {
     let ChangeSeatRequest { seat, name, address, remove } = request;
-    SeatChange::parse(seat, name, &address, remove)
+    MembershipChange::parse(seat, name, &address, remove)
 }

@@ -93,7 +93,7 @@ fn describe(status: &GroupStatus, file: &BTreeMap<usize, String>) -> StatusReply
                 .iter()
                 .map(|moved| MovedMember {
                     name: name(moved.member),
-                    address: agora_net::Address(moved.address).to_string(),
+                    address: agora_net::HostPort::from(moved.address).to_string(),
                     moves: moved.moves,
                 })
                 .collect(),

@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use agora_net::{Acceptor, Address};
+use agora_net::Acceptor;
 use agora_process::{ClusterFile, Role, Server, connections_possible, run_program, shutdown_signal};
 use anyhow::Context;
 use clap::Parser;
@@ -71,7 +71,7 @@ pub fn financial_main(args: Vec<OsString>) -> ExitCode {
 
 fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let file = ClusterFile::read(&arguments.config)?;
-    let (_, address) = file.find(Role::Financial, &arguments.name)?;
+    file.find(Role::Financial, &arguments.name)?;
     let decisions = Decisions {
         approval_rate: arguments.approval_rate.unwrap_or(file.financial.approval_rate),
         seed: arguments.seed.unwrap_or(file.financial.seed),
@@ -81,7 +81,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
         let stop = shutdown_signal().context("can't listen for signals")?;
         let bound = stop.run_until_cancelled(Server::bind(&file, Role::Financial, &arguments.name)).await;
         let Some(server) = bound.transpose()? else { return Ok(()) };
-        let (address, approval_rate) = (Address(address), decisions.approval_rate);
+        let (address, approval_rate) = (file.financial.host_port(), decisions.approval_rate);
         tracing::info!(name = arguments.name, %address, approval_rate, "financial service");
         serve_on(server, file.data_of(&arguments.name), decisions, stop).await
     })

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_net::Address;
+use agora_net::HostPort;
 use agora_process::{
     ClusterFile, Role as ProcessRole, Server, connections_possible, run_program, shutdown_signal,
 };
@@ -67,7 +67,7 @@ async fn serve(
     overflow: &Handle,
 ) -> anyhow::Result<()> {
     let process = if role == Role::Buyer { ProcessRole::Buyer } else { ProcessRole::Seller };
-    let (_, address) = cluster.find(process, &arguments.name)?;
+    let address = HostPort::from(cluster.find(process, &arguments.name)?.1);
     let stop = shutdown_signal().context("can't listen for signals")?;
     let Some(server) = stop.run_until_cancelled(Server::bind(cluster, process, &arguments.name)).await else {
         return Ok(());
@@ -77,7 +77,7 @@ async fn serve(
         .secured(server.acceptor)
         .behind(&cluster.http.trusted_proxies);
     let framed = match cluster.tcp.get(&arguments.name) {
-        Some(address) => Some(connections.also_on(agora_net::listen(*address).await?)),
+        Some(address) => Some(connections.also_on(address.host_port().listen().await?)),
         None => None,
     };
     let app = App::new(role, cluster, server.credentials.as_ref())?;
@@ -100,7 +100,7 @@ async fn serve(
     if role == Role::Seller {
         tokio::spawn(withdrawals::run(app.databases.clone()).boxed());
     }
-    tracing::info!(name = arguments.name, address = %Address(address), "serving");
+    tracing::info!(name = arguments.name, %address, "serving");
     let service = AdmissionControl::new(Arc::clone(&app), router, overflow.clone());
     let framed = OptionFuture::from(framed.map(|framed| tcp::serve(framed, role, service.clone(), &stop)));
     let service = CrossOrigin::new(service, &cluster.http.cors_origins, origins.siblings());

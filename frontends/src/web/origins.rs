@@ -1,6 +1,5 @@
 //! The frontends' origins, as a browser spells them.
 
-use agora_net::Address;
 use agora_process::{ClusterFile, Endpoint};
 use agora_proto::common::Role;
 use axum::http::{HeaderMap, header};
@@ -31,7 +30,7 @@ impl Origins {
         let default_port = if cluster.tls.is_some() { ":443" } else { ":80" };
         Origins(LOOPBACK.map(|spelling| {
             let origin = |frontend: &Endpoint| {
-                let (url, host) = (cluster.url(frontend.address), Address(frontend.address).host());
+                let (url, host) = (cluster.url(frontend.address), frontend.host_port().host());
                 let url = url.strip_suffix(default_port).unwrap_or(&url);
                 if LOOPBACK.contains(&host.as_str()) { url.replace(&host, spelling) } else { url.to_owned() }
             };
@@ -74,7 +73,7 @@ mod tests {
     fn only_direct_visitors_learn_the_siblings_and_in_their_own_spelling() {
         let mut cluster = agora_process::standard_cluster("data".into(), || ([127, 0, 0, 1], 1).into());
         for (frontend, address) in cluster.buyer.iter_mut().zip(["a.example:80", "[::1]:2", "localhost:3"]) {
-            frontend.address = address.parse::<Address>().unwrap().0;
+            frontend.address = address.parse::<agora_net::HostPort>().unwrap().intern().unwrap();
         }
         let sources = |headers: &[(&str, &str)]| {
             let headers = headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use agora_net::{Address, Dialer};
+use agora_net::{Dialer, HostPort};
 use agora_process::{DATABASE_NODES_MAX, Endpoint};
 use agora_proto::admin::BarrierRequest;
 use agora_proto::admin::admin_client::AdminClient;
@@ -28,14 +28,13 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    async fn probe(dialer: &Dialer, cluster: &str, endpoint: &Endpoint) -> anyhow::Result<Node> {
-        let (name, address) = (&endpoint.name, Address(endpoint.address));
+    async fn probe(dialer: &Dialer, cluster: &str, name: &str, address: &HostPort) -> anyhow::Result<Node> {
         let probe = async {
-            let channel = dialer.connect(agora_net::endpoint(address)?).await;
+            let channel = dialer.connect(address.endpoint()?).await;
             let channel =
                 channel.map_err(|error| anyhow!("{name} at {address}: {}", anyhow!(error).root_cause()))?;
             let node =
-                Node { identity: BarrierRequest { cluster: cluster.into(), node: name.clone() }, channel };
+                Node { identity: BarrierRequest { cluster: cluster.into(), node: name.into() }, channel };
             node.barrier().await?;
             Ok(node)
         };
@@ -60,14 +59,12 @@ impl Node {
     }
 
     /// The Raft members that this node knows of.
-    async fn members(&self) -> Option<impl Iterator<Item = Endpoint> + use<>> {
+    async fn members(&self) -> Option<impl Iterator<Item = (String, HostPort)> + use<>> {
         let mut client = DatabaseClient::new(self.channel.clone());
         let status = timeout(PROBE_TIMEOUT, client.status(StatusRequest::default())).await.ok()?.ok()?;
         let Group::Raft(raft) = status.into_inner().group? else { return None };
         let members = raft.members.into_iter().take(DATABASE_NODES_MAX);
-        Some(members.filter_map(|member| {
-            Some(Endpoint { address: member.address.parse::<Address>().ok()?.0, name: member.name })
-        }))
+        Some(members.filter_map(|member| Some((member.name, member.address.parse().ok()?))))
     }
 }
 
@@ -87,11 +84,12 @@ pub(crate) struct Nodes {
 
 impl Nodes {
     pub(crate) async fn find(dialer: &Dialer, cluster: &str, listed: &[Endpoint]) -> anyhow::Result<Nodes> {
-        let mut nodes = Nodes::probe(dialer, cluster, listed).await?;
+        let listed: Vec<_> = listed.iter().map(|node| (node.name.clone(), node.host_port())).collect();
+        let mut nodes = Nodes::probe(dialer, cluster, &listed).await?;
         // A member added since the cluster file was written takes commands too, and so has to be held.
         let members = nodes.fastest.members().await.into_iter().flatten();
         let added: Vec<_> =
-            members.filter(|member| listed.iter().all(|node| node.name != member.name)).collect();
+            members.filter(|(name, _)| listed.iter().all(|(other, _)| other != name)).collect();
         if let Ok(added) = Nodes::probe(dialer, cluster, &added).await {
             nodes.others.push(added.fastest);
             nodes.others.extend(added.others);
@@ -99,10 +97,10 @@ impl Nodes {
         Ok(nodes)
     }
 
-    async fn probe(dialer: &Dialer, cluster: &str, endpoints: &[Endpoint]) -> anyhow::Result<Nodes> {
+    async fn probe(dialer: &Dialer, cluster: &str, nodes: &[(String, HostPort)]) -> anyhow::Result<Nodes> {
         let started = Instant::now();
         let mut probes: FuturesUnordered<_> =
-            endpoints.iter().map(|node| Node::probe(dialer, cluster, node)).collect();
+            nodes.iter().map(|(name, address)| Node::probe(dialer, cluster, name, address)).collect();
         let mut failures = Vec::new();
         let fastest = loop {
             match probes.next().await {

@@ -24,10 +24,10 @@ pub fn connect<S: Schema>(
     workload: &Workload,
 ) -> Result<impl Iterator<Item = Database<S>>> {
     let nodes = if role == Role::Customer { &file.customer } else { &file.product };
-    let nodes: Vec<_> = nodes.iter().map(|node| (node.name.clone(), node.address)).collect();
+    let nodes: Vec<_> = nodes.iter().map(|node| (node.name.clone(), node.host_port())).collect();
     let options = Options { only_node: workload.only_node, ..Options::default() };
     let dialer = Access::of(file)?.dialer(role);
-    let connect = |_| Database::connect_with(nodes.clone(), options.clone(), dialer.clone()).patient();
+    let connect = |_| Database::new(nodes.clone(), options.clone(), dialer.clone()).patient();
     let connections: Vec<_> = (0..workload.connections).map(connect).collect();
     Ok(connections.into_iter().cycle().take(workload.clients))
 }

@@ -59,7 +59,7 @@ impl Generator {
         ensure!(file.tls.is_none(), "`bench overload` needs a cluster without TLS");
         let mut addresses = Vec::new();
         for frontend in &file.buyer {
-            addresses.extend(agora_net::Address(frontend.address).resolve().await?.into_iter().take(1));
+            addresses.extend(frontend.host_port().resolve().await?.into_iter().take(1));
         }
         let buyers = rest::buyers(file, op, SESSIONS).await.context("the clients can't be prepared")?;
         let sessions: Vec<_> = buyers.iter().filter_map(|it| Some((it.api.token()?, it.item))).collect();

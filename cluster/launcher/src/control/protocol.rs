@@ -55,7 +55,7 @@ pub enum Request {
         name: String,
         /// Its new address, if it moves.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        address: Option<agora_net::Address>,
+        address: Option<agora_net::HostPort>,
     },
     /// Add a node to a database, and wait until it has caught up and votes.
     #[serde(rename = "add-node")]

@@ -122,7 +122,7 @@ async fn execute(cluster: &Cluster, request: Request) -> Response {
         Request::Restart { name } => return restart(cluster, &name).await.unwrap_or_else(refusal),
         Request::ReplaceNode { name, address: None } => cluster.replace_node(&name, REPLACE_TIMEOUT).await,
         Request::ReplaceNode { name, address: Some(address) } => {
-            let moved = cluster.move_node(&name, address.0, REPLACE_TIMEOUT).await;
+            let moved = cluster.relocate(&name, &address, REPLACE_TIMEOUT).await;
             return moved.map_or_else(refusal, |moved| Response::Told(moved.to_string()));
         }
         Request::AddNode { database, name } => cluster.add_node(database, name, ADD_TIMEOUT).await,

@@ -124,7 +124,7 @@ impl Network {
             for (to, address) in callees(&mut view, role, from) {
                 let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
                 listener.set_nonblocking(true)?;
-                let target = std::mem::replace(address, listener.local_addr()?);
+                let target = std::mem::replace(address, listener.local_addr()?).into();
                 let path = Path { from: from.to_owned(), to: to.clone(), holes: Arc::clone(&holes) };
                 let proxy = Proxy { target, there: seen(from, &to), back: seen(&to, from), path };
                 calls.push((from.to_owned(), to));

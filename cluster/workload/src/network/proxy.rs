@@ -2,9 +2,9 @@
 //! delay adds latency without limiting bandwidth.
 
 use std::io;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use agora_net::HostPort;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -40,7 +40,7 @@ pub enum Flow {
 
 #[derive(Clone)]
 pub(super) struct Proxy {
-    pub target: SocketAddr,
+    pub target: HostPort,
     pub there: watch::Receiver<Flow>,
     pub back: watch::Receiver<Flow>,
     pub path: Path,
@@ -62,7 +62,7 @@ impl Proxy {
         let handshake =
             async { io::Result::Ok(passable(&mut self.there).await? + passable(&mut self.back).await?) };
         let rtt = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await??;
-        let target = agora_net::Address(self.target).resolve().await?;
+        let target = self.target.resolve().await?;
         let callee = delay_error(TcpStream::connect(&*target).await, rtt).await?;
         caller.set_nodelay(true)?;
         callee.set_nodelay(true)?;
@@ -177,7 +177,8 @@ mod tests {
         let caller = TcpStream::connect(target).await.unwrap();
         let (_link, flow) = watch::channel(Flow::Stalled);
         tokio::time::pause();
-        let carried = Proxy { target, there: flow.clone(), back: flow, path: Path::default() }.carry(caller);
+        let carried = Proxy { target: target.into(), there: flow.clone(), back: flow, path: Path::default() }
+            .carry(caller);
         let carried = tokio::time::timeout(2 * HANDSHAKE_TIMEOUT, carried).await.unwrap();
         assert_eq!(carried.unwrap_err().kind(), io::ErrorKind::TimedOut);
     }
@@ -190,7 +191,7 @@ mod tests {
         let mut sender = TcpStream::connect(entrance.local_addr().unwrap()).await.unwrap();
         let (_link, flow) = watch::channel(Flow::Delayed(DELAY));
         let proxy = Proxy {
-            target: target.local_addr().unwrap(),
+            target: target.local_addr().unwrap().into(),
             there: flow.clone(),
             back: flow,
             path: Path::default(),

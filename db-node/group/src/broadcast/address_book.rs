@@ -9,21 +9,20 @@
 //! identify themselves and only the voter list decides which disks count.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use agora_broadcast::MemberId;
-use agora_net::Address;
+use agora_net::HostPort;
 use agora_proto::broadcast as pb;
 use tokio::sync::watch;
 
 use crate::peer::Links;
 
-const ADDRESS_BYTES: usize = Address::TEXT_BYTES_MAX;
+const ADDRESS_BYTES: usize = HostPort::TEXT_BYTES_MAX;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Location {
-    pub(super) address: SocketAddr,
+    pub(super) address: HostPort,
     /// The member's move count, which versions the address.
     pub(super) moves: u32,
 }
@@ -35,8 +34,8 @@ pub(super) type Moved = Vec<(MemberId, Location)>;
 #[derive(Clone, Debug)]
 pub(super) struct AddressBook {
     me: usize,
-    /// This member's location in its own cluster file.
-    own: Location,
+    /// This member's move count in its own cluster file.
+    own_moves: u32,
     locations: Arc<watch::Sender<Vec<Location>>>,
 }
 
@@ -54,33 +53,33 @@ pub(super) enum InvalidEntry {
     LongAddress { member: u32, bytes: usize },
     #[error("{address:?} is not a usable address for member {member}")]
     NoAddress { member: u32, address: String },
-    #[error("member {member} is listed at {}, which another member uses", Address(*address))]
-    SameAddress { member: u32, address: SocketAddr },
+    #[error("member {member} is listed at {address}, which another member uses")]
+    SameAddress { member: u32, address: HostPort },
 }
 
 impl AddressBook {
     /// `None` if `me` is out of range.
     pub(super) fn new(me: usize, locations: Vec<Location>) -> Option<Self> {
-        let own = *locations.get(me)?;
-        Some(AddressBook { me, own, locations: Arc::new(watch::Sender::new(locations)) })
+        let own_moves = locations.get(me)?.moves;
+        Some(AddressBook { me, own_moves, locations: Arc::new(watch::Sender::new(locations)) })
     }
 
     pub(super) fn own_moves(&self) -> u32 {
-        self.own.moves
+        self.own_moves
     }
 
     pub(super) fn of(&self, member: MemberId) -> Option<Location> {
-        self.locations.borrow().get(usize::from(member.0)).copied()
+        self.locations.borrow().get(usize::from(member.0)).cloned()
     }
 
     /// This member's new location, if this process is its superseded instance.
     pub(super) fn moved_away(&self) -> Option<Location> {
-        self.locations.borrow().get(self.me).copied().filter(|location| location.moves > self.own.moves)
+        self.locations.borrow().get(self.me).filter(|location| location.moves > self.own_moves).cloned()
     }
 
     pub(super) fn moved(&self) -> Moved {
         let locations = self.locations.borrow();
-        let all = (0..).map(MemberId).zip(locations.iter().copied());
+        let all = (0..).map(MemberId).zip(locations.iter().cloned());
         all.filter(|(_, location)| location.moves > 0).collect()
     }
 
@@ -92,8 +91,8 @@ impl AddressBook {
                 if let Some(known) = locations.get_mut(usize::from(member.0))
                     && location.moves > known.moves
                 {
-                    *known = *location;
-                    updates.push((*member, *location));
+                    *known = location.clone();
+                    updates.push((*member, location.clone()));
                 }
             }
             !updates.is_empty()
@@ -110,7 +109,8 @@ impl AddressBook {
         let mut changes = self.changes();
         changes.mark_changed();
         while changes.changed().await.is_ok() {
-            let addresses = changes.borrow().iter().map(|location| location.address).enumerate().collect();
+            let addresses =
+                changes.borrow().iter().map(|location| location.address.clone()).enumerate().collect();
             links.keep(&addresses);
         }
     }
@@ -119,7 +119,7 @@ impl AddressBook {
 pub(super) fn to_pb(moved: &[(MemberId, Location)]) -> pb::Whereabouts {
     let entry = |(member, Location { address, moves }): &(MemberId, Location)| pb::whereabouts::Moved {
         member: member.0.into(),
-        address: Address(*address).to_string(),
+        address: address.to_string(),
         moves: *moves,
     };
     pb::Whereabouts { moved: moved.iter().map(entry).collect() }
@@ -143,18 +143,14 @@ pub(super) fn from_pb(entries: pb::Whereabouts, members: usize) -> Result<Moved,
         if address.len() > ADDRESS_BYTES {
             return Err(InvalidEntry::LongAddress { member, bytes: address.len() });
         }
-        let parsed = address.parse::<Address>().ok().map(SocketAddr::from).filter(is_dialable);
+        let parsed = address.parse().ok().filter(HostPort::is_dialable);
         let address = parsed.ok_or(InvalidEntry::NoAddress { member, address })?;
-        if !at.insert(address) {
+        if !at.insert(address.clone()) {
             return Err(InvalidEntry::SameAddress { member, address });
         }
         Ok((id, Location { address, moves }))
     };
     entries.moved.into_iter().map(entry).collect()
-}
-
-fn is_dialable(address: &SocketAddr) -> bool {
-    address.port() != 0 && !address.ip().is_unspecified() && !address.ip().is_multicast()
 }
 
 #[cfg(test)]
@@ -199,9 +195,9 @@ mod tests {
         first.merge(&updates);
         for turn in 0..updates.len() {
             let other = address_book();
-            let mut turned = updates;
+            let mut turned = updates.clone();
             turned.rotate_left(turn);
-            turned.iter().rev().for_each(|updates| drop(other.merge(&[*updates])));
+            turned.into_iter().rev().for_each(|updates| drop(other.merge(&[updates])));
             assert_eq!(other.moved(), first.moved());
         }
     }

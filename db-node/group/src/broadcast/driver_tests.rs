@@ -32,7 +32,7 @@ struct Harness {
 impl Harness {
     /// The member considers itself cut off after `first_contact`.
     fn start(first_contact: Duration) -> Harness {
-        let nowhere = std::net::SocketAddr::from(([127, 0, 0, 1], 9));
+        let nowhere = agora_net::HostPort::from(([127, 0, 0, 1], 9));
         let location = Location { address: nowhere, moves: 0 };
         let address_book = AddressBook::new(ME.0.into(), vec![location; 3]).unwrap();
         let hooks = Box::new(Members {

@@ -3,7 +3,6 @@
 //! The old instance of a member that was moved is refused, and learns where it went.
 
 use agora_broadcast::MemberId;
-use agora_net::Address;
 use agora_proto::broadcast as pb;
 use bytes::Bytes;
 use prost::Message;
@@ -46,7 +45,6 @@ impl Hooks for Members {
         let gossip =
             from_pb(address_book.unwrap_or_default(), self.names.len()).map_err(|error| error.to_string())?;
         for (member, Location { address, moves }) in self.address_book.merge(&gossip) {
-            let address = Address(address);
             tracing::info!(member = self.name(member.0.into()), %address, moves, from = name, "a member has moved");
         }
         let peer_moved = self.address_book.of(member_id(peer)).filter(|location| location.moves > moves);
@@ -55,10 +53,7 @@ impl Hooks for Members {
             (None, Some(location)) => (self.name(self.me), location),
             (None, None) => return Ok(()),
         };
-        Err(format!(
-            "{name} was moved to {}; its old instance is no longer a member",
-            Address(location.address)
-        ))
+        Err(format!("{name} was moved to {}; its old instance is no longer a member", location.address))
     }
 
     fn disconnected(&self, member: usize) {

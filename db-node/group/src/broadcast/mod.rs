@@ -102,7 +102,7 @@ pub struct BroadcastOptions {
     pub cluster: String,
     /// This member's index in `members`.
     pub me: usize,
-    /// Name and address of every member.
+    /// Name and [interned](agora_net::HostPort::intern) address of every member.
     pub members: Vec<(String, SocketAddr)>,
     /// Move counts by member id. Members that never moved are omitted.
     pub moves: BTreeMap<usize, u32>,
@@ -283,7 +283,7 @@ fn address_book(options: &BroadcastOptions) -> Result<AddressBook, StartError> {
     }
     let moves = |index: &usize| options.moves.get(index).copied().unwrap_or_default();
     let location = |(index, (_, address)): (usize, &(String, SocketAddr))| Location {
-        address: *address,
+        address: (*address).into(),
         moves: moves(&index),
     };
     let locations = options.members.iter().enumerate().map(location).collect();

@@ -10,9 +10,8 @@ use agora_broadcast::{
     CatchUp, Epoch, Health, LeftOut, Means, Member, MemberId, MemberList, Outside, Reason, Slot, Standing,
     Status,
 };
-use agora_net::Address;
 
-use super::address_book::AddressBook;
+use super::address_book::{AddressBook, Location};
 use crate::diagnostics::Era;
 use crate::status::{GroupStatus, MovedMember, Protocol, Publisher, Quorum};
 
@@ -178,21 +177,18 @@ impl StatusReport {
         }
     }
 
+    /// Omits a member whose host name can't be interned. The links follow it nevertheless.
     fn moved(&self) -> Vec<MovedMember> {
-        let moved = self.address_book.moved().into_iter();
-        moved
-            .map(|(member, location)| MovedMember {
-                member: member.0.into(),
-                address: location.address,
-                moves: location.moves,
-            })
-            .collect()
+        let report = |(member, Location { address, moves }): (MemberId, Location)| {
+            Some(MovedMember { member: member.0.into(), address: address.intern().ok()?, moves })
+        };
+        self.address_book.moved().into_iter().filter_map(report).collect()
     }
 
     fn group_status(&self, status: &Status, applied: Slot) -> GroupStatus {
         let outside_because = status.outside.map(describe_outside);
         let moved_away = self.address_book.moved_away().map(|location| {
-            format!("it was moved to {}: this old instance is no longer a member", Address(location.address))
+            format!("it was moved to {}: this old instance is no longer a member", location.address)
         });
         let not_ready_because = match (status.standing, &outside_because) {
             _ if moved_away.is_some() => moved_away,

@@ -1,8 +1,6 @@
 //! Opens a stream to a peer.
 
-use std::net::SocketAddr;
-
-use agora_net::{Address, Dialer};
+use agora_net::{Dialer, HostPort};
 use agora_proto::peer::Packet;
 use agora_proto::peer::peer_client::PeerClient;
 use futures::future::{BoxFuture, FutureExt};
@@ -33,7 +31,7 @@ pub(crate) trait Dial: Send + Sync {
     fn dial(
         &self,
         member: usize,
-        address: SocketAddr,
+        address: HostPort,
         lane: Lane,
         packets: Packets,
     ) -> BoxFuture<'static, Result<Replies, String>>;
@@ -57,13 +55,13 @@ impl Dial for Tcp {
     fn dial(
         &self,
         _: usize,
-        address: SocketAddr,
+        address: HostPort,
         _: Lane,
         packets: Packets,
     ) -> BoxFuture<'static, Result<Replies, String>> {
         let dialer = self.0.clone();
         Box::pin(async move {
-            let endpoint = agora_net::endpoint(Address(address)).map_err(|error| error.to_string())?;
+            let endpoint = address.endpoint().map_err(|error| error.to_string())?;
             let tasks = Tasks::default();
             let open = tasks.0.clone().drop_guard();
             let channel = dialer.connect(endpoint.executor(tasks)).await.map_err(|error| chain(&error))?;
@@ -112,8 +110,12 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let body = Some(Body::Payload(vec![0; 1 << 16].into()));
         let packets = futures::stream::repeat(Packet { id: 0, body });
-        let dial =
-            Tcp(Dialer::default()).dial(0, listener.local_addr().unwrap(), Lane::Bulk, packets.boxed());
+        let dial = Tcp(Dialer::default()).dial(
+            0,
+            listener.local_addr().unwrap().into(),
+            Lane::Bulk,
+            packets.boxed(),
+        );
         let dialing = tokio::spawn(dial);
         let (mut never_read, _) = listener.accept().await.unwrap();
         never_read.write_all(OPEN_WINDOWS).await.unwrap();

@@ -6,11 +6,10 @@
 //! The handshake is repeated as the control lane's keepalive, and also samples the round-trip time and the peer's clock.
 
 use std::convert::Infallible;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_net::{Address, hedged};
+use agora_net::{HostPort, hedged};
 use agora_proto::peer::HelloReply;
 use agora_proto::peer::packet::Body;
 use parking_lot::Mutex;
@@ -47,7 +46,7 @@ pub(super) struct Local {
 pub(super) struct Link {
     local: Arc<Local>,
     member: usize,
-    pub(super) address: SocketAddr,
+    pub(super) address: HostPort,
     pub(super) state: Mutex<LinkState>,
 }
 
@@ -93,7 +92,7 @@ impl Drop for Connected<'_> {
 }
 
 impl Link {
-    pub(super) fn new(local: Arc<Local>, member: usize, address: SocketAddr) -> Link {
+    pub(super) fn new(local: Arc<Local>, member: usize, address: HostPort) -> Link {
         let state = LinkState { down_since: Some(Instant::now()), ..LinkState::default() };
         Link { local, member, address, state: Mutex::new(state) }
     }
@@ -116,7 +115,7 @@ impl Link {
     }
 
     fn report(&self, closed: Closed) {
-        let (peer, address) = (self.member, Address(self.address));
+        let (peer, address) = (self.member, &self.address);
         self.local.handshake.hooks.disconnected(peer);
         let before = self.state.lock().closed.replace(closed.clone());
         match &closed {
@@ -137,7 +136,7 @@ impl Link {
     }
 
     pub(super) async fn open(&self, lane: Lane) -> Result<Opened, Closed> {
-        let dial = |packets| self.local.dial.dial(self.member, self.address, lane, packets);
+        let dial = |packets| self.local.dial.dial(self.member, self.address.clone(), lane, packets);
         let opened = Stream::open(self.local.handshake.hello(self.member), dial).await;
         let (stream, queue, reply) = opened.map_err(Closed::Network)?;
         Ok(Opened { peer: self.admit(lane, reply)?, queue, stream })
@@ -180,7 +179,7 @@ impl Link {
             state.connection = Some(Connection::new(control.peer, control.queue, bulk.queue));
             (state.last_peer, state.closed, state.down_since) = (Some(control.peer), None, None);
         }
-        tracing::info!(peer = self.member, address = %Address(self.address), "connected to a peer");
+        tracing::info!(peer = self.member, address = %self.address, "connected to a peer");
         self.local.changes.send_replace(());
         watchdog.reconnected();
         let (mut control, mut bulk) = (control.stream, bulk.stream);

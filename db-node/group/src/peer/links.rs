@@ -1,11 +1,10 @@
 //! All links of a node, and the failure detector over them.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_net::Address;
+use agora_net::HostPort;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
@@ -60,20 +59,20 @@ impl Links {
     }
 
     /// Opens links to these members, and closes all others.
-    pub(crate) fn keep(&self, members: &BTreeMap<usize, SocketAddr>) {
+    pub(crate) fn keep(&self, members: &BTreeMap<usize, HostPort>) {
         let mut links = self.0.by_member.write();
         links.retain(|member, (link, _)| members.get(member) == Some(&link.address));
         for (member, address) in members.iter().filter(|(member, _)| **member != self.handshake().me.member())
         {
             links.entry(*member).or_insert_with(|| {
-                let (link, stop) = (Arc::new(self.link(*member, *address)), self.0.stop.child_token());
+                let (link, stop) = (Arc::new(self.link(*member, address.clone())), self.0.stop.child_token());
                 runtime::spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&link).run()));
                 (link, stop.drop_guard())
             });
         }
     }
 
-    fn link(&self, member: usize, address: SocketAddr) -> Link {
+    fn link(&self, member: usize, address: HostPort) -> Link {
         Link::new(Arc::clone(&self.0.local), member, address)
     }
 
@@ -122,7 +121,7 @@ impl Links {
     }
 
     /// Identifies the node at an address, over a temporary connection.
-    pub(crate) async fn identify(&self, member: usize, address: SocketAddr) -> Result<NodeId, String> {
+    pub(crate) async fn identify(&self, member: usize, address: HostPort) -> Result<NodeId, String> {
         let opened = timeout(CONNECT_OVERDUE, self.link(member, address).open(Lane::Control)).await;
         opened.map_err(|_| NO_ANSWER)?.map(|opened| opened.peer).map_err(|closed| closed.to_string())
     }
@@ -133,7 +132,7 @@ impl Links {
             .by_member
             .read()
             .values()
-            .filter_map(|(link, _)| Some((link.peer()?, Address(link.address).to_string())))
+            .filter_map(|(link, _)| Some((link.peer()?, link.address.to_string())))
             .collect()
     }
 

@@ -46,8 +46,8 @@ mod view;
 mod wire;
 
 pub use crate::peer::PeerService;
-pub use membership::address_book::Seats;
-pub use membership::change::{Changed, SeatChange};
+pub use membership::change::{Changed, MembershipChange};
+pub use membership::compat::{SeatChange, Seats};
 pub use membership::roster::{Roster, SEATS_MAX, VOTERS_MIN};
 pub use recovery::{bootstrap, recover};
 pub use service::RaftPeerService;
@@ -55,5 +55,6 @@ pub use start::{RaftOptions, Running, StartError, start, start_with};
 #[cfg(test)]
 pub(crate) use {
     log::store::LogStore,
+    membership::{address_book::Peers, change::Action},
     start::{Loaded, start_loaded},
 };

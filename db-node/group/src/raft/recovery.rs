@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use agora_machine::Timestamp;
-use agora_net::Address;
 use agora_proto::raft::AppliedPosition;
 use agora_storage::Directory;
 use openraft::EntryPayload;
@@ -13,7 +12,8 @@ use tokio::sync::watch;
 
 use super::group_id;
 use super::log::store::{LogStore, READ_BYTES};
-use super::membership::address_book::Seats;
+use super::membership::address_book::Peers;
+use super::membership::compat::{self, Seats};
 use super::state_machine::StateMachineStore;
 use super::types::{LeaderId, LogId, Member, Membership, NodeId, StoredMembership, Vote};
 use super::wire;
@@ -57,7 +57,7 @@ pub async fn recover(
     let position = AppliedPosition::decode(&*replica.position().ok_or_else(nothing)?).map_err(log_failed)?;
     let applied = wire::log_id(position.log_id.ok_or_else(nothing)?);
     let seed = Seed::recovered(replica, applied.index, Timestamp(position.time_ms))?;
-    bootstrap_in_term(applied.leader_id.term, &seed, members, directories).await?;
+    bootstrap_in_term(applied.leader_id.term, &seed, &compat::peers(members), directories).await?;
     Ok(seed.index)
 }
 
@@ -66,20 +66,19 @@ pub async fn recover(
 /// # Errors
 /// A disk fails. The directories must then be discarded.
 pub async fn bootstrap(seed: &Seed, members: &Seats, directories: &[Directory]) -> Result<(), RecoveryError> {
-    bootstrap_in_term(1, seed, members, directories).await
+    bootstrap_in_term(1, seed, &compat::peers(members), directories).await
 }
 
 async fn bootstrap_in_term(
     term: u64,
     seed: &Seed,
-    members: &Seats,
+    members: &Peers,
     directories: &[Directory],
 ) -> Result<(), RecoveryError> {
     let ids = members.keys().zip(directories);
     let ids = ids.map(|(id, directory)| NodeId::new(*id, directory.disk().as_u128()));
-    let info = members
-        .values()
-        .map(|(name, address)| Member { name: name.clone(), address: Address(*address).to_string() });
+    let info =
+        members.values().map(|(name, address)| Member { name: name.clone(), address: address.to_string() });
     let nodes: BTreeMap<NodeId, Member> = ids.zip(info).collect();
     let Some(initiator) = nodes.keys().next().copied() else { return Ok(()) };
     let upto = LogId::new(LeaderId { term, node_id: initiator }, seed.index);

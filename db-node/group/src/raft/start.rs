@@ -22,9 +22,9 @@ use super::group_id::SameGroup;
 use super::log::change::{PURGED, position};
 use super::log::store::{LogStore, read_from_disk};
 use super::maintenance::Maintenance;
-use super::membership::address_book;
-use super::membership::address_book::Seats;
+use super::membership::address_book::{self, Peers};
 use super::membership::bootstrap;
+use super::membership::compat::{self, Seats};
 use super::membership::reconcile;
 use super::membership::roster::Roster;
 use super::network::Network;
@@ -321,6 +321,7 @@ pub async fn start_with(
     peers: PeerOptions,
 ) -> Result<(GroupHandle, RaftPeerService, Running), StartError> {
     let RaftOptions { cluster, me, members, directory, calls_max } = options;
+    let members = compat::peers(&members);
     if !members.contains_key(&me) {
         return Err(StartError::NoSuchMember { me, members: members.len() });
     }
@@ -334,7 +335,7 @@ pub async fn start_with(
 /// Starts a member on opened storage, over a real or simulated network.
 pub(crate) async fn start_loaded(
     cluster: String,
-    (member, members): (usize, Seats),
+    (member, members): (usize, Peers),
     loaded: Loaded,
     dial: Arc<dyn Dial>,
     timing: Timing,
@@ -389,7 +390,7 @@ pub(crate) async fn start_loaded(
         publisher,
     };
     report.publish();
-    links.keep(&members.iter().map(|(member, (_, address))| (*member, *address)).collect());
+    links.keep(&members.iter().map(|(member, (_, address))| (*member, address.clone())).collect());
     let roster = Roster::new(view.clone(), proposer.clone(), read_index.clone());
     background.spawn(follow);
     background.spawn(propose);

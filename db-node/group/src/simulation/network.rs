@@ -4,10 +4,10 @@
 //! closes its streams, which peers notice after a delay.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_net::HostPort;
 use agora_proto::peer::Packet;
 use agora_proto::peer::packet::Body;
 use agora_proto::raft as pb;
@@ -199,7 +199,7 @@ impl Dial for Endpoint {
     fn dial(
         &self,
         to: usize,
-        _: SocketAddr,
+        _: HostPort,
         lane: Lane,
         requests: Packets,
     ) -> BoxFuture<'static, Result<Replies, String>> {

@@ -2,11 +2,11 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_net::HostPort;
 use rand::Rng;
 use tokio::time::{Instant, sleep};
 
@@ -16,7 +16,7 @@ use super::history::{Call, Operation, Outcome, violation};
 use super::network::{Endpoint, Network};
 use super::workload::Workload;
 use crate::handle::{Failure, GroupHandle};
-use crate::raft::{Changed, Loaded, LogStore, Running, SeatChange, Seats, start_loaded};
+use crate::raft::{Action, Changed, Loaded, LogStore, MembershipChange, Peers, Running, start_loaded};
 use crate::replica::Replica;
 use crate::status::Protocol;
 
@@ -67,7 +67,7 @@ enum Membership {
 pub(super) struct Member {
     membership: Membership,
     /// The cluster file from when the member was created.
-    file: Seats,
+    file: Peers,
     pub(super) log: MemoryLog,
     pub(super) state: MemoryState,
     disk: u128,
@@ -75,18 +75,18 @@ pub(super) struct Member {
 }
 
 impl Member {
-    fn new(disks: Disks, file: Seats) -> Member {
+    fn new(disks: Disks, file: Peers) -> Member {
         let disk = executor::draw(|random| random.random()).unwrap_or(0);
         let (log, state) = (MemoryLog::new(disks), MemoryState::default());
         Member { membership: Membership::Member, file, log, state, disk, running: None }
     }
 }
 
-pub(super) fn address(id: usize) -> SocketAddr {
-    SocketAddr::from(([127, 0, 0, 1], u16::try_from(id + 1).unwrap()))
+pub(super) fn address(id: usize) -> HostPort {
+    HostPort::from(([127, 0, 0, 1], u16::try_from(id + 1).unwrap()))
 }
 
-fn file(ids: impl Iterator<Item = usize>) -> Seats {
+fn file(ids: impl Iterator<Item = usize>) -> Peers {
     ids.map(|id| (id, (name(id), address(id)))).collect()
 }
 
@@ -265,8 +265,10 @@ impl World {
     /// only once the faults are healed.
     async fn request_change(&self, at: usize) -> Option<Changed> {
         let change = match self.membership(at) {
-            Membership::Joining => SeatChange::Add { seat: at, name: name(at), address: address(at) },
-            Membership::Leaving => SeatChange::Remove { seat: at, name: name(at), address: None },
+            Membership::Joining => {
+                MembershipChange { id: at, name: name(at), action: Action::Add(address(at)) }
+            }
+            Membership::Leaving => MembershipChange { id: at, name: name(at), action: Action::Remove(None) },
             Membership::Member | Membership::Gone => return None,
         };
         let running: Vec<usize> = self.with_membership(Membership::Member);
@@ -274,7 +276,7 @@ impl World {
         let via = executor::draw(|random| running.get(random.random_range(0..running.len().max(1))).copied());
         let via = via.flatten()?;
         let roster = self.members.borrow()[via].running.as_ref().map(|(_, running)| running.roster())?;
-        let changed = executor::spawn_on(Some(via), async move { roster.change(change).await }).await.ok()?;
+        let changed = executor::spawn_on(Some(via), async move { roster.submit(change).await }).await.ok()?;
         match (&changed, self.membership(at)) {
             (Changed::Done | Changed::Learning, Membership::Joining) => {
                 self.set_membership(at, Membership::Member)

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use agora_net::Address;
 use serde::{Deserialize, Serialize};
 
 use super::ClusterFile;
@@ -41,10 +40,11 @@ impl ClusterFile {
         {
             return Err(format!("`http.cors_origins`: {wrong:?} is neither * nor like https://shop.example"));
         }
-        let mut taken: BTreeSet<_> = self.processes().map(|(.., address)| Address(address)).collect();
+        let mut taken: BTreeSet<_> = self.host_ports().map(|(.., address)| address).collect();
         for (name, address) in &self.tcp {
+            let address = address.host_port();
             // Frontends on different machines may all bind 0.0.0.0.
-            if address.0.port() == 0 || !(address.0.ip().is_unspecified() || taken.insert(*address)) {
+            if address.port() == 0 || !(address.is_unspecified() || taken.insert(address.clone())) {
                 return Err(format!("`tcp` of \"{name}\" needs a port of its own, not {address}"));
             }
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use agora_net::{Address, CertRole, Credentials, PemFiles, TlsError, Usage};
+use agora_net::{Address, CertRole, Credentials, HostPort, PemFiles, TlsError, Usage};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
@@ -135,41 +135,44 @@ impl ClusterFile {
     /// frontend's public one.
     pub fn certificates(&self, name: &str) -> Vec<(PemFiles, Usage)> {
         let Some(tls) = &self.tls else { return Vec::new() };
-        let Some((role, _, address)) = self.processes().find(|(_, other, _)| *other == name) else {
+        let Some((role, _, address)) = self.host_ports().find(|(_, other, _)| *other == name) else {
             return vec![(tls.files(name), Usage::Client)];
         };
-        let own = (tls.files(name), Usage::Process(role.into(), Address(address)));
+        let own = (tls.files(name), Usage::Process(role.into(), address));
         let public = tls.public_files(name).filter(|_| matches!(role, Role::Buyer | Role::Seller));
         std::iter::once(own).chain(public.map(|files| (files, Usage::Public))).collect()
     }
 
     /// The base URL of the process at this address.
     pub fn url(&self, address: SocketAddr) -> String {
-        format!("{}://{}", if self.tls.is_some() { "https" } else { "http" }, Address(address))
+        format!("{}://{}", if self.tls.is_some() { "https" } else { "http" }, HostPort::from(address))
     }
 
     /// What the process of this name and address binds.
+    pub fn bind_address(&self, name: &str, address: &HostPort) -> HostPort {
+        self.listen.get(name).map_or_else(|| address.clone(), |listen| listen.host_port())
+    }
+
+    /// [`ClusterFile::bind_address`] with [interned](HostPort::intern) addresses.
     pub fn listen_address(&self, name: &str, address: SocketAddr) -> Address {
         self.listen.get(name).copied().unwrap_or(Address(address))
     }
 
     /// Where the metrics of the process of this name and address are scraped.
     pub fn metrics_url(&self, name: &str, address: SocketAddr) -> String {
-        let Some(Address(mut metrics)) = self.metrics.get(name).copied() else {
-            return format!("{}/metrics", self.url(address));
-        };
-        if metrics.ip().is_unspecified() {
-            metrics.set_ip(address.ip());
+        match self.metrics.get(name).map(|metrics| metrics.host_port()) {
+            None => format!("{}/metrics", self.url(address)),
+            Some(any) if any.is_unspecified() => {
+                format!("http://{}/metrics", HostPort::from(address).with_port(any.port()))
+            }
+            Some(metrics) => format!("http://{metrics}/metrics"),
         }
-        format!("http://{}/metrics", Address(metrics))
     }
 
     /// A warning, if traffic leaves loopback without TLS.
     pub fn plaintext_warning(&self) -> Option<String> {
-        let mut all = self
-            .processes()
-            .map(|(.., at)| Address(at))
-            .chain(self.listen.values().chain(self.tcp.values()).copied());
+        let listeners = self.listen.values().chain(self.tcp.values()).map(|at| at.host_port());
+        let mut all = self.host_ports().map(|(.., at)| at).chain(listeners);
         let exposed = all.find(|address| self.tls.is_none() && !address.is_loopback())?;
         Some(format!(
             "TLS is off and {exposed} is not loopback: whoever reaches the cluster can read and change its \
@@ -186,10 +189,10 @@ impl ClusterFile {
     }
 
     /// For a node that moves, keeps only the entries that are valid on any machine.
-    pub(super) fn move_listeners(&mut self, name: &str, to: SocketAddr) {
-        self.listen.retain(|other, at| other != name || at.0.ip().is_unspecified());
-        self.listen.entry(name.to_owned()).and_modify(|at| at.0.set_port(to.port()));
-        self.metrics.retain(|other, at| other != name || at.0.ip().is_unspecified() || at.is_loopback());
+    pub(super) fn move_listeners(&mut self, name: &str, port: u16) {
+        self.listen.retain(|other, at| other != name || at.host_port().is_unspecified());
+        self.listen.entry(name.to_owned()).and_modify(|at| at.0.set_port(port));
+        self.metrics.retain(|other, at| other != name || at.host_port().is_unspecified() || at.is_loopback());
     }
 
     pub(super) fn validate_network(&self) -> Result<(), String> {
@@ -199,7 +202,7 @@ impl ClusterFile {
                 if !is_process(name) {
                     return Err(format!("[{table}] names \"{name}\", which is not a process"));
                 }
-                if address.0.port() == 0 {
+                if address.host_port().port() == 0 {
                     return Err(format!("`{table}.{name}` needs a port other than 0"));
                 }
             }
@@ -240,6 +243,13 @@ mod tests {
         assert!(file.plaintext_warning().unwrap().contains("0.0.0.0:80"));
         file.tls = Some(Tls::in_directory(Path::new("tls")));
         assert_eq!(file.plaintext_warning(), None);
+    }
+
+    #[test]
+    fn metrics_on_a_wildcard_are_scraped_at_the_advertised_host() {
+        let file = parse("[metrics]\nbuyer-1 = '0.0.0.0:90'\nbuyer-2 = 'db:91'").unwrap();
+        let urls = [0, 1, 2].map(|n| file.metrics_url(&file.buyer[n].name, file.buyer[n].address));
+        assert_eq!(urls, ["localhost:90", "db:91", "localhost:13"].map(|at| format!("http://{at}/metrics")));
     }
 
     #[test]

@@ -7,20 +7,19 @@
 //! peer. Member ids are never reused, so a stale file cannot point to the wrong node.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
-use agora_net::Address;
+use agora_net::HostPort;
 use openraft::async_runtime::WatchReceiver;
 
 use crate::raft::types::{Membership, NodeId};
 use crate::raft::view::View;
 
 /// Name and address by member id.
-pub type Seats = BTreeMap<usize, (String, SocketAddr)>;
+pub(crate) type Peers = BTreeMap<usize, (String, HostPort)>;
 
 /// Keeps the links in line with the membership, until openraft stops.
-pub(crate) async fn follow(view: View, file: Seats) {
+pub(crate) async fn follow(view: View, file: Peers) {
     let mut server = view.raft.server_metrics();
     let mut known = None;
     loop {
@@ -35,15 +34,12 @@ pub(crate) async fn follow(view: View, file: Seats) {
     }
 }
 
-fn wanted(membership: &Membership, me: NodeId, file: &Seats) -> BTreeMap<usize, SocketAddr> {
+fn wanted(membership: &Membership, me: NodeId, file: &Peers) -> BTreeMap<usize, HostPort> {
     let votes = membership.voter_ids().any(|voter| voter == me);
-    let by_file = file.iter().filter(|_| !votes).map(|(id, (_, address))| (*id, *address));
+    let by_file = file.iter().filter(|_| !votes).map(|(id, (_, address))| (*id, address.clone()));
     let by_membership = membership.nodes().filter_map(|(node, info)| {
         let id = node.member();
-        let address = file
-            .get(&id)
-            .map(|(_, address)| *address)
-            .or_else(|| info.address.parse::<Address>().ok().map(SocketAddr::from));
+        let address = file.get(&id).map(|(_, address)| address.clone()).or_else(|| info.address.parse().ok());
         Some((id, address?))
     });
     by_file.chain(by_membership).collect()
@@ -60,11 +56,11 @@ mod tests {
         NodeId::from(id << 48 | 7)
     }
 
-    fn at(port: u16) -> SocketAddr {
-        SocketAddr::from(([10, 0, 0, 1], port))
+    fn at(port: u16) -> HostPort {
+        HostPort::from(([10, 0, 0, 1], port))
     }
 
-    fn file(ids: &[(usize, u16)]) -> Seats {
+    fn file(ids: &[(usize, u16)]) -> Peers {
         ids.iter().map(|(id, port)| (*id, (format!("product-{id}"), at(*port)))).collect()
     }
 

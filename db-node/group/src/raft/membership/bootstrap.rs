@@ -3,10 +3,9 @@
 //! A majority is not enough: a wiped member is empty too, and the unreachable ones may hold the data.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use agora_net::Address;
+use agora_net::HostPort;
 use agora_proto::raft as pb;
 use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
@@ -14,7 +13,7 @@ use futures::future::join_all;
 use openraft::errors::{InitializeError, RaftError};
 use tokio::time::{sleep, timeout};
 
-use super::address_book::Seats;
+use super::address_book::Peers;
 use crate::raft::rpc::Rpc;
 use crate::raft::types::{Member, NodeId};
 use crate::raft::view::View;
@@ -23,7 +22,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Bootstraps the group if this node has the lowest id and no group exists.
-pub(crate) async fn run(view: View, members: Seats) {
+pub(crate) async fn run(view: View, members: Peers) {
     if members.keys().next() != Some(&view.me.member()) {
         return;
     }
@@ -47,7 +46,7 @@ pub(crate) async fn run(view: View, members: Seats) {
 }
 
 /// All nodes, if all answer and all logs are empty.
-async fn all_if_empty(view: &View, members: &Seats) -> Option<BTreeMap<NodeId, Member>> {
+async fn all_if_empty(view: &View, members: &Peers) -> Option<BTreeMap<NodeId, Member>> {
     let peers = view.links.present().into_keys();
     let probes =
         peers.map(|peer| timeout(PROBE_TIMEOUT, view.links.request(peer, Request::Probe(pb::Probe {}))));
@@ -59,10 +58,8 @@ async fn all_if_empty(view: &View, members: &Seats) -> Option<BTreeMap<NodeId, M
         };
     }
     let ids = nodes.iter().map(|node| node.member());
-    let info = |(name, address): &(String, SocketAddr)| Member {
-        name: name.clone(),
-        address: Address(*address).to_string(),
-    };
+    let info =
+        |(name, address): &(String, HostPort)| Member { name: name.clone(), address: address.to_string() };
     let nodes = members.values().zip(&nodes).map(|(member, node)| (*node, info(member)));
     ids.eq(members.keys().copied()).then(|| nodes.collect())
 }

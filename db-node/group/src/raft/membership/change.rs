@@ -1,8 +1,6 @@
 //! Membership change requests, their outcomes, and their wire encoding.
 
-use std::net::SocketAddr;
-
-use agora_net::Address;
+use agora_net::HostPort;
 use agora_proto::raft as pb;
 use agora_proto::raft::change_seat_reply::Outcome as PbOutcome;
 
@@ -11,25 +9,18 @@ const NAME_BYTES_MAX: usize = 64;
 
 /// A request to add or remove a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SeatChange {
-    /// Adds a member.
-    Add {
-        /// A member id that was never used.
-        seat: usize,
-        /// The node's name.
-        name: String,
-        /// The address of its services.
-        address: SocketAddr,
-    },
-    /// Removes a member. Name and address guard against a mistaken id.
-    Remove {
-        /// The member id.
-        seat: usize,
-        /// The expected name.
-        name: String,
-        /// The expected address, if it is to be checked.
-        address: Option<SocketAddr>,
-    },
+pub struct MembershipChange {
+    pub(crate) id: usize,
+    pub(crate) name: String,
+    pub(crate) action: Action,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// The member id must never have been used.
+    Add(HostPort),
+    /// The name, and the address if given, guard against a mistaken id.
+    Remove(Option<HostPort>),
 }
 
 /// The outcome of a membership change request.
@@ -47,39 +38,38 @@ pub enum Changed {
     Overloaded,
 }
 
-impl SeatChange {
+impl MembershipChange {
     /// Validates a request from the network.
     ///
     /// # Errors
     /// The member id, name or address is invalid.
-    pub fn parse(seat: u64, name: String, address: &str, remove: bool) -> Result<SeatChange, String> {
+    pub fn parse(id: u64, name: String, address: &str, remove: bool) -> Result<Self, String> {
         if name.is_empty() || name.len() > NAME_BYTES_MAX {
             return Err(format!("a node's name must have 1 to {NAME_BYTES_MAX} bytes"));
         }
         // A `NodeId` has 16 bits for the member id.
-        let seat =
-            u16::try_from(seat).map(usize::from).map_err(|_| format!("member id {seat} is out of range"))?;
-        let parsed = || address.parse::<Address>().map(SocketAddr::from).map_err(|error| error.to_string());
-        if !remove {
-            return Ok(SeatChange::Add { seat, name, address: parsed()? });
-        }
-        let address = if address.is_empty() { None } else { Some(parsed()?) };
-        Ok(SeatChange::Remove { seat, name, address })
+        let id = u16::try_from(id).map(usize::from).map_err(|_| format!("member id {id} is out of range"))?;
+        let parsed = || address.parse::<HostPort>().map_err(|error| error.to_string());
+        let action = match remove {
+            false => Action::Add(parsed()?),
+            true => Action::Remove((!address.is_empty()).then(parsed).transpose()?),
+        };
+        Ok(MembershipChange { id, name, action })
     }
 }
 
-pub(crate) fn from_request(request: pb::ChangeSeat) -> Result<SeatChange, String> {
+pub(crate) fn from_request(request: pb::ChangeSeat) -> Result<MembershipChange, String> {
     let pb::ChangeSeat { seat, name, address, remove } = request;
-    SeatChange::parse(seat, name, &address, remove)
+    MembershipChange::parse(seat, name, &address, remove)
 }
 
-pub(crate) fn to_pb(change: &SeatChange) -> pb::ChangeSeat {
-    let (seat, name, address, remove) = match change {
-        SeatChange::Add { seat, name, address } => (seat, name, Some(address), false),
-        SeatChange::Remove { seat, name, address } => (seat, name, address.as_ref(), true),
+pub(crate) fn to_pb(change: &MembershipChange) -> pb::ChangeSeat {
+    let (address, remove) = match &change.action {
+        Action::Add(address) => (Some(address), false),
+        Action::Remove(address) => (address.as_ref(), true),
     };
-    let address = address.map(|address| Address(*address).to_string()).unwrap_or_default();
-    pb::ChangeSeat { seat: *seat as u64, name: name.clone(), address, remove }
+    let address = address.map(HostPort::to_string).unwrap_or_default();
+    pb::ChangeSeat { seat: change.id as u64, name: change.name.clone(), address, remove }
 }
 
 pub(crate) fn from_pb(reply: pb::ChangeSeatReply) -> Changed {
@@ -111,10 +101,11 @@ mod tests {
 
     #[test]
     fn requests_and_outcomes_round_trip() {
-        let add =
-            SeatChange::Add { seat: 5, name: "product-6".into(), address: ([10, 0, 0, 1], 7206).into() };
-        let remove = |address| SeatChange::Remove { seat: 2, name: "product-3".into(), address };
-        for change in [add, remove(None), remove(Some(([10, 0, 0, 1], 7203).into()))] {
+        let at = |text: &str| text.parse().unwrap();
+        for action in
+            [Action::Add(at("db6:7206")), Action::Remove(None), Action::Remove(Some(at("10.0.0.1:7203")))]
+        {
+            let change = MembershipChange { id: 5, name: "product-6".into(), action };
             assert_eq!(from_request(to_pb(&change)).unwrap(), change);
         }
         for changed in
@@ -127,7 +118,7 @@ mod tests {
     #[test]
     fn invalid_requests_are_rejected() {
         let parse = |seat, name: &str, address: &str, remove| {
-            SeatChange::parse(seat, name.into(), address, remove).map(drop)
+            MembershipChange::parse(seat, name.into(), address, remove).map(drop)
         };
         for remove in [false, true] {
             assert_eq!(parse(65_535, "x", "10.0.0.1:1", remove), Ok(()));

@@ -15,11 +15,10 @@
 //! reply to its next pre-vote, then stops campaigning and serving, and reports that in its status.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_net::Address;
+use agora_net::HostPort;
 use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
 use futures::future::join_all;
@@ -28,7 +27,8 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::{Mutex, MutexGuard, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::change::{Changed, SeatChange, from_pb, to_pb};
+use super::change::{Action, Changed, MembershipChange, from_pb, to_pb};
+use super::compat::SeatChange;
 use crate::raft::election::transfer::transfer_leadership;
 use crate::raft::quorum::has_caught_up;
 use crate::raft::requests::proposer::Proposer;
@@ -118,8 +118,13 @@ impl Roster {
         }
     }
 
-    /// Sends a change to the leader, and retries transient failures for about ten seconds.
+    /// See [`Roster::submit`].
     pub async fn change(&self, change: SeatChange) -> Changed {
+        self.submit(change.into()).await
+    }
+
+    /// Sends a change to the leader, and retries transient failures for about ten seconds.
+    pub async fn submit(&self, change: MembershipChange) -> Changed {
         let Ok(_permit) = self.permits.try_acquire() else { return Changed::Overloaded };
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         loop {
@@ -134,7 +139,7 @@ impl Roster {
         }
     }
 
-    async fn try_change(&self, change: &SeatChange) -> Changed {
+    async fn try_change(&self, change: &MembershipChange) -> Changed {
         match self.view.leader() {
             None => Changed::NotNow("no leader is known".into()),
             Some(leader) if leader == self.view.me => self.change_as_leader(change).await,
@@ -151,21 +156,21 @@ impl Roster {
     }
 
     /// Handles a request that a peer has forwarded.
-    pub(crate) async fn handle_forwarded(&self, change: &SeatChange) -> Changed {
+    pub(crate) async fn handle_forwarded(&self, change: &MembershipChange) -> Changed {
         let Ok(_permit) = self.permits.try_acquire() else { return Changed::Overloaded };
         self.change_as_leader(change).await
     }
 
     /// Makes the change if this node leads, waiting up to [`STEP_TIMEOUT`].
-    async fn change_as_leader(&self, change: &SeatChange) -> Changed {
+    async fn change_as_leader(&self, change: &MembershipChange) -> Changed {
         let made = async {
             let _guard = self.change_lock().await;
             if let Err(why) = self.read_barrier().await {
                 return Changed::NotNow(why);
             }
-            match change {
-                SeatChange::Add { seat: id, name, address } => self.add(*id, name, *address).await,
-                SeatChange::Remove { seat: id, name, address } => self.remove(*id, name, *address).await,
+            match change.action.clone() {
+                Action::Add(address) => self.add(change.id, &change.name, address).await,
+                Action::Remove(address) => self.remove(change.id, &change.name, address).await,
             }
         };
         let changed = timeout(STEP_TIMEOUT, made).await;
@@ -196,9 +201,9 @@ impl Roster {
         self.view.metrics().membership_config.membership().clone()
     }
 
-    async fn add(&self, id: usize, name: &str, address: SocketAddr) -> Changed {
+    async fn add(&self, id: usize, name: &str, address: HostPort) -> Changed {
         let membership = self.membership();
-        let info = Member { name: name.to_owned(), address: Address(address).to_string() };
+        let info = Member { name: name.to_owned(), address: address.to_string() };
         match admission(&membership, id, &info) {
             Admission::Allowed => {}
             Admission::Decided(changed) => return changed,
@@ -216,7 +221,7 @@ impl Roster {
         }
     }
 
-    async fn remove(&self, id: usize, name: &str, address: Option<SocketAddr>) -> Changed {
+    async fn remove(&self, id: usize, name: &str, address: Option<HostPort>) -> Changed {
         let membership = self.membership();
         let Some(voters) = uniform_voters(&membership) else { return in_progress() };
         if let Some(why) = identity_mismatch(&membership, id, name, address) {
@@ -357,9 +362,9 @@ fn identity_mismatch(
     membership: &Membership,
     id: usize,
     name: &str,
-    address: Option<SocketAddr>,
+    address: Option<HostPort>,
 ) -> Option<String> {
-    let address = address.map(|address| Address(address).to_string());
+    let address = address.map(|address| address.to_string());
     let is_meant = |other: &Member| match &address {
         Some(address) => other.name == name && other.address == *address,
         None => other.name == name || other.name.is_empty(),
@@ -454,7 +459,7 @@ mod tests {
     #[test]
     fn a_removal_must_match_name_and_address() {
         let mut group = membership(&[&[0, 1, 2]], &[3]);
-        let at = |port: u16| Some(SocketAddr::from(([10, 0, 0, 1], port)));
+        let at = |port: u16| Some(HostPort::from(([10, 0, 0, 1], port)));
         for (id, name, address) in
             [(2, "product-2", None), (3, "product-3", at(103)), (4, "nobody", None), (4, "nobody", at(104))]
         {
