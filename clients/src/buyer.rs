@@ -9,7 +9,7 @@ use crate::model::{
     AddToCart, Card, Cart, Feedback, GiveFeedback, Item, ItemPage, MakePurchase, Page, Purchase,
     PurchasePage, SaveCart, SavedCart, Search, TextSearch, Vote,
 };
-use crate::transport::{Pace, Request};
+use crate::transport::{Request, TimeoutClass};
 use crate::{Cents, ItemId};
 
 /// The buyer [`Role`].
@@ -57,7 +57,7 @@ impl Client<Buyer> {
     /// `item_not_found`, `insufficient_stock`.
     pub async fn add_to_cart(&self, item: ItemId, quantity: u32) -> Result<Cart, Error> {
         let body = AddToCart { item_id: item, quantity };
-        self.write(Request::change(Method::POST, "/cart/items").json(&body)?).await
+        self.write(Request::write(Method::POST, "/cart/items").json(&body)?).await
     }
 
     /// Removes units from the cart, or the whole line if `quantity` is `None`.
@@ -65,7 +65,7 @@ impl Client<Buyer> {
     /// # Errors
     /// `not_in_cart`.
     pub async fn remove_from_cart(&self, item: ItemId, quantity: Option<u32>) -> Result<Cart, Error> {
-        let mut request = Request::change(Method::DELETE, format!("/cart/items/{item}"));
+        let mut request = Request::write(Method::DELETE, format!("/cart/items/{item}"));
         request.query = quantity.map(|quantity| ("quantity", quantity.to_string())).into_iter().collect();
         self.write(request).await
     }
@@ -77,12 +77,12 @@ impl Client<Buyer> {
     /// `saved_cart_conflict`.
     pub async fn save_cart(&self, expected_version: Option<u64>) -> Result<SavedCart, Error> {
         let body = SaveCart { expected_version };
-        self.write(Request::change(Method::PUT, "/saved-cart").json(&body)?).await
+        self.write(Request::write(Method::PUT, "/saved-cart").json(&body)?).await
     }
 
     /// Empties the cart and the saved cart.
     pub async fn clear_cart(&self) -> Result<(), Error> {
-        self.write_raw(Request::change(Method::DELETE, "/cart")).await.map(drop)
+        self.write_raw(Request::write(Method::DELETE, "/cart")).await.map(drop)
     }
 
     /// Buys the whole cart at current prices. Either every line is bought or none is.
@@ -101,7 +101,8 @@ impl Client<Buyer> {
     /// # Errors
     /// `price_changed`, and those of [`purchase`](Self::purchase).
     pub async fn purchase_for(&self, card: &Card, expected_total: Option<Cents>) -> Result<Purchase, Error> {
-        let request = Request { pace: Pace::Purchase, ..Request::change(Method::POST, "/purchases") };
+        let request =
+            Request { timeout: TimeoutClass::Purchase, ..Request::write(Method::POST, "/purchases") };
         let expected_total = expected_total.map(|total| total.to_string());
         self.write(request.json(&MakePurchase { card, expected_total })?).await
     }
@@ -117,7 +118,7 @@ impl Client<Buyer> {
     /// `item_not_found`.
     pub async fn give_feedback(&self, item: ItemId, vote: Vote) -> Result<Feedback, Error> {
         let request =
-            Request::change(Method::PUT, format!("/items/{item}/feedback")).json(&GiveFeedback { vote })?;
-        self.write(request.meant_as(Purpose::Feedback)).await
+            Request::write(Method::PUT, format!("/items/{item}/feedback")).json(&GiveFeedback { vote })?;
+        self.write(request.with_purpose(Purpose::Feedback)).await
     }
 }

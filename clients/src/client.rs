@@ -148,7 +148,7 @@ impl<R: Role> Client<R> {
     /// # Errors
     /// `username_taken`, `invalid_field`.
     pub async fn create_account(&self, account: &NewAccount) -> Result<u64, Error> {
-        let request = Request::change(Method::POST, format!("/{}", R::PEOPLE)).json(account)?;
+        let request = Request::write(Method::POST, format!("/{}", R::PEOPLE)).json(account)?;
         let created: AccountCreated = self.write(request).await?;
         Ok(created.user_id)
     }
@@ -170,9 +170,9 @@ impl<R: Role> Client<R> {
     }
 
     async fn open_session(&self, credentials: &Credentials<'_>) -> Result<Session, Error> {
-        let request = Request::change(Method::POST, "/sessions").json(credentials)?;
+        let request = Request::write(Method::POST, "/sessions").json(credentials)?;
         let OpenedSession { token, buyer_id, seller_id, idle_timeout_s } =
-            self.write(request.meant_as(Purpose::Login)).await?;
+            self.write(request.with_purpose(Purpose::Login)).await?;
         // The other role's frontends serve this route too, but their sessions are useless to this client.
         let user_id = R::id(buyer_id, seller_id).ok_or_else(|| {
             Error::BadAnswer(format!("{} is not a frontend for {}", self.server(), R::PEOPLE))
@@ -187,7 +187,7 @@ impl<R: Role> Client<R> {
     /// `bad_credentials`, `invalid_field`.
     pub async fn change_password(&self, current: &str, new: &str) -> Result<(), Error> {
         let body = json!({ "current_password": current, "new_password": new });
-        self.write_raw(Request::change(Method::PUT, "/password").json(&body)?).await.map(drop)
+        self.write_raw(Request::write(Method::PUT, "/password").json(&body)?).await.map(drop)
     }
 
     /// Closes the account permanently. A seller's items go off sale.
@@ -196,14 +196,14 @@ impl<R: Role> Client<R> {
     /// `bad_credentials`.
     pub async fn close_account(&self, password: &str) -> Result<(), Error> {
         let body = json!({ "password": password });
-        self.write_raw(Request::change(Method::POST, "/account/close").json(&body)?).await?;
+        self.write_raw(Request::write(Method::POST, "/account/close").json(&body)?).await?;
         self.set_token(None);
         Ok(())
     }
 
     /// Ends the session and discards its cart. The saved cart is kept.
     pub async fn logout(&self) -> Result<(), Error> {
-        let request = Request::change(Method::DELETE, "/session").meant_as(Purpose::Logout);
+        let request = Request::write(Method::DELETE, "/session").with_purpose(Purpose::Logout);
         let answer = self.send_keyed(request).await?;
         // A 401 on a retry is success: the attempt whose response was lost ended the session.
         if !(answer.repeated.is_some() && answer.status == 401) {
@@ -215,7 +215,7 @@ impl<R: Role> Client<R> {
 
     /// Ends all of this user's sessions.
     pub async fn logout_everywhere(&self) -> Result<(), Error> {
-        self.write_raw(Request::change(Method::DELETE, "/sessions")).await?;
+        self.write_raw(Request::write(Method::DELETE, "/sessions")).await?;
         self.set_token(None);
         Ok(())
     }

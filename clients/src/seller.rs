@@ -40,7 +40,7 @@ impl Client<Seller> {
     /// # Errors
     /// `invalid_field`.
     pub async fn register_item(&self, item: &NewItem) -> Result<RegisteredItem, Error> {
-        let answer = self.write_raw(Request::change(Method::POST, "/items").json(item)?).await?;
+        let answer = self.write_raw(Request::write(Method::POST, "/items").json(item)?).await?;
         let merged = answer.status != CREATED;
         let registered: RegisteredItem = parse(answer)?;
         Ok(RegisteredItem { merged, ..registered })
@@ -56,8 +56,7 @@ impl Client<Seller> {
     /// # Errors
     /// `item_not_found`, `not_owner`, `invalid_field`.
     pub async fn change_price(&self, item: ItemId, price: Cents) -> Result<Item, Error> {
-        let request =
-            Request::change(Method::PATCH, format!("/items/{item}")).json(&ChangePrice { price })?;
+        let request = Request::write(Method::PATCH, format!("/items/{item}")).json(&ChangePrice { price })?;
         self.write(request).await
     }
 
@@ -66,7 +65,7 @@ impl Client<Seller> {
     /// # Errors
     /// `item_not_found`, `not_owner`, `invalid_field`.
     pub async fn edit_item(&self, item: ItemId, edit: &ItemEdit) -> Result<Item, Error> {
-        self.write(Request::change(Method::PATCH, format!("/items/{item}")).json(edit)?).await
+        self.write(Request::write(Method::PATCH, format!("/items/{item}")).json(edit)?).await
     }
 
     /// Lists this seller's sales, newest first.
@@ -80,7 +79,7 @@ impl Client<Seller> {
     /// `insufficient_stock`, `item_not_found`, `not_owner`.
     pub async fn update_units(&self, item: ItemId, delta: i64) -> Result<UnitsOnSale, Error> {
         let request =
-            Request::change(Method::POST, format!("/items/{item}/units")).json(&UpdateUnits { delta })?;
+            Request::write(Method::POST, format!("/items/{item}/units")).json(&UpdateUnits { delta })?;
         self.write(request).await
     }
 
@@ -89,6 +88,6 @@ impl Client<Seller> {
     /// # Errors
     /// `item_not_found`, `not_owner`.
     pub async fn remove_item(&self, item: ItemId) -> Result<(), Error> {
-        self.write_raw(Request::change(Method::DELETE, format!("/items/{item}"))).await.map(drop)
+        self.write_raw(Request::write(Method::DELETE, format!("/items/{item}"))).await.map(drop)
     }
 }

@@ -261,9 +261,9 @@ fn interrupted_scenarios_report_partial_results_and_resume() {
         runs.as_array().unwrap().iter().filter(|run| run["complete"] == true).cloned().collect::<Vec<_>>()
     };
     let mut tool = Tool::start(scenarios(&["--runs", "1000"]));
-    tool.wait_until_it_says("calls/s");
+    tool.wait_for_output("calls/s");
     tool.signal(Signal::SIGINT);
-    assert_eq!(tool.ends_without_a_trace(), Some(130), "{}", tool.output());
+    assert_eq!(tool.wait_for_clean_exit(), Some(130), "{}", tool.output());
     assert!(tool.output().contains("1 seller and 1 buyer"), "{}", tool.output());
     let first = runs();
     assert!(!first.is_empty() && report.join("report.html").exists());

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use crate::common::{PROGRAM, small_cluster, write};
-use crate::tool::{Tool, told_to_hurry};
+use crate::tool::{Tool, force_shutdown};
 use agora_clients::model::{Condition, NewAccount, NewItem};
 use agora_clients::{BuyerClient, Cents, ClientOptions, SellerClient};
 use agora_process::ClusterFile;
@@ -27,7 +27,7 @@ fn tool(args: &[&str]) -> Tool {
 fn up(directory: &Path) -> Tool {
     let config = write(&small_cluster(&directory.join("data")), directory);
     let mut tool = tool(&["up", "--json", "--config", config.to_str().unwrap()]);
-    tool.wait_until_it_says("\"ready\":true");
+    tool.wait_for_output("\"ready\":true");
     assert_eq!(tool.processes().len(), 5);
     tool
 }
@@ -43,18 +43,18 @@ fn simultaneous_signals_interrupt_the_demo_once() {
         let mut tool = tool(&DEMO);
         match stage {
             "it starts" => tool.wait_until("starting", |tool| !tool.processes().is_empty()),
-            _ => tool.wait_until_it_says("processes are ready"),
+            _ => tool.wait_for_output("processes are ready"),
         }
         assert_eq!(tool.files().len(), 1, "expected one temporary directory");
-        assert_eq!(tool.told_twice_at_once(signals), INTERRUPTED, "{stage}: {}", tool.output());
+        assert_eq!(tool.signal_twice_at_once(signals), INTERRUPTED, "{stage}: {}", tool.output());
     }
 }
 
 #[test]
 fn a_second_signal_makes_the_demo_kill_and_clean_up() {
-    let (code, printed) = told_to_hurry(|| {
+    let (code, printed) = force_shutdown(|| {
         let mut tool = tool(&DEMO);
-        tool.wait_until_it_says("processes are ready");
+        tool.wait_for_output("processes are ready");
         assert_eq!(tool.files().len(), 1, "expected one temporary directory");
         tool
     });
@@ -65,7 +65,7 @@ fn a_second_signal_makes_the_demo_kill_and_clean_up() {
 fn simultaneous_signals_shut_a_cluster_down_gracefully() {
     let directory = tempfile::tempdir().unwrap();
     let mut tool = up(directory.path());
-    assert_eq!(tool.told_twice_at_once([Signal::SIGINT, Signal::SIGTERM]), Some(0), "{}", tool.output());
+    assert_eq!(tool.signal_twice_at_once([Signal::SIGINT, Signal::SIGTERM]), Some(0), "{}", tool.output());
     assert!(!tool.output().contains("had to be killed"), "{}", tool.output());
 }
 
@@ -97,7 +97,7 @@ fn drains_a_request() -> bool {
     }
     let mut answer = String::new();
     let read = slow.write_all(body.as_bytes()).and_then(|()| slow.read_to_string(&mut answer));
-    assert_eq!(tool.ends_without_a_trace(), Some(0), "{}", tool.output());
+    assert_eq!(tool.wait_for_clean_exit(), Some(0), "{}", tool.output());
     assert!(!tool.output().contains("had to be killed"), "{}", tool.output());
     for shopper in shoppers {
         let (answers, failures) = runtime.block_on(shopper).unwrap();
@@ -174,16 +174,16 @@ async fn shop(url: String, token: String, first: tokio::sync::mpsc::Sender<()>) 
 #[test]
 fn a_second_signal_kills_the_cluster() {
     let directory = tempfile::tempdir().unwrap();
-    let (code, printed) = told_to_hurry(|| up(directory.path()));
+    let (code, printed) = force_shutdown(|| up(directory.path()));
     assert_eq!(code, INTERRUPTED, "{printed}");
     assert!(printed.contains("had to be killed: "), "{printed}");
 }
 
 #[test]
 fn a_second_signal_makes_a_benchmark_clean_up() {
-    let (code, printed) = told_to_hurry(|| {
+    let (code, printed) = force_shutdown(|| {
         let mut tool = tool(&["bench", "soak", "--time", "60s", "--clients", "1", "--every", "200ms"]);
-        tool.wait_until_it_says(" writes ");
+        tool.wait_for_output(" writes ");
         assert_eq!(tool.files().len(), 1, "expected one temporary directory");
         tool
     });
@@ -203,10 +203,10 @@ fn hangups_end_a_cluster_but_not_under_nohup() {
         command.args(["-c", &format!("{ignored} exec \"$0\" \"$@\""), PROGRAM]);
         command.args(["up", "--json", "--config"]).arg(config);
         let mut tool = Tool::start(command);
-        tool.wait_until_it_says("\"ready\":true");
+        tool.wait_for_output("\"ready\":true");
         assert_eq!((tool.catches(Signal::SIGHUP), tool.catches(Signal::SIGTERM)), (caught, true));
         let signals =
             if caught { [Signal::SIGHUP, Signal::SIGHUP] } else { [Signal::SIGHUP, Signal::SIGTERM] };
-        assert_eq!(tool.told_twice_at_once(signals), Some(0), "{}", tool.output());
+        assert_eq!(tool.signal_twice_at_once(signals), Some(0), "{}", tool.output());
     }
 }

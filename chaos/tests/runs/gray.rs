@@ -16,14 +16,14 @@ fn assert_black_holes_outlasted_the_check(report: &Value) {
 }
 
 #[test]
-fn writes_go_on_under_gray_faults() {
+fn writes_continue_under_gray_faults() {
     assert_black_holes_outlasted_the_check(
         &Run::start("--plan gray --seconds 60", seed(), None).ends_with(0),
     );
 }
 
 #[test]
-fn writes_go_on_under_gray_faults_with_tls() {
+fn writes_continue_under_gray_faults_with_tls() {
     let mut run = Run::start("--plan gray --seconds 45 --tls", seed() + 1, None);
     assert_black_holes_outlasted_the_check(&run.ends_with(0));
     assert!(agora_process::ClusterFile::read(&run.data().join("cluster.toml")).unwrap().tls.is_some());
@@ -33,7 +33,7 @@ fn writes_go_on_under_gray_faults_with_tls() {
 #[test]
 fn a_database_that_looks_healthy_and_commits_nothing_fails_the_progress_check() {
     let mut run = Run::start("--plan replica-kill --seconds 20 --no-power-cut", seed(), None);
-    run.tool.wait_until_it_says("product term");
+    run.tool.wait_for_output("product term");
     let directory = run.data().join("sabotage");
     std::fs::create_dir_all(&directory).unwrap();
     for node in 1..=5 {

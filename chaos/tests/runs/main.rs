@@ -1,10 +1,10 @@
-//! Runs of the program on real clusters. They take long, and are one test program so that no thread waits for the last of each kind.
+//! Runs of `chaos` on real clusters. They are slow, and share one test binary to keep all test threads busy.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod gray;
 #[cfg(feature = "sabotage")]
-mod it_can_fail;
+mod injected_bugs;
 #[cfg(feature = "sabotage")]
 mod plans;
 mod power;
@@ -14,8 +14,8 @@ mod run;
 #[path = "../../../cluster/tests/common/tool.rs"]
 mod tool;
 
-/// The seed to begin with: one unless `AGORA_SEED` asks for another, since what is new is for longer runs to find. Its faults kill somebody
-/// also in the shortest runs here.
+/// The first seed, unless `AGORA_SEED` overrides it. It is fixed because exploration is left to longer runs,
+/// and its plan kills a process even in the shortest run here.
 fn seed() -> u64 {
     let seed =
         std::env::var("AGORA_SEED").ok().map_or(21, |seed| seed.parse().expect("a number in AGORA_SEED"));

@@ -1,5 +1,5 @@
-//! Each plan in short, with all of its faults, on a cluster that keeps its promises. The plans that only a build with the feature
-//! `sabotage` has are here too; frontends and replica-kill, which need none, are in `program.rs`.
+//! A short run of each plan, with all of its faults, on a correct cluster. `frontends` and `replica-kill`,
+//! which work without the feature `sabotage`, are in `program.rs`.
 //! `cargo test -p chaos --features sabotage --test runs plans::`
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,20 +11,19 @@ use serde_json::Value;
 
 use crate::seed;
 
-/// Runs the plan for so many seconds: long enough for its beginning, which has each of its faults once.
+/// `seconds` must cover the plan's opening, which injects each of its faults once.
 fn holds(plan: &str, seconds: u64, faults: &[&str], more: &[&str]) {
-    with_time_enough(seconds, |seconds| holds_with(plan, seconds, seed(), faults, more));
+    with_growing_duration(seconds, |seconds| holds_with(plan, seconds, seed(), faults, more));
 }
 
-/// On a machine that is busy otherwise faults take longer, and those that wait for them may come too late: then the
-/// plan gets more time.
-fn with_time_enough(seconds: u64, run: impl Fn(u64) -> Option<Value>) -> Value {
+/// Extends a run that was too short: on a busy machine, slow recoveries delay the faults that follow.
+fn with_growing_duration(seconds: u64, run: impl Fn(u64) -> Option<Value>) -> Value {
     [1_u64, 2, 4].into_iter().find_map(|times| run(times * seconds)).expect("it was too short each time")
 }
 
-/// The same with the first seed from which the plan begins with each of these faults on these targets.
+/// Like [`holds`], with the first seed whose opening injects these faults into these targets.
 fn holds_hitting(kind: Kind, plan: &str, seconds: u64, faults: &[&str], hits: &[(&[Fault], Target)]) {
-    let report = with_time_enough(seconds, |seconds| {
+    let report = with_growing_duration(seconds, |seconds| {
         let length = Duration::from_secs(seconds);
         let begins_with_all = |seed: &u64| {
             let drawn = Plan::draw(kind, *seed, length, CustomerNodes::Spared, Reach::Everything);
@@ -36,13 +35,14 @@ fn holds_hitting(kind: Kind, plan: &str, seconds: u64, faults: &[&str], hits: &[
         let seed = (seed()..).take(1_000_000).find(begins_with_all).unwrap();
         holds_with(plan, seconds, seed, faults, &[])
     });
-    let begun: BTreeSet<&str> = told(&report, "began").map(|entry| text(&entry["part"])).collect();
+    let begun: BTreeSet<&str> =
+        timeline_entries(&report, "began").map(|entry| text(&entry["part"])).collect();
     for (_, target) in hits {
         assert!(begun.contains(target.to_string().as_str()), "{target} was not hit: {begun:?}");
     }
 }
 
-/// The report; none if the time was too short for its beginning.
+/// Returns the report, or `None` if the run was too short for the opening.
 fn holds_with(plan: &str, seconds: u64, seed: u64, faults: &[&str], more: &[&str]) -> Option<Value> {
     let directory = tempfile::tempdir().unwrap();
     let seed = seed.to_string();
@@ -62,24 +62,24 @@ fn holds_with(plan: &str, seconds: u64, seed: u64, faults: &[&str], more: &[&str
         return None;
     }
     if output.status.code() != Some(0) {
-        // Whoever looks for the reason needs the logs of the processes.
-        println!("met: {}", directory.keep().display());
+        // Keep the process logs for debugging.
+        println!("kept: {}", directory.keep().display());
         panic!("{plan} with seed {seed} ended with {}: {text}{log}", output.status);
     }
     assert!(text.contains("All guarantees held"), "{text}");
     let report = directory.path().join("report.json");
     let report: Value = serde_json::from_slice(&std::fs::read(report).unwrap()).unwrap();
-    enough_stayed(&report);
-    if is_left_out_at_first(&report, faults) {
+    assert_quorums_remained(&report);
+    if opening_skipped_any(&report, faults) {
         println!("{plan} had too little time: {text}");
         return None;
     }
-    really_happened(&report, faults, &text);
+    assert_injected(&report, faults, &text);
     Some(report)
 }
 
-/// Whether one of these faults was left out when it came first: at the beginning, which has each of them.
-fn is_left_out_at_first(report: &Value, faults: &[&str]) -> bool {
+/// Whether the opening skipped one of these faults.
+fn opening_skipped_any(report: &Value, faults: &[&str]) -> bool {
     let timeline = report["timeline"].as_array().unwrap();
     let first = |fault: &&str| timeline.iter().find(|entry| entry["fault"] == *fault);
     faults.iter().filter_map(first).any(|entry| entry["what"] == "left_out")
@@ -89,14 +89,13 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap()
 }
 
-/// The entries of the timeline of this kind.
-fn told<'a>(report: &'a Value, what: &'a str) -> impl DoubleEndedIterator<Item = &'a Value> {
+fn timeline_entries<'a>(report: &'a Value, what: &'a str) -> impl DoubleEndedIterator<Item = &'a Value> {
     report["timeline"].as_array().unwrap().iter().filter(move |entry| entry["what"] == what)
 }
 
-/// Never three of five nodes of a database were out at a time, nor the last frontend of a kind, but for what hits a whole group; and
-/// what hits a minority hit two.
-fn enough_stayed(report: &Value) {
+/// Except for whole-group faults, each database kept a quorum and each role a frontend. Minority faults hit
+/// two nodes.
+fn assert_quorums_remained(report: &Value) {
     let whole = |part: &str| part.starts_with("all ") || part == "everything";
     let bars: Vec<(&str, &str, u64, u64)> = report["bars"]
         .as_array()
@@ -118,7 +117,7 @@ fn enough_stayed(report: &Value) {
         let most = BTreeMap::from([("customer", 2), ("product", 2), ("buyer", 3), ("seller", 3)]);
         assert!(out.len() <= most.get(kind).copied().unwrap_or(1), "out at {from} ns: {out:?}");
         if part.starts_with("a minority") {
-            // The next one waits until all are well: what overlaps was done at once.
+            // The next fault waits for full recovery, so overlapping bars belong to one fault.
             let together =
                 bars.iter().filter(|(_, other, begun, ready)| other == part && begun < until && from < ready);
             assert_eq!(together.count(), 2, "{part} at {from} ns");
@@ -126,11 +125,12 @@ fn enough_stayed(report: &Value) {
     }
 }
 
-/// Whether these faults began, those and the power cut at the end only, and whether all that they hit was ready again.
-fn really_happened(report: &Value, faults: &[&str], output: &str) {
+/// Exactly these faults and the final power cut were injected, and every target recovered.
+fn assert_injected(report: &Value, faults: &[&str], output: &str) {
     let hits = |what: &'static str| {
-        let mut hits: Vec<(&str, &str)> =
-            told(report, what).map(|entry| (text(&entry["fault"]), text(&entry["process"]))).collect();
+        let mut hits: Vec<(&str, &str)> = timeline_entries(report, what)
+            .map(|entry| (text(&entry["fault"]), text(&entry["process"])))
+            .collect();
         hits.sort_unstable();
         hits
     };
@@ -138,7 +138,8 @@ fn really_happened(report: &Value, faults: &[&str], output: &str) {
     let expected: BTreeSet<&str> = faults.iter().copied().chain(["kill-everything"]).collect();
     assert_eq!(began, expected, "{output}");
     assert_eq!(hits("began"), hits("ready"), "{output}");
-    let power_cut = told(report, "began").rev().take_while(|entry| entry["fault"] == "kill-everything");
+    let power_cut =
+        timeline_entries(report, "began").rev().take_while(|entry| entry["fault"] == "kill-everything");
     assert!(power_cut.count() >= 19, "everything was killed at the end: {output}");
 }
 
@@ -175,7 +176,7 @@ fn clocks_may_be_wrong() {
 #[test]
 fn backups_under_load_and_faults_balance_and_restore() {
     let report =
-        with_time_enough(8, |seconds| holds_with("backup", seconds, seed(), &["kill", "pause"], &[]));
+        with_growing_duration(8, |seconds| holds_with("backup", seconds, seed(), &["kill", "pause"], &[]));
     let check = report["checks"].as_array().unwrap().iter().find(|check| check["name"] == "backups").unwrap();
     assert!(text(&check["note"]).starts_with("restored 1 of "), "{check}");
 }
@@ -205,9 +206,9 @@ fn everything_may_happen() {
     holds_hitting(Kind::Everything, "everything", 45, &faults, &hits);
 }
 
-/// A machine that can't be sabotaged says nothing of the marketplace: no promise was broken, but the plan was not carried out.
+/// A fault that can't be injected fails the run, but says nothing about the cluster.
 #[test]
-fn what_chaos_itself_can_not_do_is_no_broken_promise() {
+fn a_failed_injection_is_not_a_violation() {
     let directory = tempfile::tempdir().unwrap();
     let (data, report) = (directory.path().join("data"), directory.path().join("report.json"));
     let mut chaos = Command::new(env!("CARGO_BIN_EXE_chaos"))
@@ -219,7 +220,7 @@ fn what_chaos_itself_can_not_do_is_no_broken_promise() {
         .stdout(Stdio::null())
         .spawn()
         .unwrap();
-    // Its cluster is starting; where orders to the processes' machines belong there is something else.
+    // While the cluster starts, put a file where the directory for machine faults belongs.
     while !data.join("logs").exists() && chaos.try_wait().unwrap().is_none() {
         std::thread::sleep(Duration::from_millis(10));
     }

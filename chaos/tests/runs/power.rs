@@ -74,20 +74,20 @@ fn an_interrupted_or_killed_run_leaves_no_loop_device() {
         let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
         command.args(["run", "--plan", "power", "--seed", &seed().to_string()]);
         let mut tool = Tool::start(command);
-        tool.wait_until_it_says("processes are ready");
+        tool.wait_for_output("processes are ready");
         let data = tool.files().remove(0);
         assert_eq!(loop_devices(&data), 11);
-        tool.wait_until_it_says(" is killed");
+        tool.wait_for_output(" is killed");
         tool.signal(signal);
         if signal == Signal::SIGINT {
-            assert_eq!(tool.ends_without_a_trace(), Some(2), "{}", tool.output());
+            assert_eq!(tool.wait_for_clean_exit(), Some(2), "{}", tool.output());
         }
         assert_no_loop_device_stays(&data);
     }
 }
 
 #[test]
-fn without_root_it_says_so() {
+fn the_power_plan_requires_root() {
     const NOBODY: u32 = 65_534;
     // By descriptor, because another user may have no access to the build directory.
     let mut command = Command::new("/proc/self/fd/0");

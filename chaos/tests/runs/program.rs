@@ -1,4 +1,4 @@
-//! A whole run of the program: a cluster, clients, faults, checks; and what it writes.
+//! End-to-end runs of `chaos`: exit codes, reports and histories.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -9,17 +9,17 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
-use crate::tool::{Tool, told_to_hurry};
+use crate::tool::{Tool, force_shutdown};
 
 /// Generous: the machine may be busy.
-const PATIENCE: Duration = Duration::from_secs(180);
+const READY_TIMEOUT: Duration = Duration::from_secs(180);
 
 fn chaos(args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_chaos")).args(args).output().unwrap()
 }
 
-/// A run of a few seconds; or of more, if the machine was too busy for that to show anything.
-fn run_until_something_is_shown(run: impl Fn(&str) -> Output) -> Output {
+/// A short run, followed by a longer one if a busy machine made it inconclusive.
+fn run_conclusively(run: impl Fn(&str) -> Output) -> Output {
     let output = run("6");
     let is_vacuous = String::from_utf8_lossy(&output.stdout).contains("Inconclusive");
     if is_vacuous { run("30") } else { output }
@@ -30,11 +30,11 @@ fn json(path: &Path) -> Value {
 }
 
 #[test]
-fn promises_hold_while_frontends_and_product_nodes_are_killed() {
+fn guarantees_hold_while_frontends_and_product_nodes_are_killed() {
     let directory = tempfile::tempdir().unwrap();
     let (history, reports) = (directory.path().join("history.jsonl"), directory.path().join("reports"));
     let seed = seed();
-    let output = run_until_something_is_shown(|seconds| {
+    let output = run_conclusively(|seconds| {
         chaos(&[
             "run",
             "--plan",
@@ -96,37 +96,37 @@ fn promises_hold_while_frontends_and_product_nodes_are_killed() {
     assert!(again.starts_with(command) && text.contains(again), "{again}");
     assert_eq!(again.contains("--features sabotage"), armed);
     assert_eq!(report["customer_nodes"], "spared");
-    a_kept_history_is_judged_again(&history);
+    assert_offline_verdicts(&history);
 }
 
-/// As it is, with a price that nobody set, without its end, and not at all.
-fn a_kept_history_is_judged_again(history: &Path) {
-    let judge = |histories: &[&Path]| {
+/// Runs `chaos check` on the history: intact, with a forged price, truncated, and empty.
+fn assert_offline_verdicts(history: &Path) {
+    let check_files = |histories: &[&Path]| {
         let output = Command::new(env!("CARGO_BIN_EXE_chaos")).arg("check").args(histories).output().unwrap();
         (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
     };
-    let (code, said) = judge(&[history]);
-    assert_eq!(code, Some(0), "{said}");
-    assert!(said.contains("All guarantees held (history checks only)"), "{said}");
+    let (code, printed) = check_files(&[history]);
+    assert_eq!(code, Some(0), "{printed}");
+    assert!(printed.contains("All guarantees held (history checks only)"), "{printed}");
 
     let whole = std::fs::read_to_string(history).unwrap();
-    let spoiled = history.with_extension("spoiled");
+    let forged = history.with_extension("forged");
     let is_read = |line: &&str| line.contains("\"get_item\"") && line.contains("\"outcome\":\"ok\"");
     let line = whole.lines().find(is_read).unwrap();
     let mut event: Value = serde_json::from_str(line).unwrap();
     event["result"]["price"] = "99999.99".into();
-    std::fs::write(&spoiled, whole.replace(line, &event.to_string())).unwrap();
-    let (code, said) = judge(&[history, &spoiled]);
-    assert_eq!(code, Some(1), "{said}");
-    assert!(said.contains("A guarantee was violated") && said.contains("99999.99"), "{said}");
+    std::fs::write(&forged, whole.replace(line, &event.to_string())).unwrap();
+    let (code, printed) = check_files(&[history, &forged]);
+    assert_eq!(code, Some(1), "{printed}");
+    assert!(printed.contains("A guarantee was violated") && printed.contains("99999.99"), "{printed}");
 
     let cut = history.with_extension("cut");
     std::fs::write(&cut, &whole[..whole.len() - 20]).unwrap();
-    assert_eq!(judge(&[history, &cut]).0, Some(2));
-    assert_eq!(judge(&[&spoiled, &cut]).0, Some(1));
+    assert_eq!(check_files(&[history, &cut]).0, Some(2));
+    assert_eq!(check_files(&[&forged, &cut]).0, Some(1));
     std::fs::write(&cut, "").unwrap();
-    assert_eq!(judge(&[&cut]).0, Some(2), "there is nothing to check");
-    assert_eq!(judge(&[]).0, Some(2));
+    assert_eq!(check_files(&[&cut]).0, Some(2), "there is nothing to check");
+    assert_eq!(check_files(&[]).0, Some(2));
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn a_hundred_clients_see_no_error_while_frontends_die_one_after_the_other() {
     let report = directory.path().join("report.json");
     let seed = seed();
     let run = ["run", "--plan", "frontends", "--clients", "100", "--seed", &seed];
-    let output = run_until_something_is_shown(|seconds| {
+    let output = run_conclusively(|seconds| {
         chaos(&[&run[..], &["--seconds", seconds, "--json", report.to_str().unwrap()]].concat())
     });
     let text = String::from_utf8_lossy(&output.stdout);
@@ -151,9 +151,9 @@ fn seed() -> String {
     crate::seed().to_string()
 }
 
-/// Twice, because the second run finds what the first one has left.
+/// Runs twice, so that the second run starts with the first one's data.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_that_runs_is_broken_and_runs_on() {
+async fn a_running_cluster_survives_two_runs() {
     an_existing_cluster_survives(2, |_| {}).await;
 }
 
@@ -168,7 +168,7 @@ async fn an_existing_cluster_survives(runs: usize, configure: impl FnOnce(&mut S
     let data = directory.path().join("data");
     let mut options = StartOptions::standard(&data, Ports::Free).unwrap();
     options.program = Some(env!("CARGO_BIN_EXE_chaos").into());
-    options.ready_within = PATIENCE;
+    options.ready_within = READY_TIMEOUT;
     configure(&mut options);
     let cluster = Cluster::start(options).await.unwrap();
     let _control = agora_cluster::serve_control(cluster.clone(), CancellationToken::new()).unwrap();
@@ -178,7 +178,7 @@ async fn an_existing_cluster_survives(runs: usize, configure: impl FnOnce(&mut S
         let (data, seed) = (data.clone(), seed.clone());
         tokio::task::spawn_blocking(move || {
             let cluster = ["--cluster", data.to_str().unwrap(), "--seed", &seed];
-            run_until_something_is_shown(|seconds| {
+            run_conclusively(|seconds| {
                 chaos(&[&["run", "--plan", plan, "--seconds", seconds][..], &cluster].concat())
             })
         })
@@ -192,32 +192,32 @@ async fn an_existing_cluster_survives(runs: usize, configure: impl FnOnce(&mut S
     for plan in ["partitions", "gray", "power"] {
         assert_eq!(run(plan).await.unwrap().status.code(), Some(2), "its links and disks are out of reach");
     }
-    cluster.wait_ready(PATIENCE).await.unwrap();
+    cluster.wait_ready(READY_TIMEOUT).await.unwrap();
     cluster.stop().await;
-    assert_eq!(run("replica-kill").await.unwrap().status.code(), Some(2), "it runs no more");
+    assert_eq!(run("replica-kill").await.unwrap().status.code(), Some(2), "the cluster has stopped");
 }
 
 #[test]
-fn a_run_that_is_told_to_stop_once_or_again_leaves_nothing_behind() {
+fn an_interrupted_run_leaves_nothing_behind() {
     let run = || {
         let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
         command.args(["run", "--plan", "replica-kill", "--seconds", "60", "--seed", &seed()]);
         let mut tool = Tool::start(command);
-        tool.wait_until_it_says(" is killed");
+        tool.wait_for_output(" is killed");
         assert_eq!(tool.files().len(), 1, "it keeps its data somewhere");
         tool
     };
     let mut tool = run();
-    assert_eq!(tool.told_twice_at_once([Signal::SIGINT, Signal::SIGTERM]), Some(2), "{}", tool.output());
-    // What there is by then is told.
+    assert_eq!(tool.signal_twice_at_once([Signal::SIGINT, Signal::SIGTERM]), Some(2), "{}", tool.output());
+    // Partial results are reported.
     assert!(tool.output().contains("Interrupted: not everything could be checked"), "{}", tool.output());
-    let (code, said) = told_to_hurry(run);
-    assert_eq!(code, Some(2), "{said}");
+    let (code, printed) = force_shutdown(run);
+    assert_eq!(code, Some(2), "{printed}");
 }
 
-/// It says so, and no fault is inflicted on clients that do nothing any more.
+/// The report gives the reason, and faults stop with the clients.
 #[test]
-fn a_run_ends_when_there_are_operations_enough() {
+fn a_run_ends_at_its_operation_limit() {
     let directory = tempfile::tempdir().unwrap();
     let report = directory.path().join("report.json");
     let seed = seed();
@@ -228,17 +228,17 @@ fn a_run_ends_when_there_are_operations_enough() {
     let report = json(&report);
     assert!(report["cut_short"].as_str().unwrap().contains("(400 operations)"), "{report:#}");
     assert!(report["seconds"].as_f64().unwrap() < 300.0, "{text}");
-    // Whether a fault had come by then is chance.
+    // The limit may be reached before the first fault.
     let (ending, code) = (report["ending"].as_str().unwrap(), output.status.code());
     assert!([("held", Some(0)), ("vacuous", Some(2))].contains(&(ending, code)), "{text}");
 }
 
-/// A disk that is full spoils the history and the reports, and not the verdict.
+/// A full disk loses the history and the reports, but not the verdict.
 #[test]
-fn a_run_of_which_nothing_can_be_kept_is_judged_nevertheless() {
+fn a_run_is_checked_even_if_its_files_can_not_be_written() {
     let seed = seed();
     let directory = tempfile::tempdir().unwrap();
-    // It is kept when something went wrong.
+    // A failed run would leave its default data directory behind.
     let data = ["--data", directory.path().to_str().unwrap()];
     let run = ["run", "--plan", "frontends", "--seconds", "4", "--seed", &seed];
     let output = chaos(&[&run[..], &data, &["--history", "/dev/full", "--json", "/dev/full"]].concat());
@@ -253,7 +253,7 @@ fn a_run_of_which_nothing_can_be_kept_is_judged_nevertheless() {
 }
 
 #[test]
-fn what_can_not_be_run_is_told_with_status_2() {
+fn invalid_arguments_exit_with_status_2() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("precious"), "data").unwrap();
     let output = chaos(&["run", "--seconds", "1", "--data", directory.path().to_str().unwrap()]);
@@ -266,7 +266,7 @@ fn what_can_not_be_run_is_told_with_status_2() {
     );
     assert_eq!(chaos(&["run", "--seconds", "0"]).status.code(), Some(2));
     assert_eq!(chaos(&["run", "--plan", "nonsense"]).status.code(), Some(2));
-    // Before anything is started: what is found must have a place to go.
+    // Output paths are checked before anything starts.
     let unwritable = nothing.join("report.json");
     let output = chaos(&["run", "--seconds", "1", "--json", unwritable.to_str().unwrap()]);
     assert_eq!(output.status.code(), Some(2));

@@ -28,7 +28,7 @@ impl Run {
 
     /// Waits for this exit code, and returns the report. With another one, the logs are kept.
     pub fn ends_with(&mut self, code: i32) -> Value {
-        let ended = self.tool.ends_without_a_trace();
+        let ended = self.tool.wait_for_clean_exit();
         println!("{}", self.tool.output());
         self.directory.disable_cleanup(ended != Some(code));
         assert_eq!(ended, Some(code), "see {}", self.data().display());

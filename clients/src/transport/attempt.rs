@@ -1,4 +1,4 @@
-//! One attempt: send once, to one frontend, and say what that means.
+//! Sends a request once, to one frontend, and classifies the result.
 
 use std::time::Duration;
 
@@ -8,16 +8,14 @@ use tokio::sync::Notify;
 use super::request::Request;
 use crate::error::{BAD_CERTIFICATE, Error};
 
-/// Longest answer that is read.
-const ANSWER_BYTES_MAX: usize = 8 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
-/// What one attempt came to.
 #[derive(Debug)]
 pub(crate) enum Outcome {
-    /// A success, or a refusal that no repeat would change.
+    /// A success, or a refusal that a retry would not change.
     Answered { status: u16, body: Vec<u8> },
-    /// No answer that means anything.
+    /// A retryable failure.
     Failed(Failed),
 }
 
@@ -28,25 +26,25 @@ pub(crate) struct Failed {
     pub fault: Fault,
 }
 
-/// Whether what was asked for may have been done all the same.
+/// Whether the failed attempt may have taken effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     None,
-    Perhaps,
+    Unknown,
 }
 
-/// What is wrong, and so what to do next.
+/// The kind of failure, which determines the retry policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// The frontend is down or hangs: go to another one at once.
+    /// The frontend is down or hung: fail over immediately.
     Frontend,
     /// Its certificate was refused.
     Certificate,
-    /// The frontend is alive, and can't serve this now.
+    /// The frontend is up, but temporarily can't serve the request.
     Busy { retry_after: Option<Duration> },
-    /// The marketplace as a whole asks this caller to slow down.
-    SlowDown { retry_after: Option<Duration> },
-    /// The frontend stumbled over this call; others may stumble too.
+    /// The caller is rate limited, so failing over does not help.
+    RateLimited { retry_after: Option<Duration> },
+    /// A server error, which the request may trigger on other frontends too.
     Internal,
 }
 
@@ -102,53 +100,53 @@ async fn read(frontend: &str, mut response: reqwest::Response, progress: &Notify
     loop {
         progress.notify_waiters();
         match response.chunk().await {
-            Ok(Some(chunk)) if body.len() + chunk.len() > ANSWER_BYTES_MAX => {
-                let reason = format!("{frontend} answers more than {ANSWER_BYTES_MAX} bytes");
-                return Outcome::Failed(Failed { reason, effect: Effect::Perhaps, fault: Fault::Internal });
+            Ok(Some(chunk)) if body.len() + chunk.len() > RESPONSE_BYTES_MAX => {
+                let reason = format!("{frontend} answers more than {RESPONSE_BYTES_MAX} bytes");
+                return Outcome::Failed(Failed { reason, effect: Effect::Unknown, fault: Fault::Internal });
             }
             Ok(Some(chunk)) => body.extend_from_slice(&chunk),
             Ok(None) => break,
             Err(error) => return Outcome::Failed(unreachable(frontend, &error)),
         }
     }
-    judge(frontend, status, body, retry_after)
+    classify(frontend, status, body, retry_after)
 }
 
-fn judge(frontend: &str, status: u16, body: Vec<u8>, retry_after: Option<Duration>) -> Outcome {
+fn classify(frontend: &str, status: u16, body: Vec<u8>, retry_after: Option<Duration>) -> Outcome {
     if status < 300 {
         return Outcome::Answered { status, body };
     }
     let problem = crate::model::Problem::read(&body);
     let (effect, fault) = match status {
-        429 => (Effect::None, Fault::SlowDown { retry_after }),
+        429 => (Effect::None, Fault::RateLimited { retry_after }),
         503 => (Effect::None, Fault::Busy { retry_after }),
-        502 | 504 => (Effect::Perhaps, Fault::Busy { retry_after }),
+        502 | 504 => (Effect::Unknown, Fault::Busy { retry_after }),
         408 => (Effect::None, Fault::Busy { retry_after }),
-        500.. => (Effect::Perhaps, Fault::Internal),
-        // No frontend says that: something else has its address now.
-        _ if problem.code.is_empty() => (Effect::Perhaps, Fault::Internal),
+        500.. => (Effect::Unknown, Fault::Internal),
+        // Frontends always send a code, so another server has taken this address.
+        _ if problem.code.is_empty() => (Effect::Unknown, Fault::Internal),
         _ => return Outcome::Answered { status, body },
     };
-    let said = if problem.text().is_empty() { String::new() } else { format!(": {}", problem.text()) };
-    Outcome::Failed(Failed { reason: format!("{frontend} answers {status}{said}"), effect, fault })
+    let detail = if problem.text().is_empty() { String::new() } else { format!(": {}", problem.text()) };
+    Outcome::Failed(Failed { reason: format!("{frontend} answers {status}{detail}"), effect, fault })
 }
 
 fn unreachable(frontend: &str, error: &reqwest::Error) -> Failed {
-    let effect = if error.is_connect() { Effect::None } else { Effect::Perhaps };
+    let effect = if error.is_connect() { Effect::None } else { Effect::Unknown };
     let why = match error {
         error if error.is_connect() && error.is_timeout() => "does not accept the connection in time".into(),
         error if error.is_timeout() => "does not answer in time".into(),
-        error if innermost(error).contains("invalid HTTP version") => {
+        error if root_cause(error).contains("invalid HTTP version") => {
             "does not speak plain HTTP; try https://".into()
         }
-        error => format!("can't be reached: {}", innermost(error)),
+        error => format!("can't be reached: {}", root_cause(error)),
     };
     let fault = if why.contains(BAD_CERTIFICATE) { Fault::Certificate } else { Fault::Frontend };
     Failed { reason: format!("{frontend} {why}"), effect, fault }
 }
 
-/// The last cause says most: "Connection refused (os error 111)".
-fn innermost(error: &dyn std::error::Error) -> String {
+/// The most specific message, such as "Connection refused (os error 111)".
+fn root_cause(error: &dyn std::error::Error) -> String {
     let mut cause = error;
     while let Some(source) = cause.source() {
         cause = source;
@@ -156,7 +154,7 @@ fn innermost(error: &dyn std::error::Error) -> String {
     cause.to_string()
 }
 
-/// Seconds; the form with a date is not used by frontends, and counts as none.
+/// Parses delay-seconds. Frontends never send the HTTP-date form, so it is ignored.
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let seconds: u32 = headers.get(RETRY_AFTER)?.to_str().ok()?.trim().parse().ok()?;
     Some(Duration::from_secs(seconds.into()))
@@ -167,32 +165,32 @@ mod tests {
     use super::*;
 
     fn effect(status: u16, body: &str) -> Option<Effect> {
-        match judge("a", status, body.into(), None) {
+        match classify("a", status, body.into(), None) {
             Outcome::Answered { .. } => None,
             Outcome::Failed(failed) => Some(failed.effect),
         }
     }
 
     #[test]
-    fn only_answers_that_no_repeat_would_change_are_answers() {
+    fn statuses_are_classified_as_final_or_retryable() {
         const PROBLEM: &str = r#"{"code":"no"}"#;
         for status in [200, 201, 204] {
             assert_eq!(effect(status, ""), None, "{status}");
         }
         for status in [400, 401, 402, 403, 404, 409, 413, 415, 422] {
             assert_eq!(effect(status, PROBLEM), None, "{status}");
-            assert_eq!(effect(status, "<html>"), Some(Effect::Perhaps), "{status} of something else");
+            assert_eq!(effect(status, "<html>"), Some(Effect::Unknown), "{status} of something else");
         }
         for status in [408, 429, 503] {
             assert_eq!(effect(status, PROBLEM), Some(Effect::None), "{status}");
         }
         for status in [301, 500, 502, 504, 507] {
-            assert_eq!(effect(status, ""), Some(Effect::Perhaps), "{status}");
+            assert_eq!(effect(status, ""), Some(Effect::Unknown), "{status}");
         }
     }
 
     #[test]
-    fn keys_and_tokens_that_can_not_be_sent_are_refused_here() {
+    fn invalid_header_values_are_rejected() {
         let mut request = Request::get("/items", Vec::new());
         assert!(headers(&request, Some("a\nb")).is_err());
         request.key = Some("3\n17".into());

@@ -1,10 +1,10 @@
-//! Full jitter: the pause before a repeat is anything between nothing and a bound that doubles each time.
+//! Capped exponential backoff with full jitter.
 
 use std::time::Duration;
 
 use rand::Rng;
 
-/// The pauses of one call.
+/// The retry delays of one call.
 #[derive(Debug)]
 pub(crate) struct Backoff {
     bound: Duration,
@@ -16,7 +16,6 @@ impl Backoff {
         Backoff { bound: first.min(max), max }
     }
 
-    /// The next pause.
     pub fn next(&mut self, rng: &mut impl Rng) -> Duration {
         let pause = self.bound.mul_f64(rng.random::<f64>());
         self.bound = (self.bound * 2).min(self.max);

@@ -1,5 +1,5 @@
-//! The retry budget: a token bucket that every repeat is paid from. Time and successes fill it. When it is empty, a
-//! repeat waits; so a client in trouble repeats at a bounded rate, however many of its calls are in trouble.
+//! The retry budget: a token bucket refilled by time and by successes. Retries wait while it is empty, which
+//! bounds a client's retry rate however many of its calls fail.
 
 use std::time::Duration;
 
@@ -16,28 +16,28 @@ pub(crate) struct Budget {
 
 #[derive(Debug)]
 struct State {
-    /// Below zero: promised to repeats that wait.
+    /// Negative while waiting retries have reserved future tokens.
     tokens: f64,
     at: Instant,
 }
 
 impl Budget {
     pub fn new(size: u32, per_second: f64, per_success: f64, now: Instant) -> Self {
-        // At least a trickle: else a repeat might wait for ever.
+        // With a zero rate, a retry could wait forever.
         let per_second = if per_second.is_finite() { per_second.max(0.1) } else { 0.1 };
         let size = f64::from(size.max(1));
         Budget { size, per_second, per_success, state: Mutex::new(State { tokens: size, at: now }) }
     }
 
-    /// Takes a token, which may have to be waited for.
+    /// Reserves a token, which is usable after [`Token::wait`].
     pub fn take(&self, now: Instant) -> Token<'_> {
         let mut state = self.filled(now);
         state.tokens -= 1.0;
-        let lacking = (-state.tokens).max(0.0);
-        Token { budget: self, wait: Duration::from_secs_f64(lacking / self.per_second) }
+        let deficit = (-state.tokens).max(0.0);
+        Token { budget: self, wait: Duration::from_secs_f64(deficit / self.per_second) }
     }
 
-    fn give_back(&self, now: Instant) {
+    fn refund(&self, now: Instant) {
         let mut state = self.filled(now);
         state.tokens = (state.tokens + 1.0).min(self.size);
     }
@@ -56,11 +56,11 @@ impl Budget {
     }
 }
 
-/// A token that was taken. Dropped, it is given back: whoever waits for one may give up the call.
+/// A reserved token. Dropping it refunds it, because a waiting call may be cancelled.
 #[derive(Debug)]
 pub(crate) struct Token<'a> {
     budget: &'a Budget,
-    /// How long it takes until it is there.
+    /// The time until it is usable.
     pub wait: Duration,
 }
 
@@ -72,7 +72,7 @@ impl Token<'_> {
 
 impl Drop for Token<'_> {
     fn drop(&mut self) {
-        self.budget.give_back(Instant::now());
+        self.budget.refund(Instant::now());
     }
 }
 
@@ -80,7 +80,7 @@ impl Drop for Token<'_> {
 mod tests {
     use super::*;
 
-    /// Spends a token, and tells how long that would have to wait.
+    /// Spends a token and returns its delay.
     fn wait(budget: &Budget, now: Instant) -> Duration {
         let token = budget.take(now);
         let wait = token.wait;
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_is_free_and_then_repeats_wait_their_turn() {
+    fn retries_are_paced_after_a_burst() {
         let start = Instant::now();
         let budget = Budget::new(2, 10.0, 0.5, start);
         assert_eq!([wait(&budget, start), wait(&budget, start)], [Duration::ZERO; 2]);
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_used_is_given_back() {
+    fn an_unspent_token_is_refunded() {
         let start = Instant::now();
         let budget = Budget::new(1, 1.0, 0.0, start);
         drop(budget.take(start));

@@ -1,4 +1,4 @@
-//! The loop around the attempts of a call.
+//! The retry loop of a call: failover, backoff and hedging.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -17,21 +17,21 @@ use super::backoff::Backoff;
 use super::budget::Budget;
 use super::frontends::Frontends;
 use super::late::{InFlight, Late, Reply};
-use super::request::{Answer, Pace, Request};
+use super::request::{Answer, Request, TimeoutClass};
 use crate::error::{Error, Failure};
 use crate::options::{ClientOptions, Start};
 
-/// How long a frontend that can't serve now is left alone when it does not say.
+/// The delay when a response has no `Retry-After`.
 const BUSY_DEFAULT: Duration = Duration::from_millis(100);
 /// A request is stalled after this fraction of its timeout without progress.
 const STALL_DIVISOR: u32 = 5;
 
-/// A way to the marketplace over several frontends. Clones share everything.
+/// An HTTP client that fails over between frontends. Clones share all state.
 #[derive(Clone, Debug)]
 pub(crate) struct Transport {
     http: reqwest::Client,
     frontends: Arc<Frontends>,
-    /// The frontend that this client stays with.
+    /// The frontend that this client sticks to.
     preferred: Arc<AtomicUsize>,
     budget: Arc<Budget>,
     options: Arc<ClientOptions>,
@@ -39,7 +39,7 @@ pub(crate) struct Transport {
 
 impl Transport {
     pub fn new(servers: &[String], options: ClientOptions, ca_cert: Option<&Path>) -> Result<Self, Error> {
-        // Whoever names a CA must not end up in plaintext for want of a scheme.
+        // With a CA configured, a missing scheme must not mean plaintext.
         let secured = |server: &String| {
             if ca_cert.is_none() || server.contains("://") {
                 server.clone()
@@ -51,7 +51,7 @@ impl Transport {
         // Loading the system's roots takes longer than a call.
         let needs_roots = frontends.urls().any(|url| url.starts_with("https:"));
         let roots = if needs_roots { super::roots::load(ca_cert)? } else { Vec::new() };
-        // Frontends are spoken to directly: a proxy in the environment is meant for the web.
+        // Ignore proxy variables, which are meant for Internet traffic.
         let http = roots
             .into_iter()
             .fold(reqwest::Client::builder(), reqwest::ClientBuilder::add_root_certificate)
@@ -65,7 +65,7 @@ impl Transport {
         Ok(Self::over(http, frontends, Arc::new(options)))
     }
 
-    /// One with a preference and a budget of its own that shares connections and what is known of the frontends.
+    /// Shares the connections and the frontends' health, but has its own preferred frontend and retry budget.
     pub fn sibling(&self) -> Self {
         Self::over(self.http.clone(), Arc::clone(&self.frontends), Arc::clone(&self.options))
     }
@@ -90,24 +90,23 @@ impl Transport {
         self.options.deadline
     }
 
-    /// All frontends that it knows.
     pub fn urls(&self) -> impl Iterator<Item = &str> {
         self.frontends.urls()
     }
 
-    /// The frontend that the next call goes to first, unless it is found to be down.
+    /// The frontend that the next call tries first, if it is healthy.
     pub fn preferred_url(&self) -> &str {
         self.frontends.url(self.preferred.load(Ordering::Relaxed))
     }
 
-    /// Lets the next call go to this frontend first, if it is one that is known.
+    /// Sets the preferred frontend. Ignores an unknown URL.
     pub fn prefer(&self, url: &str) {
         if let Some(index) = self.frontends.position(url) {
             self.preferred.store(index, Ordering::Relaxed);
         }
     }
 
-    /// Sends until there is an answer or the deadline has passed.
+    /// Retries until a final response or the deadline.
     pub async fn call(
         &self,
         request: &Request,
@@ -141,7 +140,7 @@ impl Transport {
         self.frontends.served(frontend);
         self.preferred.store(frontend, Ordering::Relaxed);
         self.budget.succeeded(Instant::now());
-        let repeated = run.key.filter(|_| run.perhaps_done()).map(str::to_owned);
+        let repeated = run.key.filter(|_| run.is_in_doubt()).map(str::to_owned);
         Ok(Answer { status, body, repeated })
     }
 
@@ -155,16 +154,15 @@ impl Transport {
     ) -> Result<Step<'a>, GiveUp> {
         let silent = (0..self.frontends.len()).filter(|index| self.frontends.detector(*index).is_silent());
         silent.for_each(|index| self.probe(index));
-        let index = run.next_turn().await?;
-        let patience = match request.pace {
-            Pace::Usual => self.options.attempt_timeout,
-            Pace::Purchase => self.options.purchase_timeout,
+        let index = run.next_attempt().await?;
+        let limit = match request.timeout {
+            TimeoutClass::Default => self.options.attempt_timeout,
+            TimeoutClass::Purchase => self.options.purchase_timeout,
         };
         let left = run.deadline.saturating_duration_since(Instant::now());
         let url = self.frontends.url(index);
         let overdue = || format!("{url} does not answer in time");
-        let mut in_flight =
-            Box::pin(attempt(&self.http, url, request, headers, left.min(patience), progress));
+        let mut in_flight = Box::pin(attempt(&self.http, url, request, headers, left.min(limit), progress));
         tokio::select! {
             biased;
             outcome = &mut in_flight => return match outcome {
@@ -172,11 +170,11 @@ impl Transport {
                 Outcome::Failed(failed) => run.failed(index, failed).map(|()| Step::Failed),
             },
             () = self.until_hedge(index) => {
-                run.failed(index, Failed { reason: overdue(), effect: Effect::Perhaps, fault: Fault::Frontend })?;
+                run.failed(index, Failed { reason: overdue(), effect: Effect::Unknown, fault: Fault::Frontend })?;
             }
-            () = run.until_stalled(index, patience / STALL_DIVISOR, progress) => {
+            () = run.until_stalled(index, limit / STALL_DIVISOR, progress) => {
                 // The frontend may only be waiting for a database, so other calls do not avoid it.
-                (run.reason, run.moves) = (overdue(), run.attempts == 1);
+                (run.reason, run.free_retry) = (overdue(), run.attempts == 1);
                 run.in_doubt += 1;
             }
         }
@@ -188,7 +186,7 @@ impl Transport {
     async fn until_hedge(&self, index: usize) {
         let detector = self.frontends.detector(index);
         sleep(self.options.check_every).await;
-        while !(detector.is_silent() && self.frontends.any_well(Instant::now())) {
+        while !(detector.is_silent() && self.frontends.any_healthy(Instant::now())) {
             self.probe(index);
             let _ = timeout(self.options.check_every, detector.went_silent()).await;
         }
@@ -222,15 +220,15 @@ struct Run<'a> {
     /// The frontends at which an attempt was left in flight.
     hedged: BTreeSet<usize>,
     hedging: Option<SemaphorePermit<'a>>,
-    stumbles: usize,
-    /// Frontends whose certificate was refused. Once that is all of them, waiting does not help.
+    server_errors: usize,
+    /// Frontends whose certificate was refused. Once that is all of them, retrying does not help.
     untrusted: BTreeSet<usize>,
-    /// The next attempt leaves the frontend that the call began at, which is down, for one that is well. It costs nothing: all
-    /// calls that were under way there do the same, and none of them does it twice.
-    moves: bool,
+    /// The next attempt is the call's first failover, and is exempt from the retry budget: all calls in
+    /// flight at a failed frontend need one, and none gets two.
+    free_retry: bool,
     not_before: Option<Instant>,
     reason: String,
-    /// What a frontend has said last of why it can't serve, and the code of that.
+    /// The reason and code of the latest retryable refusal.
     refusal: Option<(String, &'static str)>,
 }
 
@@ -247,35 +245,36 @@ impl<'a> Run<'a> {
             in_doubt: 0,
             hedged: BTreeSet::new(),
             hedging: None,
-            stumbles: 0,
+            server_errors: 0,
             untrusted: BTreeSet::new(),
-            moves: false,
+            free_retry: false,
             not_before: None,
             reason: "the deadline passed before the first attempt".into(),
             refusal: None,
         }
     }
 
-    /// Waits until an attempt may be made, and says at which frontend. An error when that is not before the deadline.
-    async fn next_turn(&mut self) -> Result<usize, GiveUp> {
+    /// Waits for the backoff and the budget, and picks a frontend. Gives up if the wait would pass the
+    /// deadline.
+    async fn next_attempt(&mut self) -> Result<usize, GiveUp> {
         let now = Instant::now();
         let mut preferred = self.transport.preferred.load(Ordering::Relaxed);
         if self.hedged.contains(&preferred) {
             let others = (0..self.transport.frontends.len()).filter(|index| !self.hedged.contains(index));
-            let well = others.filter(|index| self.transport.frontends.is_well(*index, now));
-            preferred = well.choose(&mut rand::rng()).unwrap_or(preferred);
+            let healthy = others.filter(|index| self.transport.frontends.is_healthy(*index, now));
+            preferred = healthy.choose(&mut rand::rng()).unwrap_or(preferred);
         }
         let choice = self.transport.frontends.choose(preferred, now, &mut rand::rng());
         let mut at = now.max(self.not_before.unwrap_or(now)).max(choice.not_before.unwrap_or(now));
         let repeat = self.attempts > 0;
-        let paid_with = (repeat && !self.moves).then(|| self.transport.budget.take(now));
+        let paid_with = (repeat && !self.free_retry).then(|| self.transport.budget.take(now));
         if let Some(token) = &paid_with {
             at = at.max(now + token.wait);
         }
         if at >= self.deadline && repeat {
             return Err(GiveUp);
         }
-        // No call fails untried: if all that is known speaks against it, that may be out of date.
+        // Always make a first attempt, since the health records may be stale.
         let at = if at >= self.deadline { now } else { at };
         if at > now {
             sleep_until(at).await;
@@ -299,13 +298,13 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn perhaps_done(&self) -> bool {
+    fn is_in_doubt(&self) -> bool {
         self.key.is_some() && self.in_doubt > 0
     }
 
     fn note_refusal(&mut self, failed: &Failed) {
         let code = match (failed.fault, failed.effect) {
-            (Fault::SlowDown { .. }, _) => Some("rate_limited"),
+            (Fault::RateLimited { .. }, _) => Some("rate_limited"),
             (Fault::Busy { .. }, Effect::None) => Some("unavailable"),
             _ => None,
         };
@@ -319,8 +318,8 @@ impl<'a> Run<'a> {
         tracing::debug!(reason = failed.reason, effect = ?failed.effect, attempt = self.attempts, "an attempt failed");
         self.note_refusal(&failed);
         self.reason = failed.reason;
-        self.in_doubt += usize::from(failed.effect == Effect::Perhaps);
-        self.moves = false;
+        self.in_doubt += usize::from(failed.effect == Effect::Unknown);
+        self.free_retry = false;
         let (now, mut rng) = (Instant::now(), rand::rng());
         let bounded =
             |wait: Option<Duration>| wait.map(|wait| wait.min(self.transport.options.retry_after_max));
@@ -333,22 +332,22 @@ impl<'a> Run<'a> {
                     return Err(GiveUp);
                 }
                 frontends.failed(index, now, &mut rng);
-                // Another one that is well is tried at once: this failure says nothing about it.
-                let at_once = frontends.any_well(now);
-                self.moves = at_once && self.attempts == 1;
+                // Fail over without backoff: this failure says nothing about the other frontends.
+                let at_once = frontends.any_healthy(now);
+                self.free_retry = at_once && self.attempts == 1;
                 self.not_before = if at_once { None } else { Some(now + self.backoff.next(&mut rng)) };
             }
             Fault::Busy { retry_after } => {
                 frontends.busy(index, now + bounded(retry_after).unwrap_or(BUSY_DEFAULT));
                 self.not_before = Some(now + self.backoff.next(&mut rng));
             }
-            Fault::SlowDown { retry_after } => {
+            Fault::RateLimited { retry_after } => {
                 let asked = bounded(retry_after).unwrap_or(BUSY_DEFAULT);
                 self.not_before = Some(now + asked + self.backoff.next(&mut rng));
             }
             Fault::Internal => {
-                self.stumbles += 1;
-                if self.stumbles >= frontends.len().max(2) {
+                self.server_errors += 1;
+                if self.server_errors >= frontends.len().max(2) {
                     return Err(GiveUp);
                 }
                 frontends.busy(index, now + BUSY_DEFAULT);
@@ -359,9 +358,9 @@ impl<'a> Run<'a> {
     }
 
     fn error(&self) -> Error {
-        // That the last try was cut short by the deadline tells less than what was said before.
+        // An earlier refusal is more informative than a last attempt cut short by the deadline.
         let (reason, code) = match &self.refusal {
-            Some((reason, code)) if !self.perhaps_done() => (reason.clone(), Some(*code)),
+            Some((reason, code)) if !self.is_in_doubt() => (reason.clone(), Some(*code)),
             Some((reason, _)) if *reason != self.reason => (format!("{reason}; then {}", self.reason), None),
             _ => (self.reason.clone(), None),
         };
@@ -372,6 +371,6 @@ impl<'a> Run<'a> {
             elapsed: self.started.elapsed(),
             key: self.key.map(str::to_owned),
         };
-        if self.perhaps_done() { Error::OutcomeUnknown(failure) } else { Error::Unavailable(failure) }
+        if self.is_in_doubt() { Error::OutcomeUnknown(failure) } else { Error::Unavailable(failure) }
     }
 }

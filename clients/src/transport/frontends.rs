@@ -1,5 +1,5 @@
-//! The frontends that a client knows, and what it remembers of their health. Shared by all clients that were made from one
-//! another, so that each learns from the others' failures.
+//! Frontend selection and passive health tracking. Sibling clients share it, and so learn from each other's
+//! failures.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,9 +13,8 @@ use tokio::time::Instant;
 use super::detector::Detector;
 use crate::error::Error;
 
-/// How long a frontend that failed is left alone: doubles with each failure in a row…
+/// How long a failed frontend is avoided. Doubles with each consecutive failure, up to [`AVOID_MAX`].
 const AVOID_FIRST: Duration = Duration::from_millis(100);
-/// …up to this.
 const AVOID_MAX: Duration = Duration::from_secs(2);
 /// Calls that may hedge a stalled request at a time. Under overload all requests look stalled.
 const HEDGES_MAX: usize = 8;
@@ -35,11 +34,11 @@ struct Frontend {
 
 #[derive(Debug, Default)]
 struct Health {
-    failures_in_a_row: u32,
+    consecutive_failures: u32,
     avoid_until: Option<Instant>,
 }
 
-/// The frontend to try, and how long to leave it alone before that.
+/// The frontend to try, and the earliest time to try it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Choice {
     pub index: usize,
@@ -47,7 +46,7 @@ pub(crate) struct Choice {
 }
 
 impl Frontends {
-    /// Checks the addresses: `http://host:port`, `https://host:port`, or `host:port` for the first.
+    /// Accepts `http://host:port`, `https://host:port`, and `host:port` for plain HTTP.
     pub fn new(servers: &[String]) -> Result<Self, Error> {
         let mut members: Vec<Frontend> = Vec::new();
         for server in servers {
@@ -82,33 +81,34 @@ impl Frontends {
         self.members.iter().position(|member| member.url == url)
     }
 
-    /// The preferred one if nothing speaks against it, else any that is well, else the one that may be tried first.
+    /// Picks the preferred frontend if it is healthy, else a random healthy one, else the one available
+    /// soonest.
     ///
-    /// Any, and not the next in turn: else all clients of a frontend that dies would come to the same one, and all there are to the last
-    /// one, after each has been restarted.
+    /// Taking the next in order would send all clients of a dead frontend to the same neighbour, and a
+    /// rolling restart would herd every client onto one frontend.
     pub fn choose(&self, preferred: usize, now: Instant, rng: &mut impl Rng) -> Choice {
         let choice = |index| Choice { index, not_before: self.avoided_until(index, now) };
         let preferred = choice(preferred % self.members.len());
         let responds = |choice: &Choice| !self.detector(choice.index).is_silent();
-        let is_well = |choice: &Choice| choice.not_before.is_none() && responds(choice);
-        if is_well(&preferred) {
+        let is_healthy = |choice: &Choice| choice.not_before.is_none() && responds(choice);
+        if is_healthy(&preferred) {
             return preferred;
         }
         // Waiting for a busy frontend beats calling a silent one; waiting for a dead one does not.
-        let is_up =
-            |member: &Frontend| !member.detector.is_silent() && member.health.lock().failures_in_a_row == 0;
+        let is_up = |member: &Frontend| {
+            !member.detector.is_silent() && member.health.lock().consecutive_failures == 0
+        };
         let any_up = self.members.iter().any(is_up);
         let all = || (0..self.members.len()).map(choice).filter(|choice| !any_up || responds(choice));
-        let well = all().filter(is_well).choose(rng);
-        well.or_else(|| all().min_by_key(|choice| choice.not_before)).unwrap_or(preferred)
+        let healthy = all().filter(is_healthy).choose(rng);
+        healthy.or_else(|| all().min_by_key(|choice| choice.not_before)).unwrap_or(preferred)
     }
 
-    /// Whether any frontend may be tried at once.
-    pub fn any_well(&self, now: Instant) -> bool {
-        (0..self.members.len()).any(|index| self.is_well(index, now))
+    pub fn any_healthy(&self, now: Instant) -> bool {
+        (0..self.members.len()).any(|index| self.is_healthy(index, now))
     }
 
-    pub fn is_well(&self, index: usize, now: Instant) -> bool {
+    pub fn is_healthy(&self, index: usize, now: Instant) -> bool {
         self.avoided_until(index, now).is_none() && !self.detector(index).is_silent()
     }
 
@@ -121,17 +121,17 @@ impl Frontends {
         self.detector(index).heard();
     }
 
-    /// It is down, or hangs.
+    /// Records that it is down or hung.
     pub fn failed(&self, index: usize, now: Instant, rng: &mut impl Rng) {
         let mut health = self.members[index].health.lock();
-        let doublings = health.failures_in_a_row.min(10);
-        health.failures_in_a_row = health.failures_in_a_row.saturating_add(1);
+        let doublings = health.consecutive_failures.min(10);
+        health.consecutive_failures = health.consecutive_failures.saturating_add(1);
         let bound = (AVOID_FIRST * 2_u32.pow(doublings)).min(AVOID_MAX);
         // Jitter, or clients that failed together come back together.
         health.avoid_until = Some(now + bound.mul_f64(rng.random_range(0.5..=1.0)));
     }
 
-    /// It is alive, but asks to be left alone for a while.
+    /// Records that it is up, but asked for a delay.
     pub fn busy(&self, index: usize, until: Instant) {
         self.detector(index).heard();
         self.members[index].health.lock().avoid_until = Some(until);
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_checked_and_named_once() {
+    fn addresses_are_validated_and_deduplicated() {
         let frontends = Frontends::new(&["127.0.0.1:8201".into(), "http://127.0.0.1:8201/".into()]).unwrap();
         assert_eq!((frontends.len(), frontends.url(0)), (1, "http://127.0.0.1:8201"));
         assert_eq!(frontends.position("http://127.0.0.1:8201"), Some(0));
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn stays_with_a_frontend_while_it_is_well_and_comes_to_any_other_when_it_is_not() {
+    fn selection_is_sticky_and_failover_is_random() {
         let (frontends, now, mut rng) = (three(), Instant::now(), rand::rng());
         assert_eq!(frontends.choose(1, now, &mut rng), Choice { index: 1, not_before: None });
         frontends.failed(1, now, &mut rng);
@@ -193,28 +193,24 @@ mod tests {
         assert!(clients[1] == 0 && clients[0].abs_diff(clients[2]) < 300, "{clients:?}");
         frontends.failed(2, now, &mut rng);
         assert_eq!(frontends.choose(1, now, &mut rng).index, 0);
-        assert_eq!(
-            frontends.choose(1, now + AVOID_MAX, &mut rng).index,
-            1,
-            "failures are not held against it for ever"
-        );
+        assert_eq!(frontends.choose(1, now + AVOID_MAX, &mut rng).index, 1, "avoidance expires");
         frontends.served(1);
         assert_eq!(frontends.choose(1, now, &mut rng).index, 1);
     }
 
     #[test]
-    fn with_none_well_waits_for_the_one_that_may_be_tried_first() {
+    fn without_a_healthy_frontend_the_soonest_available_is_chosen() {
         let (frontends, now) = (three(), Instant::now());
         for (index, ms) in [(0, 300), (1, 100), (2, 200)] {
             frontends.busy(index, now + Duration::from_millis(ms));
         }
-        assert!(!frontends.any_well(now));
+        assert!(!frontends.any_healthy(now));
         let choice = frontends.choose(0, now, &mut rand::rng());
         assert_eq!(choice, Choice { index: 1, not_before: Some(now + Duration::from_millis(100)) });
     }
 
     #[test]
-    fn one_that_fails_again_and_again_is_left_alone_longer_but_not_for_ever() {
+    fn avoidance_grows_with_failures_up_to_a_cap() {
         let (frontends, now, mut rng) =
             (Frontends::new(&["a:1".into()]).unwrap(), Instant::now(), rand::rng());
         let mut waits = Vec::new();

@@ -1,11 +1,11 @@
-//! Calls over several frontends: attempts, repeats, and when to give up. Knows HTTP, and nothing of the marketplace.
+//! Retries, failover and hedging across frontends. Knows HTTP, and nothing of the marketplace.
 //!
 //! Invariants:
 //! - All attempts of a call carry the same idempotency key and the same token.
-//! - A call ends at its deadline, whatever servers do.
-//! - A call of which any attempt may have taken effect never ends as "certainly not done".
-//! - Repeats are paid from a budget, so that many clients in trouble do not make a storm. Free is only the first one, if it
-//!   goes from a frontend that is down to one that is well.
+//! - A call ends by its deadline, whatever servers do.
+//! - If any attempt may have taken effect, the call is never reported as having had none.
+//! - Retries draw on a budget, which prevents retry storms. Only a call's first retry is exempt, if it fails
+//!   over to a healthy frontend.
 //! - A silent frontend gets no calls until it answers a probe, unless all others are silent or down too.
 
 mod attempt;
@@ -19,4 +19,4 @@ mod request;
 mod roots;
 
 pub(crate) use call::Transport;
-pub(crate) use request::{Answer, Pace, Request};
+pub(crate) use request::{Answer, Request, TimeoutClass};

@@ -1,4 +1,4 @@
-//! A call before it is sent, and its answer.
+//! The transport's request and response types.
 
 use agora_proto::Purpose;
 use reqwest::Method;
@@ -9,24 +9,24 @@ use crate::error::Error;
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
     pub method: Method,
-    /// Below `/v1`, beginning with a slash; made of words, numbers and item ids only.
+    /// Relative to `/v1`, with a leading slash. Needs no escaping: it has only words, numbers and item ids.
     pub path: String,
     pub query: Vec<(&'static str, String)>,
     /// JSON.
     pub body: Option<Vec<u8>>,
-    /// Set for everything that changes something.
+    /// The idempotency key, set for every write.
     pub key: Option<String>,
-    /// What a fresh key says that it is for.
+    /// The purpose to encode in a generated key.
     pub purpose: Option<Purpose>,
-    pub pace: Pace,
+    pub timeout: TimeoutClass,
 }
 
-/// How long a frontend that is well may take to answer.
+/// Selects the timeout of each attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Pace {
-    /// As long as databases do.
-    Usual,
-    /// As long as a purchase, which also pays.
+pub(crate) enum TimeoutClass {
+    /// Waits only for the databases.
+    Default,
+    /// Also waits for the payment.
     Purchase,
 }
 
@@ -39,15 +39,15 @@ impl Request {
             body: None,
             key: None,
             purpose: None,
-            pace: Pace::Usual,
+            timeout: TimeoutClass::Default,
         }
     }
 
-    pub fn change(method: Method, path: impl Into<String>) -> Self {
+    pub fn write(method: Method, path: impl Into<String>) -> Self {
         Request { method, ..Request::get(path, Vec::new()) }
     }
 
-    pub fn meant_as(self, purpose: Purpose) -> Self {
+    pub fn with_purpose(self, purpose: Purpose) -> Self {
         Request { purpose: Some(purpose), ..self }
     }
 
@@ -59,7 +59,7 @@ impl Request {
     }
 }
 
-/// What a frontend answered: a success, or a refusal that no repeat would change.
+/// A final response: a success, or a refusal that a retry would not change.
 #[derive(Clone, Debug)]
 pub(crate) struct Answer {
     pub status: u16,

@@ -136,7 +136,7 @@ async fn a_backup_needs_only_the_network_carries_the_configuration_and_leaves_no
     let mut waiting = Tool::start(command);
     waiting.wait_until("begun", |_| names(&out).len() == 2);
     waiting.signal(Signal::SIGINT);
-    assert_eq!(waiting.ends_without_a_trace(), Some(130));
+    assert_eq!(waiting.wait_for_clean_exit(), Some(130));
     assert_eq!(names(&out), ["good"]);
     launcher.crash();
 

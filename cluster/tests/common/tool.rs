@@ -15,7 +15,7 @@ use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::Pid;
 
 /// Generous: the machine may be busy.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// After this delay a second signal is no longer debounced.
 const PAST_DEBOUNCE: Duration = Duration::from_millis(1_200);
 /// Makes the command log the signals that it handles.
@@ -66,7 +66,7 @@ impl Tool {
     }
 
     pub fn wait_until(&mut self, what: &str, condition: impl Fn(&Tool) -> bool) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             // Sampled before the condition, so that output just before the exit counts.
             let (ended, is_late) = (self.child.try_wait().unwrap(), Instant::now() >= deadline);
@@ -78,7 +78,7 @@ impl Tool {
         }
     }
 
-    pub fn wait_until_it_says(&mut self, words: &str) {
+    pub fn wait_for_output(&mut self, words: &str) {
         self.wait_until(words, |tool| tool.output().contains(words));
     }
 
@@ -91,7 +91,7 @@ impl Tool {
     }
 
     /// Waits for its exit code, and asserts that no process or file is left at that moment.
-    pub fn ends_without_a_trace(&mut self) -> Option<i32> {
+    pub fn wait_for_clean_exit(&mut self) -> Option<i32> {
         let code = self.child.wait().unwrap().code();
         let (processes, files) = (self.processes(), self.files());
         assert!(processes.is_empty(), "processes are left: {processes:?}; {}", self.output());
@@ -101,20 +101,20 @@ impl Tool {
 
     /// Sends two signals at once, as `timeout` and terminals do, which must count as one. The kernel merges
     /// identical ones. Returns the exit code.
-    pub fn told_twice_at_once(&mut self, signals: [Signal; 2]) -> Option<i32> {
+    pub fn signal_twice_at_once(&mut self, signals: [Signal; 2]) -> Option<i32> {
         assert!(!self.processes().is_empty(), "there is nothing to leave behind: {}", self.output());
         // Freeze it until both are pending, or a stall of this thread could outlast the debounce window.
         self.signal(Signal::SIGSTOP);
         waitid(Id::Pid(self.pid()), WaitPidFlag::WSTOPPED | WaitPidFlag::WNOWAIT).unwrap();
         signals.into_iter().for_each(|signal| self.signal(signal));
         self.signal(Signal::SIGCONT);
-        self.ends_without_a_trace()
+        self.wait_for_clean_exit()
     }
 }
 
 /// Freezes a command's children and interrupts it twice, so that it must kill them instead of waiting.
 /// Returns its exit code and output. Retries, since a busy machine may be slow.
-pub fn told_to_hurry(start: impl Fn() -> Tool) -> (Option<i32>, String) {
+pub fn force_shutdown(start: impl Fn() -> Tool) -> (Option<i32>, String) {
     let mut attempts = Vec::new();
     for _ in 0..ATTEMPTS {
         let mut tool = start();
@@ -122,19 +122,19 @@ pub fn told_to_hurry(start: impl Fn() -> Tool) -> (Option<i32>, String) {
         let signalled = Instant::now();
         tool.signal(Signal::SIGINT);
         // The debounce window starts when it handles the signal.
-        tool.wait_until_it_says(SIGNAL_LOG_TARGET);
+        tool.wait_for_output(SIGNAL_LOG_TARGET);
         std::thread::sleep(PAST_DEBOUNCE);
-        let is_held_up = tool.child.try_wait().unwrap().is_none() && !tool.processes().is_empty();
-        if is_held_up {
+        let is_blocked = tool.child.try_wait().unwrap().is_none() && !tool.processes().is_empty();
+        if is_blocked {
             tool.signal(Signal::SIGINT);
         }
-        let code = tool.ends_without_a_trace();
+        let code = tool.wait_for_clean_exit();
         let took = signalled.elapsed();
         drop(held);
-        if is_held_up && took < agora_cluster::GRACE {
+        if is_blocked && took < agora_cluster::GRACE {
             return (code, tool.output());
         }
-        attempts.push(if is_held_up { format!("it took {took:?}") } else { "nothing held it up".into() });
+        attempts.push(if is_blocked { format!("it took {took:?}") } else { "nothing held it up".into() });
     }
     panic!("the second signal did not speed up the shutdown: {attempts:?}");
 }

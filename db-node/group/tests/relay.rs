@@ -88,7 +88,7 @@ impl Network {
         self.relays.iter().map(|relay| relay.carried.load(Ordering::Relaxed)).sum()
     }
 
-    pub fn mend(&self) {
+    pub fn heal(&self) {
         for relay in &self.relays {
             relay.forward.send_replace(false);
             relay.reverse.send_replace(false);

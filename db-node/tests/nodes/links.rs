@@ -57,6 +57,6 @@ impl Links {
 
     /// Restores all links. Buffered data is delivered first.
     pub fn heal(&self) {
-        self.network.mend();
+        self.network.heal();
     }
 }

@@ -84,7 +84,7 @@ async fn a_cut_off_leader_is_replaced(cut: Cut) {
         }
     }
     load.some_more().await;
-    network.mend();
+    network.heal();
     load.some_more().await;
     load.finish().await;
     let value = group.value(others[0], "a").await;
@@ -121,7 +121,7 @@ async fn a_partitioned_follower_catches_up() {
     // The read times out without a leader, after seconds of pre-votes.
     let read = group.handle(away).query("a".into()).await;
     assert!(matches!(read, Err(Failure::Unavailable(_))), "{read:?}");
-    network.mend();
+    network.heal();
     add_one(&[group.handle(leader)], "a").await;
     assert!(group.value(away, "a").await >= 2, "it missed what was written");
 }

@@ -236,7 +236,7 @@ async fn a_deposed_leader_does_not_answer_from_a_stale_membership() {
             (group.ask_to_remove(others[0], others[2]).await == Changed::Done).then_some(())
         })
         .await;
-        network.mend();
+        network.heal();
     };
     let (asked, ()) = tokio::join!(asked, meanwhile);
     if asked == Changed::Done {
