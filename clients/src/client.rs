@@ -143,6 +143,13 @@ impl<R: Role> Client<R> {
         self.transport.prefer(server);
     }
 
+    /// Whether the latest failed attempt was due to the server's certificate. [`Failure`](crate::Failure) can't
+    /// carry this: a new field would break its users.
+    #[cfg(feature = "cli")]
+    pub(crate) fn refused_certificate(&self) -> bool {
+        self.transport.refused_certificate()
+    }
+
     /// Creates an account and returns its id. Does not log in.
     ///
     /// # Errors

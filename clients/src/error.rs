@@ -2,9 +2,6 @@
 
 use std::time::Duration;
 
-/// How rustls words a failed verification. Its error type does not survive the layers above it.
-pub(crate) const BAD_CERTIFICATE: &str = "invalid peer certificate";
-
 /// Why a call failed.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Error {

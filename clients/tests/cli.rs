@@ -567,3 +567,40 @@ async fn a_purchase_says_that_payments_are_down() {
     says(vec![down.clone(), Step::Hang], "Payments are down. It may or may not").await;
     says(vec![down.retry_after(RETRY_AFTER_S)], "Payments are down. Nothing was bought").await;
 }
+
+#[tokio::test]
+async fn a_response_that_mentions_tls_errors_is_not_one() {
+    let detail = "invalid peer certificate, invalid HTTP version";
+    let server = Server::playing([Step::problem(500, "internal", detail)]).await;
+    let output = Home::new().run("buyer", &server.url(), &["cart"]).await;
+    let text = stderr(&output);
+    assert!(code(&output) == 3 && text.contains(detail) && text.contains("Is the cluster up"), "{text}");
+    assert!(!text.contains("--ca-cert") && !text.contains("try https://"), "{text}");
+}
+
+#[tokio::test]
+#[allow(deprecated, reason = "ring is the only provider in this build")]
+async fn an_untrusted_certificate_and_a_wrong_scheme_get_their_hints() {
+    let signed = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let config = rustls::ServerConfig::builder().with_no_client_auth();
+    let config = config.with_single_cert(vec![signed.cert.into()], signed.signing_key.into()).unwrap();
+    let acceptor = tokio_rustls::TlsAcceptor::from(std::sync::Arc::new(config));
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        while let Ok((tcp, _)) = listener.accept().await {
+            tokio::spawn(acceptor.accept(tcp));
+        }
+    });
+    let home = Home::new();
+    for (scheme, flag, wanted) in [
+        ("https", "--verbose", "give a private CA with --ca-cert"),
+        ("https", "--json", r#""code":"unavailable""#),
+        ("http", "--verbose", "try https://"),
+    ] {
+        let output = home
+            .run("buyer", &format!("{scheme}://{address}"), &["--timeout", TIMEOUT_S, flag, "cart"])
+            .await;
+        assert!(code(&output) == 3 && stderr(&output).contains(wanted), "{}", stderr(&output));
+    }
+}

@@ -222,6 +222,9 @@ async fn bad_client_certificates_are_refused_with_their_cause_and_change_nothing
     let (code, why) = run_in(site.home.path(), "backup stolen.bak --timeout 0s --config frontend.toml");
     assert!(code == 1 && why.contains("has the role frontend") && !site.path("stolen.bak").exists(), "{why}");
 
+    fs::write(site.path("expired.toml"), site.file.to_toml().unwrap().replace("{name}", "expired")).unwrap();
+    site.until_health("--config expired.toml", 2, "TLS fails, so check your certificate");
+
     let audit = site.run("audit");
     assert!(audit.contains("accounts: 0,") && audit.contains("charges: 0,"), "{audit}");
     site.create_account("tls/buyer-1").await.unwrap();

@@ -20,7 +20,7 @@ use super::program::Program;
 use super::servers;
 use super::session_file::{SessionFile, StoredSession};
 use crate::client::KeyWatch;
-use crate::{Client, Error};
+use crate::{Client, Error, Failure};
 
 const SLOW_NOTICE_AFTER: Duration = Duration::from_secs(2);
 
@@ -87,6 +87,17 @@ impl<P: Program> Executor<P> {
 
     /// Runs a command, prints its output, and returns the output as JSON.
     pub fn execute(&self, invocation: Invocation<P::Command>, per_call: &PerCall) -> Result<Value, CliError> {
+        self.run(invocation, per_call).map_err(|error| match error {
+            CliError::Call(error @ Error::Unavailable(Failure { code: None, .. }))
+                if self.client.refused_certificate() =>
+            {
+                CliError::BadCertificate(error)
+            }
+            error => error,
+        })
+    }
+
+    fn run(&self, invocation: Invocation<P::Command>, per_call: &PerCall) -> Result<Value, CliError> {
         let given = per_call.idempotency_key.as_deref();
         // Login needs no session, and a logout without one has reached its goal.
         let needs_session = matches!(invocation, Invocation::Call(_));

@@ -21,6 +21,9 @@ pub(super) const INTERRUPTED: u8 = 130;
 pub(super) enum CliError {
     #[error(transparent)]
     Call(#[from] Error),
+    /// An [`Error::Unavailable`] caused by the server's certificate.
+    #[error(transparent)]
+    BadCertificate(Error),
     /// A problem with the arguments or the environment. The message includes the remedy.
     #[error("{0}")]
     Local(String),
@@ -48,7 +51,7 @@ impl CliError {
             CliError::Call(Error::Unavailable(_) | Error::OutcomeUnknown(_) | Error::BadAnswer(_)) => {
                 UNAVAILABLE
             }
-            CliError::Unfinished(_) => UNAVAILABLE,
+            CliError::BadCertificate(_) | CliError::Unfinished(_) => UNAVAILABLE,
             CliError::NotWritten(_) => NOT_WRITTEN,
             CliError::Interrupted { .. } => INTERRUPTED,
         }
@@ -74,6 +77,7 @@ impl CliError {
             CliError::Call(Error::OutcomeUnknown(_)) | CliError::Unfinished(_) => "outcome_unknown".into(),
             CliError::Call(Error::BadAnswer(_)) => "bad_answer".into(),
             CliError::Call(Error::Configuration(_)) | CliError::Local(_) => "usage".into(),
+            CliError::BadCertificate(_) => "unavailable".into(),
             CliError::BadFile { .. } => "invalid_file".into(),
             CliError::NotLoggedIn => "missing_token".into(),
             CliError::NotWritten(_) => "not_written".into(),

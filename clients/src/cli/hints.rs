@@ -3,7 +3,6 @@
 use super::failure::CliError;
 use super::program::Metadata;
 use crate::Error;
-use crate::error::BAD_CERTIFICATE;
 
 /// How frontends word it. The code is `unavailable` whichever service is down.
 const PAYMENTS_DOWN: &str = "the financial service is unavailable";
@@ -37,7 +36,7 @@ pub(super) fn hint(error: &CliError, metadata: &Metadata) -> Option<String> {
         CliError::Call(Error::Unavailable(failure)) if failure.code.is_some() => {
             Some("Nothing was done. Try again later; `agora status` shows what is down.".to_owned())
         }
-        CliError::Call(Error::Unavailable(failure)) if failure.reason.contains(BAD_CERTIFICATE) => Some(
+        CliError::BadCertificate(_) => Some(
             "Nothing was sent. Check the server's name, and give a private CA with --ca-cert.".to_owned(),
         ),
         CliError::Call(Error::Unavailable(_)) => Some(format!(

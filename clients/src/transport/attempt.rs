@@ -5,8 +5,9 @@ use std::time::Duration;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use tokio::sync::Notify;
 
+use super::cause::{is_bad_certificate, is_not_http};
 use super::request::Request;
-use crate::error::{BAD_CERTIFICATE, Error};
+use crate::error::Error;
 
 const RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -136,12 +137,10 @@ fn unreachable(frontend: &str, error: &reqwest::Error) -> Failed {
     let why = match error {
         error if error.is_connect() && error.is_timeout() => "does not accept the connection in time".into(),
         error if error.is_timeout() => "does not answer in time".into(),
-        error if root_cause(error).contains("invalid HTTP version") => {
-            "does not speak plain HTTP; try https://".into()
-        }
+        error if is_not_http(error) => "does not speak plain HTTP; try https://".into(),
         error => format!("can't be reached: {}", root_cause(error)),
     };
-    let fault = if why.contains(BAD_CERTIFICATE) { Fault::Certificate } else { Fault::Frontend };
+    let fault = if is_bad_certificate(error) { Fault::Certificate } else { Fault::Frontend };
     Failed { reason: format!("{frontend} {why}"), effect, fault }
 }
 

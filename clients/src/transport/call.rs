@@ -106,6 +106,11 @@ impl Transport {
         }
     }
 
+    #[cfg(feature = "cli")]
+    pub fn refused_certificate(&self) -> bool {
+        *self.frontends.last_fault.lock() == Some(Fault::Certificate)
+    }
+
     /// Retries until a final response or the deadline.
     pub async fn call(
         &self,
@@ -318,6 +323,7 @@ impl<'a> Run<'a> {
         tracing::debug!(reason = failed.reason, effect = ?failed.effect, attempt = self.attempts, "an attempt failed");
         self.note_refusal(&failed);
         self.reason = failed.reason;
+        *frontends.last_fault.lock() = Some(failed.fault);
         self.in_doubt += usize::from(failed.effect == Effect::Unknown);
         self.free_retry = false;
         let (now, mut rng) = (Instant::now(), rand::rng());

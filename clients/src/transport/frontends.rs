@@ -10,6 +10,7 @@ use rand::seq::IteratorRandom;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use super::attempt::Fault;
 use super::detector::Detector;
 use crate::error::Error;
 
@@ -23,6 +24,8 @@ const HEDGES_MAX: usize = 8;
 pub(crate) struct Frontends {
     members: Vec<Frontend>,
     pub hedges: Semaphore,
+    /// The fault of the latest failed attempt.
+    pub last_fault: Mutex<Option<Fault>>,
 }
 
 #[derive(Debug)]
@@ -58,7 +61,7 @@ impl Frontends {
         if members.is_empty() {
             return Err(Error::Configuration("no server is given".into()));
         }
-        Ok(Frontends { members, hedges: Semaphore::new(HEDGES_MAX) })
+        Ok(Frontends { members, hedges: Semaphore::new(HEDGES_MAX), last_fault: Mutex::default() })
     }
 
     pub fn len(&self) -> usize {

@@ -12,6 +12,7 @@ mod attempt;
 mod backoff;
 mod budget;
 mod call;
+mod cause;
 mod detector;
 mod frontends;
 mod late;

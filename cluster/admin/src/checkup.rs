@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use agora_net::{Usage, Validity};
 use agora_process::{ClusterFile, Tls};
 use agora_proto::admin::{Era, Inspection, ProbeWriteReply};
-use futures::future::join_all;
+use futures::future::{join, join_all};
 
 use crate::certificates;
 use crate::prober::{Checksums, Prober};
@@ -33,6 +33,8 @@ struct Checked {
     /// A lesser problem, or the reason why a check was skipped.
     error: Option<String>,
     warnings: Vec<String>,
+    /// Its certificate or ours was refused.
+    fails_tls: bool,
 }
 
 impl Checkup {
@@ -50,8 +52,11 @@ impl Checkup {
             let is_node = |process: &ProcessStatus| process.applied.is_some() && admin.error.is_none();
             let all = join_all(status.processes.iter().map(async |process| {
                 let mut checked = Checked::default();
-                if !matches!(process.condition, Condition::Dead | Condition::Paused) {
-                    checked.check_certificate(&prober, file, process).await;
+                if may_answer(process) {
+                    let ((), fails_tls) =
+                        join(checked.check_certificate(&prober, file, process), prober.fails_tls(process))
+                            .await;
+                    checked.fails_tls |= fails_tls;
                 }
                 if is_node(process) && checked.fault.is_none() {
                     checked.check_node(&prober, process).await;
@@ -76,6 +81,20 @@ impl Checkup {
         }
         processes.entry(Tls::ADMIN.into()).or_insert(admin);
         Checkup { processes }
+    }
+
+    /// Checks only which processes gave no status because of TLS.
+    pub async fn tls_only(file: &ClusterFile, status: &ClusterStatus) -> Checkup {
+        let Ok(prober) = Prober::of(file) else { return Checkup::default() };
+        let checks = status.processes.iter().map(|process| async {
+            let fails_tls = may_answer(process) && prober.fails_tls(process).await;
+            (process.name.clone(), Checked { fails_tls, ..Checked::default() })
+        });
+        Checkup { processes: join_all(checks).await.into_iter().collect() }
+    }
+
+    pub(crate) fn fails_tls(&self, process: &ProcessStatus) -> bool {
+        self.processes.get(&process.name).is_some_and(|checked| checked.fails_tls)
     }
 
     /// The result of the test write through this node, if one was tried.
@@ -124,6 +143,7 @@ impl Checked {
         match prober.certificate(process).await {
             Some(Ok(Validity::Invalid(why))) => {
                 self.fault = Some(why);
+                self.fails_tls = true;
                 return;
             }
             Some(Ok(Validity::Expiring(when))) => self.warnings.push(when),
@@ -162,6 +182,10 @@ impl Checked {
         }
         self.inspection = prober.inspect(node.role, &node.host_port()).await.unwrap_or_default();
     }
+}
+
+fn may_answer(process: &ProcessStatus) -> bool {
+    !matches!(process.condition, Condition::Dead | Condition::Paused)
 }
 
 /// From a frontend's metrics: a handshake would need the public name, which the cluster file lacks.

@@ -36,8 +36,8 @@ impl Health {
     /// Evaluates a status and its active checks.
     pub fn of(status: &ClusterStatus, checkup: &Checkup) -> Self {
         let stalls = [Role::Customer, Role::Product].map(|role| stall(status, checkup, role));
-        let databases = [Role::Customer, Role::Product].map(|role| database(status, role));
-        let tiers = [Role::Financial, Role::Seller, Role::Buyer].map(|role| tier(status, role));
+        let databases = [Role::Customer, Role::Product].map(|role| database(status, checkup, role));
+        let tiers = [Role::Financial, Role::Seller, Role::Buyer].map(|role| tier(status, checkup, role));
         let mut found: Vec<_> = stalls.into_iter().chain(databases).chain(tiers).flatten().collect();
         found.extend(checkup.problems().into_iter().map(|problem| (Level::Degraded, problem)));
         found.sort_by_key(|(level, _)| std::cmp::Reverse(*level));
@@ -67,7 +67,7 @@ impl Health {
 }
 
 /// Why a database can't serve, if too few of its voters answer. A voter that the file does not list counts as up.
-pub fn lost_quorum(status: &ClusterStatus, role: Role) -> Option<String> {
+pub fn lost_quorum(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<String> {
     let voters =
         status.furthest(role).and_then(|node| node.voters.as_ref()).filter(|voters| !voters.is_empty());
     let votes = |node: &&ProcessStatus| voters.is_none_or(|voters| voters.contains(&node.name));
@@ -75,7 +75,7 @@ pub fn lost_quorum(status: &ClusterStatus, role: Role) -> Option<String> {
     let down: Vec<_> = status.of_role(role).filter(votes).filter(|node| node.applied.is_none()).collect();
     let (up, needed) = (all.saturating_sub(down.len()), all / 2 + 1);
     (up < needed && all > 0).then(|| {
-        let verb = if down.iter().any(|node| fails_tls(node)) {
+        let verb = if down.iter().any(|node| checkup.fails_tls(node)) {
             "TLS fails, so check your certificate and those of"
         } else if down.iter().any(|node| node.condition == Condition::Paused) {
             "resume or restart"
@@ -91,20 +91,13 @@ pub fn lost_quorum(status: &ClusterStatus, role: Role) -> Option<String> {
 }
 
 /// Whether a frontend runs, and is not ready only because a database is not.
-pub fn waits_for_database(status: &ClusterStatus, process: &ProcessStatus) -> bool {
-    let is_out = |role| matches!(database(status, role), Some((Level::Unavailable, _)));
+pub fn waits_for_database(status: &ClusterStatus, checkup: &Checkup, process: &ProcessStatus) -> bool {
+    let is_out = |role| matches!(database(status, checkup, role), Some((Level::Unavailable, _)));
     matches!(process.role, Role::Buyer | Role::Seller)
         && matches!(process.condition, Condition::Up | Condition::Elsewhere)
         && !process.ready
-        && !fails_tls(process)
+        && !checkup.fails_tls(process)
         && (is_out(Role::Customer) || is_out(Role::Product))
-}
-
-fn fails_tls(process: &ProcessStatus) -> bool {
-    process
-        .not_ready_because
-        .as_ref()
-        .is_some_and(|why| why.contains("certificate") || why.contains("fatal alert"))
 }
 
 /// A group that has a quorum of live nodes, and yet makes no progress.
@@ -112,22 +105,25 @@ fn stall(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level
     let nodes = || status.of_role(role);
     let writes: Vec<_> = nodes().filter_map(|node| checkup.write(&node.name)).collect();
     // Older nodes and those with a bad certificate are not probed, and may be committing.
-    let unknown = nodes().filter(|node| node.ready || fails_tls(node)).count();
+    let unknown = nodes().filter(|node| node.ready || checkup.fails_tls(node)).count();
     let is_stalled = match writes.as_slice() {
         [] => unknown == 0 && nodes().next().is_some(),
         writes => unknown <= nodes().count() / 2 && writes.iter().all(|write| !write.progressed),
     };
-    (is_stalled && lost_quorum(status, role).is_none())
+    (is_stalled && lost_quorum(status, checkup, role).is_none())
         .then(|| (Level::Unavailable, format!("{role} database: commits nothing, although a quorum answers")))
 }
 
-fn database(status: &ClusterStatus, role: Role) -> Option<(Level, String)> {
-    lost_quorum(status, role).map(|why| (Level::Unavailable, why)).or_else(|| tier(status, role))
+fn database(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level, String)> {
+    lost_quorum(status, checkup, role)
+        .map(|why| (Level::Unavailable, why))
+        .or_else(|| tier(status, checkup, role))
 }
 
-fn tier(status: &ClusterStatus, role: Role) -> Option<(Level, String)> {
-    let (healthy, unhealthy): (Vec<_>, Vec<_>) =
-        status.of_role(role).partition(|process| process.ready || waits_for_database(status, process));
+fn tier(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level, String)> {
+    let (healthy, unhealthy): (Vec<_>, Vec<_>) = status
+        .of_role(role)
+        .partition(|process| process.ready || waits_for_database(status, checkup, process));
     let what = match role {
         Role::Customer | Role::Product => "database",
         Role::Buyer | Role::Seller => "frontends",
@@ -152,4 +148,18 @@ fn tier(status: &ClusterStatus, role: Role) -> Option<(Level, String)> {
 
 fn names(processes: &[&ProcessStatus]) -> String {
     processes.iter().map(|process| process.name.as_str()).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reason_that_mentions_tls_is_not_a_tls_failure() {
+        let mut node = ProcessStatus::new("product-1", Role::Product, "127.0.0.1:1".parse().unwrap());
+        node.not_ready_because = Some("can't resolve certificate.example: fatal alert".into());
+        let status = ClusterStatus { cluster: "test".into(), data: "data".into(), processes: vec![node] };
+        let why = lost_quorum(&status, &Checkup::default(), Role::Product).unwrap();
+        assert!(why.ends_with("restart at least 1 of product-1"), "{why}");
+    }
 }

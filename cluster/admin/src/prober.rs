@@ -184,6 +184,28 @@ impl Prober {
         }
     }
 
+    /// Whether a process gave no status because either side refuses the other's certificate. It calls again,
+    /// since a status carries its error only as text.
+    pub(crate) async fn fails_tls(&self, process: &ProcessStatus) -> bool {
+        if self.access.credentials().is_none() || process.ready || process.applied.is_some() {
+            return false;
+        }
+        let (role, address) = (process.role, &process.host_port());
+        if !matches!(role, Role::Customer | Role::Product) {
+            return self
+                .get(role, address, "healthz")
+                .await
+                .is_err_and(|error| agora_net::is_tls_refusal(&error));
+        }
+        let Ok(mut client) = self.node(role, address) else { return false };
+        match tokio::time::timeout(PROBE_TIMEOUT, client.status(StatusRequest::default())).await {
+            Ok(Err(status)) => {
+                status.code() == tonic::Code::PermissionDenied || agora_net::is_tls_refusal(&status)
+            }
+            _ => false,
+        }
+    }
+
     /// The certificate that a process presents to a new connection, if TLS is on.
     pub(crate) async fn certificate(&self, process: &ProcessStatus) -> Option<Result<Validity, String>> {
         let inspecting = self.access.credentials()?.inspect(process.role.into(), process.host_port());

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use agora_admin::{ClusterStatus, lost_quorum, out};
+use agora_admin::{Checkup, ClusterStatus, lost_quorum, out};
 use agora_launcher::Cluster;
 use agora_process::Role;
 
@@ -19,7 +19,7 @@ pub(super) async fn follow(cluster: &Cluster, mut status: ClusterStatus) {
     let mut last = BTreeMap::new();
     loop {
         for role in [Role::Customer, Role::Product] {
-            let Some(now) = state(&status, role) else { continue };
+            let Some(now) = state(cluster, &status, role).await else { continue };
             match (last.insert(role, now.clone()), &now) {
                 (Some(before), _) if before == now => {}
                 (None, Ok(_)) => {}
@@ -34,9 +34,10 @@ pub(super) async fn follow(cluster: &Cluster, mut status: ClusterStatus) {
 }
 
 /// The group's leader or roster, or `Err` without a quorum. `None` during an election.
-fn state(status: &ClusterStatus, role: Role) -> Option<Result<String, String>> {
-    if let Some(lost) = lost_quorum(status, role) {
-        return Some(Err(lost));
+async fn state(cluster: &Cluster, status: &ClusterStatus, role: Role) -> Option<Result<String, String>> {
+    if lost_quorum(status, &Checkup::default(), role).is_some() {
+        // The remedy depends on whether TLS is the cause.
+        return lost_quorum(status, &Checkup::tls_only(&cluster.file(), status).await, role).map(Err);
     }
     let ready = status.processes.iter().filter(|node| node.role == role && node.ready);
     let node = ready.max_by_key(|node| node.epoch_or_term())?;

@@ -39,6 +39,6 @@ async fn check(args: &DataArgs) -> anyhow::Result<Health> {
         (status, checkup) = examine(&source).await?;
     }
     let mut health = Health::of(&status, &checkup);
-    health.problems.extend(super::table::reasons(&status));
+    health.problems.extend(super::table::reasons(&status, &checkup));
     Ok(health)
 }

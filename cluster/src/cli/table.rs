@@ -18,15 +18,16 @@ pub(super) fn table(status: &ClusterStatus, checkup: &Checkup) -> String {
             node.outside_because.as_ref().filter(|_| node.not_ready_because.is_none())?
         ))
     });
-    let remarks = reasons(status).into_iter().chain(outside);
+    let remarks = reasons(status, checkup).into_iter().chain(outside);
     remarks.fold(table.trim_fmt(), |text, remark| text + "\n" + &out::wrap(&remark))
 }
 
 /// Why processes are not ready, except for frontends that wait for a database.
-pub(super) fn reasons(status: &ClusterStatus) -> Vec<String> {
+pub(super) fn reasons(status: &ClusterStatus, checkup: &Checkup) -> Vec<String> {
     grouped(status, |process| {
         let why = process.not_ready_because.as_ref()?;
-        let is_obvious = process.condition == Condition::Paused || waits_for_database(status, process);
+        let is_obvious =
+            process.condition == Condition::Paused || waits_for_database(status, checkup, process);
         (!is_obvious).then(|| format!("{}, {why}", process.condition))
     })
 }
@@ -57,7 +58,7 @@ fn without(status: &ClusterStatus, checkup: &Checkup, omitted: Option<&str>) -> 
 fn row(status: &ClusterStatus, checkup: &Checkup, process: &ProcessStatus) -> [String; 8] {
     let number = |value: Option<u64>| value.map(|value| value.to_string()).unwrap_or_default();
     let state = match process.condition {
-        _ if waits_for_database(status, process) => "waiting".to_owned(),
+        _ if waits_for_database(status, checkup, process) => "waiting".to_owned(),
         Condition::Up if !process.ready => "unready".to_owned(),
         Condition::Up | Condition::Elsewhere if checkup.has_broken_link(&process.name) => {
             "degraded".to_owned()

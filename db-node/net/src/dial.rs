@@ -12,6 +12,7 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{self, Channel, Endpoint, Uri};
 use tower::util::BoxService;
 
+use crate::refusal::HandshakeError;
 use crate::verifier::Verifier;
 use crate::{CertRole, Credentials, HostPort, READ_BUFFER_BYTES, Stream};
 
@@ -74,8 +75,7 @@ impl Dialer {
         let config = std::sync::Arc::new(verifier.config(b"h2").map_err(io::Error::other)?);
         let name = ServerName::try_from(address.host()).map_err(io::Error::other)?;
         let tcp = BufReader::with_capacity(READ_BUFFER_BYTES, tcp);
-        let failed =
-            |error: io::Error| io::Error::new(error.kind(), format!("TLS handshake failed: {error}"));
+        let failed = |error: io::Error| io::Error::new(error.kind(), HandshakeError(error));
         let mut tls = TlsConnector::from(config).connect(name, tcp).await.map_err(failed)?;
         // In TLS 1.3 the server verifies our certificate after our side of the handshake. Wait for its HTTP/2
         // settings or its alert, which hyper would reduce to "connection closed".

@@ -12,6 +12,7 @@ mod hedge;
 mod host_port;
 mod inspect;
 mod pacing;
+mod refusal;
 mod requirements;
 mod resolve;
 mod verifier;
@@ -25,6 +26,7 @@ pub use credentials::{Credentials, PemFiles, TlsError};
 pub use dial::Dialer;
 pub use hedge::{HANDSHAKE_TIMEOUT, hedged};
 pub use host_port::{AddressError, HostPort};
+pub use refusal::is_tls_refusal;
 pub use requirements::{Usage, Validity};
 
 /// A connection, with or without TLS.
