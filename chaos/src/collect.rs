@@ -242,9 +242,9 @@ mod tests {
 
     #[test]
     fn positions_cover_every_node() {
-        let node = |(name, told): (&str, Option<(u64, &str)>)| {
+        let node = |(name, reported): (&str, Option<(u64, &str)>)| {
             let mut node = ProcessStatus::new(name, Role::Product, ([127, 0, 0, 1], 1).into());
-            (node.applied, node.checksum) = told.map(|(at, sum)| (at, sum.to_owned())).unzip();
+            (node.applied, node.checksum) = reported.map(|(at, sum)| (at, sum.to_owned())).unzip();
             node
         };
         let processes = [("a", Some((8, "x"))), ("b", Some((8, "y"))), ("c", Some((8, "x"))), ("d", None)];

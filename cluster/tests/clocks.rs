@@ -14,7 +14,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tokio::time::sleep;
 
-use crate::common::{Launcher, PATIENCE, done, small_cluster_of, until, until_replicas_agree, write};
+use crate::common::{Launcher, TIMEOUT, done, small_cluster_of, until, until_replicas_agree, write};
 use crate::market::{card, lamp, log_in, now_ms, set_clocks, sign_up, until_version};
 
 const DAY_MS: i64 = 86_400_000;
@@ -22,7 +22,7 @@ const DAY_MS: i64 = 86_400_000;
 async fn execute<S: Schema>(nodes: &[Endpoint], command: S::Command) -> S::Response {
     let nodes = nodes.iter().map(|node| (node.name.clone(), node.address)).collect();
     let database = Database::<S>::connect(nodes, Options::default());
-    let response = database.execute(&command, Instant::now() + PATIENCE).await.unwrap();
+    let response = database.execute(&command, Instant::now() + TIMEOUT).await.unwrap();
     assert_eq!(S::refusal(&response), None);
     response
 }
@@ -96,7 +96,7 @@ async fn log_time_follows_elapsed_time_across_clock_steps() {
     let _launcher = Launcher::up(&config);
     let (began, first_hold_ms) = (Instant::now(), abandon_purchase(&file, last).await);
     while buyer.item(last).await.unwrap().quantity == 0 {
-        assert!(began.elapsed() < PATIENCE, "the abandoned purchase still holds the last unit");
+        assert!(began.elapsed() < TIMEOUT, "the abandoned purchase still holds the last unit");
         sleep(Duration::from_millis(500)).await;
     }
     assert!(began.elapsed() > Duration::from_secs(15), "the purchase's lease was cut short");
@@ -109,7 +109,7 @@ async fn log_time_follows_elapsed_time_across_clock_steps() {
     for (purchase, ahead_ms) in [(2, 3 * DAY_MS), (3, -3 * DAY_MS)] {
         set_clocks(&file, ahead_ms);
         while (date_error_ms(&buyer, plenty).await - ahead_ms).abs() > 15_000 {
-            assert!(began.elapsed() < 2 * PATIENCE, "dates do not follow the clocks");
+            assert!(began.elapsed() < 2 * TIMEOUT, "dates do not follow the clocks");
             sleep(Duration::from_millis(200)).await;
         }
         let elapsed_ms = reserve(&file, purchase, plenty).await - first_hold_ms;

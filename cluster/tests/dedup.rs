@@ -11,7 +11,7 @@ use agora_proto::system::Sequence;
 use futures::{StreamExt, stream};
 use serde_json::json;
 
-use crate::common::{Launcher, PATIENCE, done, ready, restart, small_cluster, write};
+use crate::common::{Launcher, TIMEOUT, done, ready, restart, small_cluster, write};
 use crate::market::{card, lamp, sign_up, until_version};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -109,7 +109,7 @@ async fn only_the_user_who_fills_the_table_gets_429() {
         let body = command::Body::RemoveItem(RemoveItem { seller_id: 1, item: "9-9".parse().ok() });
         let idempotency = Some(Idempotency::new("test", &key.to_be_bytes(), &[]));
         let response =
-            database.execute(&Command { idempotency, body: Some(body) }, Instant::now() + PATIENCE).await;
+            database.execute(&Command { idempotency, body: Some(body) }, Instant::now() + TIMEOUT).await;
         Product::refusal(&response.unwrap()).unwrap().code()
     };
     let codes: Vec<_> = stream::iter(0..12_000).map(&remove_nothing).buffered(256).collect().await;

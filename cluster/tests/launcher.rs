@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::common::{
-    Launcher, PATIENCE, PROGRAM, alive, cluster, done, gone_within, ready, refused, replace, restart,
+    Launcher, PROGRAM, TIMEOUT, alive, cluster, done, gone_within, ready, refused, replace, restart,
     small_cluster, small_cluster_of, small_cluster_with, status_of, text, until, until_frozen,
     until_replicas_agree, write,
 };
@@ -176,7 +176,7 @@ fn killing_the_launcher_ends_even_frozen_children() {
     until_frozen(status_of("customer-1", &data)["pid"].as_u64().unwrap() as u32);
     launcher.signal(Signal::SIGKILL);
     launcher.ended();
-    assert!(gone_within(&pids, PATIENCE), "still alive: {:?}", alive(&pids));
+    assert!(gone_within(&pids, TIMEOUT), "still alive: {:?}", alive(&pids));
 }
 
 #[test]
@@ -302,14 +302,14 @@ async fn the_library_controls_processes_and_kills_them_on_drop() {
     let directory = tempfile::tempdir().unwrap();
     let mut options = StartOptions::from_file(small_cluster(directory.path()));
     options.program = Some(PROGRAM.into());
-    options.ready_within = PATIENCE;
+    options.ready_within = TIMEOUT;
     let cluster = Cluster::start(options).await.unwrap();
     let pid = |name: &str| cluster.watch(name).unwrap().borrow().pid();
     let first = pid("customer-1").unwrap();
     assert_eq!(cluster.kill("customer-sequencer").await.unwrap(), "customer-1");
     assert!(matches!(*cluster.watch("customer-1").unwrap().borrow(), Life::Down { .. }));
     cluster.restart("customer-1").await.unwrap();
-    cluster.wait_ready_of(&["customer-1"], PATIENCE).await.unwrap();
+    cluster.wait_ready_of(&["customer-1"], TIMEOUT).await.unwrap();
     assert_ne!(pid("customer-1").unwrap(), first);
     cluster.terminate("buyer-1").await.unwrap();
     let status = cluster.status(agora_cluster::Checksums::Skip).await;
@@ -321,7 +321,7 @@ async fn the_library_controls_processes_and_kills_them_on_drop() {
     let pids: Vec<u32> = status.processes.iter().filter_map(|process| process.pid).collect();
     assert_eq!(alive(&pids).len(), 4);
     drop(cluster);
-    let gone = tokio::task::spawn_blocking(move || gone_within(&pids, PATIENCE)).await.unwrap();
+    let gone = tokio::task::spawn_blocking(move || gone_within(&pids, TIMEOUT)).await.unwrap();
     assert!(gone, "a dropped cluster lives on");
 }
 
@@ -343,7 +343,7 @@ async fn a_rolling_restart_does_not_abort_startup() {
             cluster.restart(node).await.unwrap();
         }
     };
-    let (missing, ()) = tokio::join!(cluster.wait_serving(PATIENCE, PATIENCE), restarts);
+    let (missing, ()) = tokio::join!(cluster.wait_serving(TIMEOUT, TIMEOUT), restarts);
     let missing = missing.unwrap();
     assert!(missing.iter().all(|why| why.to_string().starts_with("product-3")), "{missing:?}");
     cluster.stop().await;
@@ -354,7 +354,7 @@ async fn an_alias_resumes_or_restarts_the_process_that_it_stopped() {
     let directory = tempfile::tempdir().unwrap();
     let mut options = StartOptions::from_file(small_cluster_of(1, 3, directory.path()));
     options.program = Some(PROGRAM.into());
-    options.ready_within = PATIENCE;
+    options.ready_within = TIMEOUT;
     let cluster = Cluster::start(options).await.unwrap();
     let another_leads = async |than: &str| {
         while !matches!(cluster.resolve("product-leader").await, Ok(leader) if leader != than) {
@@ -372,7 +372,7 @@ async fn an_alias_resumes_or_restarts_the_process_that_it_stopped() {
     assert_eq!(cluster.restart("product-leader").await.unwrap(), killed);
     // With all nodes up, the alias means the current leader. Retry if it changes between the two calls.
     for attempt in 1.. {
-        cluster.wait_ready(PATIENCE).await.unwrap();
+        cluster.wait_ready(TIMEOUT).await.unwrap();
         let leader = cluster.resolve("product-leader").await.unwrap();
         let restarted = cluster.restart("product-leader").await.unwrap();
         if restarted == leader {

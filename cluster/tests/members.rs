@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::common::{
-    Launcher, PATIENCE, cluster, done, processes, ready, refused, remove, replace, restart, small_cluster_of,
+    Launcher, TIMEOUT, cluster, done, processes, ready, refused, remove, replace, restart, small_cluster_of,
     status_of, text, until, until_replicas_agree, write,
 };
 use agora_clients::model::{Condition, NewAccount, NewItem, Page};
@@ -77,7 +77,7 @@ impl Load {
         let before = self.acknowledged.load(Ordering::Relaxed);
         let begun = Instant::now();
         while self.acknowledged.load(Ordering::Relaxed) < before + 2 {
-            assert!(begun.elapsed() < PATIENCE, "writes have stalled");
+            assert!(begun.elapsed() < TIMEOUT, "writes have stalled");
             assert!(!self.thread.is_finished(), "the load has ended with an error");
             std::thread::sleep(Duration::from_millis(5));
         }

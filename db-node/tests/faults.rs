@@ -132,7 +132,7 @@ async fn a_coordinator_that_is_killed_in_the_middle_of_an_epoch_change_is_replac
             if let Some(found) = news {
                 break found;
             }
-            assert!(Instant::now() < until, "nobody prepares an epoch without {first}");
+            assert!(Instant::now() < until, "no node prepares an epoch without {first}");
             tokio::time::sleep(Duration::from_millis(1)).await;
         };
         nodes.kill(&coordinator);

@@ -495,7 +495,7 @@ async fn disks_may_be_slow_or_stall() {
         let started = Instant::now();
         let id = register_item(&writers.database, &format!("{count} {by:?}")).await.id.unwrap();
         writers.acknowledged.lock().push(id);
-        assert!(count < NODES || started.elapsed() >= by, "the disks are not slow, or nobody waits for them");
+        assert!(count < NODES || started.elapsed() >= by, "the disks are not slow, or writes skip the fsync");
         writers.wait_for_progress().await;
         writers.wait_for_progress().await;
         slowed.iter().for_each(|name| nodes.slow_down_disk(name, Duration::ZERO));

@@ -148,8 +148,8 @@ impl Injector {
             // A patient step waits for earlier victims to recover.
             let deadline = Instant::now() + if step.patient { self.ready_within } else { Duration::ZERO };
             let mut names = self.choose(step).await;
-            let go_on = || !stop.is_cancelled() && !enough.is_cancelled();
-            while names.is_empty() && Instant::now() < deadline && go_on() {
+            let is_running = || !stop.is_cancelled() && !enough.is_cancelled();
+            while names.is_empty() && Instant::now() < deadline && is_running() {
                 sleep(SEARCH_PAUSE).await;
                 names = self.choose(step).await;
             }

@@ -25,10 +25,10 @@ mod tests {
 
     #[test]
     fn fails_only_if_no_host_resolves() {
-        let nobody = "nobody.invalid:8201".to_owned();
-        let error = look_up(std::slice::from_ref(&nobody)).unwrap_err();
+        let unknown = "nobody.invalid:8201".to_owned();
+        let error = look_up(std::slice::from_ref(&unknown)).unwrap_err();
         assert!(error.exit_code() == 2 && error.to_string().contains("nobody.invalid"), "{error}");
-        look_up(&[nobody, "http://127.0.0.1:8201".into()]).unwrap();
+        look_up(&[unknown, "http://127.0.0.1:8201".into()]).unwrap();
         look_up(&["[::1]:8201".into()]).unwrap();
     }
 }

@@ -97,7 +97,7 @@ impl Probe {
             self.eras = eras;
         }
         self.failures = if response.is_ok() { 0 } else { self.failures.saturating_add(1) };
-        // Responses are collected a tick late, so a short round trip can't be told from none.
+        // Responses are collected a tick late, so a short round trip looks the same as none.
         self.round_trip = Some(sent.elapsed()).filter(|took| *took >= SLOW_AFTER).unwrap_or_default();
         self.is_starting &= response.is_err();
         (self.response, self.in_flight) = (Some(response), None);

@@ -184,7 +184,7 @@ impl Cluster {
         Ok(process.spec.name.clone())
     }
 
-    /// Starts an exited process, unless it has been restarted or told to stop since.
+    /// Starts an exited process, unless it has been restarted or stopped since.
     pub(crate) async fn restart_failed(&self, name: &str) -> Result<(), ClusterError> {
         let _start_guard = self.inner.setting_aside.lock().await;
         let process = self.named(name)?;

@@ -42,7 +42,7 @@ impl Books {
     }
 
     pub fn item(&mut self, id: ItemId) -> anyhow::Result<&mut Expected> {
-        self.items.get_mut(&id).ok_or_else(|| anyhow::anyhow!("nobody listed {id}"))
+        self.items.get_mut(&id).ok_or_else(|| anyhow::anyhow!("{id} was never listed"))
     }
 
     pub fn units_listed(&self) -> u64 {

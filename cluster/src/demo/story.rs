@@ -267,7 +267,7 @@ impl<'a> Story<'a> {
                 (Ok(bought), Err(lost)) => (bob.name, bought, lost),
                 (Err(lost), Ok(bought)) => (cleo.name, bought, lost),
                 (Ok(_), Ok(_)) => bail!("both got it: it was sold twice"),
-                (Err(bob), Err(cleo)) => bail!("nobody got it: Bob: {bob}; Cleo: {cleo}"),
+                (Err(bob), Err(cleo)) => bail!("both purchases failed: Bob: {bob}; Cleo: {cleo}"),
             };
             ensure!(
                 loser.code() == Some("insufficient_stock"),

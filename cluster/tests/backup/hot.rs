@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::common::{
-    PATIENCE, PROGRAM, cluster, refused, replace, restart, text, until, until_replicas_agree,
+    PROGRAM, TIMEOUT, cluster, refused, replace, restart, text, until, until_replicas_agree,
 };
 use crate::market::{card, lamp, sign_up};
 use crate::tool::Tool;
@@ -195,7 +195,7 @@ async fn a_backup_starts_over_when_its_source_dies_during_the_transfer() {
             restart("product-1", &file.data);
         }
     };
-    let size = agora_cluster::backup::backup(&file, &path, PATIENCE, &progress).await.unwrap();
+    let size = agora_cluster::backup::backup(&file, &path, TIMEOUT, &progress).await.unwrap();
     assert_eq!((transfers.into_inner(), size), (2, path.metadata().unwrap().len()));
     assert_eq!(Books::read(&mut Archive::open(&path).unwrap()).unwrap().audit().items, 1);
 }

@@ -14,7 +14,7 @@ use serde_json::Value;
 /// The program under test.
 pub const PROGRAM: &str = env!("CARGO_BIN_EXE_cluster");
 /// Generous: the machine may be busy.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// By default a launcher settles for a majority after 30 s.
 const READY_WITHIN: [&str; 2] = ["--ready-within", "2m"];
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -98,7 +98,7 @@ impl Launcher {
     pub fn crash(&mut self) {
         self.signal(Signal::SIGKILL);
         self.ended();
-        assert!(gone_within(&self.pids(), PATIENCE), "still alive: {:?}", alive(&self.pids()));
+        assert!(gone_within(&self.pids(), TIMEOUT), "still alive: {:?}", alive(&self.pids()));
     }
 
     /// Waits for its exit code.
@@ -138,7 +138,7 @@ pub fn refused(args: &[&str], data: &Path) -> String {
 }
 
 pub fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !condition() {
         assert!(Instant::now() < deadline, "timed out waiting until: {what}");
         std::thread::sleep(POLL_INTERVAL);
@@ -159,7 +159,7 @@ pub fn status_of(name: &str, data: &Path) -> Value {
 
 /// Waits until a process is ready, which after a machine stall it may briefly not be. Returns its status.
 pub fn ready(name: &str, data: &Path) -> Value {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let status = status_of(name, data);
         if status["ready"] == true {
@@ -235,8 +235,8 @@ pub fn until_frozen(pid: u32) {
 }
 
 /// Whether all processes exit in time.
-pub fn gone_within(pids: &[u32], patience: Duration) -> bool {
-    let deadline = Instant::now() + patience;
+pub fn gone_within(pids: &[u32], timeout: Duration) -> bool {
+    let deadline = Instant::now() + timeout;
     while !alive(pids).is_empty() {
         if Instant::now() > deadline {
             return false;

@@ -1,6 +1,6 @@
 //! A node's estimate of log time, which follows elapsed time whatever the wall clocks do.
 //!
-//! The time of an applied entry, plus the monotonic time since, is a lower bound: log time goes on when
+//! The time of an applied entry, plus the monotonic time since, is a lower bound: log time advances when
 //! clocks are set back. Once an entry is known to have been fresh the bound is tight, and a step forward is
 //! ignored too. Until then only the wall clock can tell how long the group was down.
 

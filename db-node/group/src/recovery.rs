@@ -1,7 +1,7 @@
 //! Bootstraps a new group whose members all start with one state: that of a surviving member (`recover` in `broadcast` and `raft`), or
 //! that of a backup (`bootstrap`). Members of the old group are rejected, and its ids are not reused.
 //!
-//! Recovery applies the survivor's whole log, also entries not known to be committed: no client was told that they failed.
+//! Recovery applies the survivor's whole log, even entries not known to be committed: none was reported as failed.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -183,9 +183,9 @@ fn an_early_load_error_does_not_deadlock_the_reader() {
         foreign.put(&[&[77], &n.to_be_bytes()[..]].concat(), b"1").unwrap();
     }
     foreign.install(b"p1").unwrap();
-    let (tell, told) = std::sync::mpsc::channel();
-    std::thread::spawn(move || tell.send(Replica::open(MachineKind::of::<Counters>(), store).map(drop)));
-    let opened = told.recv_timeout(Duration::from_secs(60)).unwrap();
+    let (sender, receiver) = std::sync::mpsc::channel();
+    std::thread::spawn(move || sender.send(Replica::open(MachineKind::of::<Counters>(), store).map(drop)));
+    let opened = receiver.recv_timeout(Duration::from_secs(60)).unwrap();
     assert!(matches!(opened, Err(ReplicaError::Corrupt(_))), "{opened:?}");
 }
 

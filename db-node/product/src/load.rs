@@ -24,7 +24,7 @@ pub fn load(records: impl Iterator<Item = Record>) -> Result<ProductDb, CorruptR
     for record in records {
         match record.table()? {
             table::ANSWERS => answers.load(&record)?,
-            table::AMENDMENTS => db.items.load_amendment(&record)?,
+            table::ITEM_DELTAS => db.items.load_amendment(&record)?,
             table if System::owns(table) => db.system.load(&record)?,
             _ => return Err(record.corrupt("expected a deduplication entry or a delta")),
         }

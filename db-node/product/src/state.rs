@@ -28,7 +28,7 @@ pub mod table {
     pub const RESERVATIONS: TableId = TableId(6);
     pub const ANSWERS: TableId = TableId(7);
     /// Item deltas. They occur only in a store, never in a snapshot.
-    pub const AMENDMENTS: TableId = TableId(8);
+    pub const ITEM_DELTAS: TableId = TableId(8);
 }
 
 /// The product database.
@@ -75,7 +75,7 @@ impl ProductDb {
             system: System::default(),
             books: Table::new(table::BOOKS),
             categories: Table::new(table::CATEGORIES),
-            items: DenseTable::new(table::ITEMS, table::AMENDMENTS),
+            items: DenseTable::new(table::ITEMS, table::ITEM_DELTAS),
             sellers: Table::new(table::SELLERS),
             votes: Table::new(table::VOTES),
             reservations: Table::new(table::RESERVATIONS),

@@ -10,7 +10,7 @@ use crate::{Messages, Promise};
 /// How often the file is read.
 const READ_EVERY: Duration = Duration::from_millis(50);
 
-static BREACH: LazyLock<String> = LazyLock::new(|| std::env::var("AGORA_SABOTAGE").unwrap_or_default());
+static INJECTED_BUG: LazyLock<String> = LazyLock::new(|| std::env::var("AGORA_SABOTAGE").unwrap_or_default());
 static FILES: LazyLock<Vec<PathBuf>> = LazyLock::new(files);
 static MACHINE: Mutex<Option<(Instant, Machine)>> = Mutex::new(None);
 
@@ -30,11 +30,11 @@ pub(crate) struct Machine {
 }
 
 pub(crate) fn breaks(promise: Promise) -> bool {
-    *BREACH == promise.breach()
+    *INJECTED_BUG == promise.breach()
 }
 
 pub(crate) fn fakes_fsync() -> bool {
-    *BREACH == "fake-fsync"
+    *INJECTED_BUG == "fake-fsync"
 }
 
 /// The candidate paths of the fault file.

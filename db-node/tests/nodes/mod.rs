@@ -203,7 +203,7 @@ impl Nodes {
             if Instant::now() >= until {
                 child.kill().unwrap();
                 child.wait().unwrap();
-                panic!("{name} does not end; it says:\n{}", self.log(name));
+                panic!("{name} does not exit; its log:\n{}", self.log(name));
             }
             std::thread::sleep(Duration::from_millis(5));
         }

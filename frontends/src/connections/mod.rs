@@ -409,8 +409,9 @@ mod tests {
     async fn only_http_1_with_a_bounded_head_is_served() {
         let (connections, address) = listen(2, 60_000 * MS, 60_000 * MS).await;
         let stop = CancellationToken::new();
-        let (told, router) = (stop.clone(), axum::Router::new().fallback(async || "served"));
-        let server = tokio::spawn(async move { connections.serve(HttpService::new(router), &told).await });
+        let (shutdown, router) = (stop.clone(), axum::Router::new().fallback(async || "served"));
+        let server =
+            tokio::spawn(async move { connections.serve(HttpService::new(router), &shutdown).await });
         let asks = |header: usize| {
             format!("GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\nA: {}\r\n\r\n", "a".repeat(header))
         };

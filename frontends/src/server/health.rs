@@ -38,8 +38,8 @@ async fn check_databases(app: &App) -> Result<(), Problem> {
     let deadline = Instant::now() + PROBE_TIMEOUT;
     // Overload does not make a database unready.
     let databases = app.databases.patient();
-    let nobody = GetAccount { role: Role::Seller.into(), user_id: 0 };
-    let customer = databases.query_customer(deadline, customer::query::Body::GetAccount(nobody));
+    let probe = GetAccount { role: Role::Seller.into(), user_id: 0 };
+    let customer = databases.query_customer(deadline, customer::query::Body::GetAccount(probe));
     let nothing = GetSellerRating { seller_id: 0 };
     let product = databases.query_product(deadline, product::query::Body::GetSellerRating(nothing));
     let (customer, product) = tokio::join!(customer, product);

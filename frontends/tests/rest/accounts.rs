@@ -64,9 +64,9 @@ async fn a_change_whose_body_comes_after_the_logout_is_refused() {
     );
     let mut stream = TcpStream::connect(cluster.file.seller[0].address).unwrap();
     stream.write_all(head.as_bytes()).unwrap();
-    let mut go_on = [0; 25];
-    stream.read_exact(&mut go_on).unwrap();
-    assert_eq!(&go_on, b"HTTP/1.1 100 Continue\r\n\r\n");
+    let mut interim = [0; 25];
+    stream.read_exact(&mut interim).unwrap();
+    assert_eq!(&interim, b"HTTP/1.1 100 Continue\r\n\r\n");
     seller.api.delete("/session").await.ok(204);
     stream.write_all(body.as_bytes()).unwrap();
     let mut answer = String::new();

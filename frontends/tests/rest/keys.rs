@@ -36,7 +36,7 @@ impl TestUser {
             "buy" => api.call("POST", "/purchases").json(card()),
             "vote" => api.call("PUT", &format!("/items/{}/feedback", self.item)).json(json!({"vote": "up"})),
             "offer" => api.call("POST", "/items").json(lamp(category())),
-            other => panic!("nobody can {other}"),
+            other => panic!("unknown call: {other}"),
         }
     }
 }

@@ -65,9 +65,9 @@ async fn a_full_frontend_returns_503() {
     let head = "POST /v1/buyers HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 100\r\n\
                 Expect: 100-continue\r\n\r\n";
     slow.write_all(head.as_bytes()).unwrap();
-    let mut told = [0; CONTINUE.len()];
-    slow.read_exact(&mut told).unwrap();
-    assert_eq!(told.as_slice(), CONTINUE);
+    let mut interim = [0; CONTINUE.len()];
+    slow.read_exact(&mut interim).unwrap();
+    assert_eq!(interim.as_slice(), CONTINUE);
     let api = Api::new(&cluster.buyers[0]);
     api.get("/nothing").await.problem(503, "unavailable");
     assert_eq!(text(&cluster.buyers[0], "/healthz").await.0, 200, "probes are exempt");

@@ -40,7 +40,7 @@ static class DotNetClient {
         string authorization;
         bool approved = Service.AuthorizePayment(transaction, "Ada <Lovelace> & Söhne", "4111111111111111", "07/2031", "123",
             cents, out authorization);
-        Check(approved == (authorization != ""), "an authorization's id says something else than the decision");
+        Check(approved == (authorization != ""), "an authorization's id contradicts the decision");
         return authorization;
     }
 

@@ -45,7 +45,7 @@ public class JaxWsClient {
         Holder<String> authorization = new Holder<>();
         PORT.authorizePayment(transaction, "Ada <Lovelace> & Söhne", "4111111111111111", "07/2031", "123",
             BigInteger.valueOf(cents), approved, authorization);
-        check(approved.value != authorization.value.isEmpty(), "an authorization's id says something else than the decision");
+        check(approved.value != authorization.value.isEmpty(), "an authorization's id contradicts the decision");
         return authorization.value;
     }
 

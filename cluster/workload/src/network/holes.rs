@@ -1,4 +1,4 @@
-//! Black holes: rules that pick single connections of a link to stall, while the others go on.
+//! Black holes: rules that pick single connections of a link to stall, while the others keep working.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,4 +1,4 @@
-//! The TCP proxy of one link. Each direction is a delay line: reading goes on while earlier bytes wait, so a
+//! The TCP proxy of one link. Each direction is a delay line: reading continues while earlier bytes wait, so a
 //! delay adds latency without limiting bandwidth.
 
 use std::io;

@@ -68,9 +68,9 @@ pub struct Group {
 
 type Table<K, V> = RwLock<HashMap<K, V>>;
 
-/// The recipient's index, or `TO_NOBODY` for a pre-vote, and the interned message.
+/// The recipient's index, or `NO_RECIPIENT` for a pre-vote, and the interned message.
 type Packet = (u8, u32);
-const TO_NOBODY: u8 = u8::MAX;
+const NO_RECIPIENT: u8 = u8::MAX;
 
 /// The interned result of a step.
 struct Step {
@@ -154,7 +154,7 @@ impl Group {
     }
 
     fn packet(&self, sent: Sent) -> Packet {
-        let to = sent.to.map_or(TO_NOBODY, |to| u8::try_from(to.0).unwrap());
+        let to = sent.to.map_or(NO_RECIPIENT, |to| u8::try_from(to.0).unwrap());
         (to, self.messages.id(sent))
     }
 
@@ -384,7 +384,7 @@ impl Model for Group {
             self.own_actions(state, who, actions);
         }
         for &(to, message) in self.networks.get(state.network).iter() {
-            if to != TO_NOBODY {
+            if to != NO_RECIPIENT {
                 let who = MemberId(u16::from(to));
                 actions.push(Action { who, event: Event::Receive { message } });
             } else if state.spent.epochs < self.bounds.epochs {

@@ -196,7 +196,7 @@ fn an_answer_comes_late(broken: Option<Rule>) {
 }
 
 /// m0's `Prepare` is lost, and the others continue in the old epoch.
-fn nobody_promises(broken: Option<Rule>) {
+fn no_peer_promises(broken: Option<Rule>) {
     let [m0, m1, m2] = [0, 1, 2].map(MemberId);
     let mut world = group(3, broken);
     world.network.loses = Some(Box::new(move |from, to, body| match body {
@@ -269,7 +269,7 @@ fn two_voters_are_replaced(broken: Option<Rule>) {
     world.run_for(ms(3000));
     let roster = world.node(m0).member.as_ref().unwrap().status().roster;
     assert_eq!(roster.iter().map(|entry| entry.member).collect::<Vec<_>>(), [m0]);
-    // Otherwise m0 removes nobody until it hears a quorum, and safety must not rest on that.
+    // Otherwise m0 removes no voter until it hears a quorum, and safety must not rest on that.
     let hasty = agora_broadcast::Timing { join_delay: Duration::ZERO, ..Default::default() };
     world.node_mut(m0).member.as_mut().unwrap().set_timing(hasty);
     for (one, other) in [(m0, m1), (m0, m2), (m3, m1), (m3, m2), (m4, m1), (m4, m2)] {
@@ -370,7 +370,7 @@ fn a_time_far_ahead_of_all_clocks() {
 
 #[test]
 fn an_epoch_without_a_majority() {
-    scenario_detects(Rule::PromisesOfMajority, nobody_promises);
+    scenario_detects(Rule::PromisesOfMajority, no_peer_promises);
 }
 
 #[test]

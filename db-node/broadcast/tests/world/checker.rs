@@ -134,7 +134,7 @@ impl Checker {
 
     fn check_request(&mut self, request: &Arc<Request>) {
         let group = self.members.as_ref().map(|members| members.group).unwrap_or_default();
-        let sent = self.sent.get(&(group, request.id)).expect("validity: nobody sent this");
+        let sent = self.sent.get(&(group, request.id)).expect("validity: this was never sent");
         assert_eq!(sent, request, "validity: the request was altered");
         assert!(self.delivered_ids.insert(request.id), "integrity: {} is delivered twice", request.id);
         let RequestId { sender, incarnation, local_seq } = request.id;

@@ -68,7 +68,7 @@ fn sweeps_are_bounded_and_resume() {
     assert!(is_due(&subject, subject.now));
     subject.run(sweep()).unwrap();
     assert_eq!((subject.db.sessions.rows.len(), subject.db.carts.active.len()), (10, 10));
-    assert!(is_due(&subject, 0), "more is to do, whatever the local clock says");
+    assert!(is_due(&subject, 0), "a backlog is due regardless of the local clock");
     subject.run(sweep()).unwrap();
     assert!(subject.db.sessions.rows.is_empty());
     assert!(!is_due(&subject, subject.now));

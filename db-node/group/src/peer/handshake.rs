@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn members_of_one_group_are_admitted_and_others_are_told_why_not() {
+    fn members_are_admitted_and_others_are_refused_with_a_reason() {
         let dial = |dialer: Handshake, to| dialer.finish(to, member(1).reply(dialer.hello(to)));
         assert_eq!(dial(member(0), 1), Ok(member(1).me));
         for (dialer, to, why) in [

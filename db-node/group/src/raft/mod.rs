@@ -16,7 +16,7 @@
 //!
 //! Invariants:
 //!
-//! - A vote or an entry is durable before openraft is told so.
+//! - A vote or an entry is durable before it is acknowledged to openraft.
 //! - The log is purged only below a position that the state store has made durable.
 //! - A command is sent again only if it certainly did not enter the log.
 //! - A read is served only after a quorum has confirmed the leader since the read began.

@@ -201,7 +201,7 @@ async fn a_state_machine_panic_stops_the_node_and_ends_all_calls() {
     // A reader may hit the poisoned state before the applier reports the panic.
     let by_a_reader = why.contains("the state machine panicked while applying commands");
     // Or the applier stalls before it can report.
-    let by_nobody = why == "a thread of the group ended";
-    assert!(by_the_applier || by_a_reader || by_nobody, "{why}");
+    let is_unreported = why == "a thread of the group ended";
+    assert!(by_the_applier || by_a_reader || is_unreported, "{why}");
     group.stop(0).await;
 }

@@ -60,7 +60,7 @@ async fn a_snapshot_resumes_over_connections_that_carry_a_quarter_of_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_go_on_without_a_member_behind_a_black_hole_and_it_returns() {
+async fn writes_continue_without_a_member_behind_a_black_hole_and_it_returns() {
     let (group, key) = (Group::start_relayed(3, Bounds::default()).await, "x".repeat(2000));
     for member in 0..3 {
         group.add(member, "a", 1).await;

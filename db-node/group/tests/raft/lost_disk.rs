@@ -70,11 +70,11 @@ async fn a_disk_from_an_earlier_bootstrap_is_rejected() {
     group.lose_disk(2).await;
     std::fs::rename(&aside, group.path(2)).unwrap();
     group.restart(2).await;
-    eventually("it is told so", async || {
+    eventually("it reports the cause", async || {
         let why = group.handle(2).status().not_ready_because?;
-        let told = ["different groups", &group.path(2).display().to_string(), "replace-node"]
+        let mentions = ["different groups", &group.path(2).display().to_string(), "replace-node"]
             .map(|part| why.contains(part));
-        (told == [true; 3]).then_some(())
+        (mentions == [true; 3]).then_some(())
     })
     .await;
     for member in 0..2 {

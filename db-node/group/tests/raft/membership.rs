@@ -55,7 +55,7 @@ fn membership(group: &Group, member: usize) -> (Vec<usize>, Vec<usize>) {
 }
 
 async fn all_know(group: &Group, members: &[usize]) {
-    eventually("all know who the members are", async || {
+    eventually("all nodes know the membership", async || {
         members.iter().all(|at| membership(group, *at) == (members.to_vec(), vec![])).then_some(())
     })
     .await;
@@ -86,7 +86,7 @@ impl Writer {
     /// Waits for further acknowledged writes.
     async fn makes_progress(&self) {
         let before = self.acknowledged.load(Ordering::Relaxed);
-        eventually("writes go on", async || {
+        eventually("writes continue", async || {
             (self.acknowledged.load(Ordering::Relaxed) > before + 1).then_some(())
         })
         .await;

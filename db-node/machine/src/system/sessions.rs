@@ -7,7 +7,7 @@
 //! The horizon lets a session start without a registration round trip. A wrong client clock can only get a
 //! call refused.
 //!
-//! From cluster version 5, each user of a session id has a separate row, so nobody can acknowledge another
+//! From cluster version 5, each user of a session id has a separate row, so no user can acknowledge another
 //! user's call. The database decides this, so a retry finds its record through a frontend of any build.
 
 use agora_proto::limits::ANSWER_KEPT;
@@ -200,7 +200,7 @@ impl Sessions {
             let Some(session) = self.remove(id) else { return };
             self.remove_footprint(id, session.footprint(id));
             if session.issued_s.saturating_add(CLOCK_TOLERANCE_S) > date_s {
-                // Clocks were set back since. A horizon this high would refuse everybody's calls.
+                // Clocks were set back since. A horizon this high would refuse all calls.
                 self.put(id, Session { expires_ms: lease_end(now), records: Vec::new(), ..session });
             } else if self.horizon_s.get(&()) < Some(&session.issued_s) {
                 self.horizon_s.insert((), session.issued_s);

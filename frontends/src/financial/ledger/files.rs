@@ -29,7 +29,7 @@ pub(super) fn shred(path: &Path) -> io::Result<()> {
         fs::read_dir(path)?.try_for_each(|entry| shred(&entry?.path()))?;
         return fs::remove_dir(path);
     }
-    // Another hard link is somebody's backup.
+    // Another hard link belongs to a backup.
     if metadata.is_file() && metadata.nlink() == 1 && metadata.len() > 0 {
         let mut file = File::options().write(true).open(path)?;
         io::copy(&mut io::repeat(0).take(metadata.len()), &mut file)?;

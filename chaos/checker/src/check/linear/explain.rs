@@ -153,18 +153,18 @@ fn renumbered<S: Clone, O>(
     numbers: &[u32],
     operations: &[Operation<O>],
 ) -> Vec<Configuration<S>> {
-    let places = |old: &[u32], answered: bool| -> Vec<u32> {
+    let indices = |old: &[u32], answered: bool| -> Vec<u32> {
         let all = numbers.iter().zip(operations).zip(0_u32..);
         let fits = all.filter(|((number, operation), _)| {
             old.contains(number) && operation.end_ns.is_some() == answered
         });
-        fits.map(|(_, place)| place).collect()
+        fits.map(|(_, index)| index).collect()
     };
     let renumber = |configuration: &Configuration<S>| {
         let effective = [&configuration.done[..], &configuration.used[..]].concat();
         Configuration {
-            done: places(&effective, true),
-            used: places(&effective, false),
+            done: indices(&effective, true),
+            used: indices(&effective, false),
             ..configuration.clone()
         }
     };

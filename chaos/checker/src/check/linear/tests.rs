@@ -260,12 +260,12 @@ fn random_histories_with_one_wrong_answer_are_caught_and_the_evidence_is_short()
 fn corrupt(rng: &mut StdRng, history: &mut [Operation<Op>]) -> (usize, &'static str) {
     let mut indices: Vec<usize> = (0..history.len()).collect();
     indices.shuffle(rng);
-    let kind = *["a value that nobody wrote", "a stale value", "an addition that counted twice"]
+    let kind = *["a value that was never written", "a stale value", "an addition that counted twice"]
         .choose(rng)
         .unwrap();
     for at in indices {
         let corrupted = match (kind, history[at].op) {
-            ("a value that nobody wrote", Op::Read(_)) => Some(Op::Read(u32::MAX)),
+            ("a value that was never written", Op::Read(_)) => Some(Op::Read(u32::MAX)),
             ("a stale value", Op::Read(_)) => overwritten_before(history, at).map(Op::Read),
             ("an addition that counted twice", Op::Add(units, Some(returned))) => {
                 // Reachable values are just above a multiple of 1,000, so this one is impossible.

@@ -53,7 +53,7 @@ impl Peer {
         request: &AppendRequest,
     ) -> Result<BoxFuture<'_, Result<AppendResult, LinkError>>, LinkError> {
         let Network { links, log, followers, .. } = &self.network;
-        // openraft would go on committing through the followers, and the unwritten log would fill the memory.
+        // openraft would keep committing through the followers, and the unwritten log would fill the memory.
         let is_stalled = log.health().is_stalled();
         // openraft purges nothing that an open stream needs, so a slow follower would let the log grow without bound.
         let retained_from = followers.retained_from.load(Ordering::Relaxed);

@@ -100,7 +100,7 @@ impl Page<'_> {
         ControlFlow::Continue(())
     }
 
-    /// Returns whether to go on.
+    /// Returns whether to continue.
     fn offer(&mut self, candidate: Match, unindexed: &[&Term<'_>]) -> bool {
         let TextQuery { base, price_cents, condition, .. } = self.query;
         let passes = |item: &Item| {
