@@ -6,6 +6,8 @@ use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use roxmltree::{Document, Error, Node, ParsingOptions};
 
 const DEPTH_MAX: usize = 16;
+/// Each [`Element`] copies its namespace URI, so this bounds memory.
+const ELEMENTS_MAX: usize = 256;
 /// Elements, text nodes and comments.
 const NODES_MAX: u32 = 2048;
 /// Per element. Checked before parsing, because the search for duplicates is quadratic.
@@ -54,7 +56,7 @@ pub(crate) fn parse(document: &[u8]) -> Result<Element, String> {
         return Err(format!("the document is not {}", encoding.name()));
     }
     let text = strip_declaration(&text, encoding)?;
-    if text.split('<').any(|tag| tag.matches('=').count() > ATTRIBUTES_MAX) {
+    if text.split('<').any(|tag| count_attributes(tag) > ATTRIBUTES_MAX) {
         return Err(format!("an element with more than {ATTRIBUTES_MAX} attributes"));
     }
     let options = ParsingOptions { allow_dtd: false, nodes_limit: NODES_MAX, ..ParsingOptions::default() };
@@ -66,10 +68,28 @@ pub(crate) fn parse(document: &[u8]) -> Result<Element, String> {
     if document.descendants().any(|node| node.is_pi()) {
         return Err("processing instructions are not allowed in SOAP".into());
     }
+    if document.descendants().filter(Node::is_element).count() > ELEMENTS_MAX {
+        return Err(format!("more than {ELEMENTS_MAX} elements"));
+    }
     if document.descendants().any(|node| node.ancestors().filter(Node::is_element).count() > DEPTH_MAX) {
         return Err(format!("elements are nested more than {DEPTH_MAX} deep"));
     }
     Ok(Element::from_node(document.root_element()))
+}
+
+/// Counts the unquoted `=` of a tag, given the text after its `<`. Comments and CDATA have none.
+fn count_attributes(tag: &str) -> usize {
+    let (mut count, mut quote) = (0, None);
+    for byte in tag.bytes() {
+        match (quote, byte) {
+            (None, b'>' | b'!') => break,
+            (None, b'=') => count += 1,
+            (None, b'"' | b'\'') => quote = Some(byte),
+            _ if quote == Some(byte) => quote = None,
+            _ => {}
+        }
+    }
+    count
 }
 
 /// Checks the declared encoding, which roxmltree ignores. Tolerates leading whitespace.
@@ -100,6 +120,13 @@ mod tests {
         assert_eq!(root.text, "x&A<");
         assert_eq!(root.attributes[0], ("k".to_owned(), "v<".to_owned()));
         assert!(root.children[0].is("u", "b"));
+    }
+
+    #[test]
+    fn equals_signs_in_content_are_not_attributes() {
+        let signs = "=".repeat(ATTRIBUTES_MAX + 1);
+        let document = format!("<a b='{signs}'>{signs}<!--{signs}--><![CDATA[{signs}]]></a>");
+        assert_eq!(parse(document.as_bytes()).unwrap().text, signs.repeat(2));
     }
 
     #[test]
@@ -135,7 +162,8 @@ mod tests {
         refused(&("<a>".repeat(DEPTH_MAX + 1) + &"</a>".repeat(DEPTH_MAX + 1)), "nested");
         refused(&"<a>".repeat(20_000), "nodes limit");
         refused(&format!("<a>{}</a>", "<b/>".repeat(NODES_MAX as usize)), "nodes limit");
-        let attributes: String = (0..=ATTRIBUTES_MAX).map(|n| format!(" a{n}=''")).collect();
+        refused(&format!("<a>{}</a>", "<b/>".repeat(ELEMENTS_MAX)), "elements");
+        let attributes: String = (0..=ATTRIBUTES_MAX).map(|n| format!(" a{n}='\">!'")).collect();
         refused(&format!("<a{attributes}/>"), "attributes");
         assert_eq!(parse(b"<a>\xff</a>"), Err("the document is not UTF-8".into()));
         assert_eq!(parse(b"<a>\xe9</a>"), Err("the document is not UTF-8".into()));
