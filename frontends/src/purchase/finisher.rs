@@ -155,6 +155,6 @@ impl Finisher {
 
 async fn void(steps: &Steps) {
     if let Err(error) = steps.settle(Instant::now() + VOID_TIMEOUT).await {
-        tracing::warn!(purchase = steps.id_text(), %error, "a payment is still to be voided");
+        tracing::warn!(purchase = steps.id_text(), stuck = %error, "a payment is still to be voided");
     }
 }

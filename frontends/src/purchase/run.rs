@@ -66,7 +66,7 @@ pub async fn run(
         context.purchases.spawn(
             agora_telemetry::in_current_trace(async move {
                 if let Err(error) = steps.settle(deadline).await {
-                    tracing::warn!(purchase = steps.id_text(), %error, "a payment is still to be voided");
+                    tracing::warn!(purchase = steps.id_text(), stuck = %error, "a payment is still to be voided");
                 }
             })
             .boxed(),
