@@ -1,6 +1,7 @@
 //! The buyer API.
 
-use agora_proto::Purpose;
+use agora_proto::common::ItemId;
+use agora_proto::{Cents, Purpose};
 use reqwest::Method;
 
 use crate::client::{Client, Role};
@@ -10,7 +11,6 @@ use crate::model::{
     PurchasePage, SaveCart, SavedCart, Search, TextSearch, Vote,
 };
 use crate::transport::{Request, TimeoutClass};
-use crate::{Cents, ItemId};
 
 /// The buyer [`Role`].
 #[derive(Clone, Copy, Debug)]

@@ -1,5 +1,7 @@
 //! The seller API.
 
+use agora_proto::Cents;
+use agora_proto::common::ItemId;
 use reqwest::Method;
 
 use crate::client::{Client, Role, parse};
@@ -9,7 +11,6 @@ use crate::model::{
     UpdateUnits,
 };
 use crate::transport::Request;
-use crate::{Cents, ItemId};
 
 /// The HTTP status for an item that was created rather than merged.
 const CREATED: u16 = 201;
