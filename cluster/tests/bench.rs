@@ -25,6 +25,7 @@ fn try_bench(args: &[&str]) -> (bool, Value) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn writes_resume_after_the_sequencer_or_the_leader_is_killed() {
     for target in ["customer", "product"] {
         let report = bench(&["failover", "--target", target, "--kills", "2", "--clients", "2"]);
@@ -37,6 +38,7 @@ fn writes_resume_after_the_sequencer_or_the_leader_is_killed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn writes_resume_under_every_gray_fault_of_the_sequencer_and_of_the_leader() {
     let report = bench(&["gray", "--rounds", "1"]);
     let samples = report["samples"].as_array().unwrap();
@@ -50,6 +52,7 @@ fn writes_resume_under_every_gray_fault_of_the_sequencer_and_of_the_leader() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn soak_keeps_logs_bounded_and_the_node_catches_up_from_a_snapshot() {
     // Repeated disk stalls can delay truncation as a bug would, but a bug does so every time.
     let mut too_long = Vec::new();
@@ -124,6 +127,7 @@ fn soak_names_a_failed_check_and_exits_with_1() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn load_reports_cost_per_call_and_recovery_from_a_kill() {
     // An open loop counts every scheduled call, even if it returns after the end.
     let mut args = vec!["load", "--target", "rest", "--clients", "4", "--warmup", "0", "--seconds", "4"];
@@ -155,6 +159,7 @@ fn load_reports_cost_per_call_and_recovery_from_a_kill() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_customer_node_can_be_measured_by_itself_while_one_is_dead_and_one_is_slow() {
     let load = ["load", "--target", "customer", "--clients", "1", "--warmup", "0", "--seconds", "1"];
     // An open loop counts every scheduled call, even if the machine stalls for the whole second.
@@ -173,6 +178,7 @@ fn each_customer_node_can_be_measured_by_itself_while_one_is_dead_and_one_is_slo
 }
 
 #[test]
+#[ignore = "slow"]
 fn overload_reports_a_curve_and_matching_verdicts() {
     let folder = tempfile::tempdir().unwrap();
     let report = folder.path().join("report");
@@ -224,6 +230,7 @@ fn overload_reports_a_curve_and_matching_verdicts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn in_each_scenario_every_call_is_made_and_no_client_sees_an_error() {
     let folder = tempfile::tempdir().unwrap();
     let report = folder.path().to_str().unwrap();
@@ -246,6 +253,7 @@ fn in_each_scenario_every_call_is_made_and_no_client_sees_an_error() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn interrupted_scenarios_report_partial_results_and_resume() {
     let folder = tempfile::tempdir().unwrap();
     let report = folder.path().join("report");
@@ -303,6 +311,7 @@ fn compare_needs_only_the_documented_fields() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn load_is_interleaved_and_compared_with_another_build() {
     let folder = tempfile::tempdir().unwrap();
     let files = ["other.json", "own.json"].map(|name| folder.path().join(name));
@@ -334,6 +343,7 @@ fn load_is_interleaved_and_compared_with_another_build() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn load_is_interleaved_with_another_size_and_log_under_background_writes() {
     let root = tempfile::tempdir().unwrap();
     let other = root.path().join("other.json");
@@ -363,6 +373,7 @@ fn at_a_fixed_rate_every_call_that_was_due_counts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn with_an_rtt_a_write_takes_a_round_trip_in_both_builds() {
     let folder = tempfile::tempdir().unwrap();
     let other = folder.path().join("other.json");
@@ -375,6 +386,7 @@ fn with_an_rtt_a_write_takes_a_round_trip_in_both_builds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn with_an_rtt_writes_resume_after_the_sequencer_or_the_leader_freezes() {
     let freeze = ["failover", "--fault", "freeze", "--rtt", "10", "--kills", "2", "--target"];
     let customer = bench(&[&freeze[..], &["customer"]].concat());
@@ -387,6 +399,7 @@ fn with_an_rtt_writes_resume_after_the_sequencer_or_the_leader_freezes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn with_an_rtt_a_scenario_pays_round_trips_in_both_databases() {
     let folder = tempfile::tempdir().unwrap();
     let scenario = ["scenarios", "--scenarios", "1", "--clients", "1", "--runs", "1", "--calls", "40"];

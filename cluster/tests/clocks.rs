@@ -67,6 +67,7 @@ async fn date_error_ms(buyer: &BuyerClient, item: ItemId) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn log_time_follows_elapsed_time_across_clock_steps() {
     if !agora_sabotage::ARMED {
         return crate::skip::skip("setting clocks needs the feature `sabotage`");

@@ -15,6 +15,7 @@ use crate::common::{Launcher, TIMEOUT, done, ready, restart, small_cluster, writ
 use crate::market::{card, lamp, sign_up, until_version};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn own_keys_are_freed_and_a_late_duplicate_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     let mut file = small_cluster(&directory.path().join("data"));

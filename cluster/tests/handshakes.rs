@@ -25,6 +25,7 @@ fn new_keys_use_the_fast_curve() {
 
 /// With P-384 keys, which a renewal keeps, the first handshakes take seconds.
 #[test]
+#[ignore = "slow"]
 fn the_standard_cluster_starts_on_one_core_with_slow_keys() {
     let home = tempfile::tempdir().unwrap();
     let mut options = StartOptions::standard(home.path().join("data"), Ports::Free).unwrap();

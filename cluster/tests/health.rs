@@ -37,6 +37,7 @@ fn stall_disk(pid: &str, home: &Path) -> Option<Background> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_idle_group_that_cannot_commit_is_unavailable() {
     let home = tempfile::tempdir().unwrap();
     let (home, data) = (home.path(), &home.path().join("data"));
@@ -59,6 +60,7 @@ fn an_idle_group_that_cannot_commit_is_unavailable() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_broken_link_is_reported_as_degraded() {
     let home = tempfile::tempdir().unwrap();
     let (home, file) = (home.path(), small_cluster_of(3, 3, &home.path().join("data")));

@@ -16,6 +16,7 @@ use agora_cluster::{Cluster, Condition, Life, StartOptions};
 use nix::sys::signal::Signal;
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_obeys_commands_and_restarts_from_disk() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
@@ -132,6 +133,7 @@ async fn try_to_log_in(launcher: &Launcher) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_exits_on_a_full_disk_is_restarted() {
     if !agora_sabotage::ARMED {
         return crate::skip::skip("filling a disk needs the feature `chaos/sabotage`");

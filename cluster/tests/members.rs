@@ -92,6 +92,7 @@ impl Load {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_product_node_is_added_and_the_leader_removed_under_load_and_nothing_is_lost() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");

@@ -128,6 +128,7 @@ fn assert_quorum_without(dead: [&str; 2], load: &Load, data: &Path) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn peers_and_frontends_follow_a_moved_customer_node() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
@@ -196,6 +197,7 @@ fn peers_and_frontends_follow_a_moved_customer_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_customer_node_moves_to_another_machine_and_back() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");

@@ -7,6 +7,7 @@ use crate::common::*;
 use crate::market::{PASSWORD, lamp, sign_up, until_version};
 
 #[test]
+#[ignore = "slow"]
 fn a_lost_quorum_is_named_by_status_health_and_the_launcher() {
     let home = tempfile::tempdir().unwrap();
     let (home, data) = (home.path(), &home.path().join("data"));

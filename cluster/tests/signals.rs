@@ -33,6 +33,7 @@ fn up(directory: &Path) -> Tool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn simultaneous_signals_interrupt_the_demo_once() {
     for (stage, signals) in [
         ("it starts", [Signal::SIGTERM, Signal::SIGINT]),

@@ -242,6 +242,7 @@ fn connect_without_certificate(site: &Site, address: Address) -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn server_certificates_are_verified_and_reloaded() {
     let site = Site::new(1);
     assert_eq!(site.path("tls/ca.key").metadata().unwrap().permissions().mode() & 0o777, 0o600);
@@ -379,6 +380,7 @@ async fn a_cluster_is_operated_by_name_over_tls_without_a_launcher() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn health_warns_before_certificates_expire_and_fails_afterwards() {
     let site = Site::new(1);
     let ca = site.use_own_ca();
@@ -407,6 +409,7 @@ fn health_warns_before_certificates_expire_and_fails_afterwards() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_unfit_certificate_is_refused_with_its_cause_at_reload_and_at_start() {
     type Flaw = fn(&mut CertificateParams);
     let site = Site::new(1);

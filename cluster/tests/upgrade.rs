@@ -42,6 +42,7 @@ fn the_fixture_has_entries_that_no_node_has_applied() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn data_of_70edfea_open_whole() {
     for (log, store) in [("files", LogStore::Files), ("sled", LogStore::Sled)] {
         let directory = tempfile::tempdir().unwrap();
@@ -75,6 +76,7 @@ async fn data_of_70edfea_open_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn nodes_move_to_the_next_version_one_at_a_time_under_load() {
     let directory = tempfile::tempdir().unwrap();
     let mut file = small_cluster_of(3, 3, &directory.path().join("data"));

@@ -208,6 +208,7 @@ async fn runs_out_of_space(nodes: &mut Nodes, writers: Writers, name: &str, give
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_at_its_file_size_limit_exits_and_catches_up_later() {
     let (mut nodes, writers) = five(|_| {}).await;
     let name = nodes.customers()[2].clone();

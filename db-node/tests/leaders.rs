@@ -1,7 +1,7 @@
 //! Failover of real product nodes: a leader is killed, shut down or paused, or loses its disk.
 //!
 //! Failover latency is printed and bounded. A release build has the strict bounds:
-//! `cargo test --release -p agora-db-node leaders:: -- --nocapture --test-threads=1`.
+//! `cargo test --release -p agora-db-node leaders:: -- --include-ignored --nocapture --test-threads=1`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -223,6 +223,7 @@ async fn a_node_whose_data_is_deleted_rejoins() {
 
 /// Counts syncs, because kill -9 spares the page cache and so cannot reveal a missing one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn each_sequential_write_is_synced_by_a_quorum() {
     for store in [LogStore::Files, LogStore::Sled] {
         count_syncs(store).await;

@@ -3,7 +3,7 @@
 //! the replicas converge.
 //!
 //! `AGORA_KILLS` sets the number of kills under load:
-//! `AGORA_KILLS=200 cargo test -p agora-db-node --test integration while_they_write -- --nocapture`.
+//! `AGORA_KILLS=200 cargo test -p agora-db-node --test integration while_they_write -- --include-ignored --nocapture`.
 //!
 //! Nodes alternate between WAL backends, unless `AGORA_PRODUCT_LOG` is `sled` or `files`. `AGORA_WAIT_MAX=10`
 //! fails a test if a client waits over 10 seconds.
@@ -394,6 +394,7 @@ async fn any_two_nodes_may_be_paused_and_resumed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_follower_and_then_the_leader_too_may_be_cut_off_one_way_and_both_ways() {
     let nodes = Nodes::new(1, NODES);
     let links = Links::between(&nodes).await;
@@ -426,6 +427,7 @@ async fn a_follower_and_then_the_leader_too_may_be_cut_off_one_way_and_both_ways
 
 /// The follower that still hears the leader rejects pre-votes, and the others have no majority without it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn writes_continue_when_the_leader_reaches_only_one_healthy_follower() {
     const STALL: Duration = Duration::from_secs(4);
     #[derive(Clone, Copy, Debug, PartialEq)]
@@ -526,6 +528,7 @@ async fn disks_that_fill_under_the_leader_and_under_a_follower_cost_no_write() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_node_at_its_file_size_limit_exits_and_catches_up_later() {
     let (mut nodes, writers) = under_load().await;
     let name = names(&nodes).remove(2);

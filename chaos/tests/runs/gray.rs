@@ -16,6 +16,7 @@ fn assert_black_holes_outlasted_the_check(report: &Value) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn writes_continue_under_gray_faults() {
     assert_black_holes_outlasted_the_check(
         &Run::start("--plan gray --seconds 60", seed(), None).ends_with(0),
@@ -23,6 +24,7 @@ fn writes_continue_under_gray_faults() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn writes_continue_under_gray_faults_with_tls() {
     let mut run = Run::start("--plan gray --seconds 45 --tls", seed() + 1, None);
     assert_black_holes_outlasted_the_check(&run.ends_with(0));
@@ -31,6 +33,7 @@ fn writes_continue_under_gray_faults_with_tls() {
 
 #[cfg(feature = "sabotage")]
 #[test]
+#[ignore = "slow"]
 fn a_database_that_looks_healthy_and_commits_nothing_fails_the_progress_check() {
     let mut run = Run::start("--plan replica-kill --seconds 20 --no-power-cut", seed(), None);
     run.tool.wait_for_output("product term");

@@ -1,6 +1,6 @@
 //! Tests the checkers: each injected bug must be detected within a stated time. The bugs exist only with the
 //! feature `sabotage`:
-//! `cargo test -p chaos --features sabotage --test runs injected_bugs::`.
+//! `cargo test -p chaos --features sabotage --test runs injected_bugs:: -- --ignored`.
 
 use std::process::Command;
 use std::time::Duration;
@@ -110,16 +110,19 @@ fn run_sabotaged(
 }
 
 #[test]
+#[ignore = "slow"]
 fn stale_reads_are_found_within_twenty_seconds() {
     assert_detected("stale-reads", "leaders", 20, &["prices", "units", "votes"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn stale_reads_of_customer_nodes_are_found_within_twenty_seconds() {
     assert_detected("stale-customer-reads", "sequencers", 20, &["carts", "sessions"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn acks_before_the_fsync_are_found_within_fifteen_seconds_of_power_cuts() {
     let (seconds, killed_together) =
         (15, |plan: &Plan| plan.steps.iter().filter(|step| is_power_cut(step.fault)).count());
@@ -131,6 +134,7 @@ fn acks_before_the_fsync_are_found_within_fifteen_seconds_of_power_cuts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn missing_deduplication_is_found_within_twenty_seconds() {
     // A logout with a lost response shows it too: its retry finds no session.
     assert_detected(
@@ -142,6 +146,7 @@ fn missing_deduplication_is_found_within_twenty_seconds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn leaked_reservations_are_found_within_ten_seconds() {
     // No final restart: a node that loads unbalanced books exits, and the checker could not read them.
     assert_detected_with("no-release", "frontends", 10, seed().., &["--no-power-cut"], &["books"]);
@@ -154,6 +159,7 @@ fn is_power_cut(fault: Fault) -> bool {
 /// Members that know a slot is committed can't follow a coordinator whose log lacks it, so the group stalls
 /// forever. A slow machine looks the same, so the same seed must also pass without the bug.
 #[test]
+#[ignore = "slow"]
 fn an_epoch_started_from_a_partial_log_is_found_within_twenty_seconds() {
     let (plan, seconds) = ("sequencers", 20);
     let fails_only_with_the_bug = |attempt: Attempt| {

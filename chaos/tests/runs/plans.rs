@@ -1,6 +1,6 @@
 //! A short run of each plan, with all of its faults, on a correct cluster. `frontends` and `replica-kill`,
 //! which work without the feature `sabotage`, are in `program.rs`.
-//! `cargo test -p chaos --features sabotage --test runs plans::`
+//! `cargo test -p chaos --features sabotage --test runs plans:: -- --ignored`
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Stdio};
@@ -144,16 +144,19 @@ fn assert_injected(report: &Value, faults: &[&str], output: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn leaders_may_die() {
     holds("leaders", 12, &["kill", "terminate", "pause"], &["--customer-nodes"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn sequencers_may_die() {
     holds("sequencers", 12, &["kill", "terminate", "pause"], &[]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn links_may_break() {
     let faults = ["isolate", "disconnect", "deafen", "mute", "slow", "cut-link", "cut-one-way", "bad-links"];
     let minority: &[Fault] = &[Fault::Isolate, Fault::Disconnect];
@@ -161,6 +164,7 @@ fn links_may_break() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn disks_may_be_slow_or_full_or_gone() {
     let faults =
         ["wipe", "kill", "kill-all", "roll", "kill-everything", "slow-disk", "stuck-disk", "full-disk"];
@@ -169,11 +173,13 @@ fn disks_may_be_slow_or_full_or_gone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clocks_may_be_wrong() {
     holds("clocks", 10, &["clock-ahead", "clock-behind"], &[]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn backups_under_load_and_faults_balance_and_restore() {
     let report =
         with_growing_duration(8, |seconds| holds_with("backup", seconds, seed(), &["kill", "pause"], &[]));
@@ -182,17 +188,20 @@ fn backups_under_load_and_faults_balance_and_restore() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn links_may_break_with_tls() {
     let faults = ["isolate", "disconnect", "deafen", "mute", "slow", "cut-link", "cut-one-way", "bad-links"];
     holds("partitions", 15, &faults, &["--tls"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn backups_restore_with_tls() {
     holds("backup", 8, &["kill", "pause"], &["--tls"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn everything_may_happen() {
     let processes = ["kill", "terminate", "pause", "wipe", "kill-all", "kill-everything", "roll"];
     let links = ["isolate", "disconnect", "deafen", "mute", "slow", "cut-link", "cut-one-way", "bad-links"];
@@ -208,6 +217,7 @@ fn everything_may_happen() {
 
 /// A fault that can't be injected fails the run, but says nothing about the cluster.
 #[test]
+#[ignore = "slow"]
 fn a_failed_injection_is_not_a_violation() {
     let directory = tempfile::tempdir().unwrap();
     let (data, report) = (directory.path().join("data"), directory.path().join("report.json"));

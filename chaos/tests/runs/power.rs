@@ -43,6 +43,7 @@ fn assert_no_loop_device_stays(directory: &Path) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn acknowledged_writes_survive_power_cuts() {
     if can_mount() {
         let mut run = Run::start("--plan power --seconds 20 --tls", seed(), None);
@@ -55,6 +56,7 @@ fn acknowledged_writes_survive_power_cuts() {
 
 #[cfg(feature = "sabotage")]
 #[test]
+#[ignore = "slow"]
 fn a_faked_fsync_survives_killing_everything_but_not_a_power_cut() {
     if can_mount() {
         Run::start("--plan replica-kill --seconds 10", seed(), Some("fake-fsync")).ends_with(0);
@@ -69,6 +71,7 @@ fn a_faked_fsync_survives_killing_everything_but_not_a_power_cut() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_interrupted_or_killed_run_leaves_no_loop_device() {
     for signal in [Signal::SIGINT, Signal::SIGKILL].into_iter().filter(|_| can_mount()) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));

@@ -30,6 +30,7 @@ fn json(path: &Path) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn guarantees_hold_while_frontends_and_product_nodes_are_killed() {
     let directory = tempfile::tempdir().unwrap();
     let (history, reports) = (directory.path().join("history.jsonl"), directory.path().join("reports"));
@@ -130,6 +131,7 @@ fn assert_offline_verdicts(history: &Path) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_hundred_clients_see_no_error_while_frontends_die_one_after_the_other() {
     let directory = tempfile::tempdir().unwrap();
     let report = directory.path().join("report.json");
@@ -153,11 +155,13 @@ fn seed() -> String {
 
 /// Runs twice, so that the second run starts with the first one's data.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_running_cluster_survives_two_runs() {
     an_existing_cluster_survives(2, |_| {}).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_running_cluster_may_have_tls() {
     let certificates = tempfile::tempdir().unwrap();
     an_existing_cluster_survives(1, |options| options.enable_tls(certificates.path()).unwrap()).await;
@@ -198,6 +202,7 @@ async fn an_existing_cluster_survives(runs: usize, configure: impl FnOnce(&mut S
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_interrupted_run_leaves_nothing_behind() {
     let run = || {
         let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
@@ -217,6 +222,7 @@ fn an_interrupted_run_leaves_nothing_behind() {
 
 /// The report gives the reason, and faults stop with the clients.
 #[test]
+#[ignore = "slow"]
 fn a_run_ends_at_its_operation_limit() {
     let directory = tempfile::tempdir().unwrap();
     let report = directory.path().join("report.json");
@@ -235,6 +241,7 @@ fn a_run_ends_at_its_operation_limit() {
 
 /// A full disk loses the history and the reports, but not the verdict.
 #[test]
+#[ignore = "slow"]
 fn a_run_is_checked_even_if_its_files_can_not_be_written() {
     let seed = seed();
     let directory = tempfile::tempdir().unwrap();

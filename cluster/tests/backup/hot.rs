@@ -53,6 +53,7 @@ fn validation_rejects_cuts_that_the_hold_does_not_protect(file: &ClusterFile, ro
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_backup_under_load_with_minorities_down_is_complete_and_restores_into_other_group_sizes() {
     let root = tempfile::tempdir().unwrap();
     let file = shop(3, 3, &root.path().join("data"));

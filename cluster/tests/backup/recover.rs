@@ -24,6 +24,7 @@ fn recover(mut launcher: Launcher, survivor: &str, data: &Path) -> Launcher {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_new_seller_does_not_inherit_the_items_of_a_lost_one() {
     let root = tempfile::tempdir().unwrap();
     let file = shop(5, 1, &root.path().join("data"));
@@ -42,6 +43,7 @@ async fn a_new_seller_does_not_inherit_the_items_of_a_lost_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_lost_item_id_is_not_reused_and_the_audit_names_the_lost_sale() {
     let root = tempfile::tempdir().unwrap();
     let file = shop(1, 3, &root.path().join("data"));

@@ -56,27 +56,32 @@ fn a_read_beside_a_request_while_members_are_suspected() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_request_while_the_epoch_changes() {
     holds(Bounds { proposals: 1, suspicions: 1, epochs: 1, ..NONE }, EVERYONE);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_request_while_a_member_crashes_and_is_readmitted() {
     holds(Bounds { proposals: 1, crashes: 1, epochs: 1, ..NONE }, EVERYONE);
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_epochs_that_compete() {
     holds(Bounds { suspicions: 2, epochs: 2, ..NONE }, EVERYONE);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_request_while_two_epochs_compete() {
     let bounds = Bounds { proposals: 1, suspicions: 2, epochs: 2, ..NONE };
     holds_within(22, bounds, Targets { proposing: 0b010, suspected: 0b010, ..EVERYONE });
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_requests_while_the_first_owner_crashes() {
     holds(Bounds { proposals: 2, crashes: 1, ..NONE }, Targets { crashing: 0b010, ..EVERYONE });
 }
@@ -107,6 +112,7 @@ fn broken_rules_of_turns_are_detected() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn broken_rules_of_promises_are_detected() {
     detects(Rule::DurableBeforePromised, ONE_CHANGE);
     detects(Rule::NothingStoredAfterPromise, ONE_CHANGE);

@@ -117,6 +117,7 @@ fn any_category(random: &mut StdRng) -> u32 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn search_agrees_with_a_scan_as_items_sell_out_and_restock() {
     let seed =
         std::env::var("AGORA_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().expect("a seed"));

@@ -94,6 +94,7 @@ async fn check_single_use(cluster: &Arc<Cluster>, role: &'static str, first: &st
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_key_cannot_be_reused_for_any_other_operation() {
     let cluster = shared();
     let buyers = ["create", "log in", "add", "save", "buy", "vote", "log out", "log out everywhere"];

@@ -421,6 +421,7 @@ fn assert_agrees(step: &str, item: &str, answer: &Answer, history: &History) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn any_crash_at_any_step_passes_the_audit() {
     let began = Instant::now();
     let market = Market::open(3, 2 * STEPS.len()).await;
@@ -501,6 +502,7 @@ async fn any_crash_at_any_step_passes_the_audit() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn any_crash_during_recovery_passes_the_audit() {
     let began = Instant::now();
     let count = FINISHER_PAUSES.len();
@@ -548,6 +550,7 @@ async fn any_crash_during_recovery_passes_the_audit() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_seller_frontend_recovers_abandoned_purchases_within_a_minute() {
     const LEFT_AT: [&str; 3] = ["reserved", "authorized", "committed"];
     let market = Market::open(1, LEFT_AT.len()).await;

@@ -60,6 +60,7 @@ async fn state(customers: &Database<Customer>, purchase: &str) -> PurchaseState 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn recovery_does_not_wait_for_pending_voids() {
     let points = Points::listen().await;
     let cluster = Arc::new(Cluster::start(Shape { crash_points: Some(points.address), ..Shape::SMALL }));

@@ -198,6 +198,7 @@ fn cart_check_takes_linear_time() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_million_operations_take_under_a_minute() {
     let took =
         [time_of(|| Stock(1_000), units::check, 1_000_000), time_of(Buyer::default, carts::check, 1_000_000)];

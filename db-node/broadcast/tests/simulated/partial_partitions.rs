@@ -62,6 +62,7 @@ fn longest_wait(seed: u64) -> Duration {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_connected_majority_commits_whatever_other_links_are_cut() {
     let number = |name| std::env::var(name).ok().map(|number| number.parse::<u64>().unwrap());
     let first = number("AGORA_SEED").unwrap_or(0);

@@ -168,6 +168,7 @@ fn catches_up_while_epochs_change(seed: u64) -> Duration {
 
 /// Only the donor retains the log, so the recipient must keep fetching from it under a new coordinator.
 #[test]
+#[ignore = "slow"]
 fn a_snapshot_survives_epoch_changes() {
     const SEEDS: u32 = 60;
     let mean = (0..SEEDS).map(|seed| catches_up_while_epochs_change(seed.into())).sum::<Duration>() / SEEDS;

@@ -62,11 +62,13 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachineStore, tempfile::TempDir> fo
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn openrafts_storage_suite_passes_with_the_log_in_files() {
     Suite::test_all(Builder(Medium::Files)).await.unwrap();
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn openrafts_storage_suite_passes_with_the_log_in_sled() {
     Suite::test_all(Builder(Medium::Sled)).await.unwrap();
 }

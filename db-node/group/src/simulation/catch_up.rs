@@ -62,6 +62,7 @@ fn a_follower_with_a_slow_disk_keeps_up_with_sequential_writes() {
 
 /// Each attempt costs the leader a copy of its state.
 #[test]
+#[ignore = "slow"]
 fn rejected_snapshots_back_off_and_retain_no_log() {
     executor::run(QUIET, async {
         let (world, leader) = with_a_leader(3).await;

@@ -79,6 +79,7 @@ fn a_slow_link_that_makes_progress_is_not_reconnected() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_connected_majority_writes_whatever_the_other_links_do() {
     for seed in 0..number_from_environment("AGORA_SEEDS").unwrap_or(12) {
         executor::run(QUIET, async move {

@@ -15,7 +15,7 @@
 //!
 //! ```sh
 //! AGORA_SEEDS=2000 cargo test --config profile.dev.package.agora-group.opt-level=1 \
-//!     --config profile.dev.package.validit.debug-assertions=true -p agora-group --lib simulation::tests::groups -- --nocapture
+//!     --config profile.dev.package.validit.debug-assertions=true -p agora-group --lib simulation::tests::groups -- --include-ignored --nocapture
 //! ```
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
 

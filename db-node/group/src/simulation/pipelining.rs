@@ -98,6 +98,7 @@ fn a_follower_applies_what_is_committed_while_its_disk_writes_the_next_entry() {
 
 /// With one batch in flight, a call would wait half a round trip for it on average.
 #[test]
+#[ignore = "slow"]
 fn writes_and_reads_are_pipelined() {
     const ROUND_TRIP: Duration = Duration::from_millis(60);
     const CALLS: u32 = 200;

@@ -66,6 +66,7 @@ fn seed() -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn groups_keep_their_guarantees_under_random_faults() {
     show_logs();
     let seeds = match number_from_environment("AGORA_SEED") {
@@ -101,6 +102,7 @@ fn groups_keep_their_guarantees_under_random_faults() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_run_is_determined_by_its_seed() {
     let seed = seed();
     let first = simulate(seed, Disks::Honest);
@@ -346,6 +348,7 @@ fn a_follower_that_is_given_an_old_copy_of_its_disk_catches_up() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_on_a_slow_link_eventually_completes_the_quorum() {
     executor::run(QUIET, async {
         let (world, leader) = with_a_leader(3).await;
@@ -411,6 +414,7 @@ fn a_leader_with_a_stalled_disk_is_replaced_despite_reads() {
 
 /// Overloaded disks take seconds per sync, often on all members at once.
 #[test]
+#[ignore = "slow"]
 fn a_group_whose_disks_all_take_seconds_elects_a_leader_and_keeps_it() {
     let seed = seed();
     for sync_latency in [500, 1500, 2500].map(Duration::from_millis) {
@@ -524,6 +528,7 @@ fn detecting_seed(first: u64, seeds: u64, disks: Disks, by: &[&str]) -> Option<u
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_checkers_detect_disks_that_skip_syncs() {
     // This seed is known to fail. If the schedules change, one of the following seeds will.
     let first = number_from_environment("AGORA_SEED").unwrap_or(36);

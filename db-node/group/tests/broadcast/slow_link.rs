@@ -42,11 +42,13 @@ async fn catches_up_at_one_megabit(bounds: Bounds) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_member_on_a_slow_link_catches_up_from_the_log() {
     catches_up_at_one_megabit(Bounds::default()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_member_on_a_slow_link_catches_up_from_a_snapshot() {
     catches_up_at_one_megabit(short_log()).await;
 }

@@ -206,6 +206,7 @@ async fn a_member_behind_the_purged_log_gets_a_durable_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_minority_is_unavailable() {
     let mut group = Group::start(3).await;
     let leader = group.leader().await;

@@ -21,6 +21,7 @@ async fn until_voter(group: &Group, member: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_wiped_member_cannot_help_elect_a_stale_leader() {
     let mut group = Group::start(3).await;
     let leader = group.leader().await;

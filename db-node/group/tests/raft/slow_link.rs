@@ -27,11 +27,13 @@ async fn catches_up_from(source: Source) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_follower_on_a_slow_link_catches_up_from_the_log_and_completes_the_quorum() {
     catches_up_from(Source::Log).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_follower_on_a_slow_link_catches_up_from_a_snapshot_and_completes_the_quorum() {
     catches_up_from(Source::Snapshot).await;
 }
