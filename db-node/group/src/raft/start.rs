@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use agora_proto::raft as pb;
 use agora_storage::{Directory, Log, LogBatch, StorageError as DirectoryError};
+use futures::future::BoxFuture;
 use openraft::EntryPayload;
 use openraft::async_runtime::WatchReceiver;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
@@ -320,16 +321,28 @@ pub async fn start_with(
     options: RaftOptions,
     peers: PeerOptions,
 ) -> Result<(GroupHandle, RaftPeerService, Running), StartError> {
-    let RaftOptions { cluster, me, members, directory, calls_max } = options;
-    let members = compat::peers(&members);
-    if !members.contains_key(&me) {
-        return Err(StartError::NoSuchMember { me, members: members.len() });
-    }
-    let loaded = load(kind, directory).await?;
-    let (handle, service, running) =
-        start_loaded(cluster, (me, members), loaded, Arc::new(Tcp(peers.dialer)), peers.timing, calls_max)
-            .await?;
-    Ok((handle, service.server(), running))
+    start_boxed(kind, options, peers).await
+}
+
+/// An `async fn` is compiled in each crate that awaits it, and this one brings all of openraft.
+#[inline(never)]
+fn start_boxed(
+    kind: MachineKind,
+    options: RaftOptions,
+    peers: PeerOptions,
+) -> BoxFuture<'static, Result<(GroupHandle, RaftPeerService, Running), StartError>> {
+    Box::pin(async move {
+        let RaftOptions { cluster, me, members, directory, calls_max } = options;
+        let members = compat::peers(&members);
+        if !members.contains_key(&me) {
+            return Err(StartError::NoSuchMember { me, members: members.len() });
+        }
+        let loaded = load(kind, directory).await?;
+        let dial = Arc::new(Tcp(peers.dialer));
+        let (handle, service, running) =
+            start_loaded(cluster, (me, members), loaded, dial, peers.timing, calls_max).await?;
+        Ok((handle, service.server(), running))
+    })
 }
 
 /// Starts a member on opened storage, over a real or simulated network.
