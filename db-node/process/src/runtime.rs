@@ -4,10 +4,12 @@ use std::num::NonZero;
 
 use tokio::runtime::{Builder, Runtime};
 
+use crate::lifeline::is_launched;
 use crate::open_files;
 use crate::priority::{Turn, let_others_go_first};
 
-/// A runtime with a worker for each core. Raises the limit on open files.
+/// A runtime with a worker for each core, or a [`colocated_runtime`] under the local launcher. Raises the
+/// limit on open files.
 ///
 /// # Errors
 /// Threads can't be spawned.
@@ -38,6 +40,9 @@ pub fn crowd_runtime() -> std::io::Result<Runtime> {
 fn workers() -> Builder {
     let mut builder = Builder::new_multi_thread();
     builder.enable_all();
+    if is_launched() {
+        builder.worker_threads(half_of_the_cores());
+    }
     builder
 }
 
