@@ -238,12 +238,12 @@ impl Cluster {
     }
 
     /// Whether a local process is stopped by a signal from any sender.
-    pub(crate) fn is_frozen(&self, name: &str) -> bool {
+    pub fn is_frozen(&self, name: &str) -> bool {
         self.named(name).is_ok_and(|process| process.is_frozen())
     }
 
     /// Whether another machine's launcher has taken this node over.
-    pub(crate) fn has_moved_away(&self, name: &str) -> bool {
+    pub fn has_moved_away(&self, name: &str) -> bool {
         self.moved_to(name).is_some()
     }
 
