@@ -4,6 +4,7 @@
 //! never changes and also breaks ties in the ranking, so cursors are stable under inserts and removals.
 
 mod keyword;
+mod offsets;
 mod posting;
 mod ranked;
 #[cfg(test)]

@@ -1,29 +1,23 @@
-//! Posting lists: sets of creation numbers, as [Roaring bitmaps](https://roaringbitmap.org).
+//! Posting lists: sets of creation numbers.
 //!
-//! A list has one bitmap per segment of consecutive numbers. A query evaluates segments newest first and stops
+//! A list has one set per segment of consecutive numbers. A query evaluates segments newest first and stops
 //! once its page is final, and a write after a snapshot copies one segment instead of the whole list.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use roaring::{MultiOps, RoaringBitmap};
 use smallvec::SmallVec;
 
-/// Creation numbers per segment.
-pub const SEGMENT: u64 = 1 << 17;
-const SHORT_MAX: usize = 256;
-/// From this ratio of sizes, probing the larger set beats merging the two.
-const PROBE_RATIO: u64 = 32;
+use super::offsets::{Offsets, SEGMENT};
 
-/// Offsets within one segment.
-pub type Offsets<'a> = Cow<'a, RoaringBitmap>;
+const SHORT_MAX: usize = 256;
 
 #[derive(Clone, Debug)]
 pub enum Posting {
-    /// Sorted. Most words are rare, and even a bitmap of one number takes over 200 bytes.
+    /// Sorted. Most words are rare, and each segment's set takes two allocations.
     Short(SmallVec<[u64; 1]>),
-    /// Sorted by segment. No bitmap is empty.
-    Long(Vec<(u64, Arc<RoaringBitmap>)>),
+    /// Sorted by segment. No set is empty.
+    Long(Vec<(u64, Arc<Offsets>)>),
 }
 
 impl Default for Posting {
@@ -38,9 +32,9 @@ impl Posting {
         if numbers.len() <= SHORT_MAX {
             return Posting::Short(numbers.into());
         }
-        let bitmap = |run: &[u64]| Arc::new(run.iter().copied().map(offset).collect());
+        let set = |run: &[u64]| Arc::new(Offsets::from_sorted(run.iter().copied().map(offset).collect()));
         let runs = numbers.chunk_by(|a, b| a / SEGMENT == b / SEGMENT);
-        Posting::Long(runs.map(|run| (run[0] / SEGMENT, bitmap(run))).collect())
+        Posting::Long(runs.map(|run| (run[0] / SEGMENT, set(run))).collect())
     }
 
     pub fn insert(&mut self, created: u64) {
@@ -55,12 +49,12 @@ impl Posting {
                     *self = Posting::from_sorted(numbers);
                 }
             }
-            Posting::Long(bitmaps) => {
-                let at = position(bitmaps, created / SEGMENT).unwrap_or_else(|at| {
-                    bitmaps.insert(at, (created / SEGMENT, Arc::default()));
+            Posting::Long(sets) => {
+                let at = position(sets, created / SEGMENT).unwrap_or_else(|at| {
+                    sets.insert(at, (created / SEGMENT, Arc::default()));
                     at
                 });
-                Arc::make_mut(&mut bitmaps[at].1).insert(offset(created));
+                Arc::make_mut(&mut sets[at].1).insert(offset(created));
             }
         }
     }
@@ -69,11 +63,11 @@ impl Posting {
     pub fn remove(&mut self, created: u64) -> bool {
         match self {
             Posting::Short(numbers) => numbers.retain(|other| *other != created),
-            Posting::Long(bitmaps) => {
-                if let Ok(at) = position(bitmaps, created / SEGMENT) {
-                    Arc::make_mut(&mut bitmaps[at].1).remove(offset(created));
-                    if bitmaps[at].1.is_empty() {
-                        bitmaps.remove(at);
+            Posting::Long(sets) => {
+                if let Ok(at) = position(sets, created / SEGMENT) {
+                    Arc::make_mut(&mut sets[at].1).remove(offset(created));
+                    if sets[at].1.is_empty() {
+                        sets.remove(at);
                     }
                 }
             }
@@ -84,7 +78,7 @@ impl Posting {
     pub fn len(&self) -> u64 {
         match self {
             Posting::Short(numbers) => numbers.len() as u64,
-            Posting::Long(bitmaps) => bitmaps.iter().map(|(_, bitmap)| bitmap.len()).sum(),
+            Posting::Long(sets) => sets.iter().map(|(_, set)| set.len() as u64).sum(),
         }
     }
 
@@ -92,15 +86,18 @@ impl Posting {
     fn segment_before(&self, end: u64) -> Option<u64> {
         match self {
             Posting::Short(numbers) => numbers.iter().map(|n| n / SEGMENT).rfind(|segment| *segment < end),
-            Posting::Long(bitmaps) => bitmaps.iter().map(|entry| entry.0).rfind(|segment| *segment < end),
+            Posting::Long(sets) => sets.iter().map(|entry| entry.0).rfind(|segment| *segment < end),
         }
     }
 
-    pub fn segment(&self, segment: u64) -> Offsets<'_> {
+    pub fn segment(&self, segment: u64) -> Cow<'_, Offsets> {
         match self {
-            Posting::Short(numbers) => Cow::Owned(offsets_in(numbers, segment).collect()),
-            Posting::Long(bitmaps) => position(bitmaps, segment)
-                .map_or_else(|_| Cow::default(), |at| Cow::Borrowed(&*bitmaps[at].1)),
+            Posting::Short(numbers) => {
+                Cow::Owned(Offsets::from_sorted(offsets_in(numbers, segment).collect()))
+            }
+            Posting::Long(sets) => {
+                position(sets, segment).map_or_else(|_| Cow::default(), |at| Cow::Borrowed(&*sets[at].1))
+            }
         }
     }
 
@@ -121,8 +118,8 @@ fn offset(created: u64) -> u32 {
     (created % SEGMENT) as u32
 }
 
-fn position(bitmaps: &[(u64, Arc<RoaringBitmap>)], segment: u64) -> Result<usize, usize> {
-    bitmaps.binary_search_by_key(&segment, |entry| entry.0)
+fn position(sets: &[(u64, Arc<Offsets>)], segment: u64) -> Result<usize, usize> {
+    sets.binary_search_by_key(&segment, |entry| entry.0)
 }
 
 fn offsets_in(sorted: &[u64], segment: u64) -> impl Iterator<Item = u32> {
@@ -137,43 +134,24 @@ pub fn segments(lists: &[&Posting]) -> impl Iterator<Item = u64> {
 }
 
 /// The creation numbers of `offsets` that are below `before`.
-pub fn descending(segment: u64, offsets: &RoaringBitmap, before: u64) -> impl Iterator<Item = u64> {
+pub fn descending(segment: u64, offsets: &Offsets, before: u64) -> impl Iterator<Item = u64> {
     let start = segment * SEGMENT;
     let end = before.saturating_sub(start).min(SEGMENT) as u32;
-    offsets.range(..end).rev().map(move |offset| start + u64::from(offset))
-}
-
-pub fn intersection(a: &RoaringBitmap, b: &RoaringBitmap) -> RoaringBitmap {
-    let (small, large) = if a.len() < b.len() { (a, b) } else { (b, a) };
-    if small.len() * PROBE_RATIO <= large.len() {
-        small.iter().filter(|offset| large.contains(*offset)).collect()
-    } else {
-        small & large
-    }
-}
-
-pub fn difference<'a>(a: &'a RoaringBitmap, b: &RoaringBitmap) -> Offsets<'a> {
-    if b.is_empty() { Cow::Borrowed(a) } else { Cow::Owned(a - b) }
+    offsets.below(end).map(move |offset| start + u64::from(offset))
 }
 
 /// The union of the lists in one segment, optionally restricted to `within`.
-pub fn union<'a>(lists: &[&'a Posting], segment: u64, within: Option<&RoaringBitmap>) -> Offsets<'a> {
-    // A prefix may expand to thousands of short lists, so they share one bitmap.
+pub fn union<'a>(lists: &[&'a Posting], segment: u64, within: Option<&Offsets>) -> Cow<'a, Offsets> {
+    // A prefix may expand to thousands of short lists, so they share one set.
     let (mut short, mut parts) = (Vec::new(), Vec::new());
     for list in lists {
         match (list, within) {
             (Posting::Short(numbers), _) => short.extend(offsets_in(numbers, segment)),
-            (_, Some(within)) => parts.push(Cow::Owned(intersection(&list.segment(segment), within))),
+            (_, Some(within)) => parts.push(Cow::Owned(list.segment(segment).intersection(within))),
             (_, None) => parts.push(list.segment(segment)),
         }
     }
     short.retain(|offset| within.is_none_or(|within| within.contains(*offset)));
-    short.sort_unstable();
-    parts.push(Cow::Owned(short.into_iter().collect()));
-    parts.retain(|part| !part.is_empty());
-    match &parts[..] {
-        [] | [_] => parts.pop().unwrap_or_default(),
-        [a, b] => Cow::Owned(&**a | &**b),
-        _ => Cow::Owned(parts.iter().map(|part| &**part).union()),
-    }
+    parts.push(Cow::Owned(Offsets::from_unsorted(short)));
+    Offsets::union(parts)
 }

@@ -5,11 +5,12 @@
 //! reach it. The worst case is a bounded number of operations on each segment.
 
 use std::borrow::Cow;
+use std::mem::take;
 
 use agora_proto::limits::KEYWORDS;
-use roaring::RoaringBitmap;
 
-use super::posting::{Offsets, Posting, descending, difference, intersection, segments};
+use super::offsets::Offsets;
+use super::posting::{Posting, descending, segments};
 
 /// A position in the results, which are in descending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,7 +41,7 @@ pub fn top_k(category: Option<&Posting>, lists: &[&Posting], after: Match, limit
         sets.clear();
         sets.extend(lists.iter().map(|list| list.segment(segment)));
         if let Some(category) = category.map(|list| list.segment(segment)) {
-            sets.iter_mut().for_each(|set| *set = Cow::Owned(intersection(set, &category)));
+            sets.iter_mut().for_each(|set| *set = Cow::Owned(set.intersection(&category)));
         }
         sets.sort_unstable_by_key(|set| set.len());
         let at_least = overlaps(&sets, threshold.max(2));
@@ -48,9 +49,9 @@ pub fn top_k(category: Option<&Posting>, lists: &[&Posting], after: Match, limit
         let mut count = highest;
         while count >= threshold {
             // Single matches come from each set in turn, which saves computing the union of all.
-            let overlap = [Cow::Borrowed(&at_least[count])];
+            let overlap = [Cow::Borrowed(&*at_least[count])];
             for set in if count == 1 { &sets[..] } else { &overlap } {
-                let (exact, matched) = (difference(set, &at_least[count + 1]), count as u32);
+                let (exact, matched) = (set.difference(&at_least[count + 1]), count as u32);
                 let newest = descending(segment, &exact, after.bound(matched)).take(limit);
                 page.extend(newest.map(|created| Match { matched, created }));
             }
@@ -64,18 +65,17 @@ pub fn top_k(category: Option<&Posting>, lists: &[&Posting], after: Match, limit
 }
 
 /// Entry `n` holds the members of at least `n` sets. Entries below `threshold` are incomplete.
-fn overlaps(sets: &[Offsets<'_>], threshold: usize) -> [RoaringBitmap; KEYWORDS + 2] {
-    let mut at_least: [RoaringBitmap; KEYWORDS + 2] = Default::default();
+fn overlaps<'a>(sets: &'a [Cow<'_, Offsets>], threshold: usize) -> [Cow<'a, Offsets>; KEYWORDS + 2] {
+    let mut at_least: [Cow<'_, Offsets>; KEYWORDS + 2] = Default::default();
     for (seen, set) in sets.iter().enumerate() {
         // A lower count cannot reach the threshold with the sets that remain.
         let lowest = threshold.saturating_sub(sets.len() - seen - 1).max(1);
         for count in (lowest..=seen + 1).rev() {
-            if count == 1 {
-                at_least[1] |= &**set;
-            } else {
-                let promoted = intersection(&at_least[count - 1], set);
-                at_least[count] |= promoted;
-            }
+            let promoted = match count {
+                1 => Cow::Borrowed(&**set),
+                _ => Cow::Owned(at_least[count - 1].intersection(set)),
+            };
+            at_least[count] = Offsets::union([take(&mut at_least[count]), promoted]);
         }
     }
     at_least

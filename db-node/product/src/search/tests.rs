@@ -1,10 +1,12 @@
 //! Posting lists and top-k evaluation against brute force, at every density and across segments.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 
-use super::posting::{Posting, SEGMENT, descending, segments, union};
+use super::offsets::{Offsets, SEGMENT};
+use super::posting::{Posting, descending, segments, union};
 use super::ranked::{Match, top_k};
 
 /// Before the gap is added, creation numbers are below this.
@@ -120,5 +122,34 @@ proptest! {
         limit in 1..30_usize,
     ) {
         check(category.as_ref(), &lists, &[Match { matched, created }], limit);
+    }
+}
+
+#[test]
+fn set_operations_match_a_model_for_every_pair_of_forms() {
+    let mut sets = Vec::new();
+    // Around the limits of probing, of arrays, and of Roaring's own arrays in half a segment.
+    for (len, step) in
+        [0, 8, 9, 300, 1_024, 1_025, 4_095, 4_096, 4_097, 20_000].into_iter().zip([6, 4, 3].repeat(4))
+    {
+        let model = BTreeSet::from_iter((0..len).map(|n| SEGMENT as u32 - 1 - n * step));
+        sets.push((Offsets::from_sorted(Vec::from_iter(model.iter().copied())), model));
+    }
+    // Bitmaps that removals have made smaller than an array.
+    for len in [300, 3] {
+        let (mut set, mut model) = sets[5].clone();
+        while model.len() > len {
+            set.remove(model.pop_first().unwrap());
+        }
+        sets.push((set, model));
+    }
+    let is = |set: &Offsets, model: BTreeSet<u32>| {
+        set.len() == model.len() && set.below(u32::MAX).eq(model.into_iter().rev())
+    };
+    for ((a, x), (b, y)) in sets.iter().flat_map(|a| sets.iter().map(move |b| (a, b))) {
+        let sizes = (x.len(), y.len());
+        assert!(is(&a.intersection(b), x & y), "{sizes:?}");
+        assert!(is(&a.difference(b), x - y), "{sizes:?}");
+        assert!(is(&Offsets::union([a, b].map(Cow::Borrowed)), x | y), "{sizes:?}");
     }
 }

@@ -11,7 +11,8 @@ use std::ops::{ControlFlow, RangeInclusive};
 use agora_machine::DenseMap;
 
 use super::keyword::{KeywordIndex, KeywordQuery};
-use super::posting::{SEGMENT, descending, difference, segments};
+use super::offsets::SEGMENT;
+use super::posting::{descending, segments};
 use super::ranked::Match;
 use crate::rows::item::{Condition, Item, ItemKey};
 pub use index::TextIndex;
@@ -91,7 +92,7 @@ impl Page<'_> {
             if matches.is_empty() {
                 continue;
             }
-            let matches = difference(&matches, &better.evaluate(segment));
+            let matches = matches.difference(&better.evaluate(segment));
             let offer = |created| self.offer(Match { matched: rank, created }, &plan.unindexed);
             if !descending(segment, &matches, before).all(offer) {
                 return ControlFlow::Break(());

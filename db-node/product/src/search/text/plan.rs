@@ -1,9 +1,12 @@
-//! A query in conjunctive normal form, evaluated as bitmaps one segment at a time.
+//! A query in conjunctive normal form, evaluated one segment at a time.
+
+use std::borrow::Cow;
 
 use super::index::{Field, Lists, each_term};
 use super::words::{Word, each_word, forms};
 use crate::rows::item::Item;
-use crate::search::posting::{Offsets, Posting, union};
+use crate::search::offsets::Offsets;
+use crate::search::posting::{Posting, union};
 
 /// Lists that the prefixes of one query expand to. Further prefixes are checked against the rows.
 const EXPANSIONS_MAX: usize = 16_384;
@@ -93,7 +96,7 @@ impl<'a> Plan<'a> {
     }
 
     /// The matches in a segment. A plan without clauses has none.
-    pub fn evaluate(&self, segment: u64) -> Offsets<'a> {
+    pub fn evaluate(&self, segment: u64) -> Cow<'a, Offsets> {
         let mut matches = None;
         for any in &self.clauses {
             let narrowed = union(any, segment, matches.as_deref());
