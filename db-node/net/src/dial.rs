@@ -1,6 +1,7 @@
 //! Outgoing connections.
 
 use std::io;
+use std::pin::Pin;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
@@ -18,6 +19,8 @@ use crate::{CertRole, Credentials, HostPort, READ_BUFFER_BYTES, Stream};
 
 /// How long one IP address of a name may take before the next is tried.
 const FALLBACK_AFTER: Duration = Duration::from_millis(300);
+
+type Connecting = Pin<Box<dyn Future<Output = Result<Channel, transport::Error>> + Send + Sync>>;
 
 impl HostPort {
     /// A gRPC endpoint to tune and then pass to a [`Dialer`].
@@ -44,7 +47,13 @@ impl Dialer {
     /// # Errors
     /// The name does not resolve, the connection fails, or either side refuses the other's certificate.
     pub async fn connect(&self, endpoint: Endpoint) -> Result<Channel, transport::Error> {
-        endpoint.connect_with_connector(self.connector()).await
+        self.connect_boxed(endpoint).await
+    }
+
+    /// An unboxed future is compiled in every crate that awaits it, here with the whole HTTP/2 client.
+    fn connect_boxed(&self, endpoint: Endpoint) -> Connecting {
+        let connector = self.connector();
+        Box::pin(async move { endpoint.connect_with_connector(connector).await })
     }
 
     /// A gRPC channel that connects at its first call.

@@ -345,10 +345,18 @@ impl ClusterFile {
     pub fn read(path: &Path) -> Result<Self, ClusterFileError> {
         let text = std::fs::read_to_string(path)
             .map_err(|error| ClusterFileError::Read { path: path.to_owned(), error })?;
-        let file: ClusterFile = toml::from_str(&text)
+        let file = ClusterFile::parse_toml(&text)
             .map_err(|error| ClusterFileError::Parse { path: path.to_owned(), error: Box::new(error) })?;
         file.validate()?;
         Ok(file)
+    }
+
+    /// Parses a cluster file, which the caller should then [validate](Self::validate).
+    ///
+    /// # Errors
+    /// It is malformed.
+    pub fn parse_toml(text: &str) -> Result<Self, toml::de::Error> {
+        toml::from_str(text)
     }
 
     /// Checks the constraints that parsing does not.

@@ -163,7 +163,7 @@ impl Archive {
     pub fn config(&mut self) -> anyhow::Result<ClusterFile> {
         let mut read = || {
             ensure!(self.lengths[Section::Config as usize] <= CONFIG_BYTES_MAX, "it exceeds 1 MiB");
-            let config: ClusterFile = toml::from_str(&io::read_to_string(self.section(Section::Config)?)?)?;
+            let config = ClusterFile::parse_toml(&io::read_to_string(self.section(Section::Config)?)?)?;
             config.validate()?;
             Ok(config)
         };

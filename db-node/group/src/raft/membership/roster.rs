@@ -21,7 +21,7 @@ use std::time::Duration;
 use agora_net::HostPort;
 use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::{Mutex, MutexGuard, Semaphore};
@@ -125,6 +125,15 @@ impl Roster {
 
     /// Sends a change to the leader, and retries transient failures for about ten seconds.
     pub async fn submit(&self, change: MembershipChange) -> Changed {
+        self.submit_boxed(change).await
+    }
+
+    /// Boxed, so that the caller's crate does not compile openraft's membership code again.
+    fn submit_boxed(&self, change: MembershipChange) -> BoxFuture<'_, Changed> {
+        Box::pin(self.submit_to_leader(change))
+    }
+
+    async fn submit_to_leader(&self, change: MembershipChange) -> Changed {
         let Ok(_permit) = self.permits.try_acquire() else { return Changed::Overloaded };
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         loop {
