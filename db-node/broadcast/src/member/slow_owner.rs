@@ -95,6 +95,9 @@ impl Member {
 
 #[cfg(test)]
 mod tests {
+    use rand::rngs::SmallRng;
+    use rand::{Rng, SeedableRng};
+
     use super::*;
 
     const OWNERS: u16 = 5;
@@ -132,19 +135,23 @@ mod tests {
         assert_eq!(outlier(1000, |_, owner| 7 + u64::from(owner) / 2), None);
     }
 
+    /// Chance sometimes makes half of an owner's recent turns late: in about one round of 22,000 here.
     #[test]
-    fn random_latency_spikes_are_tolerated() {
-        let given = std::env::var("AGORA_SEED").ok();
-        let seed = given.map_or_else(rand::random::<u64>, |seed| seed.parse().unwrap());
-        println!("AGORA_SEED={seed}");
-        let hash = |round: u64, owner: u16| {
-            let mixed = (seed ^ (round * 8 + u64::from(owner))).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-            (mixed ^ (mixed >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 33
-        };
-        let late = (100..400).filter(|rounds| {
-            outlier(*rounds, |round, owner| if hash(round, owner) % 10 < 3 { 12 } else { 1 }).is_some()
-        });
-        assert_eq!(late.count(), 0);
+    fn random_latency_spikes_rarely_make_an_owner_slow() {
+        const ROUNDS: u64 = 1_000_000;
+        let (timing, mut turns) = (Timing::default(), TurnLatencies::new(OWNERS));
+        let mut random = SmallRng::seed_from_u64(1);
+        let owners = || (0..OWNERS).map(MemberId);
+        let mut false_positives = 0;
+        for round in 0..ROUNDS {
+            for owner in owners() {
+                let slot = Slot(round * u64::from(OWNERS) + u64::from(owner.0) + 1);
+                let late = Duration::from_millis(if random.random_ratio(3, 10) { 12 } else { 1 });
+                turns.record(slot, owner, late, &timing);
+            }
+            false_positives += u64::from(turns.outlier(owners(), Threshold::Propose).is_some());
+        }
+        assert!(false_positives <= ROUNDS / 5_000, "{false_positives} of {ROUNDS} rounds");
     }
 
     #[test]
