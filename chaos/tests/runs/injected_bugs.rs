@@ -8,6 +8,7 @@ use std::time::Duration;
 use agora_chaos::faults::{CustomerNodes, Fault, Kind, Plan, Reach};
 use serde_json::Value;
 
+use crate::cpu::Permit;
 use crate::seed;
 
 /// The readiness timeout of each attempt. It grows, or a busy machine would miss it every time.
@@ -81,6 +82,7 @@ fn run_sabotaged(
     more: &[&str],
 ) -> (Option<i32>, String, Value) {
     let directory = tempfile::tempdir().unwrap();
+    let _permit = Permit::shared();
     let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
         .env("AGORA_SABOTAGE", bug.unwrap_or_default())
         .args([

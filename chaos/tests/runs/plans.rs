@@ -9,6 +9,7 @@ use std::time::Duration;
 use agora_chaos::faults::{CustomerNodes, Fault, Kind, Plan, Reach, Target};
 use serde_json::Value;
 
+use crate::cpu::Permit;
 use crate::seed;
 
 /// `seconds` must cover the plan's opening, which injects each of its faults once.
@@ -44,6 +45,7 @@ fn holds_hitting(kind: Kind, plan: &str, seconds: u64, faults: &[&str], hits: &[
 
 /// Returns the report, or `None` if the run was too short for the opening.
 fn holds_with(plan: &str, seconds: u64, seed: u64, faults: &[&str], more: &[&str]) -> Option<Value> {
+    let _permit = Permit::for_run(more);
     let directory = tempfile::tempdir().unwrap();
     let seed = seed.to_string();
     let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
@@ -219,6 +221,7 @@ fn everything_may_happen() {
 #[test]
 #[ignore = "slow"]
 fn a_failed_injection_is_not_a_violation() {
+    let _permit = Permit::shared();
     let directory = tempfile::tempdir().unwrap();
     let (data, report) = (directory.path().join("data"), directory.path().join("report.json"));
     let mut chaos = Command::new(env!("CARGO_BIN_EXE_chaos"))

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal;
 use nix::unistd::geteuid;
 
+use crate::cpu::Permit;
 use crate::run::Run;
 use crate::seed;
 use crate::tool::Tool;
@@ -73,6 +74,7 @@ fn a_faked_fsync_survives_killing_everything_but_not_a_power_cut() {
 #[test]
 #[ignore = "slow"]
 fn an_interrupted_or_killed_run_leaves_no_loop_device() {
+    let _permit = Permit::shared();
     for signal in [Signal::SIGINT, Signal::SIGKILL].into_iter().filter(|_| can_mount()) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
         command.args(["run", "--plan", "power", "--seed", &seed().to_string()]);

@@ -9,6 +9,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
+use crate::cpu::Permit;
 use crate::tool::{Tool, force_shutdown};
 
 /// Generous: the machine may be busy.
@@ -32,6 +33,7 @@ fn json(path: &Path) -> Value {
 #[test]
 #[ignore = "slow"]
 fn guarantees_hold_while_frontends_and_product_nodes_are_killed() {
+    let _permit = Permit::shared();
     let directory = tempfile::tempdir().unwrap();
     let (history, reports) = (directory.path().join("history.jsonl"), directory.path().join("reports"));
     let seed = seed();
@@ -133,6 +135,7 @@ fn assert_offline_verdicts(history: &Path) {
 #[test]
 #[ignore = "slow"]
 fn a_hundred_clients_see_no_error_while_frontends_die_one_after_the_other() {
+    let _permit = Permit::shared();
     let directory = tempfile::tempdir().unwrap();
     let report = directory.path().join("report.json");
     let seed = seed();
@@ -157,12 +160,14 @@ fn seed() -> String {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_running_cluster_survives_two_runs() {
+    let _permit = Permit::shared();
     an_existing_cluster_survives(2, |_| {}).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_running_cluster_may_have_tls() {
+    let _permit = Permit::exclusive();
     let certificates = tempfile::tempdir().unwrap();
     an_existing_cluster_survives(1, |options| options.enable_tls(certificates.path()).unwrap()).await;
 }
@@ -204,6 +209,7 @@ async fn an_existing_cluster_survives(runs: usize, configure: impl FnOnce(&mut S
 #[test]
 #[ignore = "slow"]
 fn an_interrupted_run_leaves_nothing_behind() {
+    let _permit = Permit::shared();
     let run = || {
         let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
         command.args(["run", "--plan", "replica-kill", "--seconds", "60", "--seed", &seed()]);
@@ -224,6 +230,7 @@ fn an_interrupted_run_leaves_nothing_behind() {
 #[test]
 #[ignore = "slow"]
 fn a_run_ends_at_its_operation_limit() {
+    let _permit = Permit::shared();
     let directory = tempfile::tempdir().unwrap();
     let report = directory.path().join("report.json");
     let seed = seed();
@@ -243,6 +250,7 @@ fn a_run_ends_at_its_operation_limit() {
 #[test]
 #[ignore = "slow"]
 fn a_run_is_checked_even_if_its_files_can_not_be_written() {
+    let _permit = Permit::shared();
     let seed = seed();
     let directory = tempfile::tempdir().unwrap();
     // A failed run would leave its default data directory behind.

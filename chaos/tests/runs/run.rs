@@ -5,21 +5,25 @@ use std::process::Command;
 
 use serde_json::Value;
 
+use crate::cpu::Permit;
 use crate::tool::Tool;
 
 pub struct Run {
     pub tool: Tool,
     directory: tempfile::TempDir,
+    _permit: Permit,
 }
 
 impl Run {
     pub fn start(arguments: &str, seed: u64, sabotage: Option<&str>) -> Run {
+        let arguments = Vec::from_iter(arguments.split(' '));
+        let _permit = Permit::for_run(&arguments);
         let directory = tempfile::tempdir().unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
         command.current_dir(&directory).env("AGORA_SABOTAGE", sabotage.unwrap_or_default());
         command.args(["run", "--data", "data", "--json", "report.json", "--seed", &seed.to_string()]);
-        command.args(arguments.split(' '));
-        Run { tool: Tool::start(command), directory }
+        command.args(arguments);
+        Run { tool: Tool::start(command), directory, _permit }
     }
 
     pub fn data(&self) -> PathBuf {

@@ -1,0 +1,30 @@
+//! Shares the machine among the runs of this test binary.
+//!
+//! The progress check has a bound in wall time. On two cores, an unoptimized cluster with TLS can miss it
+//! merely because another cluster runs beside it.
+
+use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+static CPU: RwLock<()> = RwLock::new(());
+
+/// A test must hold at most one at a time.
+#[allow(dead_code, reason = "the guards are only held")]
+pub enum Permit {
+    Shared(RwLockReadGuard<'static, ()>),
+    Exclusive(RwLockWriteGuard<'static, ()>),
+}
+
+impl Permit {
+    pub fn shared() -> Permit {
+        Permit::Shared(CPU.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub fn exclusive() -> Permit {
+        Permit::Exclusive(CPU.write().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Exclusive for a run with `--tls`.
+    pub fn for_run(arguments: &[&str]) -> Permit {
+        if arguments.contains(&"--tls") { Permit::exclusive() } else { Permit::shared() }
+    }
+}
