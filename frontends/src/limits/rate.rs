@@ -1,17 +1,18 @@
-//! Per-client rate limiting with the generic cell rate algorithm (GCRA, ITU-T I.371).
-//!
-//! Each client has a theoretical arrival time. A request advances it by one interval, and is rejected if that
-//! puts it more than `BURST` ahead of the clock. The `governor` crate offers neither refunds, which admission
-//! control needs, nor a bounded table.
+//! Per-client rate limiting with `governor`. A client may burst one second's worth of requests.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
-use std::time::{Duration, Instant};
+use std::num::NonZero;
+use std::sync::Arc;
 
+use governor::Quota;
+use governor::clock::{Clock, MonotonicClock};
+use governor::middleware::NoOpMiddleware;
+use governor::nanos::Nanos;
+use governor::state::StateStore;
 use parking_lot::Mutex;
 
-const BURST: Duration = Duration::from_secs(1);
 /// Further clients share one bucket until others go idle.
 const CLIENTS_MAX: usize = 65_536;
 
@@ -48,79 +49,100 @@ impl Client {
     const OVERFLOW: Client = Client(0);
 }
 
-pub struct RateLimiter {
-    /// The cost of one request.
-    interval: Duration,
-    arrivals: Mutex<HashMap<Client, Instant>>,
+pub struct RateLimiter<C: Clock = MonotonicClock> {
+    limiter: governor::RateLimiter<Client, Buckets, C, NoOpMiddleware<C::Instant>>,
+    buckets: Buckets,
 }
 
-impl RateLimiter {
+impl<C: Clock + Default> RateLimiter<C> {
     pub fn new(per_second: u32) -> Self {
-        RateLimiter { interval: BURST / per_second.max(1), arrivals: Mutex::default() }
+        let quota = Quota::per_second(NonZero::new(per_second).unwrap_or(NonZero::<u32>::MIN));
+        let buckets = Buckets { cost: quota.replenish_interval().into(), full_at: Arc::default() };
+        RateLimiter { limiter: governor::RateLimiter::new(quota, buckets.clone(), C::default()), buckets }
     }
 
-    /// Admits a request, or returns how long to wait.
-    pub fn check(&self, client: Client, now: Instant) -> Result<(), Duration> {
-        let mut arrivals = self.arrivals.lock();
-        if arrivals.len() >= CLIENTS_MAX && !arrivals.contains_key(&client) {
-            arrivals.retain(|_, until| *until > now);
-        }
-        let full = arrivals.len() >= CLIENTS_MAX;
-        let client = if full && !arrivals.contains_key(&client) { Client::OVERFLOW } else { client };
-        let arrival = arrivals.entry(client).or_insert(now);
-        let until = (*arrival).max(now) + self.interval;
-        let ahead = until.saturating_duration_since(now);
-        if ahead > BURST {
-            return Err(ahead - BURST);
-        }
-        *arrival = until;
-        Ok(())
+    /// Charges a request, unless the client is over its limit.
+    pub fn admit(&self, client: Client) -> bool {
+        self.limiter.check_key(&client).is_ok()
     }
 
-    /// Undoes one successful [`Self::check`].
+    /// Undoes one successful [`Self::admit`].
     pub fn refund(&self, client: Client) {
-        if let Some(arrival) = self.arrivals.lock().get_mut(&client) {
-            *arrival = arrival.checked_sub(self.interval).unwrap_or(*arrival);
+        let Buckets { cost, full_at } = &self.buckets;
+        full_at.lock().entry(client).and_modify(|at| *at = at.saturating_sub(*cost));
+    }
+}
+
+/// Unlike governor's own stores, this one is bounded and allows refunds.
+#[derive(Clone)]
+struct Buckets {
+    /// The time that it takes to earn one request.
+    cost: Nanos,
+    full_at: Arc<Mutex<HashMap<Client, Nanos>>>,
+}
+
+impl StateStore for Buckets {
+    type Key = Client;
+
+    fn measure_and_replace<T, F, E>(&self, client: &Client, charge: F) -> Result<T, E>
+    where
+        F: Fn(Option<Nanos>) -> Result<(T, Nanos), E>,
+    {
+        let mut full_at = self.full_at.lock();
+        let fits = |table: &HashMap<_, _>| table.len() < CLIENTS_MAX || table.contains_key(client);
+        if !fits(&full_at) {
+            // A new bucket, charged once, is full again one cost from now.
+            let now = charge(None)?.1.saturating_sub(self.cost);
+            full_at.retain(|_, at| *at > now);
         }
+        let client = if fits(&full_at) { *client } else { Client::OVERFLOW };
+        let (outcome, at) = charge(full_at.get(&client).copied())?;
+        full_at.insert(client, at);
+        Ok(outcome)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use governor::clock::FakeRelativeClock;
+
     use super::*;
 
-    const MS: Duration = Duration::from_millis(1);
+    type Rates = RateLimiter<FakeRelativeClock>;
+
+    impl RateLimiter {
+        pub fn exhaust_for_an_hour(&self, client: Client) {
+            self.buckets.full_at.lock().insert(client, Duration::from_secs(3600).into());
+        }
+    }
+
+    /// Advances the clock, and counts the requests that then pass.
+    fn burst_after(rates: &Rates, ms: u64, client: &str) -> usize {
+        rates.limiter.clock().advance(Duration::from_millis(ms));
+        (0..1000).take_while(|_| rates.admit(Client::of(client))).count()
+    }
 
     #[test]
     fn a_burst_of_one_second_is_followed_by_the_steady_rate() {
-        let (rates, start) = (RateLimiter::new(10), Instant::now());
-        let client = Client::of("one");
-        assert!((0..10).all(|_| rates.check(client, start).is_ok()));
-        assert_eq!(rates.check(client, start), Err(100 * MS));
-        assert_eq!(rates.check(client, start + 99 * MS), Err(MS));
-        assert_eq!(rates.check(client, start + 100 * MS), Ok(()));
-        assert_eq!(rates.check(client, start + 100 * MS), Err(100 * MS));
-        assert!((0..10).all(|_| rates.check(client, start + 2_000 * MS).is_ok()), "the burst is bounded");
-        assert!(rates.check(client, start + 2_000 * MS).is_err());
+        let rates = Rates::new(10);
+        assert_eq!([0, 99, 1, 99, 1, 2_000].map(|ms| burst_after(&rates, ms, "one")), [10, 0, 1, 0, 1, 10]);
     }
 
     #[test]
     fn clients_are_independent() {
-        let (rates, start) = (RateLimiter::new(1), Instant::now());
-        assert!(rates.check(Client::of("one"), start).is_ok());
-        assert!(rates.check(Client::of("one"), start).is_err());
-        assert!(rates.check(Client::of("other"), start).is_ok());
+        let rates = Rates::new(1);
+        assert_eq!(["one", "other"].map(|client| burst_after(&rates, 0, client)), [1, 1]);
     }
 
     #[test]
     fn a_refund_can_be_spent_again() {
-        let (rates, start) = (RateLimiter::new(1), Instant::now());
-        let client = Client::of("one");
-        rates.refund(client);
-        assert!(rates.check(client, start).is_ok());
-        rates.refund(client);
-        assert!(rates.check(client, start).is_ok());
-        assert!(rates.check(client, start).is_err());
+        let rates = Rates::new(1);
+        for _ in 0..2 {
+            rates.refund(Client::of("one"));
+            assert_eq!(burst_after(&rates, 0, "one"), 1);
+        }
     }
 
     #[test]
@@ -134,14 +156,12 @@ mod tests {
 
     #[test]
     fn the_table_is_bounded_and_overflow_shares_a_bucket() {
-        let (rates, start) = (RateLimiter::new(1), Instant::now());
-        for n in 0..CLIENTS_MAX {
-            assert!(rates.check(Client::of(n), start).is_ok());
-        }
-        assert!(rates.check(Client::of("first to overflow"), start).is_ok());
-        assert!(rates.check(Client::of("second to overflow"), start).is_err());
-        assert!(rates.arrivals.lock().len() <= CLIENTS_MAX + 1);
-        assert!(rates.check(Client::of("late"), start + 2 * BURST).is_ok());
-        assert_eq!(rates.arrivals.lock().len(), 1);
+        let rates = Rates::new(1);
+        assert!((0..CLIENTS_MAX).all(|n| rates.admit(Client::of(n))));
+        assert_eq!(burst_after(&rates, 0, "first to overflow"), 1);
+        assert_eq!(burst_after(&rates, 999, "second to overflow"), 0);
+        assert_eq!(rates.buckets.full_at.lock().len(), CLIENTS_MAX + 1);
+        assert_eq!(burst_after(&rates, 1, "late"), 1);
+        assert_eq!(rates.buckets.full_at.lock().len(), 1);
     }
 }

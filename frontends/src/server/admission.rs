@@ -122,8 +122,7 @@ where
             None => address,
         };
         let unknown = session.filter(|_| !known);
-        let now = Instant::now();
-        if self.app.rates.check(bucket, now).is_err() {
+        if !self.app.rates.admit(bucket) {
             return reject(&self.rate_limited);
         }
         let Some(permit) = self.app.request_limit.try_acquire(address) else {
@@ -133,7 +132,7 @@ where
             }
             return reject(&self.full);
         };
-        request.extensions_mut().insert(Arrival(now));
+        request.extensions_mut().insert(Arrival(Instant::now()));
         let answer = if permit.in_use() <= INLINE_MAX {
             Either::Left(self.inner.call(request))
         } else {
@@ -293,8 +292,8 @@ mod tests {
         while inner.arrived() < 1 {
             tokio::task::yield_now().await;
         }
-        // Exhaust the bucket for an hour, so that a stall of this test cannot refill it.
-        service.app.rates.check(Client::of(()), Instant::now() + Duration::from_secs(3600)).unwrap();
+        // A stall of this test must not refill the bucket.
+        service.app.rates.exhaust_for_an_hour(Client::of(()));
         let often = service.clone().oneshot(request("/v1/items")).await.unwrap();
         assert_eq!(often.status(), StatusCode::TOO_MANY_REQUESTS);
         assert_eq!(often.headers()[header::RETRY_AFTER], "1");
