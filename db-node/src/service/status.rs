@@ -1,4 +1,4 @@
-//! Builds a node's status reply, with names in permit of member ids.
+//! Builds a node's status reply, with names in place of member ids.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -114,7 +114,7 @@ const DELIVERED: u8 = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Action {
-    who: MemberId,
+    target: MemberId,
     event: Event,
 }
 
@@ -218,8 +218,8 @@ impl Group {
         sent
     }
 
-    fn apply_step(&self, state: &mut State, who: MemberId, step: &Step) -> Result<(), Invariant> {
-        state.nodes[usize::from(who.0)] = step.node;
+    fn apply_step(&self, state: &mut State, target: MemberId, step: &Step) -> Result<(), Invariant> {
+        state.nodes[usize::from(target.0)] = step.node;
         if let Some(violation) = step.violation {
             return Err(violation);
         }
@@ -251,7 +251,7 @@ impl Group {
             let network = self.networks.get(state.network);
             let earlier: Vec<_> = network.iter().map(|(_, id)| self.messages.get(*id)).collect();
             let claims = earlier.iter().map(|sent| &sent.message);
-            invariants::check_initial_log(&nodes[usize::from(who.0)], claims)?;
+            invariants::check_initial_log(&nodes[usize::from(target.0)], claims)?;
         }
         Ok(())
     }
@@ -289,50 +289,50 @@ impl Group {
         let by = node::answerer(sent.from, &sent.message);
         let status = self.nodes.get(state.nodes[usize::from(by.0)].id).member.status();
         let (incarnation, accepted, promised) = (status.incarnation, status.epoch, status.promised);
-        Action { who: sent.from, event: Event::Agreed { question, by, incarnation, accepted, promised } }
+        Action { target: sent.from, event: Event::Agreed { question, by, incarnation, accepted, promised } }
     }
 
     pub fn describe(&self, action: &Action) -> String {
-        let Action { who, event } = action;
+        let Action { target, event } = action;
         match event {
             Event::Receive { message } => {
                 let sent = self.messages.get(*message);
-                format!("{who} gets from {}: {}", sent.from, trace::describe(&sent.message))
+                format!("{target} gets from {}: {}", sent.from, trace::describe(&sent.message))
             }
             Event::Agreed { question, by, .. } => {
                 let sent = self.messages.get(*question);
-                format!("{by} agrees with {who}: {}", trace::describe(&sent.message))
+                format!("{by} agrees with {target}: {}", trace::describe(&sent.message))
             }
-            Event::Suspect { peer } => format!("{who} suspects {peer}"),
-            Event::Synced { batches } => format!("{who} syncs {batches} batches"),
+            Event::Suspect { peer } => format!("{target} suspects {peer}"),
+            Event::Synced { batches } => format!("{target} syncs {batches} batches"),
             Event::Crash { kept, state } => {
-                format!("{who} restarts with {kept} queued batches, state {state:?}")
+                format!("{target} restarts with {kept} queued batches, state {state:?}")
             }
-            Event::Propose => format!("{who} proposes"),
-            Event::Read { .. } => format!("{who} begins a read"),
-            Event::Wait => format!("time passes at {who}"),
+            Event::Propose => format!("{target} proposes"),
+            Event::Read { .. } => format!("{target} begins a read"),
+            Event::Wait => format!("time passes at {target}"),
         }
     }
 
     /// Adds a member's local actions: fsyncs, client calls, crashes, suspicions and timers.
-    fn own_actions(&self, state: &State, who: MemberId, actions: &mut Vec<Action>) {
+    fn own_actions(&self, state: &State, target: MemberId, actions: &mut Vec<Action>) {
         let (bounds, targets, spent) = (&self.bounds, &self.targets, &state.spent);
         let is_in = |members: u8, member: MemberId| members & (1 << member.0) != 0;
-        let node = state.nodes[usize::from(who.0)];
-        let mut may = |event| actions.push(Action { who, event });
+        let node = state.nodes[usize::from(target.0)];
+        let mut may = |event| actions.push(Action { target, event });
         if node.waiting > 0 {
             may(Event::Synced { batches: 1 });
         }
         if node.waiting > 1 {
             may(Event::Synced { batches: node.waiting });
         }
-        if spent.proposals < bounds.proposals && is_in(targets.proposing, who) {
+        if spent.proposals < bounds.proposals && is_in(targets.proposing, target) {
             may(Event::Propose);
         }
         if spent.reads < bounds.reads {
             may(Event::Read { delivered: self.histories.get(state.history).len() as u64 });
         }
-        if spent.crashes < bounds.crashes && is_in(targets.crashing, who) {
+        if spent.crashes < bounds.crashes && is_in(targets.crashing, target) {
             for kept in 0..=node.waiting {
                 may(Event::Crash { kept, state: StateAfter::Kept });
                 if node.marks & DELIVERED != 0 {
@@ -342,7 +342,7 @@ impl Group {
         }
         if spent.suspicions < bounds.suspicions {
             let peers =
-                (0..MEMBERS).map(MemberId).filter(|peer| *peer != who && is_in(targets.suspected, *peer));
+                (0..MEMBERS).map(MemberId).filter(|peer| *peer != target && is_in(targets.suspected, *peer));
             for peer in peers {
                 may(Event::Suspect { peer });
             }
@@ -380,23 +380,23 @@ impl Model for Group {
         if state.violation.is_some() {
             return;
         }
-        for who in (0..MEMBERS).map(MemberId) {
-            self.own_actions(state, who, actions);
+        for target in (0..MEMBERS).map(MemberId) {
+            self.own_actions(state, target, actions);
         }
         for &(to, message) in self.networks.get(state.network).iter() {
             if to != NO_RECIPIENT {
-                let who = MemberId(u16::from(to));
-                actions.push(Action { who, event: Event::Receive { message } });
+                let target = MemberId(u16::from(to));
+                actions.push(Action { target, event: Event::Receive { message } });
             } else if state.spent.epochs < self.bounds.epochs {
                 actions.push(self.agreement(state, message));
             }
         }
     }
 
-    fn next_state(&self, state: &State, Action { who, event }: Action) -> Option<State> {
-        let step = self.step(state.nodes[usize::from(who.0)], who, event);
+    fn next_state(&self, state: &State, Action { target, event }: Action) -> Option<State> {
+        let step = self.step(state.nodes[usize::from(target.0)], target, event);
         let mut next = *state;
-        if let Err(violation) = self.apply_step(&mut next, who, &step) {
+        if let Err(violation) = self.apply_step(&mut next, target, &step) {
             next.violation = Some(violation);
         }
         if next == *state {

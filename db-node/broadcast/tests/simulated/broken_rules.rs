@@ -263,8 +263,8 @@ fn the_initiator_is_lost(broken: Option<Rule>) {
 fn two_voters_are_replaced(broken: Option<Rule>) {
     let [m0, m1, m2, m3, m4] = [0, 1, 2, 3, 4].map(MemberId);
     let mut world = group(5, broken);
-    for (who, ahead) in [(m1, 5000), (m2, -5000), (m3, 9000), (m4, -9000)] {
-        world.node_mut(who).clock_offset_ms = ahead;
+    for (target, ahead) in [(m1, 5000), (m2, -5000), (m3, 9000), (m4, -9000)] {
+        world.node_mut(target).clock_offset_ms = ahead;
     }
     world.run_for(ms(3000));
     let roster = world.node(m0).member.as_ref().unwrap().status().roster;
@@ -275,13 +275,13 @@ fn two_voters_are_replaced(broken: Option<Rule>) {
     for (one, other) in [(m0, m1), (m0, m2), (m3, m1), (m3, m2), (m4, m1), (m4, m2)] {
         cut(&mut world, one, other);
     }
-    for (who, other) in [(m3, m4), (m4, m3)] {
-        world.lose_peer(m0, who, ms(0));
-        world.lose_peer(other, who, ms(0));
-        world.lose_disk(who);
+    for (target, other) in [(m3, m4), (m4, m3)] {
+        world.lose_peer(m0, target, ms(0));
+        world.lose_peer(other, target, ms(0));
+        world.lose_disk(target);
     }
     world.run_for(ms(1500));
-    propose(&mut world, m0, "of those who forgot");
+    propose(&mut world, m0, "via the empty disks");
     world.run_for(ms(100));
     world.network.heal();
     for one in [m0, m4] {
@@ -291,7 +291,7 @@ fn two_voters_are_replaced(broken: Option<Rule>) {
     }
     world.return_disk(m3);
     world.run_for(ms(3000));
-    propose(&mut world, m1, "of those who remember");
+    propose(&mut world, m1, "via the intact disks");
     world.run_for(ms(100));
     assert!(world.checker.last_delivered().0 > 0);
     world.network.heal();
@@ -306,8 +306,8 @@ fn a_state_is_ahead_of_its_list(broken: Option<Rule>) {
     let [m0, m1, m2, m3, m4] = [0, 1, 2, 3, 4].map(MemberId);
     let mut world = group(5, broken);
     // Makes m1 the only sequencer, so that everything happens in one epoch.
-    for (who, ahead) in [(m0, 5000), (m2, -5000), (m3, 9000), (m4, -9000)] {
-        world.node_mut(who).clock_offset_ms = ahead;
+    for (target, ahead) in [(m0, 5000), (m2, -5000), (m3, 9000), (m4, -9000)] {
+        world.node_mut(target).clock_offset_ms = ahead;
     }
     world.run_for(ms(3000));
     world.crash(m0);

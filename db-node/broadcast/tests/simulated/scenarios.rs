@@ -256,9 +256,9 @@ impl goldenscript::Runner for Script {
                 let world = self.world()?;
                 world.node_mut(id.0).paused_until = world.now + time.0;
             }
-            Command::Late(who, time) => {
+            Command::Late(target, time) => {
                 let late = &mut self.world()?.network.late;
-                match who.0 {
+                match target.0 {
                     Some(id) => late[usize::from(id.0)] = time.0,
                     None => late.fill(time.0),
                 }

@@ -62,8 +62,8 @@ impl World {
 
     /// The fault model: a quorum of voters always survives. Before the first delivery, only a minority loses
     /// disks.
-    pub fn may_lose_disk(&self, who: MemberId) -> bool {
-        self.leaves_majority(&[who])
+    pub fn may_lose_disk(&self, target: MemberId) -> bool {
+        self.leaves_majority(&[target])
     }
 
     /// Whether the group can progress without these members. Bootstrap needs all of them.
@@ -82,11 +82,11 @@ impl World {
     }
 
     /// A disk returns only to the group that it was lost from.
-    pub fn may_return_disk(&self, who: MemberId) -> bool {
+    pub fn may_return_disk(&self, target: MemberId) -> bool {
         let group = self.checker.members.as_ref().map(|members| members.group);
-        let last = self.node(who).lost.last();
+        let last = self.node(target).lost.last();
         let is_of_group = last.is_some_and(|disk| Some(disk.durable.base.members.group) == group);
-        let may_go = !self.is_voter(who) || self.may_lose_disk(who);
+        let may_go = !self.is_voter(target) || self.may_lose_disk(target);
         self.checker.last_delivered() > Slot(0) && is_of_group && may_go
     }
 }

@@ -15,7 +15,7 @@ use agora_proto::customer::{
 use bytes::Bytes;
 use prost::Message;
 
-/// The number of distinct calls. Each is retried many times and must execute only idempotency.
+/// The number of distinct calls. Each is retried many times and must execute only once.
 pub const CALLS: u16 = 400;
 
 /// Derives a command and its idempotency key from a call number.
@@ -152,7 +152,7 @@ impl Responses {
         }
         match self.by_key.get(&idempotency.key) {
             Some(first) => {
-                assert_eq!(first, response, "exactly idempotency: a retry gets a different response");
+                assert_eq!(first, response, "exactly once: a retry gets a different response");
                 self.repeated += 1;
             }
             None => {

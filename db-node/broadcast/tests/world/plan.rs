@@ -86,23 +86,23 @@ pub enum Action {
     SyncStates,
     /// A crash, and the peers that see the connection break after a delay.
     Crash {
-        who: MemberId,
+        target: MemberId,
         heard: Vec<(MemberId, Duration)>,
     },
     Restart {
-        who: MemberId,
+        target: MemberId,
     },
     /// A crash and a quick restart.
     Bounce {
-        who: MemberId,
+        target: MemberId,
     },
     /// A restart with an empty disk, if the fault model allows it.
     LoseDisk {
-        who: MemberId,
+        target: MemberId,
     },
     /// A restart with the disk that was lost last.
     ReturnDisk {
-        who: MemberId,
+        target: MemberId,
     },
     /// Links are cut, each in one direction.
     Cut {
@@ -110,19 +110,19 @@ pub enum Action {
     },
     Heal,
     Pause {
-        who: MemberId,
+        target: MemberId,
         time: Duration,
     },
     SlowDisk {
-        who: MemberId,
+        target: MemberId,
         sync: Duration,
     },
     WrongClock {
-        who: MemberId,
+        target: MemberId,
         ahead_ms: i64,
     },
     Disconnect {
-        who: MemberId,
+        target: MemberId,
         from: MemberId,
     },
 }
@@ -227,7 +227,7 @@ impl Generator {
     /// Starts all members in random order.
     fn starts(&mut self) -> Vec<(Duration, Action)> {
         let late = *[0, 20, 1000].choose(&mut self.random).unwrap();
-        let start = |who| (ms(self.random.random_range(0..=late)), Action::Restart { who });
+        let start = |target| (ms(self.random.random_range(0..=late)), Action::Restart { target });
         (0..self.members).map(MemberId).map(start).collect()
     }
 
@@ -248,39 +248,39 @@ impl Generator {
     }
 
     fn fault(&mut self) -> Vec<Action> {
-        let who = self.any();
+        let target = self.any();
         let action = match self.random.random_range(0..18) {
-            0 | 1 => self.crash(who),
-            2..5 => return vec![Action::Restart { who }, Action::Read { at: who }],
-            5 => return self.all().map(|who| self.crash(who)).collect(),
+            0 | 1 => self.crash(target),
+            2..5 => return vec![Action::Restart { target }, Action::Read { at: target }],
+            5 => return self.all().map(|target| self.crash(target)).collect(),
             6 | 7 => Action::Cut { links: self.partition() },
             8 | 9 => Action::Heal,
-            10 => Action::Pause { who, time: ms(self.random.random_range(0..1500)) },
+            10 => Action::Pause { target, time: ms(self.random.random_range(0..1500)) },
             11 => {
                 let sync = ms(*[0, 1, 1, 20, 300, 1500].choose(&mut self.random).unwrap());
-                Action::SlowDisk { who, sync }
+                Action::SlowDisk { target, sync }
             }
             12 => {
                 let ahead_ms = *[0, 0, -500, 3000, -100_000, 1_000_000].choose(&mut self.random).unwrap();
-                Action::WrongClock { who, ahead_ms }
+                Action::WrongClock { target, ahead_ms }
             }
-            13 => Action::Disconnect { who, from: self.any() },
-            14 | 15 => Action::LoseDisk { who },
-            16 => Action::ReturnDisk { who },
-            _ => Action::Bounce { who },
+            13 => Action::Disconnect { target, from: self.any() },
+            14 | 15 => Action::LoseDisk { target },
+            16 => Action::ReturnDisk { target },
+            _ => Action::Bounce { target },
         };
         vec![action]
     }
 
     /// A crash that most peers detect by a broken connection.
-    fn crash(&mut self, who: MemberId) -> Action {
+    fn crash(&mut self, target: MemberId) -> Action {
         let mut heard = Vec::new();
-        for peer in self.all().filter(|peer| *peer != who) {
+        for peer in self.all().filter(|peer| *peer != target) {
             if self.random.random_ratio(3, 4) {
                 heard.push((peer, Duration::from_micros(self.random.random_range(100..2000))));
             }
         }
-        Action::Crash { who, heard }
+        Action::Crash { target, heard }
     }
 
     /// Some links are cut, in one direction or in both.
@@ -310,8 +310,8 @@ impl fmt::Display for Action {
             Action::Propose { at, calls } => write!(f, "{at} proposes the calls {calls:?}"),
             Action::Read { at } => write!(f, "{at} reads"),
             Action::SyncStates => write!(f, "all sync their states"),
-            Action::Crash { who, heard } => {
-                write!(f, "{who} crashes")?;
+            Action::Crash { target, heard } => {
+                write!(f, "{target} crashes")?;
                 let mut separator = "; noticed by ";
                 for (peer, after) in heard {
                     write!(f, "{separator}{peer} after {after:?}")?;
@@ -319,19 +319,21 @@ impl fmt::Display for Action {
                 }
                 Ok(())
             }
-            Action::Restart { who } => write!(f, "{who} restarts"),
-            Action::Bounce { who } => write!(f, "{who} crashes, and soon restarts"),
-            Action::LoseDisk { who } => write!(f, "{who} loses its disk, if not too many are lost"),
-            Action::ReturnDisk { who } => write!(f, "{who} gets back the disk that it lost last, if it may"),
+            Action::Restart { target } => write!(f, "{target} restarts"),
+            Action::Bounce { target } => write!(f, "{target} crashes, and soon restarts"),
+            Action::LoseDisk { target } => write!(f, "{target} loses its disk, if not too many are lost"),
+            Action::ReturnDisk { target } => {
+                write!(f, "{target} gets back the disk that it lost last, if it may")
+            }
             Action::Cut { links } => {
                 write!(f, "cut:")?;
                 links.iter().try_for_each(|(from, to)| write!(f, " {from}→{to}"))
             }
             Action::Heal => write!(f, "all links heal"),
-            Action::Pause { who, time } => write!(f, "{who} is paused for {time:?}"),
-            Action::SlowDisk { who, sync } => write!(f, "{who}'s disk takes {sync:?}"),
-            Action::WrongClock { who, ahead_ms } => write!(f, "{who}'s clock is {ahead_ms} ms ahead"),
-            Action::Disconnect { who, from } => write!(f, "{who} loses its connection to {from}"),
+            Action::Pause { target, time } => write!(f, "{target} is paused for {time:?}"),
+            Action::SlowDisk { target, sync } => write!(f, "{target}'s disk takes {sync:?}"),
+            Action::WrongClock { target, ahead_ms } => write!(f, "{target}'s clock is {ahead_ms} ms ahead"),
+            Action::Disconnect { target, from } => write!(f, "{target} loses its connection to {from}"),
         }
     }
 }
@@ -343,10 +345,10 @@ impl fmt::Display for Plan {
         for (at, action) in &self.actions {
             writeln!(f, "{:>9.3} ms  {action}", at.as_secs_f64() * 1e3)?;
         }
-        for who in &self.absent {
+        for target in &self.absent {
             writeln!(
                 f,
-                "{:>9.3} ms  {who} stays down for a while, if a quorum remains",
+                "{:>9.3} ms  {target} stays down for a while, if a quorum remains",
                 self.end.as_secs_f64() * 1e3
             )?;
         }

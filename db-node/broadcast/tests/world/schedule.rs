@@ -65,23 +65,23 @@ fn act(world: &mut World, action: &Action) {
         }
         Action::Read { at } => world.read(*at),
         Action::SyncStates => world.members().for_each(|member| world.sync_state(member)),
-        Action::Crash { who, heard } => {
-            world.crash(*who);
-            heard.iter().for_each(|(peer, after)| world.lose_peer(*peer, *who, *after));
+        Action::Crash { target, heard } => {
+            world.crash(*target);
+            heard.iter().for_each(|(peer, after)| world.lose_peer(*peer, *target, *after));
         }
-        Action::Restart { who } => world.restart(*who),
-        Action::Bounce { who } => world.bounce(*who),
-        Action::LoseDisk { who } if world.may_lose_disk(*who) => world.lose_disk(*who),
-        Action::ReturnDisk { who } if world.may_return_disk(*who) => world.return_disk(*who),
+        Action::Restart { target } => world.restart(*target),
+        Action::Bounce { target } => world.bounce(*target),
+        Action::LoseDisk { target } if world.may_lose_disk(*target) => world.lose_disk(*target),
+        Action::ReturnDisk { target } if world.may_return_disk(*target) => world.return_disk(*target),
         Action::LoseDisk { .. } | Action::ReturnDisk { .. } => {}
         Action::Cut { links } => links.iter().for_each(|(from, to)| world.network.cut(*from, *to)),
         Action::Heal => world.network.heal(),
-        Action::Pause { who, time } => world.node_mut(*who).paused_until = world.now + *time,
-        Action::SlowDisk { who, sync } => world.node_mut(*who).sync_time = *sync,
-        Action::WrongClock { who, ahead_ms } => world.node_mut(*who).clock_offset_ms = *ahead_ms,
-        Action::Disconnect { who, from } => {
-            if who != from {
-                world.lose_peer(*who, *from, ms(0));
+        Action::Pause { target, time } => world.node_mut(*target).paused_until = world.now + *time,
+        Action::SlowDisk { target, sync } => world.node_mut(*target).sync_time = *sync,
+        Action::WrongClock { target, ahead_ms } => world.node_mut(*target).clock_offset_ms = *ahead_ms,
+        Action::Disconnect { target, from } => {
+            if target != from {
+                world.lose_peer(*target, *from, ms(0));
             }
         }
     }

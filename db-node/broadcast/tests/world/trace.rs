@@ -139,7 +139,7 @@ fn write(write: &Write) -> String {
                 roster.iter().map(|entry| format!("{}/{}", entry.member, entry.incarnation.0)).collect();
             format!("accept {epoch} with roster {}", roster.join(" "))
         }
-        Write::Bind(founder) => format!("binding to disk {founder}"),
+        Write::Bind(disk) => format!("binding to disk {disk}"),
         Write::Incarnation(incarnation) => format!("incarnation {}", incarnation.0),
         Write::Append(appended) => entries(appended),
         Write::TruncateAfter(slot) => format!("truncation after {slot}"),

@@ -39,9 +39,9 @@ fn any_change() -> impl Strategy<Value = ListChange> {
 }
 
 fn any_members() -> impl Strategy<Value = Arc<MemberList>> {
-    let seat = (proptest::option::of(any_disk()), any::<u32>());
-    let seat = seat.prop_map(|(disk, generation)| Seat { disk, generation });
-    (any_disk(), vec(seat, 0..6), 0..NUMBER_LIMIT)
+    let voter = (proptest::option::of(any_disk()), any::<u32>());
+    let voter = voter.prop_map(|(disk, generation)| Seat { disk, generation });
+    (any_disk(), vec(voter, 0..6), 0..NUMBER_LIMIT)
         .prop_map(|(group, seats, changed)| Arc::new(MemberList { group, seats, changed: Slot(changed) }))
 }
 
@@ -105,11 +105,11 @@ fn any_reason() -> impl Strategy<Value = Reason> {
 }
 
 fn any_roster() -> impl Strategy<Value = Vec<RosterEntry>> {
-    let seat = (any::<u16>(), 0..NUMBER_LIMIT).prop_map(|(member, incarnation)| RosterEntry {
+    let entry = (any::<u16>(), 0..NUMBER_LIMIT).prop_map(|(member, incarnation)| RosterEntry {
         member: MemberId(member),
         incarnation: Incarnation(incarnation),
     });
-    vec(seat, 0..6)
+    vec(entry, 0..6)
 }
 
 fn any_body() -> impl Strategy<Value = Body> {

@@ -12,7 +12,7 @@ use agora_storage::make_sure_of_room;
 use parking_lot::Mutex;
 
 /// How long the size of a rejected snapshot is remembered.
-const REMEMBERED_FOR: Duration = Duration::from_secs(600);
+const REJECTION_TTL: Duration = Duration::from_secs(600);
 
 /// The free space of a spool directory. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ impl DiskSpace {
     /// state. Blocks.
     pub(crate) fn check(&self, file: &Path) -> io::Result<()> {
         let mut refused = self.refused.lock();
-        let known = refused.filter(|(_, at)| at.elapsed() < REMEMBERED_FOR).map_or(0, |(bytes, _)| bytes);
+        let known = refused.filter(|(_, at)| at.elapsed() < REJECTION_TTL).map_or(0, |(bytes, _)| bytes);
         let received = std::fs::metadata(file).map_or(0, |file| file.len());
         let whole = received.max(known);
         make_sure_of_room(2 * whole - received, &self.directory).map_err(|full| {

@@ -175,8 +175,8 @@ impl ClusterFile {
         let mut all = self.host_ports().map(|(.., at)| at).chain(listeners);
         let exposed = all.find(|address| self.tls.is_none() && !address.is_loopback())?;
         Some(format!(
-            "TLS is off and {exposed} is not loopback: whoever reaches the cluster can read and change its \
-             data (see `agora init --tls`)"
+            "TLS is off and {exposed} is not loopback: anyone who can reach the cluster can read and change \
+             its data (see `agora init --tls`)"
         ))
     }
 

@@ -3,11 +3,14 @@
 
 use bytes::Bytes;
 
-use super::{KeyValue, record};
+use super::record;
 use crate::error::StorageError;
 
 /// A block is complete once it reaches this size.
 pub(super) const BLOCK_BYTES: usize = 64 << 10;
+
+/// A key with its value.
+pub type KeyValue = (Vec<u8>, Vec<u8>);
 
 /// A FIFO buffer of encoded records.
 #[derive(Debug, Default)]

@@ -31,7 +31,7 @@ use compaction::Mirror;
 use generation::Generation;
 use journal::Changes;
 
-pub use block::Block;
+pub use block::{Block, KeyValue};
 pub use compaction::Compaction;
 pub use free_space::make_sure_of_room;
 pub use staged::StagedState;
@@ -62,9 +62,6 @@ struct Current {
     /// A switch failed midway, so a restart might find either generation.
     undecided: bool,
 }
-
-/// A key with its value.
-pub type KeyValue = (Vec<u8>, Vec<u8>);
 
 impl Inner {
     fn current(&self) -> MutexGuard<'_, Current> {

@@ -22,7 +22,8 @@ use crate::runtime;
 const TICK: Duration = Duration::from_millis(25);
 /// Followers notice a broken connection together, so they campaign this far apart.
 const STAGGER: Duration = Duration::from_millis(10);
-/// After backing a candidate, a node backs none for this long whose log is no longer: the loser of a duel can depose the winner.
+/// After supporting a candidate, a node supports only candidates with a longer log for this long. Otherwise the
+/// loser of a contested election could depose the winner.
 const BACKS_FOR: Duration = Duration::from_millis(40);
 /// How long an election is left undisturbed after a vote, plus the latency of this many writes.
 const VOTE_GRACE: Duration = Duration::from_millis(250);

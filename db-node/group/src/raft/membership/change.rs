@@ -117,8 +117,8 @@ mod tests {
 
     #[test]
     fn invalid_requests_are_rejected() {
-        let parse = |seat, name: &str, address: &str, remove| {
-            MembershipChange::parse(seat, name.into(), address, remove).map(drop)
+        let parse = |id, name: &str, address: &str, remove| {
+            MembershipChange::parse(id, name.into(), address, remove).map(drop)
         };
         for remove in [false, true] {
             assert_eq!(parse(65_535, "x", "10.0.0.1:1", remove), Ok(()));
