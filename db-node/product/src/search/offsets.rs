@@ -16,6 +16,8 @@ const SPARSE_MAX: usize = 1024;
 const PROBE_RATIO: usize = 32;
 /// So they do for a set this small, whatever the other's size.
 const PROBES_MAX: usize = 8;
+/// 32 bits for each member of the largest array.
+const FILTER_WORDS: usize = SPARSE_MAX / 2;
 
 #[derive(Clone, Debug)]
 pub enum Offsets {
@@ -160,11 +162,14 @@ impl Offsets {
     }
 }
 
-/// The common elements of two arrays, in the order of `b`. Only a match takes a branch.
+/// The common elements of two ascending arrays. A bit filter of `a` rejects most of `b` without a mispredicted
+/// branch, and is small enough to be cleared for each call.
 fn common(a: &[u32], b: &[u32]) -> Vec<u32> {
-    let mut in_a = [0_u64; SEGMENT as usize / 64];
+    let mut filter = [0_u64; FILTER_WORDS];
+    let word = |offset: u32| offset as usize / 64 % FILTER_WORDS;
     for offset in a {
-        in_a[*offset as usize / 64] |= 1 << (offset % 64);
+        filter[word(*offset)] |= 1 << (offset % 64);
     }
-    b.iter().copied().filter(|offset| in_a[*offset as usize / 64] >> (offset % 64) & 1 == 1).collect()
+    let candidates = b.iter().copied().filter(|offset| filter[word(*offset)] >> (offset % 64) & 1 == 1);
+    candidates.filter(|offset| a.binary_search(offset).is_ok()).collect()
 }

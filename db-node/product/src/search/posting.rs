@@ -6,11 +6,14 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use agora_machine::prefetch;
 use smallvec::SmallVec;
 
 use super::offsets::{Offsets, SEGMENT};
 
 const SHORT_MAX: usize = 256;
+/// About two million items.
+const PREFETCHED_SEGMENTS: usize = 16;
 
 #[derive(Clone, Debug)]
 pub enum Posting {
@@ -125,6 +128,22 @@ fn position(sets: &[(u64, Arc<Offsets>)], segment: u64) -> Result<usize, usize> 
 fn offsets_in(sorted: &[u64], segment: u64) -> impl Iterator<Item = u32> {
     let start = sorted.partition_point(|n| n / SEGMENT < segment);
     sorted[start..].iter().copied().take_while(move |n| n / SEGMENT == segment).map(offset)
+}
+
+/// Prefetches the lists' newest arrays. Each is short and behind two pointers, so reading them in turn would
+/// mostly wait for memory.
+pub fn prefetch_newest<'a>(lists: impl Iterator<Item = &'a Posting> + Clone) {
+    let newest = lists.map(|list| match list {
+        Posting::Short(_) => &[],
+        Posting::Long(sets) => &sets[sets.len().saturating_sub(PREFETCHED_SEGMENTS)..],
+    });
+    newest.clone().for_each(prefetch);
+    newest.clone().flatten().for_each(|(_, set)| prefetch(&**set));
+    for (_, set) in newest.flatten() {
+        if let Offsets::Sparse(array) = &**set {
+            prefetch(&array[..]);
+        }
+    }
 }
 
 /// The segments that any of the lists uses, newest first.

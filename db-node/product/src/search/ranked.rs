@@ -10,7 +10,7 @@ use std::mem::take;
 use agora_proto::limits::KEYWORDS;
 
 use super::offsets::Offsets;
-use super::posting::{Posting, descending, segments};
+use super::posting::{Posting, descending, prefetch_newest, segments};
 
 /// A position in the results, which are in descending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,6 +34,9 @@ impl Match {
 pub fn top_k(category: Option<&Posting>, lists: &[&Posting], after: Match, limit: usize) -> Vec<Match> {
     let highest = lists.len().min(after.matched as usize);
     let (mut page, mut sets, mut threshold) = (Vec::new(), Vec::new(), 1);
+    if lists.len() > 1 || category.is_some() {
+        prefetch_newest(lists.iter().copied().chain(category));
+    }
     for segment in segments(lists) {
         if threshold > highest {
             break;
@@ -42,6 +45,10 @@ pub fn top_k(category: Option<&Posting>, lists: &[&Posting], after: Match, limit
         sets.extend(lists.iter().map(|list| list.segment(segment)));
         if let Some(category) = category.map(|list| list.segment(segment)) {
             sets.iter_mut().for_each(|set| *set = Cow::Owned(set.intersection(&category)));
+        }
+        sets.retain(|set| !set.is_empty());
+        if sets.len() < threshold {
+            continue;
         }
         sets.sort_unstable_by_key(|set| set.len());
         let at_least = overlaps(&sets, threshold.max(2));
