@@ -95,6 +95,12 @@ impl Cluster {
         for url in started.readiness() {
             started.wait_for(&url);
         }
+        // A quorum is ready before every node has reported, and until then the newer calls get 503.
+        let is_upgraded = |line: &str| line.starts_with("agora_cluster_version{") && !line.ends_with(" 2");
+        for node in [&started.file.customer[0], &started.file.product[0]] {
+            let metrics = format!("http://{}/metrics", node.address);
+            started.wait_for_body(&metrics, &|body| body.lines().any(is_upgraded));
+        }
         started
     }
 
@@ -263,11 +269,15 @@ impl Cluster {
 
     /// Waits until a GET of this URL gives 200.
     pub fn wait_for(&self, url: &str) {
+        self.wait_for_body(url, &|_| true);
+    }
+
+    fn wait_for_body(&self, url: &str, is_wanted: &dyn Fn(&str) -> bool) {
         let began = Instant::now();
         let mut answer = String::new();
         while began.elapsed() < TIMEOUT {
             match get(url) {
-                Ok((200, _)) => return,
+                Ok((200, body)) if is_wanted(&body) => return,
                 Ok((status, body)) => answer = format!("{status} {body}"),
                 Err(error) => answer = error.to_string(),
             }
