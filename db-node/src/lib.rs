@@ -16,6 +16,7 @@
 mod access;
 mod args;
 mod connections;
+mod disk_space;
 mod member;
 mod monitor;
 mod node;

@@ -15,7 +15,7 @@ use agora_storage::Directory;
 use tonic::service::RoutesBuilder;
 
 use crate::args::Kind;
-use crate::task;
+use crate::{disk_space, task};
 
 /// A running member of either group.
 pub(crate) enum Running {
@@ -39,6 +39,7 @@ pub(crate) async fn start(
         max_version: file.log.max_cluster_version.map_or(CLUSTER_VERSION, |max| max.min(CLUSTER_VERSION)),
         dedup_budget_bytes: u64::from(file.admission.dedup_mebibytes) << 20,
     };
+    let path = directory.path().to_owned();
     let peers = PeerOptions { timing: timing(file), dialer };
     let (group, running) = match kind {
         Kind::Customer => {
@@ -58,7 +59,14 @@ pub(crate) async fn start(
             (group, Running::Raft(Box::new(running)))
         }
     };
-    task::spawn(reporter.run(group.clone()));
+    let (disk_budget, reported) = tokio::sync::watch::channel(reporter.dedup_budget_bytes);
+    task::spawn(disk_space::watch(
+        path,
+        group.clone(),
+        disk_space::budget_limit(&file.admission),
+        disk_budget,
+    ));
+    task::spawn(reporter.run_with_disk_budget(group.clone(), reported));
     Ok((group, running))
 }
 

@@ -1,12 +1,13 @@
 //! A node's lifecycle: open the data, start the member, serve, stop.
 
+use std::ffi::OsString;
 use std::sync::Arc;
 use std::time::Duration;
 
 use agora_net::{Acceptor, Dialer, HostPort};
 use agora_process::{ClusterFile, LogStore};
 use agora_proto::{customer, product};
-use agora_storage::{Directory, Identity, Medium, StorageError};
+use agora_storage::{Directory, HISTORY_CACHE_BYTES, Identity, Medium, StorageError};
 use anyhow::{Context, anyhow};
 use futures::FutureExt;
 use prost::Message;
@@ -36,6 +37,9 @@ const PREFACE_TIMEOUT: Duration = Duration::from_secs(10);
 const STREAMS: u32 = 32;
 /// The keepalive interval, which detects clients whose machine has vanished.
 const PING_AFTER: Duration = Duration::from_secs(10);
+
+/// A setting of the machine, like its RAM, and so not one of the cluster file.
+const HISTORY_CACHE: &str = "AGORA_HISTORY_CACHE_MIB";
 
 /// Runs a node until shutdown.
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
@@ -89,7 +93,7 @@ async fn start_and_serve(
     };
     let service = Service::new(group, options);
     routes.add_service(service.server());
-    routes.add_service(service.diagnostics());
+    routes.add_service(service.diagnostics(file.data_of(name)));
     routes.add_service(service.admin(file.cluster.clone(), barrier_query(kind).into()));
     let routes = access::guard(routes.routes().into_axum_router().merge(probes.http()), kind.role().into());
     tracing::info!(node = name, %address, database = kind.name(), "serving");
@@ -121,7 +125,9 @@ pub(crate) async fn open(kind: Kind, name: &str, file: &ClusterFile) -> anyhow::
         (Kind::Product, LogStore::Sled) => Medium::Sled,
         (Kind::Product, LogStore::Files) | (Kind::Customer, _) => Medium::Files,
     };
+    let cache_bytes = history_cache_bytes(std::env::var_os(HISTORY_CACHE))?;
     let opened = tokio::task::spawn_blocking(move || Directory::open_with(path, &identity, medium)).await?;
+    let opened = opened.inspect(|directory| directory.state().set_history_cache_bytes(cache_bytes));
     opened.map_err(|error| match error {
         StorageError::Io { .. } if !error.is_full_disk() => {
             let text = error.to_string();
@@ -129,6 +135,13 @@ pub(crate) async fn open(kind: Kind, name: &str, file: &ClusterFile) -> anyhow::
         }
         error => error.into(),
     })
+}
+
+fn history_cache_bytes(setting: Option<OsString>) -> anyhow::Result<u64> {
+    let Some(setting) = setting.filter(|setting| !setting.is_empty()) else { return Ok(HISTORY_CACHE_BYTES) };
+    let mebibytes = setting.to_str().and_then(|text| text.trim().parse::<u32>().ok());
+    let invalid = || format!("{HISTORY_CACHE} must be a whole number of MiB, such as 256, not {setting:?}");
+    Ok(u64::from(mebibytes.with_context(invalid)?) << 20)
 }
 
 /// Serves until shutdown, or until the member fails.

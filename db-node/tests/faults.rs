@@ -2,8 +2,6 @@
 //! pause; a full disk; a deleted data directory. No acknowledged write is lost, writes resume, and the
 //! replicas converge.
 
-use std::path::Path;
-use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::nodes::accounts::Writers;
@@ -219,49 +217,12 @@ async fn a_node_at_its_file_size_limit_exits_and_catches_up_later() {
     runs_out_of_space(&mut nodes, writers, &name, || {}).await;
 }
 
-/// A tmpfs, unmounted on drop.
-struct SmallDisk<'a>(&'a Path);
-
-impl<'a> SmallDisk<'a> {
-    /// `None` if this user may not mount.
-    fn mount(at: &'a Path) -> Option<Self> {
-        std::fs::create_dir_all(at).unwrap();
-        let mut mount = Command::new("mount");
-        mount.args(["-t", "tmpfs", "-o", "size=32m", "tmpfs"]).arg(at).stderr(Stdio::null());
-        mount.status().is_ok_and(|status| status.success()).then_some(SmallDisk(at))
-    }
-
-    /// Leaves at most `leave` bytes free.
-    fn fill(&self, leave: usize) {
-        let ballast = self.ballast();
-        let mut size = 32 << 20;
-        // Find the largest file that fits.
-        while std::fs::write(&ballast, vec![1; size]).is_err() {
-            size -= 64 << 10;
-        }
-        // Truncate in place: if the file were rewritten, the running node could take all the freed space.
-        let ballast = std::fs::File::options().write(true).open(&ballast).unwrap();
-        ballast.set_len(u64::try_from(size.saturating_sub(leave)).unwrap()).unwrap();
-    }
-
-    fn ballast(&self) -> std::path::PathBuf {
-        self.0.join("log").join("ballast")
-    }
-}
-
-impl Drop for SmallDisk<'_> {
-    fn drop(&mut self) {
-        let unmounted = Command::new("umount").arg("-l").arg(self.0).status();
-        assert!(unmounted.is_ok_and(|status| status.success()) || std::thread::panicking());
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_with_a_full_disk_exits_and_catches_up_later() {
     let mut nodes = Nodes::new(5, 1);
     let name = nodes.customers()[3].clone();
     let data = nodes.file.data_of(&name);
-    let Some(disk) = SmallDisk::mount(&data) else {
+    let Some(disk) = limits::SmallDisk::mount(&data) else {
         return crate::skip::skip("mounting a tmpfs needs root");
     };
     for name in nodes.customers() {

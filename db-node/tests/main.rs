@@ -5,6 +5,7 @@ mod bad_input;
 mod durability;
 mod faults;
 mod garbage;
+mod history;
 mod leaders;
 mod nodes;
 mod process;

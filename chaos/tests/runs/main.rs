@@ -23,3 +23,6 @@ fn seed() -> u64 {
     println!("AGORA_SEED={seed}");
     seed
 }
+
+/// No cache and the smallest write buffers, so that even a short run reads history from disk.
+const HISTORY_ON_DISK: [(&str, &str); 1] = [("AGORA_HISTORY_CACHE_MIB", "0")];

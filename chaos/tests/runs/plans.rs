@@ -49,6 +49,7 @@ fn holds_with(plan: &str, seconds: u64, seed: u64, faults: &[&str], more: &[&str
     let directory = tempfile::tempdir().unwrap();
     let seed = seed.to_string();
     let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
+        .envs(crate::HISTORY_ON_DISK)
         .args(["run", "--plan", plan, "--seconds", &seconds.to_string(), "--seed", &seed])
         .args(more)
         .arg("--data")

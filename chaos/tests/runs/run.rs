@@ -22,7 +22,7 @@ impl Run {
         let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
         command.current_dir(&directory).env("AGORA_SABOTAGE", sabotage.unwrap_or_default());
         command.args(["run", "--data", "data", "--json", "report.json", "--seed", &seed.to_string()]);
-        command.args(arguments);
+        command.args(arguments).envs(crate::HISTORY_ON_DISK);
         Run { tool: Tool::start(command), directory, _permit }
     }
 

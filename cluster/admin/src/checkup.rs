@@ -181,6 +181,11 @@ impl Checked {
             *finding = Some(format!("a test write failed: {}", write.error));
         }
         self.inspection = prober.inspect(node.role, &node.host_port()).await.unwrap_or_default();
+        self.warnings
+            .extend(Some(self.inspection.disk_warning.clone()).filter(|warning| !warning.is_empty()));
+        if self.inspection.refuses_new_work {
+            self.error.get_or_insert("refusing new work until a majority has disk space again".into());
+        }
     }
 }
 

@@ -22,7 +22,8 @@ use crate::status::ProcessStatus;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval and the timeout of HTTP/2 pings.
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
-const CHECKSUM_TIMEOUT: Duration = Duration::from_secs(60);
+/// A checksum reads all history. The pings detect a node that has stalled.
+const CHECKSUM_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Slightly longer than the node's own limit for a membership change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(25);
 /// For a new TLS handshake, or a write probe, which the node itself gives up after 3 s.

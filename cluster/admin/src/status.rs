@@ -146,7 +146,7 @@ pub struct ProcessStatus {
     pub cluster_version: Option<u32>,
     /// The members that keep it below the newest one that this node implements.
     pub version_held_by: Option<Vec<String>>,
-    /// Memory taken by idempotency keys that callers chose.
+    /// Space taken by idempotency keys that callers chose.
     pub dedup_bytes: Option<u64>,
     /// The limit of `dedup_bytes`.
     pub dedup_budget_bytes: Option<u64>,

@@ -121,7 +121,7 @@ tests:
         eval_time: 60m
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations: {summary: "Raise `admission.dedup_mebibytes` before callers get 429."}
+            exp_annotations: {summary: "Free disk space, or raise `admission.dedup_mebibytes`, before callers get 429."}
   - interval: 1m
     input_series:
       - {series: 'agora_financial_transactions', values: '1x30 9x30'}

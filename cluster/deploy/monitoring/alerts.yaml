@@ -51,7 +51,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The p99 round-trip time is above 0.25 s."}
       - alert: AgoraDiskFilling
-        expr: agora_disk_available_bytes < 2^30 or agora_disk_available_bytes < agora_disk_bytes
+        expr: agora_disk_available_bytes < 2^31 or agora_disk_available_bytes < agora_disk_bytes
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "Compaction needs room for a second copy of the data."}
@@ -59,7 +59,7 @@ groups:
         expr: agora_dedup_bytes / agora_dedup_budget_bytes > 0.7
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "Raise `admission.dedup_mebibytes` before callers get 429."}
+        annotations: {summary: "Free disk space, or raise `admission.dedup_mebibytes`, before callers get 429."}
       - alert: AgoraLedgerFilling
         expr: agora_financial_transactions / agora_financial_transactions_limit > 0.8
         for: 5m

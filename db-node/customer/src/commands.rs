@@ -54,7 +54,33 @@ fn needs_edits(change: &Change) -> bool {
     )
 }
 
+/// What a nearly full disk refuses, besides new purchases. Logins and running sagas go on.
+fn is_new_work(change: &Change) -> bool {
+    matches!(
+        change,
+        Change::CreateAccount(_)
+            | Change::AddToCart(_)
+            | Change::RemoveFromCart(_)
+            | Change::SaveCart(_)
+            | Change::ClearCart(_)
+            | Change::ClaimKey(_)
+    )
+}
+
 impl CustomerDb {
+    pub(crate) fn reads_history(&self, command: &[u8]) -> bool {
+        let Ok(Parsed { once, change, .. }) = parse(command) else { return false };
+        matches!(
+            change,
+            Change::BeginPurchase(_)
+                | Change::CompletePurchase(_)
+                | Change::AbortPurchase(_)
+                | Change::SettlePurchase(_)
+                | Change::ClaimPurchases(_)
+                | Change::Sweep(_)
+        ) || once.is_some() && self.system.dedup_reads_history(&self.answers, command)
+    }
+
     pub(crate) fn apply_command(&mut self, now: Timestamp, command: &[u8]) -> Bytes {
         let is_control = self.system.apply(now, command, || self.accounts.highest_id());
         let now = self.clock.advance(self.system.uptime(now));
@@ -82,6 +108,9 @@ impl CustomerDb {
     }
 
     pub(crate) fn execute(&mut self, now: Timestamp, change: Change) -> Result<Body, Refusal> {
+        if is_new_work(&change) {
+            self.system.check_disk_space()?;
+        }
         match change {
             Change::CreateAccount(command) => self.create_account(command),
             Change::OpenSession(command) => self.open_session(now, &command),

@@ -57,8 +57,8 @@ pub(crate) struct PurchaseKey(pub [u8; 16]);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct ClaimKey(pub [u8; 16]);
 
-/// A line of a completed purchase, in the order of its seller's sales. Not stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// A line of a completed purchase, in the order of its seller's sales.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct SaleKey {
     pub seller: u64,
     pub time: u64,

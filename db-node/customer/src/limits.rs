@@ -12,7 +12,7 @@ pub const SESSIONS_MAX: usize = 2_000_000;
 /// Maximum concurrent sessions per user. The next login evicts the least recently used one; before cluster
 /// version 4 it is refused.
 pub const SESSIONS_PER_USER_MAX: usize = 1_000;
-/// Maximum purchases: completed, unfinished and recently aborted.
+/// Maximum purchases before cluster version 6: completed, unfinished and recently aborted.
 pub const PURCHASES_MAX: usize = 50_000_000;
 /// Maximum lines on a page of purchases, which always has at least one purchase. It keeps pages well below
 /// the message limit, and bounds the frontend memory that unread responses hold.

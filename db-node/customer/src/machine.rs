@@ -1,10 +1,13 @@
 //! The [`StateMachine`] implementation.
 
-use agora_machine::{Changes, CorruptRecord, Malformed, Record, StateMachine, Summary, Timestamp};
+use agora_machine::{
+    Changes, CorruptRecord, History, HistoryRows, Malformed, Record, StateMachine, Summary, Timestamp,
+    merge_by_key,
+};
 use bytes::Bytes;
 
-use crate::commands;
 use crate::state::CustomerDb;
+use crate::{commands, queries};
 
 impl StateMachine for CustomerDb {
     const RULES: u32 = 3;
@@ -38,32 +41,48 @@ impl StateMachine for CustomerDb {
         self.sessions.rows.take_changes(&mut changes);
         self.carts.active.take_changes(&mut changes);
         self.carts.saved.take_changes(&mut changes);
-        self.purchases.rows.take_changes(&mut changes);
-        self.purchases.unfinished.rows.take_changes(&mut changes);
-        self.purchases.dates.take_changes(&mut changes);
+        self.purchases.take_changes(&mut changes);
         self.security.take_changes(&mut changes);
         self.system.take_changes(&mut changes);
         changes
     }
 
     fn records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
+        let history = self.answers.records().chain(self.purchases.history_records());
+        Box::new(merge_by_key(self.live_records(), history, |record| &record.key))
+    }
+
+    fn live_records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
         let clock = self.clock.rows.records();
         let carts = self.carts.active.records().chain(self.carts.saved.records());
         Box::new(
             clock
-                .chain(self.answers.records())
                 .chain(self.accounts.rows.records())
                 .chain(self.sessions.rows.records())
                 .chain(carts)
-                .chain(self.purchases.rows.records())
-                .chain(self.purchases.unfinished.rows.records())
-                .chain(self.purchases.dates.records())
+                .chain(self.purchases.live_records())
                 .chain(self.security.records())
                 .chain(self.system.records()),
         )
     }
 
     fn load(records: impl Iterator<Item = Record>) -> Result<Self, CorruptRecord> {
-        CustomerDb::from_records(records)
+        CustomerDb::from_records(records, &History::default())
+    }
+
+    fn load_with(records: impl Iterator<Item = Record>, history: &History) -> Result<Self, CorruptRecord> {
+        CustomerDb::from_records(records, history)
+    }
+
+    fn history_rows(&mut self) -> Vec<&mut HistoryRows> {
+        self.answers.history_rows().into_iter().chain(self.purchases.history_rows()).collect()
+    }
+
+    fn command_reads_history(&self, command: &[u8]) -> bool {
+        self.reads_history(command)
+    }
+
+    fn query_reads_history(&self, query: &[u8]) -> bool {
+        queries::reads_history(query)
     }
 }

@@ -15,7 +15,7 @@ use crate::keys::{PurchaseKey, TokenHash, UserKey};
 use crate::limits::{PAGE_LINES_MAX, PURCHASES_MAX, REASON_CHARS};
 use crate::state::CustomerDb;
 use crate::tables::carts::Line;
-use crate::tables::purchases::{BoughtLine, Outcome, PurchaseRow, Reason};
+use crate::tables::purchase_row::{BoughtLine, Outcome, PurchaseRow, Reason};
 use crate::validate;
 
 impl CustomerDb {
@@ -26,8 +26,8 @@ impl CustomerDb {
     ) -> Result<Body, Refusal> {
         let token = validate::token_hash(&command.token_hash)?;
         let id = validate::purchase_id(&command.purchase_id)?;
-        if let Some(row) = self.purchases.rows.get(&id) {
-            self.check_owner(row, token, now)?;
+        if let Some(row) = self.purchases.row(id) {
+            self.check_owner(&row, token, now)?;
             if matches!(row.outcome, Outcome::Started { .. }) {
                 self.purchases.unfinished.lease_to_runner(id, now);
             }
@@ -37,6 +37,7 @@ impl CustomerDb {
         if command.only_go_on {
             return Err(Refusal::field("purchase_id", "must be that of a purchase that was begun"));
         }
+        self.system.check_disk_space()?;
         let lines = self.carts.active_lines(&token).0;
         if lines.is_empty() {
             return Err(Refusal::new(Code::CartEmpty, "the cart is empty: add something first"));
@@ -47,7 +48,7 @@ impl CustomerDb {
                           Idempotency-Key";
             return Err(Refusal::new(Code::PurchaseConflict, detail));
         }
-        if self.purchases.rows.len() >= PURCHASES_MAX {
+        if !self.system.cluster().has_history_store() && self.purchases.count() >= PURCHASES_MAX {
             return Err(Refusal::new(Code::RateLimited, "no more purchases can be recorded"));
         }
         let outcome = Outcome::Started { lines };
@@ -73,7 +74,7 @@ impl CustomerDb {
         command: CompletePurchase,
     ) -> Result<Body, Refusal> {
         let id = validate::purchase_id(&command.purchase_id)?;
-        let row = self.purchases.rows.get(&id).ok_or_else(purchase_not_found)?;
+        let row = self.purchases.row(id).ok_or_else(purchase_not_found)?;
         let frozen = match &row.outcome {
             Outcome::Completed { .. } => return self.purchase(id),
             Outcome::Aborted { .. } => {
@@ -96,7 +97,7 @@ impl CustomerDb {
             total_cents: command.total_cents,
             authorization_id: command.authorization_id,
         };
-        self.purchases.end(id, PurchaseRow { outcome, ..row.clone() });
+        self.purchases.end(id, &PurchaseRow { outcome, ..row });
         self.purchases.set_date(id, now, self.system.date_ms(now));
         self.accounts.add_items_purchased(buyer_id, frozen.iter().map(|line| u64::from(line.quantity)).sum());
         let session =
@@ -107,7 +108,7 @@ impl CustomerDb {
 
     pub(crate) fn abort_purchase(&mut self, now: Timestamp, command: AbortPurchase) -> Result<Body, Refusal> {
         let id = validate::purchase_id(&command.purchase_id)?;
-        let row = self.purchases.rows.get(&id).ok_or_else(purchase_not_found)?;
+        let row = self.purchases.row(id).ok_or_else(purchase_not_found)?;
         match &row.outcome {
             Outcome::Aborted { .. } => return self.purchase(id),
             Outcome::Completed { .. } => {
@@ -121,11 +122,11 @@ impl CustomerDb {
         let reason = reason(command.reason)?;
         let void_owed = command.void_owed || row.reservation_may_be_forgotten(now);
         let outcome = Outcome::Aborted { at_ms: now.0, lines: Vec::new(), reason };
-        let aborted = PurchaseRow { outcome, ..row.clone() };
+        let aborted = PurchaseRow { outcome, ..row };
         if void_owed {
-            self.purchases.end_owing(id, aborted);
+            self.purchases.end_owing(id, &aborted);
         } else {
-            self.purchases.end(id, aborted);
+            self.purchases.end(id, &aborted);
         }
         self.purchase(id)
     }
@@ -146,8 +147,8 @@ impl CustomerDb {
         let mut page = PurchasePage { items_purchased, ..PurchasePage::default() };
         let mut lines = 0_usize;
         let mut last = before;
-        for (number, row, purchase) in self.purchases.completed_before(buyer_id, before) {
-            lines = lines.saturating_add(row.line_count());
+        for (number, purchase) in self.purchases.completed_before(buyer_id, before) {
+            lines = lines.saturating_add(purchase.lines.len());
             let full = page.purchases.len() == limit || lines > PAGE_LINES_MAX;
             if full && !page.purchases.is_empty() {
                 page.next = Some(PurchaseCursor { number: last });

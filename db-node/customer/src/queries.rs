@@ -10,6 +10,19 @@ use prost::Message;
 use crate::response::respond;
 use crate::state::CustomerDb;
 
+pub(crate) fn reads_history(query: &[u8]) -> bool {
+    matches!(
+        Query::decode(query).ok().and_then(|query| query.body),
+        Some(
+            Question::ListPurchases(_)
+                | Question::GetPurchase(_)
+                | Question::GetOver(_)
+                | Question::ListSales(_)
+                | Question::MatchKey(_)
+        )
+    )
+}
+
 impl CustomerDb {
     pub(crate) fn answer(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
         if query.len() > COMMAND_BYTES {

@@ -11,7 +11,6 @@ use agora_proto::limits::{PURCHASES_AT_ONCE, PURCHASES_CLAIMED, RESERVATION_KEPT
 use crate::limits::ms;
 use crate::purchases::purchase_not_found;
 use crate::state::CustomerDb;
-use crate::tables::purchases::Outcome;
 use crate::tables::unfinished::Pending;
 use crate::validate;
 
@@ -33,12 +32,12 @@ impl CustomerDb {
 
     pub(crate) fn settle_purchase(&mut self, command: &SettlePurchase) -> Result<Body, Refusal> {
         let id = validate::purchase_id(&command.purchase_id)?;
-        let row = self.purchases.rows.get(&id).ok_or_else(purchase_not_found)?;
-        if !matches!(row.outcome, Outcome::Aborted { .. }) {
+        let row = self.purchases.row(id).ok_or_else(purchase_not_found)?;
+        let Some(aborted_ms) = row.aborted_ms() else {
             let detail = "the purchase was not aborted: its payment is not to be void";
             return Err(Refusal::new(Code::PurchaseConflict, detail));
-        }
-        self.purchases.settle(id);
+        };
+        self.purchases.settle(id, aborted_ms);
         self.purchase(id)
     }
 
@@ -61,7 +60,7 @@ impl CustomerDb {
         let now = self.clock.now();
         let mut purchase_ids = Vec::new();
         for id in &query.purchase_ids {
-            let row = self.purchases.rows.get(&validate::purchase_id(id)?);
+            let row = self.purchases.row(validate::purchase_id(id)?);
             let is_over = |ended_ms: u64| ended_ms.saturating_add(ms(RESERVATION_KEPT)) <= now.0;
             if row.is_none_or(|row| row.ended_ms().is_some_and(is_over)) {
                 purchase_ids.push(id.clone());

@@ -1,5 +1,6 @@
 //! A seller's sales: the lines of completed purchases, newest first.
 
+use agora_machine::Order;
 use agora_proto::common::Refusal;
 use agora_proto::customer::{ListSales, Sale, SaleCursor, SalePage, response::Body};
 use agora_proto::limits::PAGE_ITEMS_MAX;
@@ -14,18 +15,16 @@ impl CustomerDb {
         }
         let first = SaleKey { seller: query.seller_id, time: 0, tiebreak: 0, purchase: PurchaseKey([0; 16]) };
         let SaleCursor { time, tiebreak } = query.after.unwrap_or(SaleCursor { time: u64::MAX, tiebreak: 0 });
-        let mut older = self.purchases.sales.range(first..SaleKey { time, tiebreak, ..first }).rev();
+        let older = self.purchases.sales.range(first..SaleKey { time, tiebreak, ..first }, Order::Descending);
+        let mut older = older.map(|(key, ())| key);
         let page: Vec<_> = older.by_ref().take(query.limit as usize).collect();
         let next =
             older.next().and(page.last()).map(|last| SaleCursor { time: last.time, tiebreak: last.tiebreak });
-        Ok(Body::SalePage(SalePage {
-            sales: page.into_iter().filter_map(|key| self.sale(key)).collect(),
-            next,
-        }))
+        Ok(Body::SalePage(SalePage { sales: page.iter().filter_map(|key| self.sale(key)).collect(), next }))
     }
 
     fn sale(&self, key: &SaleKey) -> Option<Sale> {
-        let purchase = self.purchases.get(key.purchase)?;
+        let purchase = self.purchases.indexed(key.purchase);
         Some(Sale {
             purchase_id: purchase.purchase_id,
             at_ms: purchase.at_ms,

@@ -3,6 +3,7 @@
 use agora_proto::common::Role;
 use agora_proto::customer::{Account, GetAccount, Purchase, response::Body};
 
+use crate::keys::PurchaseKey;
 use crate::state::CustomerDb;
 
 impl CustomerDb {
@@ -18,6 +19,11 @@ impl CustomerDb {
 
     /// All purchases on record, in any state, by id.
     pub fn scan_purchases(&self) -> impl Iterator<Item = Purchase> + '_ {
-        self.purchases.rows.iter().filter_map(|(id, _)| self.purchases.get(*id))
+        self.purchases.scan()
+    }
+
+    /// The purchase with this id, in any state.
+    pub fn find_purchase(&self, id: [u8; 16]) -> Option<Purchase> {
+        self.purchases.get(PurchaseKey(id))
     }
 }

@@ -1,7 +1,7 @@
 //! The state: its tables, their ids on disk, and loading.
 
 use agora_machine::{
-    ANSWERS_BYTES_MAX, Answers, AnswersLoader, CorruptRecord, Record, System, Table, TableId,
+    ANSWERS_BYTES_MAX, Answers, AnswersLoader, CorruptRecord, History, Record, System, Table, TableId,
 };
 
 use crate::keys::Role;
@@ -49,13 +49,17 @@ impl Default for CustomerDb {
 
 impl CustomerDb {
     pub(crate) fn with_answers_bytes_max(max: u64) -> Self {
+        CustomerDb::new(max, &History::default())
+    }
+
+    fn new(max: u64, history: &History) -> Self {
         CustomerDb {
             clock: Clock::new(CLOCK),
             answers: Answers::new(ANSWERS, max),
             accounts: Accounts::new(ACCOUNTS),
             sessions: Sessions::new(SESSIONS),
             carts: Carts::new(ACTIVE_CARTS, SAVED_CARTS),
-            purchases: Purchases::new(PURCHASES, UNFINISHED, PURCHASE_DATES),
+            purchases: Purchases::new(PURCHASES, UNFINISHED, PURCHASE_DATES, history),
             security: Security {
                 throttle: Throttle::new(THROTTLE),
                 sources: Table::new(SOURCES),
@@ -67,9 +71,12 @@ impl CustomerDb {
         }
     }
 
-    pub(crate) fn from_records(records: impl Iterator<Item = Record>) -> Result<Self, CorruptRecord> {
-        let mut state = CustomerDb::default();
-        let mut answers = AnswersLoader::new(ANSWERS, ANSWERS_BYTES_MAX);
+    pub(crate) fn from_records(
+        records: impl Iterator<Item = Record>,
+        history: &History,
+    ) -> Result<Self, CorruptRecord> {
+        let mut state = CustomerDb::new(ANSWERS_BYTES_MAX, history);
+        let mut answers = AnswersLoader::with_history(ANSWERS, ANSWERS_BYTES_MAX, history);
         for record in records {
             if record.table()? == ANSWERS { answers.load(&record)? } else { state.load_record(&record)? }
         }
@@ -93,7 +100,7 @@ impl CustomerDb {
             SAVED_CARTS => self.carts.load_saved(record),
             PURCHASES => self.purchases.load(record),
             UNFINISHED => self.purchases.unfinished.load(record),
-            PURCHASE_DATES => self.purchases.dates.load(record),
+            PURCHASE_DATES => self.purchases.load_date(record),
             THROTTLE => self.security.throttle.rows.load(record),
             SOURCES => self.security.sources.load(record),
             DISABLED => self.security.disabled.load(record),

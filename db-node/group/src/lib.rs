@@ -34,6 +34,7 @@ pub use machine_version::Unapplied;
 pub use member_order::AnotherPlace;
 pub use peer::{PeerOptions, Timing};
 pub use recovery::{RecoveryError, Seed};
+pub use replica::history::{catch_history_failure, temporary_history};
 pub use replica::{Replica, ReplicaError};
 pub use reporter::Reporter;
 pub use runtime::wall_clock_ms;

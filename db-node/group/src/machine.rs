@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
-use agora_machine::{Changes, CorruptRecord, Malformed, Record, StateMachine, Summary, Timestamp};
+use agora_machine::{
+    Changes, CorruptRecord, History, HistoryRows, Malformed, Record, StateMachine, Summary, Timestamp,
+};
 use bytes::Bytes;
 
 use crate::machine_version::MachineVersion;
 
 /// Builds a state machine from its records.
-type Load = fn(&mut dyn Iterator<Item = Record>) -> Result<Box<dyn AnyMachine>, CorruptRecord>;
+type Load = fn(&mut dyn Iterator<Item = Record>, &History) -> Result<Box<dyn AnyMachine>, CorruptRecord>;
 
 /// The version, command validator and constructor of a state machine type.
 #[derive(Clone, Copy, Debug)]
@@ -25,19 +27,24 @@ impl MachineKind {
         MachineKind {
             version: MachineVersion { own: M::RULES, replays_from: M::REPLAYS_FROM },
             check: M::check,
-            load: |records| Ok(Box::new(M::load(records)?)),
+            load: |records, history| Ok(Box::new(M::load_with(records, history)?)),
         }
     }
 }
 
 /// The dyn-compatible part of [`StateMachine`].
-pub(crate) trait AnyMachine: Send + Sync {
+pub(crate) trait AnyMachine: FrozenState {
     fn apply_all(&mut self, commands: &[(Timestamp, Bytes)]) -> Vec<Bytes>;
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed>;
     fn query_all(&self, local_now: Timestamp, queries: &[&[u8]]) -> Vec<Result<Bytes, Malformed>>;
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes>;
     fn take_changes(&mut self) -> Changes;
     fn system(&self) -> Option<Summary>;
+    fn live_records(&self) -> Box<dyn Iterator<Item = Record> + '_>;
+    fn history_rows(&mut self) -> Vec<&mut HistoryRows>;
+    fn command_reads_history(&self, command: &[u8]) -> bool;
+    fn query_reads_history(&self, query: &[u8]) -> bool;
+    fn cloned(&self) -> Box<dyn AnyMachine>;
     /// Takes a snapshot in constant time.
     fn frozen(&self) -> Arc<dyn FrozenState>;
 }
@@ -60,6 +67,22 @@ impl<M: StateMachine> AnyMachine for M {
     }
     fn system(&self) -> Option<Summary> {
         StateMachine::system(self)
+    }
+    fn live_records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
+        StateMachine::live_records(self)
+    }
+    fn history_rows(&mut self) -> Vec<&mut HistoryRows> {
+        StateMachine::history_rows(self)
+    }
+    fn command_reads_history(&self, command: &[u8]) -> bool {
+        StateMachine::command_reads_history(self, command)
+    }
+    fn query_reads_history(&self, query: &[u8]) -> bool {
+        StateMachine::query_reads_history(self, query)
+    }
+
+    fn cloned(&self) -> Box<dyn AnyMachine> {
+        Box::new(self.clone())
     }
 
     fn frozen(&self) -> Arc<dyn FrozenState> {

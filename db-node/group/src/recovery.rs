@@ -11,7 +11,7 @@ use agora_storage::{Directory, LogBatch, StateStore, StorageError};
 
 use crate::id_floor;
 use crate::machine::{FrozenState, MachineKind};
-use crate::machine_version::{self, MachineVersion, Unapplied};
+use crate::machine_version::{self, Unapplied};
 use crate::replica::{Replica, ReplicaError};
 use crate::restore_error::RestoreError;
 
@@ -41,7 +41,7 @@ pub enum RecoveryError {
 /// The initial state of a new group, with its id floor raised.
 pub struct Seed {
     state: Arc<dyn FrozenState>,
-    version: MachineVersion,
+    kind: MachineKind,
     /// Where log time continues.
     pub(crate) time: Timestamp,
     /// The slot or log index of the state. Never 0, or a later member would replay the log onto an empty state.
@@ -53,7 +53,7 @@ impl Seed {
     pub fn new<M: StateMachine>(mut state: M) -> Seed {
         let time = state.log_time();
         state.apply(time, &id_floor::command(state.system()));
-        Seed { state: Arc::new(state), version: MachineKind::of::<M>().version, time, index: 1 }
+        Seed { state: Arc::new(state), kind: MachineKind::of::<M>(), time, index: 1 }
     }
 
     /// From a replica that has applied all of a survivor's log.
@@ -61,21 +61,21 @@ impl Seed {
         let system = replica.clock().system();
         let time = system.as_ref().map_or(time, |system| system.time.max(time));
         replica.apply(&[(time, id_floor::command(system))], replica.position().unwrap_or_default())?;
-        Ok(Seed { state: replica.snapshot().1, version: replica.kind().version, time, index: index.max(1) })
+        Ok(Seed { kind: replica.kind(), state: replica.into_state(), time, index: index.max(1) })
     }
 
-    pub(crate) fn install(&self, directory: &Directory, position: &[u8]) -> Result<(), StorageError> {
-        directory
-            .log()
-            .write(LogBatch { meta: vec![machine_version::meta(self.version)], ..LogBatch::default() })?;
-        let mut staged = directory.state().stage()?;
-        self.state.records().try_for_each(|record| staged.put(&record.key, &record.value))?;
-        staged.install(position)
+    pub(crate) fn install(&self, directory: &Directory, position: &[u8]) -> Result<(), ReplicaError> {
+        directory.log().write(LogBatch {
+            meta: vec![machine_version::meta(self.kind.version)],
+            ..LogBatch::default()
+        })?;
+        Replica::seed(self.kind, &directory.state(), &*self.state, position)
     }
 }
 
 /// Copies a state with its position.
 fn copy(from: &StateStore, to: &StateStore) -> Result<(), StorageError> {
+    agora_storage::copy_histories(from, to)?;
     let mut staged = to.stage()?;
     for record in from.records() {
         let (key, value) = record?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use agora_machine::{ClusterState, report_command};
 use agora_proto::system::Report;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::handle::GroupHandle;
@@ -35,13 +36,22 @@ pub struct Reporter {
 impl Reporter {
     /// Runs until the member stops.
     pub async fn run(self, group: GroupHandle) {
+        self.run_with_disk_budget(group, watch::channel(self.dedup_budget_bytes).1).await;
+    }
+
+    /// The same, with the budget to report once history is on disk. 0 means that the disk is nearly full.
+    pub async fn run_with_disk_budget(self, group: GroupHandle, disk_budget: watch::Receiver<u64>) {
         let (clock, mut version) = (group.clock(), 0);
         while let Some(system) = clock.system().filter(|_| !group.is_stopped()) {
             if std::mem::replace(&mut version, system.cluster.version) != version {
                 tracing::info!(version, "cluster version in force");
             }
             let (began, was_synchronized) = (Instant::now(), clock.is_synchronized());
-            let Some(report) = self.report(&group.status(), &system.cluster, &clock) else {
+            let is_on_disk = system.cluster.has_history_store();
+            let dedup_budget_bytes = if is_on_disk { *disk_budget.borrow() } else { self.dedup_budget_bytes };
+            let Some(report) =
+                (Reporter { dedup_budget_bytes, ..self }).report(&group.status(), &system.cluster, &clock)
+            else {
                 sleep(POLL).await;
                 continue;
             };

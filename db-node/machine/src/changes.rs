@@ -3,9 +3,11 @@
 //! Taking the changes holds the state only briefly. Any remaining encoding is deferred to the writer, which
 //! runs concurrently with commands and queries.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
+use byteview::ByteView;
 
 /// A write or removal of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +26,13 @@ pub type WriteChange<'a> = dyn FnMut(&[u8], Option<&[u8]>) + 'a;
 pub struct Changes {
     /// Every part is non-empty.
     parts: Vec<Box<dyn Part>>,
+    history: Vec<HistoryPart>,
+}
+
+/// The changes of one history table.
+pub(crate) struct HistoryPart {
+    pub(crate) is_index: bool,
+    pub(crate) rows: Vec<(ByteView, Option<ByteView>)>,
 }
 
 /// The changes of one table.
@@ -35,7 +44,7 @@ pub(crate) trait Part: Send {
 impl Changes {
     /// Whether nothing has changed.
     pub fn is_empty(&self) -> bool {
-        self.parts.is_empty()
+        self.parts.is_empty() && self.history.is_empty()
     }
 
     pub(crate) fn push(&mut self, part: impl Part + 'static) {
@@ -44,9 +53,35 @@ impl Changes {
         }
     }
 
-    /// Encodes each change in order and passes it to `write`.
+    pub(crate) fn push_history(&mut self, part: HistoryPart) {
+        if !part.rows.is_empty() {
+            self.history.push(part);
+        }
+    }
+
+    /// Encodes each change of a record, live or in history, and passes it to `write`.
     pub fn each(&self, write: &mut WriteChange<'_>) {
+        let in_history = self.history.iter().filter(|part| !part.is_index).flat_map(|part| &part.rows);
+        let mut in_history: BTreeMap<_, _> =
+            in_history.map(|(key, value)| (&key[..], value.as_deref())).collect();
+        // A record that moves is removed from one table and written to the other.
+        self.each_live(&mut |key, value| {
+            if value.is_some() || !in_history.contains_key(key) {
+                in_history.remove(key);
+                write(key, value);
+            }
+        });
+        in_history.into_iter().for_each(|(key, value)| write(key, value));
+    }
+
+    /// The same for the live tables only.
+    pub fn each_live(&self, write: &mut WriteChange<'_>) {
         self.parts.iter().for_each(|part| part.each(write));
+    }
+
+    /// The same for the history tables only, with their indexes.
+    pub fn each_in_history(&self, write: &mut WriteChange<'_>) {
+        self.history.iter().flat_map(|part| &part.rows).for_each(|(key, value)| write(key, value.as_deref()));
     }
 
     /// Collects the encoded changes.
@@ -61,17 +96,8 @@ impl Changes {
 
 impl fmt::Debug for Changes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let count: usize = self.parts.iter().map(|part| part.len()).sum();
+        let live = self.parts.iter().map(|part| part.len());
+        let count: usize = live.chain(self.history.iter().map(|part| part.rows.len())).sum();
         write!(f, "{count} changes")
-    }
-}
-
-impl Part for Vec<Change> {
-    fn len(&self) -> usize {
-        Vec::len(self)
-    }
-
-    fn each(&self, write: &mut WriteChange<'_>) {
-        self.iter().for_each(|change| write(&change.key, change.value.as_deref()));
     }
 }

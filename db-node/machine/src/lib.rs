@@ -6,13 +6,14 @@
 //!
 //! Its state lives in [`Table`]s and [`DenseTable`]s. They track their changes, so a batch of commands
 //! becomes one atomic write to the state store. Their clones are copy-on-write, so a snapshot does not stall
-//! writes.
+//! writes. What grows with time lives in [`HistoryTable`]s, which read through an interface to a store.
 
 mod changes;
 mod dedup;
 mod dense_map;
 mod dense_table;
 mod hash_parts;
+mod history;
 mod prefetch;
 mod record;
 mod state_machine;
@@ -25,8 +26,11 @@ pub use dedup::{ANSWER_OVERHEAD_BYTES, ANSWERS_BYTES_MAX, Answers, AnswersLoader
 pub use dense_map::{DenseMap, Serial};
 pub use dense_table::{Amendable, DenseTable};
 pub use hash_parts::{HashParts, Partitioned};
+pub use history::{
+    History, HistoryQueue, HistoryRows, HistoryStore, HistoryTable, HistoryView, MemoryHistory, Order,
+};
 pub use prefetch::prefetch;
-pub use record::{CorruptRecord, Record, TableId, decode, encode};
+pub use record::{CorruptRecord, Record, TableId, decode, encode, merge_by_key};
 pub use state_machine::{Malformed, StateMachine};
 pub use system::{
     CLUSTER_VERSION, Call, ClusterState, FIRST_CLUSTER_VERSION, Lookup, MemberReport, Summary, System,

@@ -96,6 +96,19 @@ pub(crate) fn decode_key<K: DeserializeOwned>(record: &Record) -> Result<K, Corr
     }
 }
 
+/// Merges two sequences that are in ascending order of `key`.
+pub fn merge_by_key<T, K: Ord + ?Sized>(
+    one: impl Iterator<Item = T>,
+    other: impl Iterator<Item = T>,
+    key: fn(&T) -> &K,
+) -> impl Iterator<Item = T> {
+    let (mut one, mut other) = (one.peekable(), other.peekable());
+    std::iter::from_fn(move || match (one.peek(), other.peek()) {
+        (Some(first), Some(second)) if key(second) < key(first) => other.next(),
+        _ => one.next().or_else(|| other.next()),
+    })
+}
+
 impl Record {
     /// The table that the record belongs to.
     ///

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::changes::Changes;
+use crate::history::{History, HistoryRows};
 use crate::record::{CorruptRecord, Record};
 use crate::system::Summary;
 use crate::time::Timestamp;
@@ -87,4 +88,34 @@ pub trait StateMachine: Clone + Default + Send + Sync + 'static {
     /// # Errors
     /// A record is malformed or violates an invariant.
     fn load(records: impl Iterator<Item = Record>) -> Result<Self, CorruptRecord>;
+
+    /// As [`StateMachine::load`], with the history tables in `history`. Either that is empty and `records` are
+    /// all records, or it holds the flushed tables and they are the [live ones](StateMachine::live_records).
+    ///
+    /// # Errors
+    /// As [`StateMachine::load`].
+    fn load_with(records: impl Iterator<Item = Record>, _history: &History) -> Result<Self, CorruptRecord> {
+        Self::load(records)
+    }
+
+    /// The records that are not in history tables, in key order.
+    fn live_records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
+        self.records()
+    }
+
+    /// All history tables and their indexes. They are complete once the changes have been taken.
+    fn history_rows(&mut self) -> Vec<&mut HistoryRows> {
+        Vec::new()
+    }
+
+    /// Whether a command may read a history table, and so must not run on a thread that sends heartbeats. If
+    /// this is false for each command of a batch before it is applied, the batch reads none.
+    fn command_reads_history(&self, _command: &[u8]) -> bool {
+        false
+    }
+
+    /// The same for a query.
+    fn query_reads_history(&self, _query: &[u8]) -> bool {
+        false
+    }
 }

@@ -178,7 +178,8 @@ pub struct Admission {
     pub node_call_bytes: usize,
     /// Concurrent password hashes in a frontend.
     pub password_hashes: usize,
-    /// Memory of each database for idempotency keys that callers chose. The median of its nodes' values counts.
+    /// Space of each database for idempotency keys that callers chose. The median of its nodes' values counts.
+    /// From cluster version 6 they are on disk, and the default value leaves the limit to the free space.
     #[serde(skip_serializing_if = "is_default_dedup_budget")]
     pub dedup_mebibytes: u32,
 }

@@ -5,7 +5,7 @@ use tracing_subscriber::EnvFilter;
 /// Starts logging; later calls do nothing. `AGORA_LOG` is the filter, as in `info,agora_group=debug`
 /// (default: `info`, but `warn` for libraries). `AGORA_LOG_FORMAT=json` selects JSON lines.
 pub fn init_logging() {
-    let default = "info,openraft=off,sled=warn,h2=warn,hyper=warn,tonic=warn,tower=warn";
+    let default = "info,openraft=off,sled=warn,fjall=warn,lsm_tree=warn,sfa=warn,h2=warn,hyper=warn,tonic=warn,tower=warn";
     let filter = std::env::var("AGORA_LOG")
         .ok()
         .and_then(|text| EnvFilter::try_new(text).ok())

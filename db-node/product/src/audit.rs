@@ -4,11 +4,10 @@
 use std::collections::HashMap;
 
 use agora_machine::CorruptRecord;
-use agora_proto::limits::{CART_LINE_UNITS, CART_LINES, CATEGORY_MAX, PRICE_MAX_CENTS, UNITS_MAX};
+use agora_proto::limits::{CATEGORY_MAX, PRICE_MAX_CENTS, UNITS_MAX};
 
 use crate::rows::item::{Item, ItemKey};
 use crate::rows::rating::Vote;
-use crate::rows::reservation::{Reservation, Status};
 use crate::state::ProductDb;
 
 /// An item's counters, recomputed from reservations and votes.
@@ -37,16 +36,9 @@ impl ProductDb {
 
     /// Adds the held units to `tally`, and returns the number of held reservations.
     fn audit_reservations(&self, tally: &mut HashMap<ItemKey, Tally>) -> Result<u64, CorruptRecord> {
-        let mut held = 0;
-        for (id, reservation) in self.reservations.iter() {
-            let corrupt = |why| Err(CorruptRecord { key: self.reservations.record_key(id).to_vec(), why });
-            if !has_valid_lines(reservation) {
-                return corrupt("a line, or their number, is beyond its limits".into());
-            }
-            if reservation.standing != Status::Held {
-                continue;
-            }
-            held += 1;
+        let held = &self.reservations.held;
+        for (id, reservation) in held.iter() {
+            let corrupt = |why| Err(CorruptRecord { key: held.record_key(id).to_vec(), why });
             for line in &reservation.lines {
                 if !self.items.contains_key(&line.item) {
                     return corrupt(format!("holds units of {:?}, which is not there", line.item));
@@ -54,7 +46,7 @@ impl ProductDb {
                 tally.entry(line.item).or_default().reserved += u64::from(line.quantity);
             }
         }
-        Ok(held)
+        Ok(held.len() as u64)
     }
 
     /// Returns the total units on sale and reserved.
@@ -110,10 +102,4 @@ fn violation(item: &Item, tally: Tally) -> Option<&'static str> {
     } else {
         None
     }
-}
-
-fn has_valid_lines(reservation: &Reservation) -> bool {
-    let sound = |quantity, price_cents| quantity <= CART_LINE_UNITS && price_cents <= PRICE_MAX_CENTS;
-    reservation.lines.len() <= CART_LINES
-        && reservation.lines.iter().all(|line| sound(line.quantity, line.price_cents))
 }

@@ -8,10 +8,10 @@ pub const ITEMS_MAX: usize = 20_000_000;
 pub const CATEGORIES_MAX: usize = ITEMS_MAX;
 /// Maximum votes.
 pub const VOTES_MAX: usize = 50_000_000;
-/// Maximum reservations, including retained ended ones. Enough for 3,300 purchases a second.
+/// Maximum held reservations. Before cluster version 6, retained ended ones count too.
 pub const RESERVATIONS_MAX: usize = 2_000_000;
-/// Extra capacity for tombstones of purchases that aborted before reserving. A purchase that was refused for
-/// lack of capacity must still be able to end.
+/// Extra capacity for tombstones of purchases that aborted before reserving, so that a purchase that was
+/// refused for lack of capacity can still end.
 pub const MARKS_MAX: usize = 1_000_000;
 /// Maximum rows of each kind that one sweep deletes.
 pub const SWEEP_MOST: usize = 2_000;

@@ -5,7 +5,7 @@
 //! - `machine`: dispatch and deduplication; `request` and `validate`: decoding and field limits
 //! - `items`, `feedback`, `stock`, `sweep`: commands; `listing`, `scan`: queries
 //! - `search`, `duplicates`, `by_seller`: indexes
-//! - `state`: the tables; `rows`: their contents; `load` and `audit`: recovery
+//! - `state`, `reservations`: the tables; `rows`: their contents; `load` and `audit`: recovery
 //!
 //! Invariants:
 //!
@@ -25,6 +25,7 @@ mod listing;
 mod load;
 mod machine;
 mod request;
+mod reservations;
 mod rows;
 mod scan;
 mod search;

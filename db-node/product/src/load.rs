@@ -5,22 +5,21 @@
 
 use std::iter::from_fn;
 
-use agora_machine::{ANSWERS_BYTES_MAX, AnswersLoader, CorruptRecord, Record, System};
+use agora_machine::{ANSWERS_BYTES_MAX, AnswersLoader, CorruptRecord, History, Record, System};
 
 use crate::by_seller::BySeller;
 use crate::duplicates::Duplicates;
-use crate::rows::reservation::Status;
 use crate::search::SearchIndex;
 use crate::state::{ProductDb, table};
 
 /// The records must be in key order, as in a snapshot or a store.
-pub fn load(records: impl Iterator<Item = Record>) -> Result<ProductDb, CorruptRecord> {
-    let (mut db, mut records) = (ProductDb::default(), records.peekable());
+pub fn load(records: impl Iterator<Item = Record>, history: &History) -> Result<ProductDb, CorruptRecord> {
+    let (mut db, mut records) = (ProductDb::new(ANSWERS_BYTES_MAX, history), records.peekable());
     db.load_records(from_fn(|| {
         records.next_if(|record| !record.table().is_ok_and(|id| id >= table::ANSWERS))
     }))?;
     // Drain the records before building indexes, so that the store frees its read buffers first.
-    let mut answers = AnswersLoader::new(table::ANSWERS, ANSWERS_BYTES_MAX);
+    let mut answers = AnswersLoader::with_history(table::ANSWERS, ANSWERS_BYTES_MAX, history);
     for record in records {
         match record.table()? {
             table::ANSWERS => answers.load(&record)?,
@@ -30,35 +29,30 @@ pub fn load(records: impl Iterator<Item = Record>) -> Result<ProductDb, CorruptR
         }
     }
     db.system.index();
-    db.derive(answers)?;
+    db.answers = answers.finish()?;
+    db.derive()?;
     Ok(db)
 }
 
 impl ProductDb {
     /// Audits the tables and builds the indexes.
-    fn derive(&mut self, answers: AnswersLoader) -> Result<(), CorruptRecord> {
+    fn derive(&mut self) -> Result<(), CorruptRecord> {
         let items = &self.items;
-        let (search, answers, duplicates, by_seller, removed) = std::thread::scope(|scope| {
+        let (search, duplicates, by_seller, removed) = std::thread::scope(|scope| {
             let search = scope.spawn(|| SearchIndex::build(items));
-            let answers = answers.finish()?;
             self.audit()?;
             let (duplicates, by_seller) = (Duplicates::build(items), BySeller::build(items));
             let idle = items.iter().filter(|(_, item)| !item.is_offered() && item.reserved == 0);
             let removed = idle.map(|(key, _)| key).collect();
             let search = search.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-            Ok((search, answers, duplicates, by_seller, removed))
+            Ok((search, duplicates, by_seller, removed))
         })?;
         self.search = search.map_err(|twin| CorruptRecord {
             key: self.items.record_key(&twin).to_vec(),
             why: "duplicate creation number".into(),
         })?;
-        (self.answers, self.duplicates, self.by_seller) = (answers, duplicates, by_seller);
+        (self.duplicates, self.by_seller) = (duplicates, by_seller);
         self.removed = removed;
-        for (id, reservation) in self.reservations.iter() {
-            let is_sold = reservation.standing == Status::Committed;
-            let order = if is_sold { &mut self.sold } else { &mut self.due };
-            order.insert((reservation.due_ms(), *id));
-        }
         Ok(())
     }
 }

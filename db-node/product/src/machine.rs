@@ -3,7 +3,8 @@
 //! The deduplication table stores refusals with their text, so rewording one changes the state checksum.
 
 use agora_machine::{
-    Call, Changes, CorruptRecord, Lookup, Malformed, Record, StateMachine, Summary, System, Timestamp,
+    Call, Changes, CorruptRecord, History, HistoryRows, Lookup, Malformed, Record, StateMachine, Summary,
+    System, Timestamp, merge_by_key,
 };
 use agora_proto::common::{Code, Refusal};
 use agora_proto::product::response::Body;
@@ -77,7 +78,14 @@ impl StateMachine for ProductDb {
     }
 
     fn records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
-        Box::new(self.all_records())
+        let history = self.reservations.history_records().chain(self.answers.records());
+        Box::new(merge_by_key(self.live_records(), history, |record| &record.key))
+    }
+
+    fn live_records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
+        let items = self.books.records().chain(self.categories.records()).chain(self.items.records());
+        let ratings = self.sellers.records().chain(self.votes.records());
+        Box::new(items.chain(ratings).chain(self.reservations.held.records()).chain(self.system.records()))
     }
 
     fn indexes(&self) -> Box<dyn Iterator<Item = Record> + '_> {
@@ -90,7 +98,26 @@ impl StateMachine for ProductDb {
     }
 
     fn load(records: impl Iterator<Item = Record>) -> Result<Self, CorruptRecord> {
-        crate::load::load(records)
+        crate::load::load(records, &History::default())
+    }
+
+    fn load_with(records: impl Iterator<Item = Record>, history: &History) -> Result<Self, CorruptRecord> {
+        crate::load::load(records, history)
+    }
+
+    fn history_rows(&mut self) -> Vec<&mut HistoryRows> {
+        self.answers.history_rows().into_iter().chain(self.reservations.history_rows()).collect()
+    }
+
+    fn command_reads_history(&self, command: &[u8]) -> bool {
+        request::command(command).is_ok_and(|(identity, request)| {
+            request.uses_reservations()
+                || identity.is_some() && self.system.dedup_reads_history(&self.answers, command)
+        })
+    }
+
+    fn query_reads_history(&self, query: &[u8]) -> bool {
+        matches!(request::query(query), Ok(query::Body::ListSold(_)))
     }
 }
 
@@ -122,6 +149,10 @@ impl ProductDb {
     }
 
     fn execute(&mut self, now: Timestamp, request: &Request) -> Result<Bytes, Refusal> {
+        // Running sagas and the closing of accounts go on.
+        if !request.uses_reservations() && !matches!(request, Request::Withdraw { .. }) {
+            self.system.check_disk_space()?;
+        }
         let answer = match request {
             Request::Register(item) => self.register_item(item),
             Request::ChangePrice { seller, item, price_cents } => {

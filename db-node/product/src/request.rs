@@ -85,6 +85,17 @@ fn request(body: command::Body) -> Result<Request, Malformed> {
 }
 
 impl Request {
+    pub fn uses_reservations(&self) -> bool {
+        matches!(
+            self,
+            Request::Reserve { .. }
+                | Request::Commit { .. }
+                | Request::Release(_)
+                | Request::ForgetSold(_)
+                | Request::Sweep
+        )
+    }
+
     /// The user whose share of the deduplication budget it counts against; 0 if it names none.
     pub fn owner(&self) -> u64 {
         match self {

@@ -2,6 +2,7 @@
 
 use agora_proto::product as proto;
 
+use crate::rows::reservation::PurchaseId;
 use crate::state::ProductDb;
 
 impl ProductDb {
@@ -12,7 +13,12 @@ impl ProductDb {
 
     /// All reservations on record, in any state, by purchase id.
     pub fn scan_reservations(&self) -> impl Iterator<Item = proto::Reservation> + '_ {
-        self.reservations.iter().map(|(id, reservation)| reservation.to_proto(*id))
+        self.reservations.scan().map(|(id, reservation)| reservation.to_proto(id))
+    }
+
+    /// The reservation of this purchase, in any state.
+    pub fn find_reservation(&self, id: [u8; 16]) -> Option<proto::Reservation> {
+        Some(self.reservations.get(PurchaseId(id))?.to_proto(PurchaseId(id)))
     }
 
     /// The id and the units sold of each seller with a sale or a vote.

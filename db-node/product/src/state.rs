@@ -1,19 +1,18 @@
 //! The stored tables and their in-memory indexes.
 
 use std::iter::{from_fn, once};
-use std::sync::Arc;
 
 use agora_machine::{
-    ANSWERS_BYTES_MAX, Answers, Changes, CorruptRecord, DenseTable, Record, System, Table, TableId,
+    ANSWERS_BYTES_MAX, Answers, Changes, CorruptRecord, DenseTable, History, Record, System, Table, TableId,
 };
 use imbl::OrdSet;
 
 use crate::by_seller::BySeller;
 use crate::duplicates::Duplicates;
+use crate::reservations::Reservations;
 use crate::rows::books::Books;
 use crate::rows::item::{Item, ItemKey};
 use crate::rows::rating::{Rating, Vote};
-use crate::rows::reservation::{PurchaseId, Reservation};
 use crate::search::SearchIndex;
 
 /// Table ids, which are part of the disk format.
@@ -48,7 +47,7 @@ pub struct ProductDb {
     pub(crate) sellers: Table<u64, Rating>,
     /// By item and buyer.
     pub(crate) votes: Table<(ItemKey, u64), Vote>,
-    pub(crate) reservations: Table<PurchaseId, Arc<Reservation>>,
+    pub(crate) reservations: Reservations,
 
     // Indexes of the offered items.
     pub(crate) search: SearchIndex,
@@ -56,9 +55,6 @@ pub struct ProductDb {
     pub(crate) by_seller: BySeller,
     // Removed items without reserved units, which a sweep may delete.
     pub(crate) removed: OrdSet<ItemKey>,
-    // Reservations by `due_ms`. Committed ones are in `sold`, all others in `due`.
-    pub(crate) due: OrdSet<(u64, PurchaseId)>,
-    pub(crate) sold: OrdSet<(u64, PurchaseId)>,
 }
 
 impl Default for ProductDb {
@@ -70,6 +66,10 @@ impl Default for ProductDb {
 impl ProductDb {
     /// An empty database whose deduplication table is limited to `max` bytes.
     pub fn with_answers_bytes_max(max: u64) -> Self {
+        ProductDb::new(max, &History::default())
+    }
+
+    pub(crate) fn new(max: u64, history: &History) -> Self {
         ProductDb {
             answers: Answers::new(table::ANSWERS, max),
             system: System::default(),
@@ -78,13 +78,11 @@ impl ProductDb {
             items: DenseTable::new(table::ITEMS, table::ITEM_DELTAS),
             sellers: Table::new(table::SELLERS),
             votes: Table::new(table::VOTES),
-            reservations: Table::new(table::RESERVATIONS),
+            reservations: Reservations::new(table::RESERVATIONS, history),
             search: SearchIndex::default(),
             duplicates: Duplicates::default(),
             by_seller: BySeller::default(),
             removed: OrdSet::new(),
-            due: OrdSet::new(),
-            sold: OrdSet::new(),
         }
     }
 
@@ -114,13 +112,6 @@ impl ProductDb {
         self.answers.take_changes(&mut changes);
         self.system.take_changes(&mut changes);
         changes
-    }
-
-    /// In the order of their keys.
-    pub(crate) fn all_records(&self) -> impl Iterator<Item = Record> + '_ {
-        let items = self.books.records().chain(self.categories.records()).chain(self.items.records());
-        let all_else = items.chain(self.sellers.records()).chain(self.votes.records());
-        all_else.chain(self.reservations.records()).chain(self.answers.records()).chain(self.system.records())
     }
 
     /// Loads records other than deduplication entries and deltas.

@@ -24,7 +24,7 @@ impl ProductDb {
 
     /// A sweep command, if it would have work at `now`.
     pub(crate) fn sweep_if_due(&self, now: Timestamp) -> Option<Bytes> {
-        let reservation_due = self.due.get_min().is_some_and(|(due_ms, _)| *due_ms <= now.0);
+        let reservation_due = self.reservations.first_due().is_some_and(|(due_ms, _)| due_ms <= now.0);
         let due = reservation_due
             || !self.removed.is_empty()
             || self.answers.any_older(now, ANSWER_KEPT_MS)

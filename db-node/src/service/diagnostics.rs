@@ -1,5 +1,6 @@
 //! The `Diagnostics` service: why epochs or terms began, which links are down, and whether writes commit.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use tonic::{Request, Response, Status};
 
 use super::status::known_names;
 use super::{Service, Shared};
+use crate::disk_space;
 
 /// Longer than a failover, or a backup's hold.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -22,14 +24,16 @@ const REQUEST_BYTES_MAX: usize = 1024;
 
 pub(crate) struct DiagnosticsService {
     shared: Arc<Shared>,
+    directory: PathBuf,
     /// The last result and its time. Locked during a probe, so that concurrent callers share one.
     probed: Arc<Mutex<Option<(Instant, ProbeWriteReply)>>>,
 }
 
 impl Service {
     /// The `Diagnostics` service of the same node.
-    pub(crate) fn diagnostics(&self) -> DiagnosticsServer<DiagnosticsService> {
-        let service = DiagnosticsService { shared: Arc::clone(&self.shared), probed: Arc::default() };
+    pub(crate) fn diagnostics(&self, directory: PathBuf) -> DiagnosticsServer<DiagnosticsService> {
+        let service =
+            DiagnosticsService { shared: Arc::clone(&self.shared), directory, probed: Arc::default() };
         DiagnosticsServer::new(service).max_decoding_message_size(REQUEST_BYTES_MAX)
     }
 }
@@ -51,7 +55,11 @@ impl Diagnostics for DiagnosticsService {
             first_slot: era.first_slot.unwrap_or_default(),
         });
         let unreachable = found.unreachable.into_iter().map(absence).collect();
-        Ok(Response::new(Inspection { eras: eras.collect(), unreachable }))
+        let (eras, directory) = (eras.collect(), self.directory.clone());
+        let disk_warning = tokio::task::spawn_blocking(move || disk_space::warning(&directory)).await;
+        let disk_warning = disk_warning.ok().flatten().unwrap_or_default();
+        let refuses_new_work = group.system().is_some_and(|system| system.cluster.is_disk_full());
+        Ok(Response::new(Inspection { eras, unreachable, disk_warning, refuses_new_work }))
     }
 
     async fn probe_write(&self, _: Request<ProbeWriteRequest>) -> Result<Response<ProbeWriteReply>, Status> {

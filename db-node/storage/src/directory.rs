@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::error::StorageError;
+use crate::history::history_bytes;
 use crate::identity::{self, DiskId, Identity};
 use crate::identity_file::{self, IdentityFile, Phase};
 use crate::lock::DirectoryLock;
@@ -141,7 +142,7 @@ impl Directory {
     /// # Errors
     /// I/O failed.
     pub fn disk_bytes(&self) -> Result<u64, StorageError> {
-        Ok(self.log.disk_bytes() + self.state.disk_bytes()?)
+        Ok(self.log.disk_bytes() + self.state.disk_bytes()? + history_bytes(&self.path))
     }
 }
 

@@ -131,6 +131,28 @@ impl StorageError {
         StorageError::Damaged { directory: directory.to_owned(), what: what.into() }
     }
 
+    /// Converts an error of the history store's engine.
+    pub(crate) fn history(
+        directory: &Path,
+        action: &'static str,
+    ) -> impl Fn(fjall::Error) -> StorageError + use<> {
+        let directory = directory.to_owned();
+        move |error| match error {
+            // The others are failures to decode a file.
+            fjall::Error::Io(source) | fjall::Error::Storage(fjall::LsmError::Io(source))
+                if source.raw_os_error().is_some() =>
+            {
+                StorageError::io(&directory, action)(source)
+            }
+            fjall::Error::Poisoned => {
+                let why =
+                    format!("a compaction found the disk full or a file unreadable, as logged{REMEDIES}");
+                StorageError::io(&directory, action)(std::io::Error::other(why))
+            }
+            error => StorageError::corrupt(&directory, format!("can't {action}: {error}")),
+        }
+    }
+
     /// Converts a sled error. Anything but corruption may be transient.
     pub(crate) fn database(directory: &Path) -> impl Fn(sled::Error) -> StorageError + use<> {
         let directory = directory.to_owned();

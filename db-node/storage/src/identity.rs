@@ -7,6 +7,9 @@ use uuid::Uuid;
 /// The format that is written. It adds the system tables to format 10, whose builds would report them as
 /// corruption.
 pub(crate) const FORMAT: u32 = 11;
+/// The format from the time that the state refers to a history store. Until then, a release that lacks one can
+/// still open the directory.
+pub(crate) const HISTORY_FORMAT: u32 = 12;
 /// The oldest readable format. Earlier ones were never released.
 pub(crate) const OLDEST_FORMAT: u32 = 10;
 

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::Path;
 
 use crate::error::StorageError;
-use crate::identity::{DiskId, FORMAT, Identity, OLDEST_FORMAT};
+use crate::identity::{DiskId, FORMAT, HISTORY_FORMAT, Identity, OLDEST_FORMAT};
 use crate::lock::LOCK;
 use crate::sync::{sync_all, sync_directory};
 
@@ -36,15 +36,15 @@ pub(crate) fn may_precede_identity(name: &std::ffi::OsStr) -> bool {
     name == NEW_NAME || name == LOCK || name == "lost+found"
 }
 
-fn text(IdentityFile { identity, disk, state, phase, .. }: &IdentityFile) -> String {
+fn text(IdentityFile { format, identity, disk, state, phase }: &IdentityFile) -> String {
     let phase = match phase {
         Phase::Creating => "creating",
         Phase::Complete => "complete",
     };
-    let Identity { cluster, node, database } = identity;
+    let (Identity { cluster, node, database }, format) = (identity, FORMAT.max(*format));
     format!(
         "# The data directory of a node. Don't edit.\n\
-         format = {FORMAT}\ncluster = {cluster:?}\nnode = {node:?}\ndatabase = {database:?}\ndisk = {disk}\n\
+         format = {format}\ncluster = {cluster:?}\nnode = {node:?}\ndatabase = {database:?}\ndisk = {disk}\n\
          state = {state}\nphase = {phase}\n"
     )
 }
@@ -95,9 +95,9 @@ fn parse(directory: &Path, body: &str) -> Result<IdentityFile, StorageError> {
         line.ok_or_else(|| StorageError::corrupt(directory, format!("its identity file has no {name}")))
     };
     let format = field("format")?.parse().unwrap_or(u32::MAX);
-    if !(OLDEST_FORMAT..=FORMAT).contains(&format) {
+    if !(OLDEST_FORMAT..=HISTORY_FORMAT).contains(&format) {
         let directory = directory.to_owned();
-        return Err(StorageError::UnknownFormat { directory, found: format, known: FORMAT });
+        return Err(StorageError::UnknownFormat { directory, found: format, known: HISTORY_FORMAT });
     }
     let name = |name: &str| field(name).map(unquoted);
     let identity = Identity { cluster: name("cluster")?, node: name("node")?, database: name("database")? };

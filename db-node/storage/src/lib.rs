@@ -1,4 +1,4 @@
-//! A write-ahead log (WAL) and a checkpointed state store.
+//! A write-ahead log (WAL), a checkpointed state store and a history store.
 //!
 //! A node's data directory holds an identity file, a lock file, and:
 //! - `log/`: the WAL's segments. A write is acknowledged after their fdatasync.
@@ -6,6 +6,7 @@
 //!   The checkpoint is the manifest `base` and its parts `base-0`, `base-1` and so on. The journal is a sled
 //!   database, with large batches in `bulk`. Compaction merges both into `state-N+1/`, and hard-links
 //!   unchanged parts.
+//! - `history-ID/`: the tables that outgrow RAM.
 //!
 //! The WAL is in plain files by default; sled ([`Medium`]) about doubles the sync latency. Checkpoints avoid
 //! sled, which takes almost three times the space even for sorted input, and never returns it.
@@ -25,6 +26,7 @@
 mod database;
 mod directory;
 mod error;
+mod history;
 mod identity;
 mod identity_file;
 mod large_file;
@@ -36,8 +38,11 @@ mod sync_window;
 
 pub use directory::Directory;
 pub use error::StorageError;
+pub use history::{HistoryDb, HistoryReader, copy_histories};
 pub use identity::{DiskId, Identity};
 pub use large_file::LargeFile;
 pub use log::{Log, LogBatch, Medium};
-pub use state::{Block, Compaction, KeyValue, StagedState, StateStore, make_sure_of_room};
+pub use state::{
+    Block, Compaction, HISTORY_CACHE_BYTES, KeyValue, StagedState, StateStore, disk_space, make_sure_of_room,
+};
 pub use sync::syncs;

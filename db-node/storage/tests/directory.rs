@@ -149,7 +149,7 @@ fn edit_identity(directory: &Path, old: &str, new: &str) {
 
 #[test]
 fn an_unsupported_format_is_refused_and_left_untouched() {
-    for format in (3..10).chain([12]) {
+    for format in (3..10).chain([13]) {
         let root = tempfile::tempdir().unwrap();
         // Opening would delete the scratch file, recreate the lock file and write to sled's file.
         fs::write(open(root.path()).unwrap().scratch().unwrap().join("spool"), "data").unwrap();
@@ -163,7 +163,7 @@ fn an_unsupported_format_is_refused_and_left_untouched() {
         let refused = open(root.path()).unwrap_err();
         assert!(matches!(refused, StorageError::UnknownFormat { .. }), "{refused}");
         let expected =
-            format!("{} has format {format}, but this program reads formats 10 to 11", root.path().display());
+            format!("{} has format {format}, but this program reads formats 10 to 12", root.path().display());
         assert!(refused.to_string().contains(&expected), "{refused}");
         assert!(files(root.path()) == before, "format {format}");
         assert_eq!(fs::read(database).unwrap(), b"another format");

@@ -9,8 +9,11 @@
 use std::fmt;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
+use agora_group::{catch_history_failure, temporary_history};
 use agora_machine::{Record, StateMachine};
 use agora_process::ClusterFile;
 use agora_proto::snapshot::Records;
@@ -112,6 +115,17 @@ fn read_array<const N: usize>(from: &mut impl Read) -> io::Result<[u8; N]> {
 pub struct Archive {
     file: File,
     lengths: [u64; SECTIONS],
+    scratch: PathBuf,
+    bytes_read: Arc<AtomicU64>,
+}
+
+/// Counts the bytes that are read.
+struct Counted<'a>(&'a File, &'a AtomicU64);
+
+impl Read for Counted<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer).inspect(|bytes| _ = self.1.fetch_add(*bytes as u64, Ordering::Relaxed))
+    }
 }
 
 impl Archive {
@@ -153,7 +167,22 @@ impl Archive {
         }
         let sum = lengths.into_iter().try_fold(0, u64::checked_add);
         ensure!(sum == Some(payload), "it is corrupt: its section lengths do not add up to its size");
-        Ok(Archive { file, lengths })
+        Ok(Archive { file, lengths, scratch: std::env::temp_dir(), bytes_read: Arc::default() })
+    }
+
+    /// Sets the directory for the temporary files of what is loaded from it. The default is the system's.
+    pub fn set_scratch(&mut self, directory: &Path) {
+        self.scratch = directory.into();
+    }
+
+    pub(crate) fn scratch(&self) -> &Path {
+        &self.scratch
+    }
+
+    /// A function that returns how many bytes have been loaded so far, and the size of all sections.
+    pub fn progress(&self) -> impl Fn() -> (u64, u64) + Send + use<> {
+        let (bytes_read, size) = (Arc::clone(&self.bytes_read), self.lengths.iter().sum());
+        move || (bytes_read.load(Ordering::Relaxed).min(size), size)
     }
 
     /// The configuration of the cluster that was backed up.
@@ -173,17 +202,20 @@ impl Archive {
     pub(crate) fn section(&mut self, section: Section) -> io::Result<impl BufRead + '_> {
         let before: u64 = self.lengths[..section as usize].iter().sum();
         self.file.seek(SeekFrom::Start(HEADER_BYTES + before))?;
-        Ok(BufReader::new((&self.file).take(self.lengths[section as usize])))
+        Ok(BufReader::new(Counted(&self.file, &self.bytes_read).take(self.lengths[section as usize])))
     }
 
-    /// Loads a database, which also checks its internal invariants.
+    /// Loads a database, which also checks its internal invariants. Its history goes to temporary files,
+    /// so use the result inside [`catch_history_failure`].
     pub(crate) fn load<M: StateMachine>(&mut self, section: Section) -> anyhow::Result<M> {
+        let history = temporary_history(&self.scratch);
         let (mut input, mut failure) = (self.section(section)?, None);
         let batches =
             std::iter::from_fn(|| read_batch(&mut input).map_err(|error| failure = Some(error)).ok()?);
         let records = batches.fuse().flat_map(|batch| batch.records);
-        let loaded = M::load(records.map(|record| Record { key: record.key, value: record.value }));
-        failure.map_or_else(|| Ok(loaded?), Err).with_context(|| format!("can't load the {section}"))
+        let records = records.map(|record| Record { key: record.key, value: record.value });
+        let loaded = catch_history_failure(|| M::load_with(records, &history));
+        failure.map_or_else(|| Ok(loaded??), Err).with_context(|| format!("can't load the {section}"))
     }
 }
 

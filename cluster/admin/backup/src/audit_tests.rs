@@ -1,10 +1,54 @@
 //! Each state of the purchase saga balances, and each kind of corruption is named.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use agora_proto::common::{ItemId, Role};
 use agora_proto::customer::{Purchase, PurchaseLine, PurchaseState};
 use agora_proto::product::{Reservation, ReservationState, ReservedLine};
 
-use crate::books::{Books, Charge};
+use crate::books::{Charge, Rows};
+
+/// Books that a test can edit.
+#[derive(Clone)]
+struct Books {
+    accounts: BTreeMap<(Role, u64), u64>,
+    purchases: BTreeMap<String, Purchase>,
+    owners: BTreeMap<ItemId, u64>,
+    reservations: BTreeMap<String, Reservation>,
+    sold_by_seller: BTreeMap<u64, u64>,
+    units_sold: u64,
+    charges: BTreeMap<String, Charge>,
+}
+
+impl Books {
+    fn audit(self) -> crate::Audit {
+        let Books { accounts, owners, sold_by_seller, units_sold, .. } = self;
+        let (purchases, reservations) = (Arc::new(self.purchases), Arc::new(self.reservations));
+        let (charges, completed) = (Arc::new(self.charges), Default::default());
+        crate::Books {
+            accounts,
+            purchases,
+            owners,
+            reservations,
+            sold_by_seller,
+            units_sold,
+            charges,
+            completed,
+        }
+        .audit()
+    }
+}
+
+impl<T: Clone + std::fmt::Debug + Send + Sync> Rows<T> for BTreeMap<String, T> {
+    fn get(&self, id: &str) -> Option<T> {
+        BTreeMap::get(self, id).cloned()
+    }
+
+    fn scan(&self) -> Box<dyn Iterator<Item = (String, T)> + '_> {
+        Box::new(self.clone().into_iter())
+    }
+}
 
 const LAMP: ItemId = ItemId { category: 3, number: 17 };
 
@@ -137,4 +181,14 @@ fn owner_mismatches_are_named() {
         |it| it.owners.insert(LAMP, 8),
         &["owner: purchase p: item 3-17 was sold by seller 7, but belongs to 8"],
     );
+}
+
+#[test]
+fn a_flood_of_mismatches_is_counted_instead_of_listed() {
+    let mut books = sold();
+    let charge = books.charges["p"].clone();
+    books.charges.extend((0..10_005).map(|n| (format!("stray {n}"), charge.clone())));
+    let audit = books.audit();
+    assert_eq!((audit.charges, audit.mismatches.len()), (10_006, 10_001));
+    assert_eq!(audit.mismatches[10_000].to_string(), "charge: and 5 more");
 }

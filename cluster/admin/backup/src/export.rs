@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::time::{Duration, UNIX_EPOCH};
 
 use agora_customer::CustomerDb;
+use agora_group::catch_history_failure;
 use agora_product::ProductDb;
 use agora_proto::Cents;
 use agora_proto::common::Role;
@@ -14,7 +15,7 @@ use serde::Serializer;
 use serde_json::Value;
 
 use crate::archive::{Archive, Section};
-use crate::books::{purchase_id, read_charges};
+use crate::books::{Rows, purchase_id, read_charges};
 
 /// The last millisecond that RFC 3339 can express.
 const DATE_MAX_MS: u64 = 253_402_300_799_999;
@@ -52,13 +53,24 @@ pub fn export(
     format: Format,
     out: &mut dyn Write,
 ) -> anyhow::Result<()> {
+    catch_history_failure(|| write_table(archive, table, format, out))?
+}
+
+fn write_table(
+    archive: &mut Archive,
+    table: Table,
+    format: Format,
+    out: &mut dyn Write,
+) -> anyhow::Result<()> {
     match table {
         Table::Items => items(&archive.load(Section::Product)?, format, out)?,
         Table::Accounts => accounts(&archive.load(Section::Customer)?, format, out)?,
         Table::Purchases => purchases(&archive.load(Section::Customer)?, format, out)?,
         Table::Charges => {
-            let rows = read_charges(archive)?.into_iter();
-            let rows = rows.map(|(id, it)| [id.into(), money(it.amount_cents), it.authorization_id.into()]);
+            let charges = read_charges(archive)?;
+            let rows = charges
+                .scan()
+                .map(|(id, it)| [id.into(), money(it.amount_cents), it.authorization_id.into()]);
             write(["transaction_id", "amount", "authorization_id"], rows, format, out)?;
         }
     }

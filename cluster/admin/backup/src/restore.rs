@@ -32,6 +32,7 @@ pub async fn restore(
         let failed = || format!("can't restore into {}", target.data.display());
         let staging = Staging::create(&target.data).with_context(failed)?;
         let staged = ClusterFile { data: target.data.join(RESTORE_STAGING), ..target.clone() };
+        archive.set_scratch(&staged.data);
         for section in [Section::Ledger, Section::Customer, Section::Product, Section::Config] {
             match section {
                 Section::Ledger => ledger_dump::restore(&staged, archive.section(section)?)

@@ -1,10 +1,11 @@
 //! Runs the real customer database on each member, and checks its responses.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 use agora_broadcast::{Delivery, Slot};
 use agora_customer::CustomerDb;
-use agora_machine::{Record, StateMachine, Timestamp};
+use agora_machine::{History, MemoryHistory, Record, StateMachine, Timestamp};
 use agora_proto::common::{Code, Idempotency, ItemId, Role};
 use agora_proto::customer::command::Body as Change;
 use agora_proto::customer::response::Body;
@@ -63,8 +64,14 @@ pub struct Replica {
 
 impl Default for Replica {
     fn default() -> Self {
-        Replica { states: BTreeMap::from([(Slot(0), CustomerDb::default())]) }
+        Replica { states: BTreeMap::from([(Slot(0), load(Vec::new()))]) }
     }
+}
+
+/// A database whose history is in a new store, without a write buffer.
+fn load(records: Vec<Record>) -> CustomerDb {
+    let history = History::in_store(Arc::new(MemoryHistory::new(0)));
+    CustomerDb::load_with(records.into_iter(), &history).expect("a state's own records are sound")
 }
 
 impl Replica {
@@ -82,6 +89,10 @@ impl Replica {
         let responses = commands.map(|command| state.apply(now, command)).collect();
         // A real node would write these to its store.
         state.take_changes();
+        for rows in state.history_rows() {
+            rows.flush();
+            rows.rebase();
+        }
         self.states.insert(delivery.slot, state);
         responses
     }
@@ -106,7 +117,7 @@ impl Replica {
 
     /// Installs a snapshot.
     pub fn install(&mut self, slot: Slot, records: Vec<Record>) {
-        let state = CustomerDb::load(records.iter().cloned()).expect("a state's own records are sound");
+        let state = load(records.clone());
         assert!(state.records().eq(records), "a state differs from the one that its records were taken from");
         self.states.insert(slot, state);
     }

@@ -3,6 +3,7 @@
 pub(crate) mod accounts;
 pub(crate) mod carts;
 pub(crate) mod clock;
+pub(crate) mod purchase_row;
 pub(crate) mod purchases;
 pub(crate) mod security;
 pub(crate) mod sessions;

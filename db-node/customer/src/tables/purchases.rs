@@ -1,244 +1,155 @@
-//! The purchase table: purchases in flight, each buyer's history, and recent aborts.
+//! The purchase tables. A purchase is live while it is in flight, and moves to history when it ends.
 
-use agora_machine::{CorruptRecord, Record, Table, TableId, Timestamp};
-use agora_proto::common::{self, Refusal};
-use agora_proto::customer::{Purchase, PurchaseLine, PurchaseState};
-use agora_proto::limits::RESERVATION_KEPT;
-use bytes::Bytes;
-use imbl::{OrdMap, OrdSet};
-use serde::{Deserialize, Serialize};
+use agora_machine::{
+    Changes, CorruptRecord, History, HistoryQueue, HistoryRows, HistoryTable, Order, Record, Table, TableId,
+    Timestamp, merge_by_key,
+};
+use agora_proto::customer::Purchase;
+use imbl::OrdSet;
 
-use crate::keys::{ItemKey, PurchaseKey, SaleKey, TokenHash};
+use crate::keys::{PurchaseKey, SaleKey, TokenHash};
 use crate::limits::{PURCHASE_KEPT, ms};
-use crate::tables::carts::Line;
+use crate::tables::purchase_row::{Outcome, PurchaseRow};
 use crate::tables::unfinished::{Pending, Unfinished};
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PurchaseRow {
-    pub buyer_id: u64,
-    /// The session that began it, which may have ended since.
-    pub token: TokenHash,
-    pub begun_ms: u64,
-    pub outcome: Outcome,
-}
+/// The ids of the indexes in the history store.
+const BY_BUYER: TableId = TableId(140);
+const SALES: TableId = TableId(141);
+const EXPIRING: TableId = TableId(142);
 
-/// Part of the disk format: only append variants.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Outcome {
-    /// The lines are frozen and the saga is running.
-    Started { lines: Vec<Line> },
-    /// `number` is its position in the buyer's history.
-    Completed { number: u64, at_ms: u64, lines: Vec<BoughtLine>, total_cents: u64, authorization_id: String },
-    /// `lines` is left empty: nothing reads it, and failed purchases would be a free way to consume memory.
-    Aborted { at_ms: u64, lines: Vec<Line>, reason: Reason },
-}
-
-/// A line with the details from its reservation.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct BoughtLine {
-    pub item: ItemKey,
-    pub quantity: u32,
-    pub price_cents: u64,
-    pub name: String,
-    pub seller_id: u64,
-}
-
-/// The refusal that aborted a purchase.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Reason {
-    pub code: i32,
-    pub detail: String,
-    pub field: String,
-}
-
-impl PurchaseRow {
-    pub(crate) fn ended_ms(&self) -> Option<u64> {
-        match &self.outcome {
-            Outcome::Started { .. } => None,
-            Outcome::Completed { at_ms, .. } | Outcome::Aborted { at_ms, .. } => Some(*at_ms),
-        }
-    }
-
-    fn aborted_ms(&self) -> Option<u64> {
-        match &self.outcome {
-            Outcome::Aborted { at_ms, .. } => Some(*at_ms),
-            Outcome::Started { .. } | Outcome::Completed { .. } => None,
-        }
-    }
-
-    /// Whether the reservation may have been deleted, which leaves it unknown whether a payment was
-    /// requested. Uses half the retention time, since the product database has its own clock.
-    pub(crate) fn reservation_may_be_forgotten(&self, now: Timestamp) -> bool {
-        now.0.saturating_sub(self.begun_ms) >= ms(RESERVATION_KEPT) / 2
-    }
-
-    pub(crate) fn line_count(&self) -> usize {
-        match &self.outcome {
-            Outcome::Started { lines } | Outcome::Aborted { lines, .. } => lines.len(),
-            Outcome::Completed { lines, .. } => lines.len(),
-        }
-    }
-
-    fn to_wire(&self, id: PurchaseKey) -> Purchase {
-        let mut purchase = Purchase {
-            purchase_id: Bytes::copy_from_slice(&id.0),
-            buyer_id: self.buyer_id,
-            at_ms: self.begun_ms,
-            ..Purchase::default()
-        };
-        match &self.outcome {
-            Outcome::Started { lines } => {
-                purchase.set_state(PurchaseState::Started);
-                purchase.lines = lines.iter().map(frozen_to_wire).collect();
-            }
-            Outcome::Completed { at_ms, lines, total_cents, authorization_id, .. } => {
-                purchase.set_state(PurchaseState::Completed);
-                purchase.lines = lines.iter().map(bought_to_wire).collect();
-                purchase.total_cents = *total_cents;
-                purchase.at_ms = *at_ms;
-                purchase.authorization_id.clone_from(authorization_id);
-            }
-            Outcome::Aborted { reason, .. } => {
-                purchase.set_state(PurchaseState::Aborted);
-                let Reason { code, detail, field } = reason.clone();
-                purchase.reason = Some(Refusal { code, detail, field });
-            }
-        }
-        purchase
-    }
-}
-
-fn frozen_to_wire(line: &Line) -> PurchaseLine {
-    let item = Some(common::ItemId::from(line.item));
-    PurchaseLine { item, quantity: line.quantity, ..PurchaseLine::default() }
-}
-
-fn bought_to_wire(line: &BoughtLine) -> PurchaseLine {
-    PurchaseLine {
-        item: Some(line.item.into()),
-        quantity: line.quantity,
-        price_cents: line.price_cents,
-        name: line.name.clone(),
-        seller_id: line.seller_id,
-    }
-}
+type Ended = HistoryTable<PurchaseKey, PurchaseRow>;
+type Dates = HistoryTable<PurchaseKey, u64>;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Purchases {
-    pub(crate) rows: Table<PurchaseKey, PurchaseRow>,
-    /// Calendar dates, where they differ from the recorded time after a clock step or an outage.
-    pub(crate) dates: Table<PurchaseKey, u64>,
-    /// Completed purchases by buyer and number.
-    history: OrdMap<(u64, u64), PurchaseKey>,
-    /// Their lines, by seller.
-    pub(crate) sales: OrdSet<SaleKey>,
-    /// Purchases in flight, by session.
-    started: OrdSet<(TokenHash, PurchaseKey)>,
-    /// Aborted and settled purchases, by abort time.
-    expiring: OrdSet<(u64, PurchaseKey)>,
+    /// Shares its id with `ended`.
+    started: Table<PurchaseKey, PurchaseRow>,
+    by_session: OrdSet<(TokenHash, PurchaseKey)>,
     /// Purchases in flight, and aborted ones that owe a void.
     pub(crate) unfinished: Unfinished,
+    ended: Ended,
+    /// Exact only if all records were loaded, as they are before cluster version 6.
+    ended_count: usize,
+    /// Calendar dates, where they differ from the recorded time after a clock step or an outage.
+    dates: Dates,
+    /// Completed purchases by buyer and number.
+    by_buyer: HistoryTable<(u64, u64), PurchaseKey>,
+    /// Their lines, by seller.
+    pub(crate) sales: HistoryTable<SaleKey, ()>,
+    /// Aborted and settled purchases, by abort time.
+    expiring: HistoryQueue<(u64, PurchaseKey)>,
 }
 
 impl Purchases {
-    pub(crate) fn new(id: TableId, unfinished: TableId, dates: TableId) -> Self {
+    pub(crate) fn new(id: TableId, unfinished: TableId, dates: TableId, history: &History) -> Self {
         Purchases {
-            rows: Table::new(id),
-            dates: Table::new(dates),
-            history: OrdMap::new(),
-            sales: OrdSet::new(),
-            started: OrdSet::new(),
-            expiring: OrdSet::new(),
+            started: Table::new(id),
+            by_session: OrdSet::new(),
             unfinished: Unfinished::new(unfinished),
+            ended: HistoryTable::new(id, history),
+            ended_count: 0,
+            dates: HistoryTable::new(dates, history),
+            by_buyer: HistoryTable::new(BY_BUYER, history),
+            sales: HistoryTable::new(SALES, history),
+            expiring: HistoryQueue::new(EXPIRING, history),
         }
+    }
+
+    /// The number of purchases, for the limit before cluster version 6.
+    pub(crate) fn count(&self) -> usize {
+        self.started.len() + self.ended_count
+    }
+
+    pub(crate) fn row(&self, id: PurchaseKey) -> Option<PurchaseRow> {
+        self.started.get(&id).cloned().or_else(|| self.ended.get(&id))
     }
 
     /// Adds a purchase, leased to the frontend that began it.
     pub(crate) fn begin(&mut self, id: PurchaseKey, row: PurchaseRow, now: Timestamp) {
         self.unfinished.lease_to_runner(id, now);
-        self.put(id, row);
+        self.by_session.insert((row.token, id));
+        self.started.insert(id, row);
     }
 
     /// Ends a purchase and its lease.
-    pub(crate) fn end(&mut self, id: PurchaseKey, row: PurchaseRow) {
+    pub(crate) fn end(&mut self, id: PurchaseKey, row: &PurchaseRow) {
         self.unfinished.finish(id);
-        self.put(id, row);
-    }
-
-    /// Ends a purchase whose payment the leaseholder must still void.
-    pub(crate) fn end_owing(&mut self, id: PurchaseKey, row: PurchaseRow) {
-        self.unfinished.owes_void(id);
-        self.put(id, row);
-    }
-
-    /// Records that an aborted purchase's payment was voided.
-    pub(crate) fn settle(&mut self, id: PurchaseKey) {
-        if let Some(row) = self.rows.get(&id).cloned().filter(|_| self.unfinished.contains(id)) {
-            self.end(id, row);
+        self.move_to_history(id, row);
+        match row.outcome {
+            Outcome::Completed { number, .. } => {
+                self.by_buyer.insert(&(row.buyer_id, number), &id);
+                sales(id, row).for_each(|sale| self.sales.insert(&sale, &()));
+            }
+            Outcome::Aborted { at_ms, .. } => self.expiring.insert((at_ms, id)),
+            Outcome::Started { .. } => debug_assert!(false, "{id:?} has not ended"),
         }
     }
 
-    /// Inserts or replaces a row.
-    fn put(&mut self, id: PurchaseKey, row: PurchaseRow) {
-        self.remove(id);
-        self.index_row(id, &row);
-        self.rows.insert(id, row);
+    /// Ends a purchase whose payment the leaseholder must still void.
+    pub(crate) fn end_owing(&mut self, id: PurchaseKey, row: &PurchaseRow) {
+        self.unfinished.owes_void(id);
+        self.move_to_history(id, row);
     }
 
-    fn remove(&mut self, id: PurchaseKey) {
-        let Some(old) = self.rows.remove(&id) else { return };
-        match old.outcome {
-            Outcome::Started { .. } => drop(self.started.remove(&(old.token, id))),
-            Outcome::Completed { number, .. } => drop(self.history.remove(&(old.buyer_id, number))),
-            Outcome::Aborted { at_ms, .. } => drop(self.expiring.remove(&(at_ms, id))),
+    fn move_to_history(&mut self, id: PurchaseKey, row: &PurchaseRow) {
+        let started = self.started.remove(&id);
+        debug_assert!(started.is_some(), "{id:?} ends twice");
+        self.by_session.remove(&(row.token, id));
+        self.ended.insert(&id, row);
+        self.ended_count += 1;
+    }
+
+    /// Records that the payment of a purchase that was aborted at this time was voided.
+    pub(crate) fn settle(&mut self, id: PurchaseKey, aborted_ms: u64) {
+        if self.unfinished.contains(id) {
+            self.unfinished.finish(id);
+            self.expiring.insert((aborted_ms, id));
         }
     }
 
     /// The purchase in wire form.
     pub(crate) fn get(&self, id: PurchaseKey) -> Option<Purchase> {
-        let row = self.rows.get(&id)?;
-        let void_owed = row.aborted_ms().is_some() && self.unfinished.contains(id);
-        let purchase = row.to_wire(id);
-        Some(Purchase {
-            void_owed,
-            at_ms: self.dates.get(&id).copied().unwrap_or(purchase.at_ms),
-            ..purchase
+        Some(self.to_wire(id, &self.row(id)?, self.dates.get(&id)))
+    }
+
+    /// The same for a purchase that an index names.
+    pub(crate) fn indexed(&self, id: PurchaseKey) -> Purchase {
+        let purchase = self.get(id);
+        assert!(purchase.is_some(), "an index names {id:?}, which is missing");
+        purchase.unwrap_or_default()
+    }
+
+    fn to_wire(&self, id: PurchaseKey, row: &PurchaseRow, date_ms: Option<u64>) -> Purchase {
+        let (purchase, void_owed) =
+            (row.to_wire(id), row.aborted_ms().is_some() && self.unfinished.contains(id));
+        Purchase { void_owed, at_ms: date_ms.unwrap_or(purchase.at_ms), ..purchase }
+    }
+
+    /// All purchases in wire form, by id.
+    pub(crate) fn scan(&self) -> impl Iterator<Item = Purchase> + '_ {
+        let started = self.started.iter().map(|(id, row)| (*id, row.clone()));
+        let mut dates = self.dates.range(.., Order::Ascending).peekable();
+        merge_by_key(started, self.ended.range(.., Order::Ascending), |(id, _)| id).map(move |(id, row)| {
+            while dates.next_if(|(of, _)| *of < id).is_some() {}
+            self.to_wire(id, &row, dates.next_if(|(of, _)| *of == id).map(|(_, date_ms)| date_ms))
         })
     }
 
     /// Dates a purchase that is begun or completed now.
     pub(crate) fn set_date(&mut self, id: PurchaseKey, now: Timestamp, date_ms: u64) {
-        if date_ms == now.0 {
-            self.dates.remove(&id);
-        } else {
-            self.dates.insert(id, date_ms);
-        }
+        if date_ms == now.0 { self.remove_date(id) } else { self.dates.insert(&id, &date_ms) }
     }
 
-    /// Indexes a row. Returns any other purchase with the same buyer and number.
-    fn index_row(&mut self, id: PurchaseKey, row: &PurchaseRow) -> Option<PurchaseKey> {
-        match row.outcome {
-            Outcome::Started { .. } => {
-                self.started.insert((row.token, id));
-                None
-            }
-            Outcome::Completed { number, at_ms, ref lines, .. } => {
-                let sales = lines.iter().zip(0..=u8::MAX);
-                self.sales.extend(sales.map(|(line, at)| SaleKey::new(line.seller_id, at_ms, id, at)));
-                self.history.insert((row.buyer_id, number), id)
-            }
-            Outcome::Aborted { at_ms, .. } => {
-                if !self.unfinished.contains(id) {
-                    self.expiring.insert((at_ms, id));
-                }
-                None
-            }
+    fn remove_date(&mut self, id: PurchaseKey) {
+        // Most purchases may have none, and a tombstone costs more than a lookup.
+        if self.dates.get(&id).is_some() {
+            self.dates.remove(&id);
         }
     }
 
     /// The number of the buyer's next completed purchase.
     pub(crate) fn next_number(&self, buyer_id: u64) -> u64 {
-        let last = self.history.range((buyer_id, 0)..=(buyer_id, u64::MAX)).next_back();
+        let last = self.by_buyer.range((buyer_id, 0)..=(buyer_id, u64::MAX), Order::Descending).next();
         last.map_or(1, |((_, number), _)| number.saturating_add(1))
     }
 
@@ -247,72 +158,103 @@ impl Purchases {
         &self,
         buyer_id: u64,
         number: u64,
-    ) -> impl Iterator<Item = (u64, &PurchaseRow, Purchase)> {
-        let newest_first = self.history.range((buyer_id, 0)..(buyer_id, number)).rev();
-        newest_first.filter_map(|((_, number), id)| {
-            let row = self.rows.get(id)?;
-            Some((*number, row, self.get(*id)?))
-        })
+    ) -> impl Iterator<Item = (u64, Purchase)> {
+        let newest_first = self.by_buyer.range((buyer_id, 0)..(buyer_id, number), Order::Descending);
+        newest_first.map(|((_, number), id)| (number, self.indexed(id)))
     }
 
     pub(crate) fn any_in_flight(&self, token: TokenHash) -> bool {
         let of_session = (token, PurchaseKey([0; 16]))..=(token, PurchaseKey([u8::MAX; 16]));
-        self.started.range(of_session).next().is_some()
+        self.by_session.range(of_session).next().is_some()
     }
 
     pub(crate) fn any_expired(&self, now: Timestamp) -> bool {
-        self.expiring.get_min().is_some_and(|(since, _)| since.saturating_add(ms(PURCHASE_KEPT)) < now.0)
+        self.expiring.first().is_some_and(|(since, _)| since.saturating_add(ms(PURCHASE_KEPT)) < now.0)
     }
 
     /// Deletes up to `most` expired purchases, oldest first, and returns how many.
     pub(crate) fn expire(&mut self, now: Timestamp, most: usize) -> usize {
-        if !self.any_expired(now) {
-            return 0;
+        for expired in 0..most {
+            let Some((since, id)) = self.expiring.first().filter(|_| self.any_expired(now)) else {
+                return expired;
+            };
+            self.expiring.remove((since, id));
+            self.ended.remove(&id);
+            self.ended_count = self.ended_count.saturating_sub(1);
+            self.remove_date(id);
         }
-        let expired =
-            self.expiring.iter().take_while(|(since, _)| since.saturating_add(ms(PURCHASE_KEPT)) < now.0);
-        let expired: Vec<_> = expired.take(most).map(|(_, id)| *id).collect();
-        for id in &expired {
-            self.remove(*id);
-            self.dates.remove(id);
-        }
-        expired.len()
+        most
     }
 
+    pub(crate) fn history_rows(&mut self) -> [&mut HistoryRows; 5] {
+        [self.ended.rows(), self.dates.rows(), self.by_buyer.rows(), self.sales.rows(), self.expiring.rows()]
+    }
+
+    pub(crate) fn take_changes(&mut self, changes: &mut Changes) {
+        self.started.take_changes(changes);
+        self.unfinished.rows.take_changes(changes);
+        self.history_rows().into_iter().for_each(|rows| rows.take_changes(changes));
+    }
+
+    pub(crate) fn live_records(&self) -> impl Iterator<Item = Record> + '_ {
+        self.started.records().chain(self.unfinished.rows.records())
+    }
+
+    pub(crate) fn history_records(&self) -> impl Iterator<Item = Record> + '_ {
+        self.ended.records().chain(self.dates.records())
+    }
+
+    /// Loads a purchase and indexes it. [`Purchases::index`] must follow the last record.
     pub(crate) fn load(&mut self, record: &Record) -> Result<(), CorruptRecord> {
-        self.rows.load(record)
+        let (id, row) = Ended::decode(record)?;
+        match row.outcome {
+            Outcome::Started { .. } => {
+                self.by_session.insert((row.token, id));
+                return self.started.load(record);
+            }
+            Outcome::Completed { number, .. } => {
+                if let Some(other) = self.by_buyer.get(&(row.buyer_id, number)) {
+                    let why = format!("{:02x?} is the same purchase of buyer {}", other.0, row.buyer_id);
+                    return Err(record.corrupt(why));
+                }
+                self.by_buyer.load(&(row.buyer_id, number), Some(&id));
+                sales(id, &row).for_each(|sale| self.sales.load(&sale, Some(&())));
+            }
+            Outcome::Aborted { at_ms, .. } => self.expiring.load((at_ms, id)),
+        }
+        self.ended.load(&id, Some(&row));
+        self.ended_count += 1;
+        Ok(())
     }
 
-    /// Rebuilds the indexes, and cross-checks purchases and leases.
+    pub(crate) fn load_date(&mut self, record: &Record) -> Result<(), CorruptRecord> {
+        Dates::decode(record).map(|(id, date_ms)| self.dates.load(&id, Some(&date_ms)))
+    }
+
+    /// Indexes the leases, and cross-checks them with the purchases.
     pub(crate) fn index(&mut self) -> Result<(), CorruptRecord> {
-        let rows = &self.rows;
-        self.unfinished.index(|id| {
-            let is_aborted = rows.get(&id).is_some_and(|row| row.aborted_ms().is_some());
-            if is_aborted { Pending::Void } else { Pending::End }
-        });
-        let corrupt = |id: &PurchaseKey, why: &str| {
-            let key = [&[self.rows.id().0], &id.0[..]].concat();
-            Err(CorruptRecord { key, why: why.to_owned() })
-        };
-        for (id, row) in self.rows.iter() {
-            if matches!(row.outcome, Outcome::Started { .. }) && !self.unfinished.contains(*id) {
-                return corrupt(id, "a purchase in flight without a lease");
-            }
+        let started = &self.started;
+        self.unfinished.index(|id| if started.contains_key(&id) { Pending::End } else { Pending::Void });
+        let corrupt =
+            |id, why: &str| Err(CorruptRecord { key: started.record_key(id).into(), why: why.into() });
+        if let Some((id, _)) = started.iter().find(|(id, _)| !self.unfinished.contains(**id)) {
+            return corrupt(id, "a purchase in flight without a lease");
         }
-        for (id, _) in self.unfinished.rows.iter() {
-            if self.rows.get(id).is_none_or(|row| matches!(row.outcome, Outcome::Completed { .. })) {
+        for (id, _) in self.unfinished.rows.iter().filter(|(id, _)| !started.contains_key(id)) {
+            let Some(aborted_ms) = self.ended.get(id).and_then(|row| row.aborted_ms()) else {
                 return corrupt(id, "a lease on a completed or missing purchase");
-            }
-        }
-        for (id, row) in self.rows.clone().iter() {
-            if let Some(other) = self.index_row(*id, row) {
-                let why = format!(
-                    "{:02x?} and {:02x?} are the same purchase of buyer {}",
-                    id.0, other.0, row.buyer_id
-                );
-                return Err(CorruptRecord { key: vec![self.rows.id().0], why });
-            }
+            };
+            self.expiring.unload((aborted_ms, *id));
         }
         Ok(())
     }
+}
+
+/// The lines of a purchase, if it is completed.
+fn sales(id: PurchaseKey, row: &PurchaseRow) -> impl Iterator<Item = SaleKey> + '_ {
+    let (time, lines) = match &row.outcome {
+        Outcome::Completed { at_ms, lines, .. } => (*at_ms, &lines[..]),
+        Outcome::Started { .. } | Outcome::Aborted { .. } => (0, &[][..]),
+    };
+    lines.iter().zip(0..=u8::MAX).map(move |(line, at)| SaleKey::new(line.seller_id, time, id, at))
 }

@@ -103,7 +103,7 @@ fn an_aborted_purchase_stays_so_for_a_day_after_each_repeat() {
     );
     subject.now += ms(PURCHASE_KEPT - ANSWER_KEPT);
     subject.run(Change::Sweep(Sweep {})).unwrap();
-    assert!(subject.db.purchases.rows.is_empty());
+    assert_eq!(subject.db.scan_purchases().count(), 0);
     subject.login(1, 1).unwrap();
     subject.add(1, 7, 1).unwrap();
     assert_eq!(subject.run_as(key(1, 1), begin(1, 1)).unwrap(), aborted, "and now it is the other way round");

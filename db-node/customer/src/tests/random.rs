@@ -2,7 +2,9 @@
 //! a run.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use agora_machine::{History, MemoryHistory};
 use agora_proto::key_hash;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -169,6 +171,20 @@ fn same(expected: &Outcome, found: &Result<Body, Refusal>) -> bool {
     }
 }
 
+/// The same state in RAM (0), partly in a history store (1), or reopened from one (2).
+fn reloaded(db: &CustomerDb, how: usize) -> CustomerDb {
+    if how == 0 {
+        return CustomerDb::load(db.records()).unwrap();
+    }
+    let history = History::in_store(Arc::new(MemoryHistory::new(500)));
+    let mut loaded = CustomerDb::load_with(db.records(), &history).unwrap();
+    if how == 1 {
+        return loaded;
+    }
+    loaded.history_rows().into_iter().for_each(|rows| rows.flush());
+    CustomerDb::load_with(loaded.live_records(), &history).unwrap()
+}
+
 /// Returns the number of successful commands, and a hash of all responses and the final state.
 fn run(seed: u64) -> (usize, [u8; 32]) {
     let mut generator = Generator(StdRng::seed_from_u64(seed));
@@ -224,7 +240,8 @@ fn run(seed: u64) -> (usize, [u8; 32]) {
                 store.iter().eq(records.iter().map(|record| (&record.key, &record.value))),
                 "seed {seed}, step {step}: the store differs"
             );
-            db = CustomerDb::load(records.into_iter()).unwrap();
+            db = reloaded(&db, step % 3);
+            assert!(db.records().eq(records), "seed {seed}, step {step}: loading changed the records");
         }
     }
     let hash = db.records().fold(hash, |hash, record| key_hash(&[&hash, &record.key, &record.value]));

@@ -100,7 +100,7 @@ fn only_settled_aborts_are_swept() {
     subject.run(begin(1, 4)).unwrap();
     subject.now += ms(PURCHASE_KEPT);
     subject.run(sweep()).unwrap();
-    assert_eq!(subject.db.purchases.rows.len(), 4);
+    assert_eq!(subject.db.scan_purchases().count(), 4);
     subject.now += 1;
     assert!(is_due(&subject, subject.now));
     subject.run(sweep()).unwrap();

@@ -7,18 +7,21 @@ use agora_broadcast::{Delivery, Epoch, Slot};
 use agora_machine::Timestamp;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::applied::Applied;
 use super::fatal::Fatal;
 use super::pending::{Responders, fail_all};
 use super::position;
 use crate::handle::Failure;
-use crate::replica::{Replica, ReplicaError};
+use crate::replica::{Applying, Replica, ReplicaError};
 use crate::snapshot::SnapshotFile;
 
-/// A full queue blocks the driver, so the group commits no faster than it applies.
-const QUEUE: usize = 1024;
+/// A full backlog blocks the driver, so the group commits no faster than it applies. It is large enough that
+/// heartbeats go on while a command waits for the history store.
+pub(super) const BACKLOG_BYTES: u32 = 64 << 20;
+/// What a slot takes in the backlog besides its commands.
+const SLOT_BYTES: u32 = 256;
 /// A batch takes no more slots once it has this many commands.
 const BATCH_COMMANDS: usize = 4096;
 
@@ -30,9 +33,16 @@ pub(super) type SlotResponders = Vec<(usize, Responders)>;
 
 pub(super) enum Job {
     /// A committed slot.
-    Apply { delivery: Delivery, responders: SlotResponders },
+    Apply { delivery: Delivery, responders: SlotResponders, _backlog: OwnedSemaphorePermit },
     /// A snapshot up to `slot`, which was assigned in `epoch`.
     Install { slot: Slot, epoch: Epoch, file: SnapshotFile, done: oneshot::Sender<Result<(), String>> },
+}
+
+/// A slot's share of [`BACKLOG_BYTES`].
+pub(super) fn backlog_bytes(delivery: &Delivery) -> u32 {
+    let commands = delivery.requests.iter().flat_map(|request| &request.commands);
+    let bytes = commands.map(|command| size_of::<Bytes>() + command.len()).sum::<usize>();
+    u32::try_from(bytes).unwrap_or(u32::MAX).saturating_add(SLOT_BYTES).min(BACKLOG_BYTES)
 }
 
 /// Starts the thread. It exits once the queue is closed and drained. A storage error or a panic is fatal.
@@ -42,7 +52,7 @@ pub(super) fn start(
     apply_lock: ApplyLock,
     fatal: Fatal,
 ) -> std::io::Result<(mpsc::Sender<Job>, JoinHandle<()>)> {
-    let (queue, jobs) = mpsc::channel(QUEUE);
+    let (queue, jobs) = mpsc::channel((BACKLOG_BYTES / SLOT_BYTES) as usize);
     let run = move || {
         let _close = applied.close_guard();
         let applied = run(&replica, jobs, &applied, &apply_lock);
@@ -62,12 +72,12 @@ fn run(
         let _guard = apply_lock.lock();
         let mut batch = Batch::after(applied.slot());
         let mut next = Some(first);
-        while let Some(Job::Apply { delivery, responders }) = next {
+        while let Some(Job::Apply { delivery, responders, .. }) = next {
             batch.add(&delivery, responders);
             let takes_more = batch.commands.len() < BATCH_COMMANDS && replica.awaited() != Some(batch.slot.0);
             next = if takes_more { jobs.try_recv().ok() } else { None };
         }
-        batch.apply(replica, applied)?;
+        batch.apply(replica.lock(), applied)?;
         if let Some(Job::Install { slot, epoch, file, done }) = next {
             let installed = install(replica, applied, (slot, epoch), &file)?;
             // The receiver is dropped only at shutdown.
@@ -109,7 +119,7 @@ impl Batch {
         (self.slot, self.epoch) = (delivery.slot, Some(delivery.epoch));
     }
 
-    pub(super) fn apply(self, replica: &Replica, applied: &Applied) -> Result<(), ReplicaError> {
+    pub(super) fn apply(self, replica: Applying<'_>, applied: &Applied) -> Result<(), ReplicaError> {
         let Some(epoch) = self.epoch else { return Ok(()) };
         let responses = replica.apply(&self.commands, position::of(self.slot, epoch))?;
         applied.advance(self.slot);

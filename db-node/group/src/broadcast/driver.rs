@@ -4,17 +4,18 @@
 //! read). Under load, this amortizes the cost of iterations, messages and fsyncs.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use agora_broadcast::{Input, Member, MemberId, Output, ProposalId, ReadId, Refused, Slot, Timing};
 use agora_machine::Timestamp;
 use agora_sabotage::Promise;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::applied::Applied;
-use super::applier::Job;
+use super::applier::{BACKLOG_BYTES, Job, backlog_bytes};
 use super::clock::Clock;
 use super::event::Event;
 use super::inline::{Inline, Poisoned};
@@ -59,6 +60,8 @@ pub(super) struct Driver {
     inputs: Inputs,
     sinks: Sinks,
     pending: Pending,
+    /// The free bytes of the applier's backlog.
+    backlog: Arc<Semaphore>,
     reads: HashMap<ReadId, Vec<Query>>,
     write_buffer: WriteBuffer,
     pacing: Pacing,
@@ -95,6 +98,7 @@ impl Driver {
             inputs,
             sinks,
             pending,
+            backlog: Arc::new(Semaphore::new(BACKLOG_BYTES as usize)),
             reads,
             write_buffer: WriteBuffer::default(),
             last_proposal: 0,
@@ -282,11 +286,13 @@ impl Driver {
                         None => Some((delivery, responders)),
                     };
                     if let Some((delivery, responders)) = left {
-                        self.sinks
-                            .applier
-                            .send(Job::Apply { delivery, responders })
-                            .await
-                            .map_err(|_| WorkerExited)?;
+                        let share = Arc::clone(&self.backlog).acquire_many_owned(backlog_bytes(&delivery));
+                        let job = Job::Apply {
+                            delivery,
+                            responders,
+                            _backlog: share.await.map_err(|_| WorkerExited)?,
+                        };
+                        self.sinks.applier.send(job).await.map_err(|_| WorkerExited)?;
                     }
                 }
                 Output::Proposed { proposal, request } => self.pending.proposed(proposal, request),

@@ -9,6 +9,8 @@ use std::thread::JoinHandle;
 
 use tokio::sync::watch;
 
+use crate::replica::history::HistoryFailure;
+
 /// Reports a fatal error. Clones share one channel.
 #[derive(Clone)]
 pub(super) struct Fatal {
@@ -55,7 +57,10 @@ impl Fatal {
         let run = move || match catch_unwind(AssertUnwindSafe(body)) {
             Ok(Ok(())) => {}
             Ok(Err(why)) => fatal.raise(why),
-            Err(panic) => fatal.raise(format!("its {name} thread panicked: {}", message(&*panic))),
+            Err(panic) => fatal.raise(match panic.downcast_ref::<HistoryFailure>() {
+                Some(failure) => failure.describe(),
+                None => format!("its {name} thread panicked: {}", message(&*panic)),
+            }),
         };
         std::thread::Builder::new().name(name.into()).spawn(run)
     }

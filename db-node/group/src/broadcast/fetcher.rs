@@ -1,5 +1,6 @@
 //! Fetches a snapshot from a peer and installs it. The old state stays until the new one is complete.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use agora_broadcast::{MemberId, Slot};
@@ -7,13 +8,13 @@ use agora_proto::broadcast::call::Body;
 use agora_proto::broadcast::{Call, FetchChunk, FetchChunkReply};
 use prost::Message;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::applier::Job;
 use super::event::{Event, member_id};
 use super::{records, wire};
 use crate::peer::{Links, NodeId};
-use crate::snapshot::{self, RESUME_WITHIN, Sink, SnapshotFile};
+use crate::snapshot::{self, RESUME_WITHIN, Sink, SnapshotFile, Window};
 
 /// After this, the attempt fails, so that another donor can take over.
 const OUTAGE_MAX: Duration = Duration::from_secs(5);
@@ -61,16 +62,40 @@ impl Fetcher {
             self.sink.check_space()?;
         }
         tracing::info!(peer = %donor, chunk = number, "fetching a snapshot");
+        let new_window = || Window::new(self.links.clone(), donor, OUTAGE_MAX);
+        let (mut window, mut requested) = (new_window(), number);
         loop {
-            let call = Call { body: Some(Body::FetchChunk(FetchChunk { slot, number })) };
-            let reply = snapshot::exchange(&self.links, donor, call.encode_to_vec().into(), OUTAGE_MAX).await;
+            while window.has_room() {
+                let call = Call { body: Some(Body::FetchChunk(FetchChunk { slot, number: requested })) };
+                window.send(call.encode_to_vec().into());
+                requested = requested.saturating_add(1);
+            }
+            let reply = window.reply().await.ok_or("no request is in flight")?;
             let mut reply = FetchChunkReply::decode(reply.map_err(|error| error.to_string())?)
                 .map_err(|error| error.to_string())?;
             let chunk = reply.chunk.take().ok_or("a reply without a chunk")?;
+            if (chunk.position, chunk.number) != (slot, number) {
+                // The donor has begun a new snapshot.
+                (window, requested) = (new_window(), chunk.number.saturating_add(1));
+            }
+            window.set_pipelined(reply.pipelined);
             (slot, number) = (chunk.position, chunk.number.saturating_add(1));
             if let Some(file) = self.sink.write(chunk).await? {
-                return self.install(member_id(donor), reply, file).await;
+                return tokio::select! {
+                    installed = self.install(member_id(donor), reply, file) => installed,
+                    never = self.retain_log(donor, FetchChunk { slot, number: number - 1 }) => match never {},
+                };
             }
+        }
+    }
+
+    /// Repeats the request for the last chunk, which makes the donor retain its log during a long install.
+    async fn retain_log(&self, donor: NodeId, last: FetchChunk) -> Infallible {
+        let call = Call { body: Some(Body::FetchChunk(last)) }.encode_to_vec();
+        loop {
+            sleep(RESUME_WITHIN / 3).await;
+            // At worst, another snapshot is needed.
+            let _ = snapshot::exchange(&self.links, donor, call.clone().into(), OUTAGE_MAX).await;
         }
     }
 

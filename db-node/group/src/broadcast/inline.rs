@@ -39,17 +39,16 @@ impl Inline {
         delivery: Delivery,
         responders: SlotResponders,
     ) -> Result<Option<(Delivery, SlotResponders)>, Poisoned> {
-        let commands: usize = delivery.requests.iter().map(|request| request.commands.len()).sum();
+        let commands = || delivery.requests.iter().flat_map(|request| &request.commands);
         let apply_lock = self.apply_lock.try_lock();
         let is_next = delivery.slot == self.applied.slot().next();
-        let Some(_guard) =
-            apply_lock.filter(|_| is_next && commands <= COMMANDS_MAX && self.replica.can_apply_inline())
-        else {
+        let apply_lock = apply_lock.filter(|_| is_next && commands().count() <= COMMANDS_MAX);
+        let Some(locked) = apply_lock.as_ref().and_then(|_| self.replica.lock_inline(commands())) else {
             return Ok(Some((delivery, responders)));
         };
         let mut batch = Batch::after(self.applied.slot());
         batch.add(&delivery, responders);
-        match self.fatal.guard("applying", || batch.apply(&self.replica, &self.applied)) {
+        match self.fatal.guard("applying", || batch.apply(locked, &self.applied)) {
             Some(Ok(())) => Ok(None),
             Some(Err(error)) => {
                 self.fatal.raise(format!("committed slots can't be applied: {error}"));

@@ -257,8 +257,10 @@ pub fn start_with(
 
     let group = GroupHandle::new(kind.check, commands_in, queries_in, status_out, checksum(&replica));
     let group = replica.attach(group.with_diagnostics(diagnostics), |position| position::slot(position).0);
+    let (alarm, on_alarm) = (replica.alarm(), fatal.clone());
     let maintenance = maintenance::run(replica, group.clone(), options.me, stop.clone());
     let tasks = vec![
+        alarm.raised().map(move |why| on_alarm.raise(why)).boxed(),
         maintenance.boxed(),
         fetcher.run(wanted).boxed(),
         donor.expire().boxed(),

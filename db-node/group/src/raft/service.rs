@@ -67,7 +67,7 @@ impl Service {
                 let last = chunk.last.as_ref().and_then(|meta| meta.log_id).map(wire::log_id);
                 self.history.check(vote, last.as_slice(), &self.log).await?;
                 let vote = self.snapshots.receive(vote, chunk).await?.map(wire::vote_to_pb);
-                Ok(Reply::Snapshot(pb::SnapshotReply { vote }))
+                Ok(Reply::Snapshot(pb::SnapshotReply { vote, pipelined: true }))
             }
             Request::Forward(forward) => self.forwarded(forward).await.map(Reply::Forward),
             Request::ReadIndex(request) => {

@@ -9,7 +9,7 @@ use super::log::store::LogStore;
 use super::types::{Snapshot, SnapshotData, SnapshotMeta, SnapshotState, Vote};
 use super::view::View;
 use super::{state_machine, validate, wire};
-use crate::machine::MachineKind;
+use crate::replica::Replica;
 use crate::runtime;
 use crate::snapshot::{Sink, SnapshotFile};
 
@@ -17,7 +17,7 @@ use crate::snapshot::{Sink, SnapshotFile};
 pub(crate) struct SnapshotReceiver {
     pub(crate) view: View,
     pub(crate) log: LogStore,
-    pub(crate) kind: MachineKind,
+    pub(crate) replica: Replica,
     pub(crate) sink: Sink,
     pub(crate) installing: Arc<Mutex<()>>,
 }
@@ -55,12 +55,12 @@ impl SnapshotReceiver {
         validate::snapshot(vote, &meta, known)?;
         let _guard = self.installing.lock().await;
         tracing::info!(snapshot = %meta, "installing a snapshot");
-        let machine =
-            runtime::blocking(move || file.load(self.kind)).await.map_err(|error| error.to_string())??;
+        let load = move || self.replica.load(file.records()?).map_err(|error| error.to_string());
+        let state = runtime::blocking(load).await.map_err(|error| error.to_string())??;
         // If openraft declines it, it must not be freed on openraft's task.
-        let share = machine.frozen();
+        let share = state.machine.frozen();
         let snapshot =
-            SnapshotData { position: last.position.to_vec(), state: SnapshotState::Received(machine) };
+            SnapshotData { position: last.position.to_vec(), state: SnapshotState::Received(state) };
         let reply = self.view.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
         drop(runtime::blocking(move || drop(share)));
         reply.map(|reply| reply.vote).map_err(|error| error.to_string())

@@ -45,6 +45,7 @@ use crate::machine::MachineKind;
 use crate::machine_version::{self, MachineVersion, Unapplied};
 use crate::member_order::AnotherPlace;
 use crate::peer::{Dial, Handshake, Links, PeerOptions, PeerService, Tcp, Timing};
+use crate::replica::history::Alarm;
 use crate::replica::{Replica, ReplicaError};
 use crate::runtime;
 use crate::snapshot::Sink;
@@ -110,6 +111,7 @@ pub enum StartError {
 pub struct Running {
     raft: Raft,
     status: watch::Receiver<GroupStatus>,
+    alarm: Alarm,
     /// The data directory, for error messages.
     data: String,
     transfer: Transfer,
@@ -140,8 +142,16 @@ impl Running {
         self.roster.clone()
     }
 
-    /// Waits until openraft stops on a fatal error, and returns its description.
+    /// Waits for a fatal error, and returns its description.
     pub async fn failed(&self) -> String {
+        tokio::select! {
+            biased;
+            why = self.alarm.clone().raised() => why,
+            why = self.shut_down() => why,
+        }
+    }
+
+    async fn shut_down(&self) -> String {
         let mut status = self.status.clone();
         let has_ended =
             |now: &GroupStatus| matches!(now.protocol, Some(Protocol::Raft { role: "shutdown", .. }));
@@ -412,9 +422,9 @@ pub(crate) async fn start_loaded(
     background.spawn(address_book::follow(view.clone(), members));
     background.spawn(reconcile::run(view.clone(), roster.clone(), Arc::clone(&followers)));
     background.spawn(report.run());
-    let (kind, sink) = (replica.kind(), Sink::new(scratch));
+    let (sink, installing) = (Sink::new(scratch), Arc::default());
     let snapshots =
-        SnapshotReceiver { view: view.clone(), log: log.clone(), kind, sink, installing: Arc::default() };
+        SnapshotReceiver { view: view.clone(), log: log.clone(), replica: replica.clone(), sink, installing };
     let maintenance = Maintenance {
         view: view.clone(),
         log: log.clone(),
@@ -441,6 +451,7 @@ pub(crate) async fn start_loaded(
     let handle =
         GroupHandle::new(replica.kind().check, command_queue, query_queue, status.clone(), Arc::new(sum));
     let handle = replica.attach(handle.with_diagnostics(diagnostics), applied_index);
+    let alarm = replica.alarm();
     let sync = Box::new(move || replica.sync().map(drop));
     let Background { stop, tasks } = background;
     Ok((
@@ -449,6 +460,7 @@ pub(crate) async fn start_loaded(
         Running {
             raft,
             status,
+            alarm,
             data: path,
             transfer,
             roster,

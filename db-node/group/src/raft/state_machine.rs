@@ -104,6 +104,24 @@ async fn blocking<T: Send + 'static>(
     runtime::blocking(work).await.map_err(io::Error::other)?.map_err(io::Error::other)
 }
 
+/// `None` if the batch is too large for the async worker, or could block it.
+fn apply_inline(
+    replica: &Replica,
+    commands: &[(Timestamp, Bytes)],
+    position: &[u8],
+) -> Option<io::Result<Vec<Bytes>>> {
+    let each = || commands.iter().map(|(_, command)| command);
+    if commands.len() > INLINE_COMMANDS_MAX || each().map(Bytes::len).sum::<usize>() > INLINE_BYTES_MAX {
+        return None;
+    }
+    let locked = replica.lock_inline(each())?;
+    // Unwind safety: a panic poisons the replica.
+    Some(match catch_unwind(AssertUnwindSafe(|| locked.apply(commands, position.to_vec()))) {
+        Ok(applied) => applied.map_err(io::Error::other),
+        Err(_) => Err(io::Error::other("the state machine has panicked")),
+    })
+}
+
 impl StateMachineStore {
     /// Wraps a replica, and publishes its last applied index in `applied`.
     ///
@@ -168,18 +186,9 @@ impl StateMachineStore {
             counts.push((commands.len() - before, responder));
         }
         let (replica, position) = (self.replica.clone(), self.progress.encode());
-        let bytes: usize = commands.iter().map(|(_, command)| command.len()).sum();
-        let responses = if commands.len() <= INLINE_COMMANDS_MAX
-            && bytes <= INLINE_BYTES_MAX
-            && replica.can_apply_inline()
-        {
-            // Unwind safety: a panic poisons the replica.
-            let applied = catch_unwind(AssertUnwindSafe(|| replica.apply(&commands, position)));
-            applied
-                .map_err(|_| io::Error::other("the state machine has panicked"))?
-                .map_err(io::Error::other)?
-        } else {
-            blocking(move || replica.apply(&commands, position)).await?
+        let responses = match apply_inline(&replica, &commands, &position) {
+            Some(responses) => responses?,
+            None => blocking(move || replica.apply(&commands, position)).await?,
         };
         let mut responses = responses.into_iter();
         self.publish();
@@ -262,7 +271,7 @@ pub(crate) fn check(meta: &SnapshotMeta, position: &[u8]) -> Result<(), String> 
 fn install(replica: &Replica, SnapshotData { position, state }: SnapshotData) -> Result<(), ReplicaError> {
     match state {
         SnapshotState::Own(state) => replica.install(state.records(), position),
-        SnapshotState::Received(machine) => replica.install_loaded(machine, position),
+        SnapshotState::Received(state) => replica.install_loaded(state, position),
     }
 }
 

@@ -6,7 +6,8 @@ use std::sync::Arc;
 pub use crate::peer::NodeId;
 use bytes::Bytes;
 
-use crate::machine::{AnyMachine, FrozenState};
+use crate::machine::FrozenState;
+use crate::replica::LoadedState;
 
 pub(crate) type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, NodeId>;
 pub(crate) type LogId = openraft::LogId<LeaderId>;
@@ -83,7 +84,7 @@ pub(crate) enum SnapshotState {
     /// A copy-on-write snapshot of the local state machine.
     Own(Arc<dyn FrozenState>),
     /// A peer's snapshot, loaded and ready to install.
-    Received(Box<dyn AnyMachine>),
+    Received(LoadedState),
 }
 
 impl fmt::Debug for SnapshotData {

@@ -1,4 +1,4 @@
-//! The thread that compacts the state store, and rewrites it from memory if it finds corruption.
+//! The thread that compacts both stores, and rewrites the state store from memory if it finds corruption there.
 
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
@@ -21,8 +21,13 @@ const PAUSE_MAX: Duration = Duration::from_millis(20);
 const FIRST_RETRY: Duration = Duration::from_secs(10);
 const RETRY_MAX: Duration = Duration::from_secs(600);
 
-/// Replaces the store's contents with the in-memory state.
-type Rewrite = dyn Fn() -> Result<(), ReplicaError> + Send;
+/// The work that takes the replica's in-memory state.
+pub(super) trait Upkeep: Send + Sync {
+    /// Replaces the state store's contents with that state.
+    fn rewrite(&self) -> Result<(), ReplicaError>;
+    /// Frees the space of deleted history.
+    fn reclaim_history(&self) -> Result<(), ReplicaError>;
+}
 
 /// Dropping it joins the thread, which releases the store.
 #[derive(Debug)]
@@ -32,13 +37,13 @@ pub(crate) struct Compactor {
 }
 
 impl Compactor {
-    pub(crate) fn spawn(store: Arc<dyn StateDisk>, rewrite: Box<Rewrite>) -> Compactor {
+    pub(super) fn spawn(store: Arc<dyn StateDisk>, upkeep: Arc<dyn Upkeep>) -> Compactor {
         let (stop, stopped) = mpsc::sync_channel(1);
         #[cfg(test)]
         if crate::simulation::executor::is_running() {
             return Compactor { stop: None, thread: None };
         }
-        let run = move || compact_when_due(&*store, &*rewrite, COUNT_EVERY, &stopped);
+        let run = move || compact_when_due(&*store, &*upkeep, COUNT_EVERY, &stopped);
         // Without the thread, the store still works but is not compacted.
         let thread = std::thread::Builder::new().name("state-compactor".into()).spawn(run).ok();
         Compactor { stop: Some(stop), thread }
@@ -55,7 +60,12 @@ impl Drop for Compactor {
     }
 }
 
-fn compact_when_due(store: &dyn StateDisk, rewrite: &Rewrite, count_every: Duration, stopped: &Receiver<()>) {
+fn compact_when_due(
+    store: &dyn StateDisk,
+    upkeep: &dyn Upkeep,
+    count_every: Duration,
+    stopped: &Receiver<()>,
+) {
     let sleep_unless_stopped = |pause| stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout);
     let (mut pause, mut failures, mut count_at) = (POLL_INTERVAL, 0, Instant::now() + count_every);
     while sleep_unless_stopped(pause) {
@@ -65,7 +75,8 @@ fn compact_when_due(store: &dyn StateDisk, rewrite: &Rewrite, count_every: Durat
         let count_took = begun.elapsed();
         let outcome = match counted.and_then(|()| compact_if_needed(store, &sleep_unless_stopped)) {
             // Otherwise the store would grow without bound, and the next start would fail.
-            Err(error @ StorageError::Damaged { .. }) => rewrite()
+            Err(error @ StorageError::Damaged { .. }) => upkeep
+                .rewrite()
                 .inspect(|()| {
                     tracing::error!(
                         %error,
@@ -75,6 +86,7 @@ fn compact_when_due(store: &dyn StateDisk, rewrite: &Rewrite, count_every: Durat
                 .inspect_err(|_| tracing::error!(%error, "the next start will be refused")),
             outcome => outcome.map_err(ReplicaError::from),
         };
+        let outcome = outcome.and_then(|()| if counts { upkeep.reclaim_history() } else { Ok(()) });
         // After a failure the count stays due, so that the backoff grows.
         if counts && outcome.is_ok() {
             count_at = Instant::now() + count_every.max(count_took * COUNT_SPACING);
@@ -137,6 +149,18 @@ mod tests {
 
     use super::*;
 
+    struct Idle;
+
+    impl Upkeep for Idle {
+        fn rewrite(&self) -> Result<(), ReplicaError> {
+            Ok(())
+        }
+
+        fn reclaim_history(&self) -> Result<(), ReplicaError> {
+            Ok(())
+        }
+    }
+
     #[test]
     fn a_shrunken_state_is_compacted_without_further_writes() {
         let root = tempfile::tempdir().unwrap();
@@ -147,7 +171,7 @@ mod tests {
         let (stop, stopped) = mpsc::sync_channel(1);
         let compacted = store.clone();
         let compactor =
-            std::thread::spawn(move || compact_when_due(&compacted, &|| Ok(()), Duration::ZERO, &stopped));
+            std::thread::spawn(move || compact_when_due(&compacted, &Idle, Duration::ZERO, &stopped));
         let begun = Instant::now();
         while store.disk_bytes().unwrap() > 9 << 20 {
             assert!(begun.elapsed() < Duration::from_secs(60), "no space was reclaimed");

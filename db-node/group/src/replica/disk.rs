@@ -1,16 +1,19 @@
 //! The disk under a replica: real or simulated.
 
 use std::fmt::Debug;
+use std::sync::Arc;
 
-use agora_machine::Changes;
-use agora_storage::{Block, Compaction, StagedState, StateStore, StorageError};
+use agora_machine::WriteChange;
+use agora_storage::{Block, Compaction, HistoryDb, StagedState, StateStore, StorageError};
+
+use super::history::{Alarm, Fjall, HistoryDisk};
 
 pub(crate) type Blocks = Box<dyn Iterator<Item = Result<Block, StorageError>> + Send>;
 
 /// A durable store of records and their log position.
 pub(crate) trait StateDisk: Debug + Send + Sync {
     /// See [`StateStore::commit_each`].
-    fn commit(&self, changes: &Changes, position: &[u8]) -> Result<(), StorageError>;
+    fn commit(&self, each: &dyn Fn(&mut WriteChange<'_>), position: &[u8]) -> Result<(), StorageError>;
     /// See [`StateStore::sync`].
     fn sync(&self) -> Result<(), StorageError>;
     /// See [`StateStore::position`].
@@ -27,6 +30,14 @@ pub(crate) trait StateDisk: Debug + Send + Sync {
     fn make_sure_of_room_for_copy(&self) -> Result<(), StorageError>;
     /// See [`StateStore::compact`].
     fn compact(&self, proceed: &mut dyn FnMut() -> bool) -> Result<Compaction, StorageError>;
+    /// See [`HistoryDb::create`].
+    fn create_history(&self, alarm: &Alarm) -> Arc<dyn HistoryDisk>;
+    /// See [`HistoryDb::open`].
+    fn open_history(&self, id: Option<u64>, alarm: &Alarm) -> Result<Arc<dyn HistoryDisk>, StorageError>;
+    /// See [`StateStore::allow_history`].
+    fn allow_history(&self) -> Result<(), StorageError>;
+    /// See [`StateStore::corrupt`].
+    fn corrupt(&self, what: &str) -> StorageError;
 }
 
 /// A new state that is not current yet.
@@ -38,8 +49,8 @@ pub(crate) trait Staged {
 }
 
 impl StateDisk for StateStore {
-    fn commit(&self, changes: &Changes, position: &[u8]) -> Result<(), StorageError> {
-        self.commit_each(|write| changes.each(write), position)
+    fn commit(&self, each: &dyn Fn(&mut WriteChange<'_>), position: &[u8]) -> Result<(), StorageError> {
+        self.commit_each(|write| each(write), position)
     }
 
     fn sync(&self) -> Result<(), StorageError> {
@@ -72,6 +83,22 @@ impl StateDisk for StateStore {
 
     fn compact(&self, proceed: &mut dyn FnMut() -> bool) -> Result<Compaction, StorageError> {
         StateStore::compact(self, proceed)
+    }
+
+    fn create_history(&self, alarm: &Alarm) -> Arc<dyn HistoryDisk> {
+        Arc::new(Fjall::new(HistoryDb::create(self), alarm.clone()))
+    }
+
+    fn open_history(&self, id: Option<u64>, alarm: &Alarm) -> Result<Arc<dyn HistoryDisk>, StorageError> {
+        Ok(Arc::new(Fjall::new(HistoryDb::open(self, id)?, alarm.clone())))
+    }
+
+    fn allow_history(&self) -> Result<(), StorageError> {
+        StateStore::allow_history(self)
+    }
+
+    fn corrupt(&self, what: &str) -> StorageError {
+        StateStore::corrupt(self, what)
     }
 }
 

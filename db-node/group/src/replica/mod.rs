@@ -7,21 +7,28 @@
 mod compactor;
 pub(crate) mod disk;
 mod error;
+pub(crate) mod history;
+mod outbox;
+mod store;
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender, TrySendError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use agora_machine::{Malformed, Record, Timestamp};
-use agora_storage::{Block, StateStore, StorageError};
+use agora_machine::{HistoryRows, Malformed, Record, Timestamp};
+use agora_storage::StateStore;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use self::compactor::Compactor;
+use self::compactor::{Compactor, Upkeep};
 use self::disk::StateDisk;
 pub use self::error::ReplicaError;
+use self::history::{Alarm, catch_history_failure};
+pub(crate) use self::store::LoadedState;
+use self::store::Store;
 use crate::handle::{Failure, GroupHandle, Query};
 use crate::log_clock::LogClock;
 use crate::machine::{AnyMachine, FrozenState, MachineKind};
@@ -33,8 +40,8 @@ pub(crate) const QUERY_CHUNK: usize = 16;
 const SAVE_DELAY: Duration = Duration::from_millis(200);
 /// Backpressure: beyond this many unsaved commands, `apply` saves synchronously.
 const LAG_COMMANDS_MAX: usize = 16_384;
-/// Read-ahead while loading the state.
-const BLOCKS_AHEAD: usize = 32;
+/// A migration that failed, as for lack of space, is retried after this many saves.
+const MIGRATION_BACKOFF_SAVES: u32 = 300;
 /// How long a checksum waits for the requested position.
 const AWAIT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -58,6 +65,9 @@ struct Core {
     state: RwLock<State>,
     /// Held throughout a save, which keeps saves in order.
     store: Mutex<Store>,
+    disk: Arc<dyn StateDisk>,
+    alarm: Alarm,
+    migration_attempts: AtomicU32,
     awaited: Mutex<Option<Awaited>>,
     clock: LogClock,
 }
@@ -109,18 +119,51 @@ impl fmt::Debug for State {
     }
 }
 
-#[derive(Debug)]
-struct Store {
-    store: Arc<dyn StateDisk>,
-    failed: Option<Arc<StorageError>>,
+/// The exclusive lock on a replica's state, for applying one batch.
+pub(crate) struct Applying<'a> {
+    replica: &'a Replica,
+    state: RwLockWriteGuard<'a, State>,
 }
 
-impl Store {
-    fn install(&self, state: &dyn FrozenState, position: &[u8]) -> Result<(), StorageError> {
-        let mut staged = self.store.stage()?;
-        state.records().try_for_each(|record| staged.put(&record.key, &record.value))?;
-        staged.install(position)
+impl Applying<'_> {
+    /// See [`Replica::apply`].
+    pub(crate) fn apply(
+        self,
+        batch: &[(Timestamp, Bytes)],
+        position: Vec<u8>,
+    ) -> Result<Vec<Bytes>, ReplicaError> {
+        let Applying { replica: Replica { core, saver, .. }, mut state } = self;
+        if state.poisoned {
+            return Err(ReplicaError::Torn);
+        }
+        state.poisoned = true;
+        let responses = catch_history_failure(|| state.machine.apply_all(batch))?;
+        state.poisoned = false;
+        core.clock.observe(state.machine.system());
+        state.position = Some(position);
+        state.unsaved = true;
+        state.unsaved_commands += batch.len();
+        let lag = state.unsaved_commands;
+        let is_reached =
+            |awaited: &mut Awaited| (awaited.index_of)(state.position.as_deref()) >= awaited.index;
+        if let Some(awaited) = core.awaited.lock().take_if(is_reached) {
+            // The waiter may just have timed out.
+            let _ = awaited.copy.try_send(state.snapshot());
+        }
+        drop(state);
+        let saver_awake = saver.wake();
+        if lag > LAG_COMMANDS_MAX || !saver_awake {
+            core.save(Flush::IfFull)?;
+        }
+        Ok(responses)
     }
+}
+
+/// When a save also flushes the history tables' write buffers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Flush {
+    IfFull,
+    Always,
 }
 
 /// The write-behind thread. It exits and releases the store with the last clone of the replica.
@@ -172,23 +215,49 @@ impl Replica {
     }
 
     /// As [`Replica::open`], over a real or simulated disk.
-    pub(crate) fn over(kind: MachineKind, store: Arc<dyn StateDisk>) -> Result<Self, ReplicaError> {
-        let machine = load(kind, &*store)?;
-        let position = store.position();
+    pub(crate) fn over(kind: MachineKind, disk: Arc<dyn StateDisk>) -> Result<Self, ReplicaError> {
+        let alarm = Alarm::default();
+        let (store, machine) = Store::open(kind, Arc::clone(&disk), &alarm)?;
         let clock = LogClock::default();
         clock.observe(machine.system());
-        let state = State::new(machine, position);
         let core = Arc::new(Core {
             kind,
-            state: RwLock::new(state),
-            store: Mutex::new(Store { store: Arc::clone(&store), failed: None }),
+            state: RwLock::new(State::new(machine, disk.position())),
+            store: Mutex::new(store),
+            disk: Arc::clone(&disk),
+            alarm,
+            migration_attempts: AtomicU32::new(0),
             awaited: Mutex::default(),
             clock,
         });
         let saver = Arc::new(Saver::spawn(Arc::clone(&core)));
-        let in_memory = Arc::clone(&core);
-        let compactor = Arc::new(Compactor::spawn(store, Box::new(move || in_memory.rewrite())));
+        let compactor = Arc::new(Compactor::spawn(disk, core.clone()));
         Ok(Replica { core, saver, _compactor: compactor })
+    }
+
+    /// Replaces the state in a store that no replica has open.
+    pub(crate) fn seed(
+        kind: MachineKind,
+        store: &StateStore,
+        state: &dyn FrozenState,
+        position: &[u8],
+    ) -> Result<(), ReplicaError> {
+        let history = store.create_history(&Alarm::default());
+        let mut state = catch_history_failure(|| {
+            LoadedState::build(kind, history, state.records().map(Ok::<_, String>))
+        })??;
+        store::install(store, &mut state, Default::default(), position).map(drop)
+    }
+
+    /// The state of a replica whose store is about to be replaced.
+    pub(crate) fn into_state(self) -> Arc<dyn FrozenState> {
+        self.core.store.lock().history.keep(false);
+        self.snapshot().1
+    }
+
+    /// Raised when a read of the history store fails.
+    pub(crate) fn alarm(&self) -> Alarm {
+        self.core.alarm.clone()
     }
 
     pub(crate) fn kind(&self) -> MachineKind {
@@ -220,44 +289,30 @@ impl Replica {
     /// # Errors
     /// The state store has failed, or the replica is poisoned.
     pub fn apply(&self, batch: &[(Timestamp, Bytes)], position: Vec<u8>) -> Result<Vec<Bytes>, ReplicaError> {
-        let mut state = self.core.state.write();
-        if state.poisoned {
-            return Err(ReplicaError::Torn);
-        }
-        state.poisoned = true;
-        let responses = state.machine.apply_all(batch);
-        state.poisoned = false;
-        self.core.clock.observe(state.machine.system());
-        state.position = Some(position);
-        state.unsaved = true;
-        state.unsaved_commands += batch.len();
-        let lag = state.unsaved_commands;
-        let is_reached =
-            |awaited: &mut Awaited| (awaited.index_of)(state.position.as_deref()) >= awaited.index;
-        if let Some(awaited) = self.core.awaited.lock().take_if(is_reached) {
-            // The waiter may just have timed out.
-            let _ = awaited.copy.try_send(state.snapshot());
-        }
-        drop(state);
-        let saver_awake = self.saver.wake();
-        if lag > LAG_COMMANDS_MAX || !saver_awake {
-            self.core.save()?;
-        }
-        Ok(responses)
+        self.lock().apply(batch, position)
     }
 
-    /// Whether `apply` would block on neither the disk nor readers.
-    pub(crate) fn can_apply_inline(&self) -> bool {
-        let is_ready = |state: RwLockWriteGuard<'_, State>| {
-            !state.poisoned && state.unsaved_commands < LAG_COMMANDS_MAX / 2
-        };
-        self.saver.thread.is_some() && self.core.state.try_write().is_some_and(is_ready)
+    pub(crate) fn lock(&self) -> Applying<'_> {
+        Applying { replica: self, state: self.core.state.write() }
     }
 
-    /// Runs a chunk of queries, or returns `None` if that would block.
+    /// The lock, if applying these commands would wait for neither the disk nor readers.
+    pub(crate) fn lock_inline<'a>(
+        &self,
+        mut commands: impl Iterator<Item = &'a Bytes>,
+    ) -> Option<Applying<'_>> {
+        let state = self.core.state.try_write().filter(|_| self.saver.thread.is_some())?;
+        let is_ready = !state.poisoned
+            && state.unsaved_commands < LAG_COMMANDS_MAX / 2
+            && !commands.any(|command| state.machine.command_reads_history(command));
+        is_ready.then_some(Applying { replica: self, state })
+    }
+
+    /// Runs a chunk of queries, or returns `None` if that could block.
     pub(crate) fn try_query(&self, local_now: Timestamp, queries: &[Query]) -> Option<Vec<Response>> {
         let state = self.core.state.try_read().filter(|state| !state.poisoned)?;
-        Some(state.query_all(local_now, queries))
+        let may_block = queries.iter().any(|query| state.machine.query_reads_history(&query.query));
+        (!may_block).then(|| state.query_all(local_now, queries))
     }
 
     /// Answers queries until `has_time` is false or it would block. Returns the rest.
@@ -303,10 +358,9 @@ impl Replica {
     /// # Errors
     /// The state store has failed.
     pub fn sync(&self) -> Result<Option<Vec<u8>>, ReplicaError> {
-        self.core.save()?;
-        let store = Arc::clone(&self.core.store.lock().store);
-        let position = store.position();
-        store.sync()?;
+        self.core.save(Flush::IfFull)?;
+        let position = self.core.disk.position();
+        self.core.disk.sync()?;
         Ok(position)
     }
 
@@ -333,45 +387,33 @@ impl Replica {
     /// As [`Replica::install`], or the source fails. The old state is kept.
     pub fn try_install<E: ToString>(
         &self,
-        mut records: impl Iterator<Item = Result<Record, E>>,
+        records: impl Iterator<Item = Result<Record, E>>,
         position: Vec<u8>,
     ) -> Result<(), ReplicaError> {
-        let mut store = self.core.store.lock();
-        let mut staged = store.store.stage()?;
-        let mut failure = None;
-        let mut readable = std::iter::from_fn(|| match records.next()? {
-            Err(error) => {
-                failure = Some(ReplicaError::Unreadable(error.to_string()));
-                None
-            }
-            Ok(record) => match staged.put(&record.key, &record.value) {
-                Ok(()) => Some(record),
-                Err(error) => {
-                    failure = Some(error.into());
-                    None
-                }
-            },
-        });
-        let loaded = (self.core.kind.load)(&mut readable);
-        // Report the root cause, not the machine's complaint about truncated input.
-        if let Some(failure) = failure {
-            return Err(failure);
-        }
-        let machine = loaded?;
-        staged.install(&position)?;
-        self.core.replace(&mut store, machine, position);
-        Ok(())
+        self.install_loaded(self.load(records)?, position)
+    }
+
+    /// Builds a state beside this one, for [`Replica::install_loaded`].
+    pub(crate) fn load<E: ToString>(
+        &self,
+        records: impl Iterator<Item = Result<Record, E>>,
+    ) -> Result<LoadedState, ReplicaError> {
+        LoadedState::build(self.core.kind, self.core.disk.create_history(&self.core.alarm), records)
     }
 
     /// As [`Replica::install`], with a state that was loaded already, and has not changed since.
     pub(crate) fn install_loaded(
         &self,
-        machine: Box<dyn AnyMachine>,
+        mut state: LoadedState,
         position: Vec<u8>,
     ) -> Result<(), ReplicaError> {
         let mut store = self.core.store.lock();
-        store.install(&*machine.frozen(), &position)?;
-        self.core.replace(&mut store, machine, position);
+        store.install(&mut state, &position)?;
+        store.failed = None;
+        self.core.clock.observe(state.machine.system());
+        // The old state may be large, so free it after releasing the lock.
+        let _old =
+            std::mem::replace(&mut *self.core.state.write(), State::new(state.machine, Some(position)));
         Ok(())
     }
 
@@ -413,30 +455,8 @@ impl Core {
         state
     }
 
-    /// Replaces the in-memory state with one that was just installed in the store.
-    fn replace(&self, store: &mut Store, machine: Box<dyn AnyMachine>, position: Vec<u8>) {
-        store.failed = None;
-        self.clock.observe(machine.system());
-        // The old state may be large, so free it after releasing the lock.
-        let _old = std::mem::replace(&mut *self.state.write(), State::new(machine, Some(position)));
-    }
-
-    /// Rewrites the store from memory. Saves block meanwhile, so `apply` may too.
-    fn rewrite(&self) -> Result<(), ReplicaError> {
-        let store = self.store.lock();
-        store.store.make_sure_of_room_for_copy()?;
-        let state = self.state.read();
-        if state.poisoned {
-            return Err(ReplicaError::Torn);
-        }
-        let (position, frozen) = state.snapshot();
-        drop(state);
-        // Unsaved changes stay marked, since saving them again is idempotent.
-        position.map_or(Ok(()), |position| Ok(store.install(&*frozen, &position)?))
-    }
-
     /// Commits the unsaved changes to the store.
-    fn save(&self) -> Result<(), ReplicaError> {
+    fn save(&self, flush: Flush) -> Result<(), ReplicaError> {
         let mut store = self.store.lock();
         if let Some(failed) = &store.failed {
             return Err(ReplicaError::Storage(Arc::clone(failed)));
@@ -445,21 +465,73 @@ impl Core {
         if state.poisoned {
             return Err(ReplicaError::Torn);
         }
-        if !state.unsaved {
+        let Some(position) = state.position.clone().filter(|_| state.unsaved || flush == Flush::Always)
+        else {
             return Ok(());
-        }
+        };
         let changes = state.machine.take_changes();
-        let position = state.position.clone().unwrap_or_default();
-        state.unsaved = false;
-        state.unsaved_commands = 0;
+        (state.unsaved, state.unsaved_commands) = (false, 0);
+        let can_migrate = store.can_migrate(&mut *state.machine);
+        let tables = state.machine.history_rows();
+        let is_full =
+            tables.iter().map(|rows| rows.buffered_bytes()).sum::<usize>() >= store.history.buffer_bytes();
+        let flushed: Option<Vec<_>> = (is_full || flush == Flush::Always)
+            .then(|| tables.into_iter().map(|rows| rows.clone()).collect());
         drop(state);
-        if let Err(error) = store.store.commit(&changes, &position) {
-            // These changes are no longer tracked, so any later commit would leave a gap.
-            let error = Arc::new(error);
-            store.failed = Some(Arc::clone(&error));
-            return Err(ReplicaError::Storage(error));
+        let saved = store.commit(&changes, &position);
+        let saved = saved.and_then(|()| flushed.as_ref().map_or(Ok(()), |tables| store.flush(tables)));
+        if let Err(ReplicaError::Storage(error)) = &saved {
+            store.failed = Some(Arc::clone(error));
+        }
+        saved?;
+        if flushed.is_some() {
+            // `flushed` shares the old buffers, so they are freed after the lock is released.
+            self.state.write().machine.history_rows().into_iter().for_each(HistoryRows::rebase);
+        }
+        drop(store);
+        if can_migrate {
+            self.migrate();
         }
         Ok(())
+    }
+
+    /// Drops the history tables from the state store. If that fails, the store stays usable as it is.
+    fn migrate(&self) {
+        if self.migration_attempts.fetch_add(1, Ordering::Relaxed).is_multiple_of(MIGRATION_BACKOFF_SAVES) {
+            match self.rewrite() {
+                Ok(()) => tracing::info!("moved history out of the state store"),
+                Err(error) => tracing::warn!(%error, "can't move history out of the state store yet"),
+            }
+        }
+    }
+}
+
+impl Upkeep for Core {
+    /// Saves block meanwhile, so `apply` may too.
+    fn rewrite(&self) -> Result<(), ReplicaError> {
+        let mut store = self.store.lock();
+        self.disk.make_sure_of_room_for_copy()?;
+        let state = self.state.read();
+        if state.poisoned {
+            return Err(ReplicaError::Torn);
+        }
+        let (position, mut machine) = (state.position.clone(), state.machine.cloned());
+        drop(state);
+        // The original's unsaved changes stay marked, since saving them again is idempotent.
+        machine.take_changes();
+        let mut copy = LoadedState { machine, history: Arc::clone(&store.history) };
+        position.map_or(Ok(()), |position| store.install(&mut copy, &position))
+    }
+
+    fn reclaim_history(&self) -> Result<(), ReplicaError> {
+        let history = Arc::clone(&self.store.lock().history);
+        match history.reclaim() {
+            // The state's views still hold the replaced files.
+            Ok(true) => self.save(Flush::Always),
+            Ok(false) => Ok(()),
+            Err(error) if error.is_full_disk() => Err(error.into()),
+            Err(error) => Err(ReplicaError::Storage(self.alarm.raise(error).0)),
+        }
     }
 }
 
@@ -471,35 +543,12 @@ fn save_when_woken(core: &Core, woken: &Receiver<()>, stopped: &Receiver<()>) {
         }
         // This save covers the pending wakeup.
         let _ = woken.try_recv();
-        if let Err(error) = core.save() {
+        if let Err(error) = core.save(Flush::IfFull) {
             // The next `apply` or `sync` returns the error.
             tracing::error!(%error, "can't save the state");
             return;
         }
     }
-}
-
-/// Loads all records: one thread reads the store while this one builds the machine.
-fn load(kind: MachineKind, store: &dyn StateDisk) -> Result<Box<dyn AnyMachine>, ReplicaError> {
-    let mut blocks = store.blocks();
-    let (full, filled) = mpsc::sync_channel(BLOCKS_AHEAD);
-    // The closure owns the receiver, so that an early return unblocks the sender.
-    std::thread::scope(move |scope| {
-        scope.spawn(move || {
-            blocks.try_for_each(|block| {
-                let proceed = block.is_ok();
-                (full.send(block).is_ok() && proceed).then_some(())
-            })
-        });
-        let mut failure = None;
-        let blocks = filled.iter().map_while(|block| block.map_err(|error| failure = Some(error)).ok());
-        let mut records = blocks.flat_map(Block::into_records).map(|(key, value)| Record { key, value });
-        let loaded = (kind.load)(&mut records);
-        match failure {
-            Some(failure) => Err(failure.into()),
-            None => Ok(loaded?),
-        }
-    })
 }
 
 #[cfg(test)]
@@ -535,6 +584,30 @@ mod tests {
             assert_eq!((asked.join().unwrap(), replica.awaited()), ((2, second), None));
             assert_eq!(replica.checksum_at(2, index_of), (3, third));
         });
+    }
+
+    #[test]
+    fn what_may_read_history_never_runs_inline() {
+        use agora_proto::product::{Command, GetTotals, ListSold, Query as Question, Sweep, command, query};
+        use prost::Message;
+
+        let root = tempfile::tempdir().unwrap();
+        let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
+        let store = Directory::open(root.path(), &identity).unwrap().state();
+        let replica = Replica::open(MachineKind::of::<agora_product::ProductDb>(), store).unwrap();
+        let sweep =
+            Command { idempotency: None, body: Some(command::Body::Sweep(Sweep {})) }.encode_to_vec().into();
+        let is_applied = |batch: &[Bytes]| replica.lock_inline(batch.iter()).is_some();
+        assert!(is_applied(&[Bytes::new()]) && !is_applied(&[Bytes::new(), sweep]));
+        let is_answered = |body| {
+            let query = Query {
+                query: Question { body: Some(body) }.encode_to_vec().into(),
+                answer: oneshot::channel().0,
+            };
+            replica.try_query(Timestamp(1), &[query]).is_some()
+        };
+        assert!(is_answered(query::Body::GetTotals(GetTotals {})));
+        assert!(!is_answered(query::Body::ListSold(ListSold { limit: 1 })));
     }
 
     #[test]

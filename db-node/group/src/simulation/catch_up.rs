@@ -101,3 +101,26 @@ fn an_abandoned_partial_snapshot_is_deleted() {
         assert_eq!(files(), 0);
     });
 }
+
+#[test]
+fn a_snapshot_takes_far_fewer_round_trips_than_it_has_chunks() {
+    const CHUNKS: u32 = 300;
+    const LATENCY: Duration = Duration::from_millis(20);
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(3).await;
+        let (follower, handle) = ((leader + 1) % 3, world.handle(leader).unwrap());
+        for number in 0..CHUNKS {
+            handle.execute(super::machine::add(&format!("{number:01024}"), 1)).await.unwrap();
+        }
+        world.compact(leader);
+        sleep(Duration::from_secs(1)).await;
+        world.network.set_latency(LATENCY);
+        world.lose_disk(follower);
+        world.start(follower).await;
+        let (begun, applied) = (Instant::now(), handle.status().applied);
+        while world.handle(follower).unwrap().status().applied < applied {
+            assert!(begun.elapsed() < 2 * LATENCY * CHUNKS / 2, "{:?}", world.statuses());
+            sleep(LATENCY).await;
+        }
+    });
+}

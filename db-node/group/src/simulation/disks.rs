@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_machine::{Change, Changes};
+use agora_machine::{Change, WriteChange};
 use agora_storage::{Block, Compaction, LogBatch, StorageError};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -16,7 +16,9 @@ use rand::Rng;
 use tokio::time::Instant;
 
 use super::executor;
+use super::history_disk::{HistoryImage, SimulatedHistory};
 use crate::replica::disk::{Blocks, Staged, StateDisk};
+use crate::replica::history::{Alarm, HistoryDisk};
 use crate::wal::LogDisk;
 
 /// The behaviour of `sync`.
@@ -45,6 +47,8 @@ struct Disk<I, C> {
     unsynced: Vec<C>,
     kind: Disks,
     health: Health,
+    /// Writes and syncs until a failure is armed.
+    steps_left: Option<u32>,
     stalled_until: Option<Instant>,
     sync_latency: Duration,
 }
@@ -62,6 +66,7 @@ impl<I: Image<C> + Default, C: Clone> Default for Disk<I, C> {
             unsynced: Vec::new(),
             kind: Disks::Honest,
             health: Health::Works,
+            steps_left: None,
             stalled_until: None,
             sync_latency: Duration::ZERO,
         }
@@ -69,8 +74,16 @@ impl<I: Image<C> + Default, C: Clone> Default for Disk<I, C> {
 }
 
 impl<I: Image<C>, C: Clone> Disk<I, C> {
+    fn step(&mut self) -> Health {
+        if self.steps_left == Some(0) {
+            self.arm_failure(true);
+        }
+        self.steps_left = self.steps_left.and_then(|left| left.checked_sub(1));
+        self.health
+    }
+
     fn write(&mut self, change: C) -> Result<(), StorageError> {
-        if self.health == Health::Failed {
+        if self.step() == Health::Failed {
             return Err(self.fail());
         }
         self.unsynced.push(change.clone());
@@ -83,7 +96,7 @@ impl<I: Image<C>, C: Clone> Disk<I, C> {
     }
 
     fn sync(&mut self) -> Result<(), StorageError> {
-        if self.health != Health::Works {
+        if self.step() != Health::Works {
             return Err(self.fail());
         }
         if self.kind != Disks::SkipsSync {
@@ -112,7 +125,7 @@ impl<I: Image<C>, C: Clone> Disk<I, C> {
 
     /// Keeps a random prefix of the unsynced writes, and clears failures and stalls.
     fn crash(&mut self) {
-        (self.health, self.stalled_until) = (Health::Works, None);
+        (self.health, self.stalled_until, self.steps_left) = (Health::Works, None, None);
         let survive = executor::draw(|random| random.random_range(0..=self.unsynced.len())).unwrap_or(0);
         for change in self.unsynced.drain(..).take(survive) {
             self.synced.apply(change);
@@ -255,14 +268,36 @@ impl Image<Commit> for StateImage {
     }
 }
 
-/// A state's disk. All clones are the same disk.
+type Histories = BTreeMap<u64, Arc<HistoryImage>>;
+
+/// A state's disk, with its history stores by id. All clones are the same disk.
 #[derive(Clone, Debug, Default)]
-pub(super) struct MemoryState(Arc<Mutex<Disk<StateImage, Commit>>>);
+pub(super) struct MemoryState(Arc<Mutex<Disk<StateImage, Commit>>>, Arc<Mutex<Histories>>);
 
 impl MemoryState {
     /// An independent copy of the durable contents.
     pub(super) fn copy(&self) -> MemoryState {
-        MemoryState(Arc::new(Mutex::new(self.0.lock().copy())))
+        let histories = self.1.lock().iter().map(|(id, image)| (*id, Arc::new((**image).clone()))).collect();
+        MemoryState(Arc::new(Mutex::new(self.0.lock().copy())), Arc::new(Mutex::new(histories)))
+    }
+
+    /// This state store with another disk's history stores.
+    pub(super) fn with_histories_of(&self, other: &MemoryState) -> MemoryState {
+        MemoryState(self.copy().0, other.copy().1)
+    }
+
+    /// Fails after this many more writes and syncs of either store.
+    pub(super) fn fail_after(&self, steps: u32) {
+        self.0.lock().steps_left = Some(steps);
+    }
+
+    fn history(&self, id: u64) -> Arc<dyn HistoryDisk> {
+        let (disk, image) = (Arc::clone(&self.0), Arc::clone(self.1.lock().entry(id).or_default()));
+        let fault = Box::new(move || {
+            let mut disk = disk.lock();
+            if disk.step() == Health::Works { Ok(()) } else { Err(disk.fail()) }
+        });
+        Arc::new(SimulatedHistory { id, image, mark: 0.into(), fault })
     }
 
     pub(super) fn crash(&self) {
@@ -279,8 +314,32 @@ impl MemoryState {
 }
 
 impl StateDisk for MemoryState {
-    fn commit(&self, changes: &Changes, position: &[u8]) -> Result<(), StorageError> {
-        self.0.lock().write((changes.encoded(), position.to_vec()))
+    fn commit(&self, each: &dyn Fn(&mut WriteChange<'_>), position: &[u8]) -> Result<(), StorageError> {
+        let mut changes = Vec::new();
+        each(&mut |key, value| {
+            changes
+                .push(Change { key: Bytes::copy_from_slice(key), value: value.map(Bytes::copy_from_slice) });
+        });
+        self.0.lock().write((changes, position.to_vec()))
+    }
+
+    fn create_history(&self, _: &Alarm) -> Arc<dyn HistoryDisk> {
+        let id = self.1.lock().last_key_value().map_or(1, |(id, _)| id + 1);
+        self.history(id)
+    }
+
+    fn open_history(&self, id: Option<u64>, alarm: &Alarm) -> Result<Arc<dyn HistoryDisk>, StorageError> {
+        let history = id.map_or_else(|| self.create_history(alarm), |id| self.history(id));
+        self.1.lock().retain(|id, _| *id == history.id());
+        Ok(history)
+    }
+
+    fn allow_history(&self) -> Result<(), StorageError> {
+        Ok(())
+    }
+
+    fn corrupt(&self, what: &str) -> StorageError {
+        StorageError::Damaged { directory: "of a simulated member".into(), what: what.into() }
     }
 
     fn sync(&self) -> Result<(), StorageError> {

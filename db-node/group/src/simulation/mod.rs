@@ -29,12 +29,14 @@ mod faults;
 mod faulty_peer;
 mod gray;
 mod history;
+mod history_disk;
 pub(crate) mod log_writer;
 mod logs;
 mod lost_disks;
 #[path = "../../tests/support/mod.rs"]
 pub(crate) mod machine;
 mod network;
+mod outbox_tests;
 mod pipelining;
 mod scenario;
 mod tests;

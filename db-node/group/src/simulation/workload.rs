@@ -1,10 +1,12 @@
 //! The state machine that a simulated group runs, seen as named counters so that one checker covers all.
 
+use agora_machine::{CLUSTER_VERSION, report_command};
 use agora_product::ProductDb;
 use agora_proto::common::Idempotency;
 use agora_proto::product::{
     Command, Condition, Query, RegisterItem, Response, Search, command, query, response,
 };
+use agora_proto::system::Report;
 use bytes::Bytes;
 use prost::Message;
 
@@ -17,6 +19,12 @@ pub(super) enum Workload {
     Counters,
     /// The real product database. A counter is an item's stock: registering the item again adds a unit, and a search reads it.
     Product,
+}
+
+/// Raises the cluster version to this build's.
+pub(super) fn newest_version() -> Bytes {
+    let (members, max_version, dedup_budget_bytes) = (vec![0], CLUSTER_VERSION, 1 << 30);
+    report_command(Report { members, max_version, dedup_budget_bytes, ..Report::default() })
 }
 
 impl Workload {
@@ -41,6 +49,11 @@ impl Workload {
         };
         let idempotency = Some(Idempotency::new("simulation", &key.to_be_bytes(), &[counter.as_bytes()]));
         Command { idempotency, body: Some(command::Body::RegisterItem(item)) }.encode_to_vec().into()
+    }
+
+    /// At some steps of a run, the command that moves history out of the state store.
+    pub(super) fn upgrade(self, step: u64) -> Option<Bytes> {
+        (matches!(self, Workload::Product) && step % 400 >= 390).then(newest_version)
     }
 
     pub(super) fn read(self, counter: &'static str) -> Bytes {

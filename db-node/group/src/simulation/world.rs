@@ -345,6 +345,10 @@ impl World {
     }
 
     pub(super) async fn call(&self, handle: &GroupHandle, counter: &'static str, call: Call) -> Outcome {
+        if let Some(upgrade) = self.workload.upgrade(self.time.get()) {
+            // If it fails, a later one follows.
+            let _ = handle.execute_unchecked(upgrade).await;
+        }
         let begun = self.tick();
         let answer = match call {
             Call::Add => handle.execute(self.workload.increment(counter, begun)).await,

@@ -1,4 +1,5 @@
-//! Checks that the disk can hold an incoming snapshot twice: as a spool file and as the installed state.
+//! Checks that the disk can hold an incoming snapshot three times: as a spool file, and as the installed state
+//! with its indexes.
 //!
 //! A full disk stops the node, so accepting a snapshot that does not fit would cause a crash loop. The node
 //! stays behind until space is freed.
@@ -35,7 +36,7 @@ impl DiskSpace {
         let known = refused.filter(|(_, at)| at.elapsed() < REJECTION_TTL).map_or(0, |(bytes, _)| bytes);
         let received = std::fs::metadata(file).map_or(0, |file| file.len());
         let whole = received.max(known);
-        make_sure_of_room(2 * whole - received, &self.directory).map_err(|full| {
+        make_sure_of_room(3 * whole - received, &self.directory).map_err(|full| {
             if received > known {
                 // Add a margin for the unsent part, or deleting this file would make the retry seem to fit.
                 *refused = Some((received + received / 4, Instant::now()));

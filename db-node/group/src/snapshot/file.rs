@@ -10,7 +10,6 @@ use agora_proto::snapshot as pb;
 use prost::Message;
 
 use super::spool;
-use crate::machine::{AnyMachine, MachineKind};
 
 /// A longer length prefix counts as corruption.
 const RECORD_BYTES_MAX: u64 = 16 << 20;
@@ -40,15 +39,6 @@ impl SnapshotFile {
     pub(crate) fn records(&self) -> Result<impl Iterator<Item = Result<Record, String>>, String> {
         let file = File::open(&self.path).map_err(|error| format!("{}: {error}", self.path.display()))?;
         Ok(records(BufReader::with_capacity(1 << 20, file)))
-    }
-
-    /// Builds a state machine from the records. Blocks.
-    pub(crate) fn load(self, kind: MachineKind) -> Result<Box<dyn AnyMachine>, String> {
-        let mut unreadable = Ok(());
-        let loaded = (kind.load)(
-            &mut self.records()?.map_while(|record| record.map_err(|why| unreadable = Err(why)).ok()),
-        );
-        unreadable.and(loaded.map_err(|corrupt| corrupt.to_string()))
     }
 }
 

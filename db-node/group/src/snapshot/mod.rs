@@ -1,7 +1,7 @@
 //! Snapshot transfer, under both protocols: a [`Source`] cuts a state into checksummed chunks, and a [`Sink`] spools them to a file.
 //!
-//! One chunk is in flight. After a broken connection the same chunk is sent again, so a transfer resumes where it stopped. A Raft
-//! leader pushes the chunks and a broadcast member pulls them.
+//! A [`Window`] of chunks is in flight. After a broken connection they are sent again, so a transfer resumes where it stopped. A
+//! Raft leader pushes the chunks and a broadcast member pulls them.
 
 mod disk_space;
 mod file;
@@ -15,4 +15,4 @@ mod transfer;
 pub(crate) use file::SnapshotFile;
 pub(crate) use sink::Sink;
 pub(crate) use source::Source;
-pub(crate) use transfer::{RESUME_WITHIN, exchange};
+pub(crate) use transfer::{RESUME_WITHIN, Window, exchange};

@@ -19,6 +19,8 @@ use crate::runtime;
 pub(crate) struct Sink {
     disk_space: DiskSpace,
     partial: Arc<Mutex<Option<Partial>>>,
+    /// Fair, so that chunks are written in the order of their arrival.
+    turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Debug)]
@@ -33,13 +35,17 @@ struct Partial {
 
 impl Sink {
     pub(crate) fn new(scratch: PathBuf) -> Sink {
-        Sink { disk_space: DiskSpace::new(scratch), partial: Arc::default() }
+        Sink { disk_space: DiskSpace::new(scratch), partial: Arc::default(), turn: Arc::default() }
     }
 
     /// Adds a chunk; the last one yields the file. An error discards the transfer.
     pub(crate) async fn write(&self, chunk: Chunk) -> Result<Option<SnapshotFile>, String> {
-        let sink = self.clone();
-        runtime::blocking(move || sink.write_blocking(&chunk)).await.map_err(|error| error.to_string())?
+        let (sink, turn) = (self.clone(), Arc::clone(&self.turn).lock_owned().await);
+        let write = move || {
+            let _turn = turn;
+            sink.write_blocking(&chunk)
+        };
+        runtime::blocking(write).await.map_err(|error| error.to_string())?
     }
 
     /// The position of an unfinished transfer, and the number of the chunk that it needs.

@@ -1,11 +1,13 @@
 //! Cuts a state into chunks on a blocking thread, a few ahead of the transfer.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use agora_proto::snapshot::Chunk;
 use tokio::sync::mpsc;
 
 use super::file;
+use super::transfer::WINDOW_CHUNKS_MAX;
 use crate::machine::FrozenState;
 use crate::runtime;
 
@@ -15,31 +17,40 @@ const CHUNKS_AHEAD: usize = 2;
 /// The sending end. Its last chunk has no records.
 pub(crate) struct Source {
     chunks: mpsc::Receiver<Chunk>,
-    current: Option<Chunk>,
+    /// The latest chunks, which may still be in flight.
+    recent: VecDeque<Chunk>,
 }
 
 impl Source {
     pub(crate) fn new(position: u64, state: Arc<dyn FrozenState>) -> Source {
         Source {
             chunks: runtime::produce(CHUNKS_AHEAD, move |emit| cut(position, &*state, emit)),
-            current: None,
+            recent: VecDeque::new(),
         }
     }
 
     /// Whether this chunk was acknowledged. Chunk 0 does not count, since asking for it starts a new transfer.
     pub(crate) fn has_passed(&self, number: u64) -> bool {
-        self.current.as_ref().is_some_and(|current| (1..current.number).contains(&number))
+        self.recent.front().is_some_and(|oldest| (1..oldest.number).contains(&number))
     }
 
-    /// The next chunk, or the current one again. `None` for any other number.
+    /// A chunk within a window of the latest one, or the last chunk if it has no successor there.
     pub(crate) async fn chunk(&mut self, number: u64) -> Option<Chunk> {
-        if number == self.current.as_ref().map_or(0, |current| current.number + 1) {
-            self.current = self.chunks.recv().await;
-            if self.current.as_ref().is_some_and(|chunk| chunk.last) {
+        let next = self.recent.back().map_or(0, |latest| latest.number + 1);
+        if number >= next + WINDOW_CHUNKS_MAX as u64 {
+            return None;
+        }
+        while self.recent.back().is_none_or(|latest| latest.number < number && !latest.last) {
+            let chunk = self.chunks.recv().await?;
+            if chunk.last {
                 metrics::counter!("agora_snapshots_total", "direction" => "sent").increment(1);
             }
+            if self.recent.len() == WINDOW_CHUNKS_MAX {
+                self.recent.pop_front();
+            }
+            self.recent.push_back(chunk);
         }
-        self.current.clone().filter(|current| current.number == number)
+        self.recent.iter().rfind(|chunk| chunk.number <= number).cloned()
     }
 }
 

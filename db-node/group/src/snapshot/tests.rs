@@ -14,7 +14,7 @@ struct State(u8);
 
 impl FrozenState for State {
     fn records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
-        Box::new((0..50).map(|key| Record { key: vec![key].into(), value: vec![self.0; 200].into() }))
+        Box::new((0..250).map(|key| Record { key: vec![key].into(), value: vec![self.0; 200].into() }))
     }
 }
 
@@ -89,5 +89,20 @@ async fn a_late_duplicate_does_not_restart_the_transfer() {
         sink.write(chunk).await.unwrap();
     }
     assert_eq!(sink.resume_at(), Some((1, 3)));
-    assert_eq!([0, 1, 2].map(|number| source.has_passed(number)), [false, true, false]);
+    let latest = 1 + transfer::WINDOW_CHUNKS_MAX as u64;
+    source.chunk(latest).await.unwrap();
+    assert_eq!([0, 1, 2, latest].map(|number| source.has_passed(number)), [false, true, false, false]);
+}
+
+#[tokio::test]
+async fn a_window_of_concurrent_chunks_is_written_in_order_and_can_be_repeated() {
+    let (mut source, sink, _scratch) = begun().await;
+    for _ in 0..2 {
+        let mut chunks = Vec::new();
+        for number in 1..=transfer::WINDOW_CHUNKS_MAX as u64 {
+            chunks.push(source.chunk(number).await.unwrap());
+        }
+        futures::future::try_join_all(chunks.into_iter().map(|chunk| sink.write(chunk))).await.unwrap();
+        assert_eq!(sink.resume_at(), Some((1, 1 + transfer::WINDOW_CHUNKS_MAX as u64)));
+    }
 }

@@ -1,15 +1,87 @@
-//! Carries one chunk across reconnects.
+//! Carries chunks across reconnects, several at a time.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::{sleep, timeout};
+use futures::future::{BoxFuture, FutureExt, Shared};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::peer::{Lane, LinkError, Links, NodeId};
 
 /// Both ends keep an interrupted transfer for this long.
 pub(crate) const RESUME_WITHIN: Duration = Duration::from_secs(60);
 const BACKOFF: Duration = Duration::from_millis(20);
+pub(super) const WINDOW_CHUNKS_MAX: usize = 16;
+/// The window grows while a round trip exceeds the fastest by less than this, and otherwise shrinks. So it fills a
+/// long link, and does not queue seconds of data before a slow one.
+const DELAY_TARGET: Duration = Duration::from_millis(100);
+
+type Reply = Shared<BoxFuture<'static, Result<Bytes, LinkError>>>;
+
+/// Requests in flight to one peer, which gets them in order.
+pub(crate) struct Window {
+    links: Links,
+    peer: NodeId,
+    outage_max: Duration,
+    /// A request without a reply waits to be sent again.
+    in_flight: VecDeque<(Bytes, Option<(Instant, Reply)>)>,
+    size: usize,
+    is_pipelined: bool,
+    fastest: Duration,
+}
+
+impl Window {
+    /// A window of one request. See [`exchange`] for the arguments.
+    pub(crate) fn new(links: Links, peer: NodeId, outage_max: Duration) -> Window {
+        let (in_flight, fastest) = (VecDeque::new(), 2 * DELAY_TARGET);
+        Window { links, peer, outage_max, in_flight, size: 1, is_pipelined: false, fastest }
+    }
+
+    /// Lets it grow, if the peer has announced that it handles that.
+    pub(crate) fn set_pipelined(&mut self, is_pipelined: bool) {
+        self.is_pipelined = is_pipelined;
+    }
+
+    pub(crate) fn has_room(&self) -> bool {
+        self.in_flight.len() < if self.is_pipelined { self.size } else { 1 }
+    }
+
+    pub(crate) fn send(&mut self, request: Bytes) {
+        // On a new connection, it would overtake a request that was lost with the old one.
+        let is_in_order = self.in_flight.back().is_none_or(|(_, sent)| {
+            sent.as_ref()
+                .is_some_and(|(_, reply)| reply.clone().now_or_never().is_none_or(|reply| reply.is_ok()))
+        });
+        let sent =
+            is_in_order.then(|| self.links.call(self.peer, Lane::Bulk, request.clone()).ok()).flatten();
+        self.in_flight.push_back((request, sent.map(|reply| (Instant::now(), reply.boxed().shared()))));
+    }
+
+    /// The reply to the oldest request, if there is one.
+    pub(crate) async fn reply(&mut self) -> Option<Result<Bytes, LinkError>> {
+        let (request, sent) = self.in_flight.pop_front()?;
+        if let Some((sent_at, reply)) = sent {
+            match timeout(RESUME_WITHIN, reply).await {
+                Ok(Err(LinkError::Down | LinkError::Broken)) => {}
+                Ok(reply) => {
+                    self.resize(sent_at.elapsed());
+                    return Some(reply);
+                }
+                Err(_) => return Some(Err(LinkError::Broken)),
+            }
+        }
+        self.size = 1;
+        self.in_flight.iter_mut().for_each(|(_, sent)| *sent = None);
+        Some(exchange(&self.links, self.peer, request, self.outage_max).await)
+    }
+
+    fn resize(&mut self, round_trip: Duration) {
+        self.fastest = self.fastest.min(round_trip);
+        let size = if round_trip - self.fastest < DELAY_TARGET { self.size + 1 } else { self.size - 1 };
+        self.size = size.clamp(1, WINDOW_CHUNKS_MAX);
+    }
+}
 
 /// Sends a request that carries or asks for a chunk, and repeats it after an outage of up to `outage_max`.
 pub(crate) async fn exchange(

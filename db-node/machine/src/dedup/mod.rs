@@ -4,29 +4,27 @@
 //! state. Its size is bounded in bytes. At the bound new keys are refused, since early eviction could apply a
 //! command twice.
 //!
-//! Entries arrive and expire in log-time order, so they form a queue. The queue is kept in its stored
-//! encoding, split into *runs* of a few kilobytes with one record each. The store thus writes a few
-//! sequential records instead of a random one per key, and memory holds only those bytes and an index.
+//! Entries arrive and expire in log-time order, so they form a queue. The queue is a history table of *runs*,
+//! a few kilobytes each, with an index from keys to rows. Only its first and last run are held in RAM.
 
-mod index;
+mod load;
 mod run;
-
-use std::collections::VecDeque;
 
 use agora_sabotage::Promise;
 use bytes::Bytes;
-use imbl::Vector;
+use serde::{Deserialize, Serialize};
 
-use crate::changes::{Change, Changes};
-use crate::record::{CorruptRecord, Record, TableId, decode, decode_key, encode, encode_key};
+use crate::changes::Changes;
+use crate::history::{FIRST_INDEX, History, HistoryRows, Order};
+use crate::record::{Record, TableId, decode, encode, encode_key};
 use crate::time::Timestamp;
-use index::{Index, Position};
-use run::{HEADER_BYTES, OpenRun, ROW_BYTES, Row};
+pub use load::AnswersLoader;
+use run::{HEADER_BYTES, KEY_BYTES, OpenRun, ROW_BYTES, Row};
 
 /// The default size limit of the table. An entry counts as its response plus [`ANSWER_OVERHEAD_BYTES`].
 pub const ANSWERS_BYTES_MAX: u64 = 2560 << 20;
 /// The size of an entry without its response: key, fingerprint, time, length and index entry.
-pub const ANSWER_OVERHEAD_BYTES: u64 = ROW_BYTES as u64 + Index::ENTRY_BYTES;
+pub const ANSWER_OVERHEAD_BYTES: u64 = ROW_BYTES as u64 + 25;
 
 /// The key of the record that points to the oldest entry.
 const OLDEST: u64 = u64::MAX;
@@ -48,56 +46,47 @@ pub enum Remembered {
 }
 
 /// The deduplication table of a state machine.
-///
-/// A clone shares the rows and rebuilds the index lazily, since most clones are only read for their records.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Answers {
-    id: TableId,
     bytes_max: u64,
-    /// The sealed runs.
-    runs: Vector<Bytes>,
-    /// The number of the first run.
-    first: u64,
-    /// The last run, which takes appends.
+    runs: HistoryRows,
+    /// From a key to its run's number and its offset there. The empty key holds the [`Queue`].
+    index: HistoryRows,
+    queue: Queue,
+    /// The first run, unless that is the open one.
+    front: Bytes,
+    /// The last run, which takes appends. `runs` has it as it was when the changes were last taken.
     open: OpenRun,
+    is_dirty: bool,
+}
+
+/// What it would take a scan of all runs to find out.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Queue {
+    /// The numbers of the first and of the open run.
+    first: u64,
+    last: u64,
     /// The offset of the oldest entry in the first run. Earlier rows have expired.
     oldest: usize,
     count: u64,
     bytes: u64,
-    index: Option<Index>,
-    unsaved: Unsaved,
-}
-
-/// Changes since the last [`Answers::take_changes`].
-#[derive(Clone, Copy, Debug, Default)]
-struct Unsaved {
-    anything: bool,
-    /// Runs `removed_from..first` were removed.
-    removed_from: u64,
-    /// Runs `written_from..` were written.
-    written_from: u64,
-}
-
-impl Clone for Answers {
-    fn clone(&self) -> Self {
-        Answers { runs: self.runs.clone(), open: self.open.clone(), index: None, ..*self }
-    }
 }
 
 impl Answers {
-    /// Creates an empty table, which refuses new keys while it holds `bytes_max` or more.
+    /// Creates an empty table in RAM, which refuses new keys while it holds `bytes_max` or more.
     pub fn new(id: TableId, bytes_max: u64) -> Self {
+        Answers::empty(id, bytes_max, &History::default())
+    }
+
+    fn empty(id: TableId, bytes_max: u64, history: &History) -> Self {
         Answers {
-            id,
             bytes_max,
-            runs: Vector::new(),
-            first: 0,
+            runs: HistoryRows::new(id, history),
+            index: HistoryRows::new(TableId(id.0 ^ FIRST_INDEX), history),
+            queue: Queue { first: 0, last: 0, oldest: HEADER_BYTES, count: 0, bytes: 0 },
+            front: Bytes::new(),
             open: OpenRun::default(),
-            oldest: HEADER_BYTES,
-            count: 0,
-            bytes: 0,
-            index: None,
-            unsaved: Unsaved::default(),
+            is_dirty: false,
         }
     }
 
@@ -106,54 +95,65 @@ impl Answers {
         if agora_sabotage::breaks(Promise::OnceOnly) {
             return Remembered::New;
         }
-        let full = self.bytes >= self.bytes_max;
-        self.build_index();
-        match self.find(key) {
-            Some(row) if row.has_fingerprint(fingerprint) => {
-                Remembered::Answered(Bytes::copy_from_slice(row.response))
-            }
-            Some(_) => Remembered::Reused,
-            None if full => Remembered::Full,
-            None => Remembered::New,
-        }
+        let found = self.find(key, |row| match row.has_fingerprint(fingerprint) {
+            true => Remembered::Answered(Bytes::copy_from_slice(row.response)),
+            false => Remembered::Reused,
+        });
+        found.unwrap_or(if self.queue.bytes >= self.bytes_max { Remembered::Full } else { Remembered::New })
     }
 
-    /// Prefetches the index entries that [`Answers::recall`] will read for these keys.
-    pub fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a Hash>) {
-        let Some(index) = &self.index else { return };
-        std::hint::black_box(keys.filter_map(|key| index.find(key, |_| true)).count());
-    }
+    /// Does nothing.
+    pub fn prefetch<'a>(&self, _keys: impl Iterator<Item = &'a Hash>) {}
 
-    /// Whether the key is recorded with this fingerprint. A clone has no index, and finds nothing before its
-    /// first command.
+    /// Whether the key is recorded with this fingerprint.
     pub fn matches(&self, key: &Hash, fingerprint: &Hash) -> bool {
-        self.find(key).is_some_and(|row| row.has_fingerprint(fingerprint))
+        self.find(key, |row| row.has_fingerprint(fingerprint)) == Some(true)
     }
 
-    fn find(&self, key: &Hash) -> Option<Row<'_>> {
-        let position = self
-            .index
-            .as_ref()?
-            .find(key, |position| self.row(position).is_some_and(|row| row.has_key(key)))?;
-        self.row(position)
+    fn find<T>(&self, key: &Hash, read: impl FnOnce(Row<'_>) -> T) -> Option<T> {
+        if self.is_empty() {
+            return None;
+        }
+        let position = decode::<(u64, usize)>(&self.index.get(&self.index_key(key))?).ok();
+        let found = position.and_then(|(number, offset)| {
+            let sealed = (number != self.queue.last).then(|| self.sealed(number));
+            let row = run::row(sealed.as_deref().unwrap_or(self.open.bytes()), offset)?;
+            row.has_key(key).then(|| read(row))
+        });
+        assert!(found.is_some(), "the deduplication index points to {position:?}, which has another key");
+        found
+    }
+
+    fn sealed(&self, number: u64) -> Bytes {
+        let run = self.runs.get(&self.run_key(number));
+        assert!(run.is_some(), "deduplication run {number} is missing");
+        run.unwrap_or_default()
+    }
+
+    fn run_key(&self, number: u64) -> Bytes {
+        encode_key(self.id(), &number)
+    }
+
+    fn index_key(&self, key: &[u8]) -> [u8; 1 + KEY_BYTES] {
+        std::array::from_fn(|at| if at == 0 { self.index.id().0 } else { key[at - 1] })
     }
 
     /// Records the response to a new command.
     pub fn remember(&mut self, now: Timestamp, key: Hash, fingerprint: Hash, response: &[u8]) {
-        self.build_index();
         if !self.open.takes(now.0) {
             let complete = std::mem::take(&mut self.open).complete();
-            self.runs.push_back(complete);
-            self.drop_expired_runs();
+            self.runs.put(&self.run_key(self.queue.last), Some(&complete));
+            if self.queue.first == self.queue.last {
+                self.front = complete;
+            }
+            self.queue.last += 1;
+            self.drop_expired_run();
         }
-        let position =
-            Position { run: self.last(), offset: self.open.append(now.0, &key, &fingerprint, response) };
-        if let Some(index) = &mut self.index {
-            index.insert(&key, position);
-        }
-        self.count += 1;
-        self.bytes += entry_bytes(response);
-        self.unsaved.anything = true;
+        let position = (self.queue.last, self.open.append(now.0, &key, &fingerprint, response));
+        self.index.put(&self.index_key(&key), Some(&encode(&position)));
+        self.queue.count += 1;
+        self.queue.bytes += entry_bytes(response);
+        self.is_dirty = true;
     }
 
     /// Whether any entry is older than `kept_ms`.
@@ -173,205 +173,96 @@ impl Answers {
     }
 
     fn expire_oldest(&mut self) {
-        self.build_index();
-        let position = Position { run: self.first, offset: self.oldest };
-        let (runs, open) = (&self.runs, &self.open);
-        let Some(row) = run_of(runs, open, 0).and_then(|run| run::row(run, position.offset)) else { return };
-        if let Some(index) = &mut self.index {
-            index.remove(row.key, position);
-        }
-        self.count -= 1;
-        self.bytes -= entry_bytes(row.response);
-        self.oldest = row.end;
-        self.unsaved.anything = true;
-        self.drop_expired_runs();
+        let Some(row) = self.oldest() else { return };
+        let (key, bytes, end) = (self.index_key(row.key), entry_bytes(row.response), row.end);
+        self.index.put(&key, None);
+        self.queue.count -= 1;
+        self.queue.bytes -= bytes;
+        self.queue.oldest = end;
+        self.is_dirty = true;
+        self.drop_expired_run();
     }
 
-    /// Drops sealed runs whose entries have all expired.
-    fn drop_expired_runs(&mut self) {
-        while self.runs.front().is_some_and(|run| self.oldest >= run.len()) {
-            self.runs.pop_front();
-            self.first += 1;
-            self.oldest = HEADER_BYTES;
+    /// Drops the first run if it is sealed and all its entries have expired.
+    fn drop_expired_run(&mut self) {
+        if self.queue.first < self.queue.last && self.queue.oldest >= self.front.len() {
+            self.runs.put(&self.run_key(self.queue.first), None);
+            self.queue.first += 1;
+            self.queue.oldest = HEADER_BYTES;
+            self.read_front();
         }
+    }
+
+    fn read_front(&mut self) {
+        let Queue { first, last, .. } = self.queue;
+        self.front = if first < last { self.sealed(first) } else { Bytes::new() };
     }
 
     fn oldest(&self) -> Option<Row<'_>> {
-        self.row(Position { run: self.first, offset: self.oldest })
-    }
-
-    fn row(&self, position: Position) -> Option<Row<'_>> {
-        let index = usize::try_from(position.run.checked_sub(self.first)?).ok()?;
-        run::row(run_of(&self.runs, &self.open, index)?, position.offset)
-    }
-
-    /// The number of the open run.
-    fn last(&self) -> u64 {
-        self.first + self.runs.len() as u64
-    }
-
-    fn build_index(&mut self) {
-        if self.index.is_none() {
-            let count = usize::try_from(self.count).unwrap_or_default();
-            self.index = Some(Index::of(count, |insert| self.each(|key, position, _| insert(key, position))));
-        }
-    }
-
-    /// Visits each entry's key, position and response, oldest first.
-    fn each(&self, mut call: impl FnMut(&[u8], Position, &[u8])) {
-        let mut offset = self.oldest;
-        let runs = self.runs.iter().map(|run| &run[..]).chain([self.open.bytes()]);
-        for (run, bytes) in (self.first..).zip(runs) {
-            while let Some(row) = run::row(bytes, offset) {
-                call(row.key, Position { run, offset }, row.response);
-                offset = row.end;
-            }
-            offset = HEADER_BYTES;
-        }
+        let run = if self.queue.first == self.queue.last { self.open.bytes() } else { &self.front };
+        run::row(run, self.queue.oldest)
     }
 
     /// The number of entries.
     pub fn len(&self) -> u64 {
-        self.count
+        self.queue.count
     }
 
-    /// The memory charged for the entries.
+    /// The space charged for the entries.
     pub fn bytes(&self) -> u64 {
-        self.bytes
+        self.queue.bytes
     }
 
     /// Whether at most a tenth of the capacity is free. Callers may reserve that for important commands.
     pub fn is_nearly_full(&self) -> bool {
-        self.bytes >= self.bytes_max / 10 * 9
+        self.queue.bytes >= self.bytes_max / 10 * 9
     }
 
     /// Whether the table is empty.
     pub fn is_empty(&self) -> bool {
-        self.count == 0
+        self.queue.count == 0
     }
 
     /// The table's id.
     pub fn id(&self) -> TableId {
-        self.id
+        self.runs.id()
+    }
+
+    /// For [`StateMachine::history_rows`](crate::StateMachine::history_rows).
+    pub fn history_rows(&mut self) -> [&mut HistoryRows; 2] {
+        [&mut self.runs, &mut self.index]
     }
 
     /// Moves what changed since the last call to the end of `changes`.
     pub fn take_changes(&mut self, changes: &mut Changes) {
-        if !std::mem::take(&mut self.unsaved.anything) {
-            return;
+        if std::mem::take(&mut self.is_dirty) {
+            for Record { key, value } in self.last_records() {
+                self.runs.put(&key, Some(&value));
+            }
+            self.index.put(&[self.index.id().0], Some(&encode(&self.queue)));
         }
-        let removed = self.unsaved.removed_from..self.first;
-        let removed = removed.map(|run| Change { key: encode_key(self.id, &run), value: None });
-        let written = self.records_from(self.unsaved.written_from.max(self.first));
-        let written = written.map(|record| Change { key: record.key, value: Some(record.value) });
-        changes.push(removed.chain(written).collect::<Vec<_>>());
-        self.unsaved = Unsaved { anything: false, removed_from: self.first, written_from: self.last() };
+        self.history_rows().into_iter().for_each(|rows| rows.take_changes(changes));
     }
 
     /// The state as records, in a fixed order.
     pub fn records(&self) -> impl Iterator<Item = Record> + '_ {
-        self.records_from(self.first)
+        let (first, last) = (self.run_key(self.queue.first), self.run_key(self.queue.last));
+        self.runs.scan(&first, &last, Order::Ascending).chain(self.last_records())
     }
 
-    /// The records of runs `from..`, then the pointer to the oldest entry.
-    fn records_from(&self, from: u64) -> impl Iterator<Item = Record> + '_ {
-        let skipped = usize::try_from(from - self.first).unwrap_or(usize::MAX);
-        // `Iterator::skip` would take milliseconds in a large table.
-        let complete = self.runs.focus().narrow(skipped.min(self.runs.len())..).into_iter().cloned();
-        let open = self.open.non_empty().map(Bytes::copy_from_slice);
-        let oldest = open.is_some().then(|| Record {
-            key: encode_key(self.id, &OLDEST),
-            value: encode(&(self.first, self.oldest as u64)),
-        });
-        let runs = (from..).zip(complete.chain(open));
-        runs.map(|(run, value)| Record { key: encode_key(self.id, &run), value }).chain(oldest)
+    /// The open run, and the pointer to the oldest entry.
+    fn last_records(&self) -> Vec<Record> {
+        let Some(open) = self.open.non_empty() else { return Vec::new() };
+        let Queue { first, last, oldest, .. } = self.queue;
+        vec![
+            Record { key: self.run_key(last), value: Bytes::copy_from_slice(open) },
+            Record { key: self.run_key(OLDEST), value: encode(&(first, oldest as u64)) },
+        ]
     }
-}
-
-/// The run at an index relative to the first.
-fn run_of<'a>(runs: &'a Vector<Bytes>, open: &'a OpenRun, index: usize) -> Option<&'a [u8]> {
-    if index == runs.len() { Some(open.bytes()) } else { runs.get(index).map(|run| &run[..]) }
 }
 
 fn entry_bytes(response: &[u8]) -> u64 {
     response.len() as u64 + ANSWER_OVERHEAD_BYTES
-}
-
-/// Rebuilds [`Answers`] from its records.
-#[derive(Debug)]
-pub struct AnswersLoader {
-    answers: Answers,
-    runs: VecDeque<(u64, Bytes)>,
-    /// Includes expired rows.
-    rows: usize,
-    oldest: Option<(u64, u64)>,
-}
-
-impl AnswersLoader {
-    /// Takes the same arguments as [`Answers::new`].
-    pub fn new(id: TableId, bytes_max: u64) -> Self {
-        AnswersLoader { answers: Answers::new(id, bytes_max), runs: VecDeque::new(), rows: 0, oldest: None }
-    }
-
-    /// Loads a record. Records must arrive in key order.
-    ///
-    /// # Errors
-    /// The record is malformed or out of sequence.
-    pub fn load(&mut self, record: &Record) -> Result<(), CorruptRecord> {
-        let run: u64 = decode_key(record)?;
-        if run == OLDEST {
-            self.oldest = Some(decode(&record.value).map_err(|why| record.corrupt(why))?);
-            return Ok(());
-        }
-        if self.runs.back().is_some_and(|(before, _)| before + 1 != run) || self.oldest.is_some() {
-            return Err(record.corrupt("a deduplication run is out of sequence"));
-        }
-        self.rows += run::check(&record.value).map_err(|why| record.corrupt(why))?;
-        // Copied, since the record may be a slice of a much larger buffer.
-        self.runs.push_back((run, Bytes::copy_from_slice(&record.value)));
-        Ok(())
-    }
-
-    /// Builds the index and returns the table.
-    ///
-    /// # Errors
-    /// Records are missing.
-    pub fn finish(self) -> Result<Answers, CorruptRecord> {
-        let AnswersLoader { mut answers, mut runs, rows, oldest } = self;
-        let corrupt =
-            |why: &str| CorruptRecord { key: encode_key(answers.id, &OLDEST).to_vec(), why: why.to_owned() };
-        let Some((last, open)) = runs.pop_back() else {
-            return if oldest.is_none() {
-                Ok(answers)
-            } else {
-                Err(corrupt("the deduplication runs are missing"))
-            };
-        };
-        let Some((first, offset)) = oldest else { return Err(corrupt("it is missing")) };
-        if runs.front().map_or(last, |(run, _)| *run) != first {
-            return Err(corrupt("the oldest entry is not in the first run"));
-        }
-        answers.first = first;
-        answers.runs = runs.into_iter().map(|(_, run)| run).collect();
-        answers.open = OpenRun::of(&open);
-        answers.oldest = usize::try_from(offset).unwrap_or(usize::MAX);
-        let begins = |run: &[u8]| run::begins_row(run, answers.oldest);
-        let all_expired = answers.runs.is_empty() && answers.oldest == answers.open.bytes().len();
-        if !all_expired && !run_of(&answers.runs, &answers.open, 0).is_some_and(begins) {
-            return Err(corrupt("the oldest entry is not at a row boundary"));
-        }
-        let (mut count, mut bytes) = (0, 0);
-        let index = Index::of(rows, |insert| {
-            answers.each(|key, position, response| {
-                insert(key, position);
-                count += 1;
-                bytes += entry_bytes(response);
-            });
-        });
-        (answers.count, answers.bytes, answers.index) = (count, bytes, Some(index));
-        answers.unsaved = Unsaved { anything: false, removed_from: first, written_from: last };
-        Ok(answers)
-    }
 }
 
 #[cfg(test)]

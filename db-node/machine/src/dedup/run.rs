@@ -17,7 +17,7 @@ const FULL_BYTES: usize = 4 << 10;
 const RESPONSE_BYTES: usize = 512;
 
 const VERSION: u8 = 2;
-const KEY_BYTES: usize = 16;
+pub(super) const KEY_BYTES: usize = 16;
 const FINGERPRINT_BYTES: usize = 8;
 
 pub(super) struct Row<'a> {

@@ -1,9 +1,11 @@
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use proptest::prelude::*;
 
 use super::run::check;
 use super::*;
+use crate::{Change, CorruptRecord, MemoryHistory};
 
 const TABLE: TableId = TableId(1);
 const PLENTY: u64 = 1 << 30;
@@ -142,9 +144,18 @@ fn corrupt_records_are_refused() {
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    Remember { key: u64, bytes: u16 },
-    Forget { kept_ms: u8, most: u8 },
+    Remember {
+        key: u64,
+        bytes: u16,
+    },
+    Forget {
+        kept_ms: u8,
+        most: u8,
+    },
+    /// Reloads the table from its records.
     Save,
+    /// Reloads it from the history store alone.
+    Flush,
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
@@ -152,6 +163,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         8 => (0..400_u64, 0..600_u16).prop_map(|(key, bytes)| Step::Remember { key, bytes }),
         2 => (any::<u8>(), any::<u8>()).prop_map(|(kept_ms, most)| Step::Forget { kept_ms, most }),
         1 => Just(Step::Save),
+        1 => Just(Step::Flush),
     ];
     proptest::collection::vec(step, 0..400)
 }
@@ -171,7 +183,7 @@ impl Model {
     fn agrees_with(&self, answers: &mut Answers) -> Result<(), TestCaseError> {
         prop_assert_eq!(answers.len(), self.rows.len() as u64);
         let bytes: u64 = self.rows.iter().map(|(.., response)| entry_bytes(response)).sum();
-        prop_assert_eq!(answers.bytes, bytes);
+        prop_assert_eq!(answers.bytes(), bytes);
         for key in 0..400 {
             let expected = match self.rows.iter().find(|(_, known, _)| *known == key) {
                 Some((.., response)) => Remembered::Answered(Bytes::copy_from_slice(response)),
@@ -204,7 +216,9 @@ proptest! {
     /// Lookups match the model, the changes add up to the records, and the records load as the same table.
     #[test]
     fn the_table_matches_a_model_across_reloads(steps in steps()) {
-        let (mut answers, mut model) = (Answers::new(TABLE, PLENTY), Model::default());
+        let new_history = || History::in_store(Arc::new(MemoryHistory::new(2000)));
+        let (mut history, mut model) = (new_history(), Model::default());
+        let mut answers = AnswersLoader::with_history(TABLE, PLENTY, &history).finish().unwrap();
         let mut store = BTreeMap::new();
         for (now, step) in (1_u64..).zip(steps.into_iter().chain([Step::Save])) {
             match step {
@@ -223,12 +237,21 @@ proptest! {
                     save(&mut answers, &mut store);
                     let records: BTreeMap<_, _> = answers.records().map(|r| (r.key, r.value)).collect();
                     prop_assert_eq!(&records, &store);
-                    let stored = store.iter().map(|(k, v)| Record { key: k.clone(), value: v.clone() });
-                    let mut loaded = load(stored, PLENTY).unwrap();
+                    history = new_history();
+                    let mut loader = AnswersLoader::with_history(TABLE, PLENTY, &history);
+                    store.clone().into_iter().for_each(|(key, value)| loader.load(&Record { key, value }).unwrap());
+                    let mut loaded = loader.finish().unwrap();
                     model.agrees_with(&mut loaded)?;
                     prop_assert!(loaded.records().eq(answers.records()));
                     // Continue with the reloaded table.
                     answers = loaded;
+                }
+                Step::Flush => {
+                    save(&mut answers, &mut store);
+                    answers.history_rows().into_iter().for_each(|rows| rows.flush());
+                    let reopened = AnswersLoader::with_history(TABLE, PLENTY, &history).finish().unwrap();
+                    prop_assert!(reopened.records().eq(answers.records()));
+                    answers = reopened;
                 }
             }
         }

@@ -11,7 +11,9 @@ use crate::dedup::ANSWERS_BYTES_MAX;
 pub const FIRST_CLUSTER_VERSION: u32 = 2;
 /// The newest version that this build implements. Raise it for any change by which the same log could give
 /// another state or response, and keep the old behavior for entries that precede the raise.
-pub const CLUSTER_VERSION: u32 = USER_SESSIONS;
+pub const CLUSTER_VERSION: u32 = HISTORY;
+/// Moves history to disk, lifts the limits on its size, and refuses new work while the disks are nearly full.
+const HISTORY: u32 = 6;
 /// Makes client sessions per user.
 pub(super) const USER_SESSIONS: u32 = 5;
 /// Adds edits of items and accounts, folded usernames, the login throttle and session eviction.
@@ -28,7 +30,7 @@ pub struct MemberReport {
     pub max_version: u32,
     /// Its wall clock minus log time.
     pub clock_offset_ms: i64,
-    /// The budget in its cluster file.
+    /// The space that it has for chosen idempotency keys. 0 if its disk is nearly full.
     pub dedup_budget_bytes: u64,
 }
 
@@ -39,7 +41,7 @@ pub struct ClusterState {
     pub version: u32,
     /// The date minus log time: the members' median.
     pub clock_offset_ms: i64,
-    /// Memory for idempotency keys that callers chose: the members' median.
+    /// Space for idempotency keys that callers chose: the members' median.
     pub dedup_budget_bytes: u64,
     /// New account ids and item numbers exceed this.
     pub id_floor: u64,
@@ -66,6 +68,16 @@ impl ClusterState {
     /// The latest report of a member.
     pub fn report_of(&self, member: u64) -> Option<MemberReport> {
         self.members.get(&member).copied().flatten()
+    }
+
+    /// Whether the version in force keeps history on disk, where it has no fixed limit.
+    pub fn has_history_store(&self) -> bool {
+        self.version >= HISTORY
+    }
+
+    /// Whether the disks of a majority are nearly full. A minority must not stop the group: it may be down.
+    pub fn is_disk_full(&self) -> bool {
+        self.has_history_store() && self.dedup_budget_bytes == 0
     }
 
     pub(super) fn record(&mut self, report: &Report) {

@@ -49,6 +49,10 @@ const GAP_MAX_MS: u64 = 15 * 60_000;
 const IDLE_SWEEP_MS: u64 = 10 * 60_000;
 /// Expired rows dropped with each new record, so that a busy table shrinks without sweeps.
 const EXPIRED_PER_RECORD: usize = 2;
+/// Memory for the accounting of the budget, whose entries are on disk.
+const USAGE_BYTES_MAX: u64 = 2 << 30;
+/// The share of each owner while there is no budget: thousands of logins.
+const OWNER_BYTES_ON_FULL_DISK: u64 = 1 << 20;
 
 /// The control entry for a member's report.
 pub fn report_command(report: Report) -> Bytes {
@@ -72,7 +76,7 @@ pub struct Summary {
     pub cluster: Arc<ClusterState>,
     /// The time of the last applied command; 0 before the first control entry.
     pub time: Timestamp,
-    /// Memory taken by keys that callers chose.
+    /// Space taken by keys that callers chose.
     pub dedup_bytes: u64,
     /// Client sessions on record.
     pub client_sessions: u64,
@@ -194,8 +198,30 @@ impl System {
             let id = self.session_id(call, sequence);
             return self.sessions.look_up(now, self.date_ms(now) / 1000, id, call, sequence);
         }
+        // The state machine refuses new work then, and what it lets through, such as a login, must be recorded.
+        if self.cluster.is_disk_full() {
+            let is_light = self.usage.shares.held(call.header.owner) < OWNER_BYTES_ON_FULL_DISK;
+            return if is_light { Lookup::New } else { Lookup::Full };
+        }
         let (used, budget) = (self.dedup_bytes(answers), self.cluster.dedup_budget_bytes);
-        if self.usage.shares.admits(call.header.owner, used, budget) { Lookup::New } else { Lookup::Full }
+        let has_memory = !self.cluster.has_history_store() || self.usage.bytes() < USAGE_BYTES_MAX;
+        let is_admitted = has_memory && self.usage.shares.admits(call.header.owner, used, budget);
+        if is_admitted { Lookup::New } else { Lookup::Full }
+    }
+
+    /// Whether deduplicating a command with an idempotency key may read the history store. The calls of client
+    /// sessions do not, as long as no caller has chosen a key.
+    pub fn dedup_reads_history(&self, answers: &Answers, command: &[u8]) -> bool {
+        !answers.is_empty() || !self.has_client_sessions() || System::header(command, || 0).sequence.is_none()
+    }
+
+    /// Admits a command that starts new work.
+    ///
+    /// # Errors
+    /// The disks are nearly full.
+    pub fn check_disk_space(&self) -> Result<(), Refusal> {
+        let detail = "the database's disks are nearly full: it takes no new work until there is room";
+        if self.cluster.is_disk_full() { Err(Refusal::new(Code::RateLimited, detail)) } else { Ok(()) }
     }
 
     /// Records the response to a call that was new.

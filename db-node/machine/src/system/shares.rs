@@ -1,4 +1,4 @@
-//! Fair admission to a shared memory budget, by a dynamic threshold.
+//! Fair admission to a shared budget, by a dynamic threshold.
 
 use imbl::HashMap;
 
@@ -36,7 +36,11 @@ impl Shares {
     /// Whether this owner may add a record. Pressure starts at three quarters of the budget.
     pub(super) fn admits(&self, owner: u64, used: u64, budget: u64) -> bool {
         let free = budget.saturating_sub(used);
-        free > budget / 4 || self.by_owner.get(&owner).copied().unwrap_or(0) < free / SHARE_OF_FREE
+        free > budget / 4 || self.held(owner) < free / SHARE_OF_FREE
+    }
+
+    pub(super) fn held(&self, owner: u64) -> u64 {
+        self.by_owner.get(&owner).copied().unwrap_or(0)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The reservation row.
 
-use agora_proto::limits::RESERVATION_KEPT;
+use agora_proto::limits::{CART_LINE_UNITS, CART_LINES, PRICE_MAX_CENTS, RESERVATION_KEPT};
 use agora_proto::product as proto;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -50,6 +50,11 @@ impl Reservation {
                 self.ended_ms.saturating_add(RESERVATION_KEPT.as_millis() as u64)
             }
         }
+    }
+
+    pub fn has_valid_lines(&self) -> bool {
+        let is_valid = |line: &Line| line.quantity <= CART_LINE_UNITS && line.price_cents <= PRICE_MAX_CENTS;
+        self.lines.len() <= CART_LINES && self.lines.iter().all(is_valid)
     }
 
     /// Cannot overflow: 100 lines of a million units at a hundred million dollars are below 2^60 cents.

@@ -33,7 +33,7 @@ impl ProductDb {
         if let Some(existing) = self.reservation_at(now, id) {
             return existing.check_retry(buyer, &wanted).map(|()| Body::Reservation(existing.to_proto(id)));
         }
-        if self.reservations.len() >= RESERVATIONS_MAX {
+        if self.limited_reservations() >= RESERVATIONS_MAX {
             return Err(validate::full("reservations"));
         }
         let lines =
@@ -52,6 +52,12 @@ impl ProductDb {
             authorization_id: "".into(),
         };
         Ok(Body::Reservation(self.add_reservation(now, id, held).to_proto(id)))
+    }
+
+    /// The reservations that count against the table's limit.
+    fn limited_reservations(&self) -> usize {
+        let is_on_disk = self.system.cluster().has_history_store();
+        if is_on_disk { self.reservations.held.len() } else { self.reservations.count() }
     }
 
     /// A line of a new reservation, if the stock suffices.
@@ -112,7 +118,7 @@ impl ProductDb {
     }
 
     fn add_tombstone(&mut self, now: Timestamp, id: PurchaseId) -> Result<Body, Refusal> {
-        if self.reservations.len() >= RESERVATIONS_MAX + MARKS_MAX {
+        if self.limited_reservations() >= RESERVATIONS_MAX + MARKS_MAX {
             return Err(validate::full("reservations"));
         }
         let tombstone = Reservation {
@@ -128,7 +134,7 @@ impl ProductDb {
 
     /// Looks a reservation up, and releases it first if it has expired.
     fn reservation_at(&mut self, now: Timestamp, id: PurchaseId) -> Option<Arc<Reservation>> {
-        let reservation = self.reservations.get(&id)?.clone();
+        let reservation = self.reservations.get(id)?;
         if reservation.standing == Status::Held && reservation.expires_ms <= now.0 {
             return Some(self.release(now, id, &reservation));
         }
@@ -151,40 +157,26 @@ impl ProductDb {
         held: &Reservation,
         standing: Status,
     ) -> Arc<Reservation> {
-        self.due.remove(&(held.due_ms(), id));
         self.update_books(|books| books.held -= 1);
-        self.store_reservation(id, Reservation { standing, ended_ms: now.0, ..held.clone() })
+        self.reservations.put(id, Reservation { standing, ended_ms: now.0, ..held.clone() })
     }
 
     /// Stores a new reservation and sweeps a few old ones.
     fn add_reservation(&mut self, now: Timestamp, id: PurchaseId, new: Reservation) -> Arc<Reservation> {
-        let kept = self.store_reservation(id, new);
+        let kept = self.reservations.put(id, new);
         self.sweep_reservations(now, FORGET_ALONG);
         kept
-    }
-
-    fn store_reservation(&mut self, id: PurchaseId, reservation: Reservation) -> Arc<Reservation> {
-        let reservation = Arc::new(reservation);
-        let is_sold = reservation.standing == Status::Committed;
-        let order = if is_sold { &mut self.sold } else { &mut self.due };
-        order.insert((reservation.due_ms(), id));
-        self.reservations.insert(id, reservation.clone());
-        reservation
     }
 
     /// Releases expired holds and deletes old released rows, up to `most` in all.
     pub(crate) fn sweep_reservations(&mut self, now: Timestamp, most: usize) {
         for _ in 0..most {
-            let Some((_, id)) = self.due.get_min().copied().filter(|(due_ms, _)| *due_ms <= now.0) else {
+            let Some(due) = self.reservations.first_due().filter(|(due_ms, _)| *due_ms <= now.0) else {
                 return;
             };
-            let Some(reservation) = self.reservations.get(&id).cloned() else { return };
-            if reservation.standing == Status::Held {
-                self.release(now, id, &reservation);
-            } else {
-                debug_assert_eq!(reservation.standing, Status::Released, "commits never expire");
-                self.due.remove(&(reservation.due_ms(), id));
-                self.reservations.remove(&id);
+            match self.reservations.held.get(&due.1).cloned() {
+                Some(held) => drop(self.release(now, due.1, &held)),
+                None => self.reservations.remove(due, Status::Released),
             }
         }
     }

@@ -10,7 +10,7 @@ use agora_proto::limits::PURCHASES_AT_ONCE;
 use agora_proto::product::{Done, Sold, response::Body};
 use bytes::Bytes;
 
-use crate::rows::reservation::PurchaseId;
+use crate::rows::reservation::{PurchaseId, Status};
 use crate::state::ProductDb;
 
 impl ProductDb {
@@ -20,8 +20,8 @@ impl ProductDb {
         if !(1..=PURCHASES_AT_ONCE).contains(&limit) {
             return Err(Refusal::field("limit", format!("from 1 to {PURCHASES_AT_ONCE}, not {limit}")));
         }
-        let old = self.sold.iter().take_while(|(due_ms, _)| *due_ms <= local_now.0).take(limit as usize);
-        let purchase_ids = old.map(|(_, id)| Bytes::copy_from_slice(&id.0)).collect();
+        let old = self.reservations.sold_due(local_now.0).take(limit as usize);
+        let purchase_ids = old.map(|id| Bytes::copy_from_slice(&id.0)).collect();
         Ok(Body::Sold(Sold { purchase_ids }))
     }
 
@@ -31,9 +31,9 @@ impl ProductDb {
             return Err(Refusal::field("purchase_ids", format!("at most {PURCHASES_AT_ONCE}")));
         }
         for id in ids {
-            let Some(entry) = self.reservations.get(id).map(|found| (found.due_ms(), *id)) else { continue };
-            if entry.0 <= now.0 && self.sold.remove(&entry).is_some() {
-                self.reservations.remove(id);
+            let sold = self.reservations.get(*id).filter(|found| found.standing == Status::Committed);
+            if let Some(due_ms) = sold.map(|sold| sold.due_ms()).filter(|due_ms| *due_ms <= now.0) {
+                self.reservations.remove((due_ms, *id), Status::Committed);
             }
         }
         Ok(Body::Done(Done {}))

@@ -8,7 +8,7 @@ mod marketplace;
 mod steps;
 
 use crate::common::{Store, answer, keyed, unkeyed};
-use agora_machine::{StateMachine, Timestamp};
+use agora_machine::{History, MemoryHistory, StateMachine, Timestamp};
 use agora_product::ProductDb;
 use agora_proto::common::Code;
 use agora_proto::key_hash;
@@ -86,7 +86,14 @@ impl Pair {
     fn restart(&mut self) {
         self.store.commit(&mut self.db);
         assert!(self.db.take_changes().is_empty());
-        let loaded = ProductDb::load(self.store.records()).expect("its own records");
+        // By turns: all in RAM, partly in a history store, and reopened from one.
+        let stored = History::in_store(std::sync::Arc::new(MemoryHistory::new(500)));
+        let history = if self.keys.is_multiple_of(3) { History::default() } else { stored };
+        let mut loaded = ProductDb::load_with(self.store.records(), &history).expect("its own records");
+        if self.keys % 3 == 2 {
+            loaded.history_rows().into_iter().for_each(|rows| rows.flush());
+            loaded = ProductDb::load_with(loaded.live_records(), &history).expect("its live records");
+        }
         assert!(loaded.records().eq(self.db.records()), "the store holds what the state is");
         assert!(loaded.indexes().eq(self.db.indexes()), "the index is the same, however it came about");
         self.db = loaded;

@@ -9,14 +9,22 @@ use nix::sys::statvfs::statvfs;
 const RESERVE_BYTES: u64 = 128 << 20;
 const RESERVE_PART: u64 = 8;
 
+/// The free bytes and the size of a directory's file system.
+///
+/// # Errors
+/// The directory is not accessible.
+pub fn disk_space(directory: &Path) -> io::Result<(u64, u64)> {
+    let disk = statvfs(directory)?;
+    let bytes = |blocks: u64| blocks.saturating_mul(disk.fragment_size());
+    Ok((bytes(disk.blocks_available()), bytes(disk.blocks())))
+}
+
 /// Checks that the directory's file system has `bytes` free, plus a reserve for the log.
 ///
 /// # Errors
 /// `StorageFull` if it does not.
 pub fn make_sure_of_room(bytes: u64, directory: &Path) -> io::Result<()> {
-    let disk = statvfs(directory)?;
-    let free = disk.blocks_available().saturating_mul(disk.fragment_size());
-    let all = disk.blocks().saturating_mul(disk.fragment_size());
+    let (free, all) = disk_space(directory)?;
     let reserve = RESERVE_BYTES.min(all / RESERVE_PART);
     match free.checked_sub(bytes) {
         Some(left) if left >= reserve => Ok(()),

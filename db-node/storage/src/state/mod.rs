@@ -24,7 +24,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::error::StorageError;
-use crate::identity::FORMAT;
+use crate::identity::{FORMAT, HISTORY_FORMAT};
 use crate::identity_file::{self, IdentityFile};
 use crate::lock::DirectoryLock;
 use compaction::Mirror;
@@ -33,11 +33,14 @@ use journal::Changes;
 
 pub use block::{Block, KeyValue};
 pub use compaction::Compaction;
-pub use free_space::make_sure_of_room;
+pub use free_space::{disk_space, make_sure_of_room};
 pub use staged::StagedState;
 
 /// The generation that a new directory begins with.
 pub(crate) const FIRST_GENERATION: u64 = 1;
+
+/// The default size of a history store's block cache.
+pub const HISTORY_CACHE_BYTES: u64 = 64 << 20;
 
 /// A store of records. Cheap to clone; all clones are the same store.
 #[derive(Clone, Debug)]
@@ -51,6 +54,7 @@ struct Inner {
     current: Mutex<Current>,
     /// The number of the next generation that is written.
     next: AtomicU64,
+    history_cache_bytes: AtomicU64,
 }
 
 /// Its lock serializes commits and generation switches.
@@ -95,7 +99,8 @@ impl StateStore {
     fn new(lock: Arc<DirectoryLock>, identity: IdentityFile, generation: Generation) -> StateStore {
         let next = AtomicU64::new(generation.number + 1);
         let current = Current { identity, generation: Arc::new(generation), mirror: None, undecided: false };
-        StateStore { inner: Arc::new(Inner { lock, current: Mutex::new(current), next }) }
+        let (current, history_cache_bytes) = (Mutex::new(current), HISTORY_CACHE_BYTES.into());
+        StateStore { inner: Arc::new(Inner { lock, current, next, history_cache_bytes }) }
     }
 
     /// Deletes the leftovers of an interrupted creation.
@@ -212,6 +217,39 @@ impl StateStore {
     /// I/O failed.
     pub fn disk_bytes(&self) -> Result<u64, StorageError> {
         generation::bytes(&self.inner.lock.path)
+    }
+
+    /// Sets the cache size of the history stores that are opened beside it from now on.
+    pub fn set_history_cache_bytes(&self, bytes: u64) {
+        self.inner.history_cache_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn history_cache_bytes(&self) -> u64 {
+        self.inner.history_cache_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Raises the directory's format, as it must be before a state refers to a history store.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn allow_history(&self) -> Result<(), StorageError> {
+        let mut current = self.inner.current();
+        current.check(&self.inner.lock.path)?;
+        if current.identity.format < HISTORY_FORMAT {
+            let raised = IdentityFile { format: HISTORY_FORMAT, ..current.identity.clone() };
+            identity_file::write(&self.inner.lock.path, &raised)?;
+            current.identity = raised;
+        }
+        Ok(())
+    }
+
+    /// The error for records that contradict each other or the history store.
+    pub fn corrupt(&self, what: &str) -> StorageError {
+        StorageError::corrupt(&self.inner.lock.path, what)
+    }
+
+    pub(crate) fn lock(&self) -> &Arc<DirectoryLock> {
+        &self.inner.lock
     }
 
     fn generation(&self) -> Arc<Generation> {

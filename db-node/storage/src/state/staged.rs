@@ -107,7 +107,7 @@ impl StagedState {
         let directory = &self.store.inner.lock.path;
         current.check(directory)?;
         let mut identity = current.identity.clone();
-        (identity.state, identity.format) = (self.number, FORMAT);
+        (identity.state, identity.format) = (self.number, identity.format.max(FORMAT));
         identity_file::prepare(directory, &identity)?;
         self.reached(Step::Prepared)?;
         self.kept = true;

@@ -14,7 +14,7 @@ use crate::peer::{LinkError, Links, LogThrottle, NodeId};
 use crate::raft::rpc::{self, Rpc};
 use crate::raft::types::{Snapshot, SnapshotState, Vote};
 use crate::raft::wire;
-use crate::snapshot::{self, Source};
+use crate::snapshot::{self, Source, Window};
 
 /// The backoff after a refusal, as for lack of disk space, doubles within these bounds.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
@@ -43,32 +43,34 @@ enum Uploaded {
 }
 
 async fn upload(links: Links, target: NodeId, vote: Vote, mut source: Source) -> Result<Uploaded, LinkError> {
-    let mut number = 0;
-    while let Some(chunk) = source.chunk(number).await {
-        let is_last = chunk.last;
-        let request =
-            pb::SnapshotChunk { vote: Some(wire::vote_to_pb(vote)), chunk: Some(chunk), last: None };
-        if is_last {
-            return Ok(Uploaded::Complete(Box::new(request)));
+    let (mut window, mut number, mut last) = (Window::new(links, target, snapshot::RESUME_WITHIN), 0, None);
+    loop {
+        while last.is_none() && window.has_room() {
+            let chunk = source.chunk(number).await.ok_or(LinkError::Down)?;
+            let is_last = chunk.last;
+            let request =
+                pb::SnapshotChunk { vote: Some(wire::vote_to_pb(vote)), chunk: Some(chunk), last: None };
+            if is_last {
+                last = Some(Box::new(request));
+            } else {
+                window.send(rpc::encode(Request::Snapshot(request)));
+            }
+            number += 1;
         }
-        let reply = snapshot::exchange(
-            &links,
-            target,
-            rpc::encode(Request::Snapshot(request)),
-            snapshot::RESUME_WITHIN,
-        )
-        .await?;
-        if let Some(theirs) = vote_in(rpc::decode(reply)?)? {
+        let Some(reply) = window.reply().await else {
+            return last.map(Uploaded::Complete).ok_or(LinkError::Down);
+        };
+        let reply = snapshot_reply(rpc::decode(reply?)?)?;
+        if let Some(theirs) = reply.vote {
             return Ok(Uploaded::Rejected(theirs));
         }
-        number += 1;
+        window.set_pipelined(reply.pipelined);
     }
-    Err(LinkError::Down)
 }
 
-fn vote_in(reply: Reply) -> Result<Option<pb::Vote>, LinkError> {
+fn snapshot_reply(reply: Reply) -> Result<pb::SnapshotReply, LinkError> {
     match reply {
-        Reply::Snapshot(reply) => Ok(reply.vote),
+        Reply::Snapshot(reply) => Ok(reply),
         _ => Err(LinkError::unexpected_reply()),
     }
 }
@@ -110,7 +112,7 @@ impl Installer {
         let header = (vote, index);
         let state = match data.state {
             SnapshotState::Own(state) => state,
-            SnapshotState::Received(machine) => machine.frozen(),
+            SnapshotState::Received(state) => state.machine.frozen(),
         };
         self.upload.take_if(|upload| upload.header != header);
         let upload = self.upload.get_or_insert_with(|| {
@@ -131,7 +133,7 @@ impl Installer {
                     membership: Some(wire::stored_membership_to_pb(&meta.last_membership)),
                     position: data.position.into(),
                 });
-                vote_in(links.request(peer.target, Request::Snapshot(*chunk)).await?)?
+                snapshot_reply(links.request(peer.target, Request::Snapshot(*chunk)).await?)?.vote
             }
         };
         let theirs = wire::peers_vote(theirs)?;

@@ -1,0 +1,174 @@
+//! The encoded rows of a history table: a write buffer on top of a view of the store.
+
+use std::cmp::Ordering;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use byteview::ByteView;
+use imbl::OrdMap;
+
+use super::store::{History, HistoryView, Order};
+use crate::changes::{Changes, HistoryPart};
+use crate::record::{Record, TableId};
+
+/// Memory of a buffered row besides its bytes.
+const ROW_OVERHEAD_BYTES: usize = 96;
+/// Tables from this id on are indexes.
+pub(crate) const FIRST_INDEX: u8 = 128;
+
+/// The rows of a history table. A key starts with the table's id, and a value is never empty.
+///
+/// Ids below 128 are for records. Those from 128 to 239 are for indexes, which a state machine derives from its
+/// records: they are stored, but are in no snapshot and no checksum.
+#[derive(Clone, Debug)]
+pub struct HistoryRows {
+    id: TableId,
+    history: History,
+    stored: Option<Arc<dyn HistoryView>>,
+    /// `None` is a tombstone for a stored row.
+    buffer: OrdMap<ByteView, Option<ByteView>>,
+    /// Overwritten rows count again, so that it also bounds what was written since the last flush.
+    buffered_bytes: usize,
+    changed: BTreeSet<ByteView>,
+}
+
+impl HistoryRows {
+    pub(crate) fn new(id: TableId, history: &History) -> Self {
+        debug_assert!(history.0.is_none() || (1..240).contains(&id.0), "{id:?} is reserved");
+        let stored = history.0.as_ref().and_then(|store| store.view(id));
+        let (buffer, changed) = Default::default();
+        HistoryRows { id, history: history.clone(), stored, buffer, buffered_bytes: 0, changed }
+    }
+
+    pub(crate) fn id(&self) -> TableId {
+        self.id
+    }
+
+    pub(crate) fn get(&self, key: &[u8]) -> Option<Bytes> {
+        match self.buffer.get(key) {
+            Some(buffered) => buffered.as_deref().map(Bytes::copy_from_slice),
+            None => self.stored.as_ref()?.get(key),
+        }
+    }
+
+    /// Writes a row, or removes it.
+    pub(crate) fn put(&mut self, key: &[u8], value: Option<&[u8]>) {
+        let key = ByteView::from(key);
+        self.changed.insert(key.clone());
+        self.buffer(key, value.map(ByteView::from));
+    }
+
+    /// As [`HistoryRows::put`], while a state is loaded: it is no change, and flushes a full buffer.
+    pub(crate) fn load(&mut self, key: &[u8], value: Option<&[u8]>) {
+        self.buffer(key.into(), value.map(ByteView::from));
+        if self.history.0.as_ref().is_some_and(|store| self.buffered_bytes >= store.buffer_bytes()) {
+            self.flush();
+            self.rebase();
+        }
+    }
+
+    fn buffer(&mut self, key: ByteView, value: Option<ByteView>) {
+        debug_assert!(key.first() == Some(&self.id.0) && value.as_ref().is_none_or(|it| !it.is_empty()));
+        self.buffered_bytes += ROW_OVERHEAD_BYTES + key.len() + value.as_ref().map_or(0, |it| it.len());
+        if value.is_none() && self.stored.is_none() {
+            self.buffer.remove(&key);
+        } else {
+            self.buffer.insert(key, value);
+        }
+    }
+
+    /// The rows from `start` up to, but not including, `end`.
+    pub(crate) fn scan(
+        &self,
+        start: &[u8],
+        end: &[u8],
+        order: Order,
+    ) -> Box<dyn Iterator<Item = Record> + '_> {
+        if start >= end {
+            return Box::new(std::iter::empty());
+        }
+        let buffered = self.buffer.range(ByteView::from(start)..ByteView::from(end));
+        let buffered: Box<dyn Iterator<Item = _>> = match order {
+            Order::Ascending => Box::new(buffered),
+            Order::Descending => Box::new(buffered.rev()),
+        };
+        let stored = self.stored.as_ref().map(|view| view.scan(start, end, order));
+        let (mut buffered, mut stored) = (buffered.peekable(), stored.into_iter().flatten().peekable());
+        Box::new(std::iter::from_fn(move || {
+            loop {
+                let Some((key, _)) = buffered.peek() else { return stored.next() };
+                let stored_comes = stored.peek().map_or(Ordering::Greater, |row| match order {
+                    Order::Ascending => row.key[..].cmp(key),
+                    Order::Descending => key[..].cmp(&row.key),
+                });
+                match stored_comes {
+                    Ordering::Less => return stored.next(),
+                    Ordering::Equal => drop(stored.next()),
+                    Ordering::Greater => {}
+                }
+                if let (key, Some(value)) = buffered.next()? {
+                    return Some(Record {
+                        key: Bytes::copy_from_slice(key),
+                        value: Bytes::copy_from_slice(value),
+                    });
+                }
+            }
+        }))
+    }
+
+    /// A key above all of this table's.
+    pub(crate) fn end(&self) -> [u8; 1] {
+        [self.id.0.saturating_add(1)]
+    }
+
+    /// Moves what changed since the last call to the end of `changes`.
+    pub fn take_changes(&mut self, changes: &mut Changes) {
+        let rows = std::mem::take(&mut self.changed).into_iter().map(|key| {
+            let value = self.buffer.get(&key).cloned().flatten();
+            (key, value)
+        });
+        changes.push_history(HistoryPart { is_index: self.id.0 >= FIRST_INDEX, rows: rows.collect() });
+    }
+
+    /// The approximate memory of the write buffer.
+    pub fn buffered_bytes(&self) -> usize {
+        self.buffered_bytes
+    }
+
+    /// The rows in the write buffer, in key order. `None` is a removal.
+    pub fn buffered(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        self.buffer.iter().map(|(key, value)| (&key[..], value.as_deref()))
+    }
+
+    /// Writes the buffer to the store, if there is one. Call it on a clone to let commands go on meanwhile.
+    pub fn flush(&self) {
+        if let Some(store) = self.history.0.as_ref().filter(|_| !self.buffer.is_empty()) {
+            store.write(self.id, &mut self.buffered());
+        }
+    }
+
+    /// Takes a new view of the store.
+    pub fn renew_view(&mut self) {
+        self.stored = self.history.0.as_ref().and_then(|store| store.view(self.id));
+    }
+
+    /// Drops the flushed rows from the buffer, and reads them from the store from now on. Changes must not have
+    /// been taken since the flush began: those that are left tell which rows it has missed.
+    pub fn rebase(&mut self) {
+        if self.history.0.is_none() {
+            return;
+        }
+        self.renew_view();
+        self.buffered_bytes = 0;
+        let (flushed, changed) = (std::mem::take(&mut self.buffer), std::mem::take(&mut self.changed));
+        for key in &changed {
+            self.buffer(key.clone(), flushed.get(key).cloned().flatten());
+        }
+        self.changed = changed;
+    }
+}
+
+// A failed read changes nothing, and the replica discards a state that fails within a command.
+impl std::panic::UnwindSafe for HistoryRows {}
+impl std::panic::RefUnwindSafe for HistoryRows {}

@@ -1,0 +1,155 @@
+//! The history store: tables that outgrow RAM, in the LSM-tree engine fjall.
+//!
+//! The caller buffers and logs the writes itself, so each arrives sorted and is ingested as a file. fjall's own
+//! journal and memtables hold no rows. Each table is a keyspace, and has a *mark*, which every write sets. It
+//! tells the caller how current the table is, and that it has not vanished.
+
+mod engine;
+mod files;
+mod reader;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use crate::error::StorageError;
+use crate::lock::DirectoryLock;
+use crate::state::StateStore;
+use engine::Engine;
+pub use files::copy_histories;
+pub(crate) use files::history_bytes;
+pub use reader::HistoryReader;
+
+/// The write buffers get this fraction of the cache size on top, and at least the minimum.
+const BUFFER_FRACTION: u64 = 4;
+const BUFFER_BYTES_MIN: u64 = 16 << 10;
+
+/// A history store. It has no files before its first write, and dropping it deletes them unless it is
+/// [kept](HistoryDb::keep). Writes must not be concurrent.
+pub struct HistoryDb {
+    /// The data directory.
+    directory: PathBuf,
+    id: u64,
+    cache_bytes: u64,
+    engine: OnceLock<Engine>,
+    is_kept: AtomicBool,
+    _lock: Option<Arc<DirectoryLock>>,
+}
+
+impl std::fmt::Debug for HistoryDb {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "history store {}", self.path().display())
+    }
+}
+
+impl HistoryDb {
+    /// A new, empty store in any directory.
+    pub fn temporary(directory: &Path, cache_bytes: u64) -> HistoryDb {
+        let (id, (engine, is_kept)) = (uuid::Uuid::new_v4().as_u64_pair().1, Default::default());
+        HistoryDb { directory: directory.into(), id, cache_bytes, engine, is_kept, _lock: None }
+    }
+
+    /// A new, empty store beside a state store.
+    pub fn create(state: &StateStore) -> HistoryDb {
+        let mut db = HistoryDb::temporary(&state.lock().path, state.history_cache_bytes());
+        db._lock = Some(Arc::clone(state.lock()));
+        db
+    }
+
+    /// Opens the store with this id and keeps it, or else creates one. Deletes all others in the directory, which
+    /// crashes have left behind.
+    ///
+    /// # Errors
+    /// The store is missing or corrupt, or I/O failed.
+    pub fn open(state: &StateStore, id: Option<u64>) -> Result<HistoryDb, StorageError> {
+        let mut db = HistoryDb::create(state);
+        if let Some(id) = id {
+            db.keep(true);
+            db.id = id;
+            files::verify(&db.directory, &db.path())?;
+            db.engine = Engine::open(&db.directory, &db.path(), db.cache_bytes)?.into();
+        }
+        files::remove_all_but(&db.directory, &db.path())?;
+        Ok(db)
+    }
+
+    /// Names it for [`HistoryDb::open`].
+    pub fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// Sets whether its files outlive it.
+    pub fn keep(&self, is_kept: bool) {
+        self.is_kept.store(is_kept, Ordering::Relaxed);
+    }
+
+    /// How much the caller should buffer before it writes.
+    pub fn buffer_bytes(&self) -> usize {
+        usize::try_from((self.cache_bytes / BUFFER_FRACTION).max(BUFFER_BYTES_MIN)).unwrap_or(usize::MAX)
+    }
+
+    /// The mark of each table that was written.
+    pub fn marks(&self) -> BTreeMap<u8, u64> {
+        self.engine.get().map(Engine::marks).unwrap_or_default()
+    }
+
+    /// Writes rows and the table's mark, atomically and durably. Keys are ascending and start with a byte below
+    /// 255. `None` removes a row. Blocks while compaction is far behind.
+    ///
+    /// # Errors
+    /// The disk failed, now or during a compaction.
+    pub fn write(
+        &self,
+        table: u8,
+        rows: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
+        mark: u64,
+    ) -> Result<(), StorageError> {
+        agora_sabotage::room().map_err(StorageError::io(&self.directory, "write the history store"))?;
+        let engine = match self.engine.get() {
+            Some(engine) => engine,
+            None => {
+                files::create(&self.directory, &self.path())?;
+                let created = Engine::open(&self.directory, &self.path(), self.cache_bytes)?;
+                self.engine.get_or_init(|| created)
+            }
+        };
+        engine.write(table, rows, mark)
+    }
+
+    /// A table as it is now, if it was ever written. Drop it before the store. While it lives, the files that
+    /// compaction replaces stay on disk.
+    pub fn snapshot(&self, table: u8) -> Option<HistoryReader> {
+        self.engine.get()?.snapshot(table)
+    }
+
+    /// The same without a snapshot: it sees later writes, and holds no files.
+    pub fn latest(&self, table: u8) -> Option<HistoryReader> {
+        self.engine.get()?.latest(table)
+    }
+
+    /// Rewrites the tables that are full of tombstones, and returns whether there were any. Their old files are
+    /// deleted by the next call after the snapshots have been renewed.
+    ///
+    /// # Errors
+    /// The disk failed, or a table is corrupt, now or during an earlier compaction.
+    pub fn reclaim(&self) -> Result<bool, StorageError> {
+        self.engine.get().map_or(Ok(false), Engine::reclaim)
+    }
+
+    fn path(&self) -> PathBuf {
+        files::path(&self.directory, self.id)
+    }
+}
+
+impl Drop for HistoryDb {
+    fn drop(&mut self) {
+        drop(self.engine.take());
+        if !*self.is_kept.get_mut() {
+            // On failure the next start deletes it.
+            let _ = std::fs::remove_dir_all(self.path());
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Reads of the history store.
+
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use fjall::{Keyspace, Readable, Snapshot};
+
+use crate::error::StorageError;
+
+const READ: &str = "read the history store";
+
+/// Reads one table, at one time or as it is. Every block that it reads from disk is verified against its checksum.
+pub struct HistoryReader {
+    pub(super) directory: PathBuf,
+    pub(super) keyspace: Keyspace,
+    pub(super) snapshot: Option<Snapshot>,
+}
+
+impl std::fmt::Debug for HistoryReader {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "reader of history table {}", self.keyspace.name())
+    }
+}
+
+impl HistoryReader {
+    /// The value of a key.
+    ///
+    /// # Errors
+    /// The disk failed, or the table is corrupt.
+    pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        let value = match &self.snapshot {
+            Some(snapshot) => snapshot.get(&self.keyspace, key),
+            None => self.keyspace.get(key),
+        };
+        Ok(value.map_err(|error| self.failed(error))?.map(|value| Bytes::copy_from_slice(&value)))
+    }
+
+    /// The rows from `start` up to, but not including, `end`.
+    pub fn scan(
+        &self,
+        start: &[u8],
+        end: &[u8],
+    ) -> impl DoubleEndedIterator<Item = Result<(Bytes, Bytes), StorageError>> + use<'_> {
+        let rows = match &self.snapshot {
+            Some(snapshot) => snapshot.range(&self.keyspace, start..end),
+            None => self.keyspace.range(start..end),
+        };
+        rows.map(|row| {
+            let (key, value) = row.into_inner().map_err(|error| self.failed(error))?;
+            Ok((Bytes::copy_from_slice(&key), Bytes::copy_from_slice(&value)))
+        })
+    }
+
+    fn failed(&self, error: fjall::Error) -> StorageError {
+        StorageError::history(&self.directory, READ)(error)
+    }
+}

@@ -1,0 +1,232 @@
+//! History on the disks of real nodes, with no cache and the smallest write buffers.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use agora_db_client::{Customer, Database};
+use agora_process::Role;
+use agora_proto::common::{self, Code, ItemId};
+use agora_proto::customer::command::Body as Change;
+use agora_proto::customer::response::Body;
+use agora_proto::customer::*;
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+
+use crate::nodes::accounts::{buyer, create_buyer, idempotency};
+use crate::nodes::limits::SmallDisk;
+use crate::nodes::{Nodes, deadline};
+
+const BUYERS: u8 = 16;
+const ITEM: Option<ItemId> = Some(ItemId { category: 1, number: 1 });
+
+fn start(nodes: &mut Nodes, name: &str) {
+    let mut command = nodes.command(Role::Customer, name);
+    command.env("AGORA_HISTORY_CACHE_MIB", "0");
+    nodes.start_by(command, name);
+}
+
+fn token(buyer: u8) -> Bytes {
+    vec![buyer; 32].into()
+}
+
+fn purchase_id(buyer: u8, number: u8) -> Bytes {
+    agora_proto::key_hash(&[&[buyer, number]])[..16].to_vec().into()
+}
+
+async fn execute(database: &Database<Customer>, key: Option<String>, change: Change) -> Body {
+    let command = Command {
+        idempotency: key.and_then(|key| idempotency(&key)),
+        body: Some(change),
+        ..Command::default()
+    };
+    database.execute(&command, deadline()).await.unwrap().body.unwrap()
+}
+
+async fn log_in(database: &Database<Customer>, buyer: u8, user_id: u64) {
+    let open = OpenSession { role: common::Role::Buyer.into(), user_id, token_hash: token(buyer) };
+    let opened = execute(database, Some(format!("login {buyer}")), Change::OpenSession(open)).await;
+    assert!(matches!(opened, Body::SessionOpened(_)), "{opened:?}");
+}
+
+async fn add(database: &Database<Customer>, buyer: u8, number: u8) -> Body {
+    let add = AddToCart { token_hash: token(buyer), item: ITEM, quantity: 1, available: Some(9) };
+    execute(database, Some(format!("add {buyer} {number}")), Change::AddToCart(add)).await
+}
+
+async fn begin(database: &Database<Customer>, buyer: u8, number: u8) -> Body {
+    let begin = BeginPurchase {
+        token_hash: token(buyer),
+        purchase_id: purchase_id(buyer, number),
+        only_go_on: false,
+    };
+    execute(database, None, Change::BeginPurchase(begin)).await
+}
+
+async fn complete(database: &Database<Customer>, buyer: u8, number: u8) {
+    let lines =
+        vec![PurchaseLine { item: ITEM, quantity: 1, price_cents: 5, name: "lamp".into(), seller_id: 1 }];
+    let purchase_id = purchase_id(buyer, number);
+    let complete = CompletePurchase { purchase_id, lines, total_cents: 5, authorization_id: "a".into() };
+    let completed = execute(database, None, Change::CompletePurchase(complete)).await;
+    assert!(
+        matches!(&completed, Body::Purchase(it) if it.state() == PurchaseState::Completed),
+        "{completed:?}"
+    );
+}
+
+/// Repeating it changes nothing.
+async fn shop(database: &Database<Customer>, numbers: std::ops::Range<u8>) {
+    let shop = async |buyer: u8| {
+        log_in(database, buyer, create_buyer(database, &format!("buyer {buyer}")).await).await;
+        for number in numbers.clone() {
+            add(database, buyer, number).await;
+            begin(database, buyer, number).await;
+            complete(database, buyer, number).await;
+        }
+    };
+    stream::iter(0..BUYERS).for_each_concurrent(None, shop).await;
+}
+
+fn list(buyer: u8) -> Query {
+    Query {
+        body: Some(query::Body::ListPurchases(ListPurchases {
+            token_hash: token(buyer),
+            limit: 100,
+            after: None,
+        })),
+    }
+}
+
+async fn assert_history(database: &Database<Customer>, buyer: u8, count: u8) {
+    let listed = database.query(&list(buyer), deadline()).await.unwrap().body;
+    let Some(Body::PurchasePage(page)) = listed else { panic!("{listed:?}") };
+    let ids = page.purchases.into_iter().map(|purchase| purchase.purchase_id);
+    assert!(ids.eq((0..count).rev().map(|number| purchase_id(buyer, number))), "buyer {buyer}");
+}
+
+fn files(path: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
+    entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
+/// The data files of a node's history tables, which are the keyspaces after the engine's own.
+fn history_files(nodes: &Nodes, name: &str) -> Vec<PathBuf> {
+    let is_history = |path: &PathBuf| {
+        let path = path.to_string_lossy();
+        path.contains("/history-") && path.contains("/tables/") && !path.contains("/keyspaces/0/")
+    };
+    files(&nodes.file.data_of(name)).into_iter().filter(is_history).collect()
+}
+
+async fn until(what: &str, is_true: impl AsyncFn() -> bool) {
+    let deadline = deadline();
+    while !is_true().await {
+        assert!(Instant::now() < deadline, "never: {what}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn history_and_chosen_keys_survive_kills_and_reach_an_empty_node() {
+    let mut nodes = Nodes::with(3, 1, |file| file.log.keep_slots = 10);
+    let (names, database) = (nodes.customers(), nodes.customer());
+    for round in 0..3 {
+        names.iter().for_each(|name| start(&mut nodes, name));
+        // The earlier rounds again, as retries.
+        shop(&database, 0..(round + 1) * 8).await;
+        nodes.kill_all(&Vec::from_iter(names.iter().map(String::as_str)));
+    }
+    assert!(names.iter().all(|name| !history_files(&nodes, name).is_empty()));
+    nodes.delete_data(&names[0]);
+    names.iter().for_each(|name| start(&mut nodes, name));
+    nodes.until_all_in_roster(&names).await;
+    nodes.agree().await;
+    nodes.kill(&names[1]);
+    for buyer in 0..BUYERS {
+        assert_history(&database, buyer, 24).await;
+        let cart = Query { body: Some(query::Body::GetCart(GetCart { token_hash: token(buyer) })) };
+        let cart = database.query(&cart, deadline()).await.unwrap().body;
+        assert!(
+            matches!(&cart, Some(Body::Cart(cart)) if cart.lines.is_empty()),
+            "a retry took effect: {cart:?}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_reads_corrupt_history_stops_and_names_the_remedy() {
+    let mut nodes = Nodes::new(1, 1);
+    let (name, database) = (nodes.customers().remove(0), nodes.customer());
+    start(&mut nodes, &name);
+    shop(&database, 0..8).await;
+    until("history is flushed", async || history_files(&nodes, &name).len() >= 4).await;
+    // Lets the last flush and its compaction end.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    for file in history_files(&nodes, &name) {
+        let file = std::fs::File::options().write(true).open(file).unwrap();
+        std::os::unix::fs::FileExt::write_all_at(&file, &[0x55; 64], 40).unwrap();
+    }
+    let soon = || Instant::now() + Duration::from_secs(1);
+    for buyer in 0..BUYERS {
+        match database.query(&list(buyer), soon()).await.map(|response| response.body) {
+            Ok(Some(Body::PurchasePage(page))) => assert_eq!(page.purchases.len(), 8),
+            Ok(other) => panic!("{other:?}"),
+            Err(_) => break,
+        }
+    }
+    assert!(!nodes.ended(&name).success());
+    let log = nodes.log(&name);
+    assert!(
+        log.contains("is corrupt: can't read the history store") && log.contains("replace-node"),
+        "{log}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_nearly_full_disk_refuses_only_new_work_and_only_until_there_is_room() {
+    let mut nodes = Nodes::new(1, 1);
+    let (name, database) = (nodes.customers().remove(0), nodes.customer());
+    let data = nodes.file.data_of(&name);
+    let Some(disk) = SmallDisk::mount(&data) else {
+        return crate::skip::skip("mounting a tmpfs needs root");
+    };
+    start(&mut nodes, &name);
+    shop(&database, 0..1).await;
+    for buyer in [0, 1] {
+        add(&database, buyer, 1).await;
+    }
+    begin(&database, 0, 1).await;
+    let budget = async || nodes.status(&name, false).await?.system.map(|system| system.dedup_budget_bytes);
+
+    std::fs::write(disk.ballast(), vec![1; agora_storage::disk_space(&data).unwrap().0 as usize - (5 << 20)])
+        .unwrap();
+    until("it refuses", async || budget().await == Some(0)).await;
+    for refused in [add(&database, 2, 1).await, begin(&database, 1, 1).await] {
+        let Body::Refusal(refusal) = refused else { panic!("{refused:?}") };
+        assert!(
+            refusal.code() == Code::RateLimited && refusal.detail.contains("disks are nearly full"),
+            "{refusal:?}"
+        );
+    }
+    complete(&database, 0, 1).await;
+    log_in(&database, 99, buyer(&database, "buyer 0").await.unwrap()).await;
+    assert_history(&database, 0, 2).await;
+
+    std::fs::remove_file(disk.ballast()).unwrap();
+    until("it resumes", async || budget().await > Some(0)).await;
+    shop(&database, 1..2).await;
+    assert_history(&database, 2, 2).await;
+    nodes.kill(&name);
+}
+
+#[test]
+fn an_invalid_cache_size_is_refused() {
+    let nodes = Nodes::new(1, 1);
+    let mut command = nodes.command(Role::Customer, "customer-1");
+    let output = command.env("AGORA_HISTORY_CACHE_MIB", "1 GB").output().unwrap();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && error.contains("AGORA_HISTORY_CACHE_MIB must be a whole number"),
+        "{error}"
+    );
+}
