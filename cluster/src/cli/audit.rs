@@ -18,7 +18,8 @@ pub struct AuditArgs {
 }
 
 pub async fn audit(args: AuditArgs) -> anyhow::Result<ExitCode> {
-    let audit = Books::read(&mut args.source.snapshot().await?)?.audit();
+    let audit =
+        args.source.with_snapshot(Some("auditing"), |archive| Ok(Books::read(archive)?.audit())).await?;
     if args.json {
         out::line(&serde_json::to_string(&audit)?);
     } else {

@@ -1,9 +1,9 @@
 //! `export`: writes one table of a running cluster to standard output.
 
-use std::io::{self, BufWriter, ErrorKind};
+use std::io::{self, BufWriter, ErrorKind, IsTerminal};
 use std::process::ExitCode;
 
-use agora_backup::{Format, Table};
+use agora_backup::{Archive, Format, Table};
 use anyhow::Context;
 use clap::Args;
 
@@ -21,13 +21,13 @@ pub struct ExportArgs {
 }
 
 pub async fn export(args: ExportArgs) -> anyhow::Result<ExitCode> {
-    let mut archive = args.source.snapshot().await?;
-    match agora_backup::export(
-        &mut archive,
-        args.table,
-        args.format,
-        &mut BufWriter::new(io::stdout().lock()),
-    ) {
+    let ExportArgs { table, format, source } = args;
+    // Progress would overwrite the rows.
+    let doing = (!io::stdout().is_terminal()).then_some("exporting");
+    let export = move |archive: &mut Archive| {
+        Ok(agora_backup::export(archive, table, format, &mut BufWriter::new(io::stdout().lock())))
+    };
+    match source.with_snapshot(doing, export).await? {
         // The reader closed the pipe, as with `| head`.
         Err(error) if error.downcast_ref().map(io::Error::kind) == Some(ErrorKind::BrokenPipe) => {}
         outcome => outcome.context("the export is incomplete")?,

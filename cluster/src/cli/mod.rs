@@ -12,6 +12,7 @@ mod export;
 mod health;
 mod init;
 mod logs;
+mod progress;
 mod recover;
 mod request;
 mod restore;

@@ -9,6 +9,7 @@ use agora_backup::Archive;
 use agora_process::ClusterFile;
 use clap::Args;
 
+use crate::cli::progress;
 use crate::cli::recover::quoted;
 
 #[derive(Debug, Args)]
@@ -31,7 +32,8 @@ pub async fn restore(args: RestoreArgs) -> anyhow::Result<ExitCode> {
     };
     target.data = args.data;
     let shutdown = listen()?;
-    let restored = agora_backup::restore(archive, &target, &shutdown.stop).await;
+    let message = progress::of_archive("restoring", &archive);
+    let restored = progress::show(message, agora_backup::restore(archive, &target, &shutdown.stop)).await;
     if restored.is_err() && shutdown.stop.is_cancelled() {
         out::note("interrupted; nothing was restored");
         return Ok(ExitCode::from(INTERRUPTED));

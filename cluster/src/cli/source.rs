@@ -3,12 +3,14 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use agora_admin::{Checksums, time, with_recorded_changes};
+use agora_admin::{Checksums, INTERRUPTED, listen, time, with_recorded_changes};
 use agora_backup::Archive;
 use agora_launcher::fetch_status;
 use agora_process::ClusterFile;
+use anyhow::Context;
 use clap::Args;
 
+use crate::cli::progress;
 use crate::cli::target::DEFAULT_DATA;
 
 #[derive(Debug, Args)]
@@ -38,7 +40,26 @@ impl SourceArgs {
         Ok(if file.data.join("cluster.toml").exists() { with_recorded_changes(file)? } else { file })
     }
 
-    pub async fn snapshot(&self) -> anyhow::Result<Archive> {
-        agora_backup::snapshot(&self.cluster_file().await?, self.timeout).await
+    /// Takes a snapshot and runs `work` on it. A signal deletes the temporary files and exits.
+    pub async fn with_snapshot<T: Send + 'static>(
+        &self,
+        doing: Option<&'static str>,
+        work: impl FnOnce(&mut Archive) -> anyhow::Result<T> + Send + 'static,
+    ) -> anyhow::Result<T> {
+        let cluster = self.cluster_file().await?;
+        let snapshot = agora_backup::snapshot(&cluster, self.timeout);
+        let mut archive = progress::show(|| "copying a consistent snapshot".into(), snapshot).await?;
+        let (shutdown, scratch) = (listen()?, tempfile::Builder::new().prefix("agora-books-").tempdir());
+        let scratch = scratch.context("can't create a temporary directory")?;
+        archive.set_scratch(scratch.path());
+        let message = doing.map(|doing| progress::of_archive(doing, &archive));
+        let work = shutdown.stop.run_until_cancelled(tokio::task::spawn_blocking(move || work(&mut archive)));
+        let done = match message {
+            Some(message) => progress::show(message, work).await,
+            None => work.await,
+        };
+        drop(scratch);
+        // The blocking task can't be cancelled.
+        done.unwrap_or_else(|| std::process::exit(INTERRUPTED.into()))?
     }
 }

@@ -13,6 +13,7 @@ use clap::Args;
 use serde::Serialize;
 use tokio::time::Instant;
 
+use crate::cli::progress;
 use crate::cli::table::table;
 use crate::cli::target::DataArgs;
 
@@ -72,7 +73,7 @@ pub async fn status(args: StatusArgs) -> anyhow::Result<ExitCode> {
         return watch(&source, &args).await;
     }
     let (mut status, verdicts) = if args.verify {
-        compared(&source).await?
+        progress::show(|| "computing checksums".into(), compared(&source)).await?
     } else {
         (fetch(&source, Checksums::Skip).await?, Vec::new())
     };
