@@ -16,8 +16,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use uuid::Uuid;
 
-use super::database::{SETUP_CONCURRENCY, connect, deadline, unexpected};
-use super::workload::{Op, Workload, concurrently, unique_name};
+use super::database::{SETUP_CONCURRENCY, connect, deadline, execute, unexpected};
+use super::workload::{Keys, Op, Workload, concurrently, unique_name};
 use crate::runner::driver::{Client, Failure};
 
 /// Idle sessions expire, so the client refreshes its own as a frontend would.
@@ -29,6 +29,7 @@ const ITEM: Option<ItemId> = Some(ItemId { category: 1, number: 1 });
 pub struct CustomerClient {
     database: Database<Customer>,
     op: Op,
+    keys: Keys,
     token_hash: Bytes,
     touched: Instant,
     added: bool,
@@ -36,14 +37,17 @@ pub struct CustomerClient {
 
 pub async fn prepare(file: &ClusterFile, workload: &Workload) -> Result<Vec<CustomerClient>> {
     let databases = connect(file, agora_process::Role::Customer, workload)?;
-    concurrently(SETUP_CONCURRENCY, databases.map(|database| CustomerClient::open(database, workload.op)))
-        .await
+    concurrently(
+        SETUP_CONCURRENCY,
+        databases.map(|database| CustomerClient::open(database, workload.op, workload.keys)),
+    )
+    .await
 }
 
 impl CustomerClient {
-    async fn open(database: Database<Customer>, op: Op) -> Result<Self> {
+    async fn open(database: Database<Customer>, op: Op, keys: Keys) -> Result<Self> {
         let token_hash = Bytes::from(key_hash(&[Uuid::new_v4().as_bytes()]).to_vec());
-        let client = CustomerClient { database, op, token_hash, touched: Instant::now(), added: false };
+        let client = CustomerClient { database, op, keys, token_hash, touched: Instant::now(), added: false };
         let role = Role::Buyer.into();
         let create = Body::CreateAccount(CreateAccount {
             role,
@@ -79,7 +83,7 @@ impl CustomerClient {
         let key = Uuid::new_v4();
         let idempotency = Idempotency::new("load", key.as_bytes(), &[key.as_bytes()]);
         let command = Command { idempotency: Some(idempotency), body: Some(body), ..Command::default() };
-        self.database.execute_once(&command, 0, deadline()).await
+        execute(&self.database, &command, self.keys).await
     }
 }
 

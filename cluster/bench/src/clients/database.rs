@@ -8,7 +8,7 @@ use agora_process::{ClusterFile, Role};
 use agora_proto::common::Refusal;
 use anyhow::Result;
 
-use super::workload::Workload;
+use super::workload::{Keys, Workload};
 use crate::runner::driver::Failure;
 
 pub const SETUP_CONCURRENCY: usize = 64;
@@ -30,6 +30,18 @@ pub fn connect<S: Schema>(
     let connect = |_| Database::new(nodes.clone(), options.clone(), dialer.clone()).patient();
     let connections: Vec<_> = (0..workload.connections).map(connect).collect();
     Ok(connections.into_iter().cycle().take(workload.clients))
+}
+
+/// Executes a command whose key is random.
+pub async fn execute<S: Schema>(
+    database: &Database<S>,
+    command: &S::Command,
+    keys: Keys,
+) -> Result<S::Response, CallError> {
+    match keys {
+        Keys::Sessions => database.execute_once(command, 0, deadline()).await,
+        Keys::Chosen => database.execute(command, deadline()).await,
+    }
 }
 
 /// The failure for a response of the wrong type, which may be a refusal.

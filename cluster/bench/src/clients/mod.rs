@@ -13,7 +13,7 @@ use anyhow::{Context, Result};
 
 use crate::runner::driver::Client;
 pub use product::preload;
-pub use workload::{NAME_BYTES, NAME_BYTES_MAX, Op, Target, Workload};
+pub use workload::{Keys, NAME_BYTES, NAME_BYTES_MAX, Op, Target, Workload};
 
 /// Creates the clients of a workload, with the accounts, sessions and items that they need.
 pub async fn prepare(file: &ClusterFile, workload: &Workload) -> Result<Vec<Box<dyn Client>>> {
@@ -21,7 +21,10 @@ pub async fn prepare(file: &ClusterFile, workload: &Workload) -> Result<Vec<Box<
         (Target::Customer, _) => customer::prepare(file, workload).await.map(boxed),
         (Target::Product, _) => product::prepare(file, workload).await.map(boxed),
         (Target::Rest, Op::Listing) => rest::sellers(file, workload).await.map(boxed),
-        (Target::Rest, op) => rest::buyers(file, op, workload.clients).await.map(boxed),
+        (Target::Rest, op) => {
+            let buyers = rest::buyers(file, op, workload.clients).await;
+            buyers.map(|buyers| boxed(buyers.into_iter().map(|it| it.with_keys(workload.keys)).collect()))
+        }
     };
     clients.context("the clients can't be prepared")
 }

@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use super::database::{SETUP_CONCURRENCY, connect, deadline, unexpected};
 use super::market::{Market, PAGE, Tags, own_tags, preloaded_tags};
 use super::search_reply::SearchReply;
-use super::workload::{Op, Target, Workload, concurrently, item_name, price_cents, unique_name};
+use super::workload::{Keys, Op, Target, Workload, concurrently, item_name, price_cents, unique_name};
 use crate::runner::driver::{Client, Failure};
 
 const OWN_ITEMS: usize = 4;
@@ -23,18 +23,19 @@ const PRELOAD_CONCURRENCY: usize = 1024;
 pub struct ProductClient {
     database: Database<Product>,
     op: Op,
+    keys: Keys,
     name_bytes: usize,
     market: Market,
 }
 
 pub async fn prepare(file: &ClusterFile, workload: &Workload) -> Result<Vec<ProductClient>> {
-    let Workload { op, name_bytes, .. } = *workload;
+    let Workload { op, keys, name_bytes, .. } = *workload;
     let clients = connect(file, Role::Product, workload)?.map(|database| async move {
         let market = match &workload.market {
             Some(market) => market.clone(),
             None => list_own_items(&database, name_bytes).await?,
         };
-        Ok(ProductClient { database, op, name_bytes, market })
+        Ok(ProductClient { database, op, keys, name_bytes, market })
     });
     concurrently(SETUP_CONCURRENCY, clients).await
 }
@@ -83,11 +84,13 @@ impl Client for ProductClient {
             }
             Op::Listing if rand::random_ratio(6, 10) => {
                 let item = new_item(seller_id, item_name(self.name_bytes), own_tags());
-                check(&execute(database, item).await?, |body| matches!(body, Body::ItemRegistered(_)))
+                check(&execute(database, item, self.keys).await?, |body| {
+                    matches!(body, Body::ItemRegistered(_))
+                })
             }
             _ => {
                 let change = ChangePrice { seller_id, item: market.item(), price_cents: price_cents() };
-                let response = execute(database, command::Body::ChangePrice(change)).await?;
+                let response = execute(database, command::Body::ChangePrice(change), self.keys).await?;
                 check(&response, |body| matches!(body, Body::Item(_)))
             }
         }
@@ -105,17 +108,21 @@ fn new_item(seller_id: u64, name: String, (category, keywords): Tags) -> command
 }
 
 async fn register(database: &Database<Product>, item: command::Body) -> Result<ItemId> {
-    match execute(database, item).await?.body {
+    match execute(database, item, Keys::Sessions).await?.body {
         Some(Body::ItemRegistered(item)) => item.id.context("an item without an id"),
         other => bail!("no item was registered: {other:?}"),
     }
 }
 
-async fn execute(database: &Database<Product>, body: command::Body) -> Result<Response, CallError> {
+async fn execute(
+    database: &Database<Product>,
+    body: command::Body,
+    keys: Keys,
+) -> Result<Response, CallError> {
     // A UUID would cost a system call.
     let key: [u8; 16] = rand::random();
     let command = Command { idempotency: Some(Idempotency::new("load", &key, &[&key])), body: Some(body) };
-    database.execute_once(&command, 0, deadline()).await
+    super::database::execute(database, &command, keys).await
 }
 
 fn check(response: &Response, is_expected: fn(&Body) -> bool) -> Result<(), Failure> {

@@ -10,7 +10,7 @@ use anyhow::{Result, ensure};
 use async_trait::async_trait;
 use rand::random_range;
 
-use super::workload::{Op, Workload, concurrently, item_name, price_cents, unique_name};
+use super::workload::{Keys, Op, Workload, concurrently, item_name, price_cents, unique_name};
 use crate::runner::driver::{Client, Failure};
 
 /// Low, because each account costs the frontends a password hash.
@@ -26,6 +26,7 @@ pub struct Buyer {
     pub item: ItemId,
     seller_id: u64,
     op: Op,
+    keys: Keys,
     /// The position in a cycle of cart updates or checkout calls.
     step: u64,
 }
@@ -35,6 +36,7 @@ pub struct Seller {
     /// The item that it listed last.
     item: ItemId,
     name_bytes: usize,
+    keys: Keys,
 }
 
 /// Stocks a shop, and logs in buyers with five units in their carts.
@@ -56,16 +58,16 @@ pub async fn buyers(file: &ClusterFile, op: Op, count: usize) -> Result<Vec<Buye
     let buyers = apis.into_iter().zip(items.into_iter().cycle()).map(|(api, item)| async move {
         sign_up(&api).await?;
         api.add_to_cart(item, 5).await?;
-        Ok(Buyer { api, item, seller_id, op, step: 0 })
+        Ok(Buyer { api, item, seller_id, op, keys: Keys::Sessions, step: 0 })
     });
     concurrently(SETUP_CONCURRENCY, buyers).await
 }
 
 pub async fn sellers(file: &ClusterFile, workload: &Workload) -> Result<Vec<Seller>> {
-    let name_bytes = workload.name_bytes;
+    let Workload { name_bytes, keys, .. } = *workload;
     let sellers = connect(file, &file.seller, workload.clients)?.into_iter().map(|api| async move {
         sign_up(&api).await?;
-        Ok(Seller { item: list(&api, name_bytes).await?, api, name_bytes })
+        Ok(Seller { item: list(&api, name_bytes).await?, api, name_bytes, keys })
     });
     concurrently(SETUP_CONCURRENCY, sellers).await
 }
@@ -106,10 +108,22 @@ fn keyword(index: usize) -> String {
     KEYWORDS[index % KEYWORDS.len()].to_owned()
 }
 
+/// A handle whose next call has a random key, if that is wanted.
+fn with_chosen_key<R: Role>(api: &Api<R>, keys: Keys) -> Option<Api<R>> {
+    (keys == Keys::Chosen).then(|| api.with_key(uuid::Uuid::new_v4().to_string()))
+}
+
+impl Buyer {
+    pub fn with_keys(self, keys: Keys) -> Buyer {
+        Buyer { keys, ..self }
+    }
+}
+
 #[async_trait]
 impl Client for Buyer {
     async fn call(&mut self) -> Result<(), Failure> {
-        let (api, item) = (&self.api, self.item);
+        let keyed = with_chosen_key(&self.api, self.keys);
+        let (api, item) = (keyed.as_ref().unwrap_or(&self.api), self.item);
         match (self.op.draw(), random_range(0..10)) {
             (Op::Search, _) | (Op::Browse, 0..5) => {
                 let keywords = vec![keyword(random_range(0..KEYWORDS.len()))];
@@ -141,10 +155,12 @@ impl Client for Buyer {
 #[async_trait]
 impl Client for Seller {
     async fn call(&mut self) -> Result<(), Failure> {
+        let keyed = with_chosen_key(&self.api, self.keys);
+        let api = keyed.as_ref().unwrap_or(&self.api);
         match random_range(0..10) {
-            0..4 => self.item = list(&self.api, self.name_bytes).await?,
-            4..8 => _ = self.api.change_price(self.item, Cents(price_cents())).await?,
-            _ => _ = self.api.items(&Page::default()).await?,
+            0..4 => self.item = list(api, self.name_bytes).await?,
+            4..8 => _ = api.change_price(self.item, Cents(price_cents())).await?,
+            _ => _ = api.items(&Page::default()).await?,
         }
         Ok(())
     }

@@ -40,6 +40,14 @@ pub enum Op {
     Listing,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Keys {
+    /// Client sessions, as Agora's own clients use: each call frees the record of the one before.
+    Sessions,
+    /// A random key for each call, as other clients send: the database keeps it for a day.
+    Chosen,
+}
+
 impl Target {
     pub fn offers(self, op: Op) -> bool {
         match op {
@@ -66,6 +74,7 @@ pub struct Workload {
     pub target: Target,
     /// One that the target [offers](Target::offers).
     pub op: Op,
+    pub keys: Keys,
     pub clients: usize,
     /// Connections to each database node, shared by the clients.
     pub connections: usize,
@@ -78,8 +87,17 @@ pub struct Workload {
 
 impl Workload {
     pub fn writes(target: Target, clients: usize, connections: usize) -> Self {
-        let (only_node, market) = (None, None);
-        Workload { target, op: Op::Write, clients, connections, only_node, name_bytes: NAME_BYTES, market }
+        let (keys, only_node, market) = (Keys::Sessions, None, None);
+        Workload {
+            target,
+            op: Op::Write,
+            keys,
+            clients,
+            connections,
+            only_node,
+            name_bytes: NAME_BYTES,
+            market,
+        }
     }
 }
 

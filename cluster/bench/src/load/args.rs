@@ -8,7 +8,7 @@ use anyhow::{Result, bail, ensure};
 use clap::{ArgGroup, Args};
 
 use super::kill::Kill;
-use crate::clients::{NAME_BYTES_MAX, Op, Target};
+use crate::clients::{Keys, NAME_BYTES_MAX, Op, Target};
 use crate::report::{Output, is_stdout, name};
 use crate::runner::{Rtt, position};
 
@@ -21,6 +21,9 @@ pub struct LoadArgs {
     /// The workload.
     #[arg(long, default_value = "write")]
     pub op: Op,
+    /// The idempotency keys of writes.
+    #[arg(long, default_value = "sessions")]
+    pub keys: Keys,
     /// Concurrent clients, each with one call in flight.
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub clients: u32,

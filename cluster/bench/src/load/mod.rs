@@ -16,7 +16,7 @@ use anyhow::{Result, ensure};
 use futures::future::OptionFuture;
 use tokio::time::{sleep, sleep_until};
 
-use crate::clients::{NAME_BYTES, Op, Workload, preload, prepare};
+use crate::clients::{Keys, NAME_BYTES, Op, Workload, preload, prepare};
 use crate::compare::{CONFIDENCE, Comparisons, Figures};
 use crate::report::{name, progress_bar, write_json};
 use crate::runner::driver::{Pace, Window};
@@ -138,7 +138,7 @@ async fn set_up(args: &LoadArgs, runner: &Runner, site: &Site, items: Option<u32
         workload.market = Some(runner.interruptible(preload(&file, items as usize, &|| bar.inc(1))).await?);
     }
     let name_bytes = args.value_bytes.map_or(NAME_BYTES, |bytes| bytes as usize);
-    Ok(Workload { op: args.op, name_bytes, ..workload })
+    Ok(Workload { op: args.op, keys: args.keys, name_bytes, ..workload })
 }
 
 async fn measure(
@@ -192,6 +192,7 @@ async fn measure(
     let conditions = Conditions {
         target: name(args.target),
         op: name(args.op),
+        keys: (args.keys != Keys::Sessions).then(|| name(args.keys)),
         clients: workload.clients,
         items: workload.market.as_ref().map(|market| market.items.len()),
         writes_beside: written.map(|written| outcome.per_second(written).round() as u64),

@@ -16,6 +16,8 @@ use crate::runner::recorder::{Errors, Outcome};
 pub struct Conditions {
     pub target: String,
     pub op: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys: Option<String>,
     pub clients: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub items: Option<usize>,
@@ -40,6 +42,7 @@ impl Conditions {
     fn text(&self) -> String {
         let parts = [
             Some(format!("{} {}", self.target, self.op)),
+            self.keys.as_ref().map(|keys| format!(" with {keys} keys")),
             self.items.map(|items| format!(" of {items} items")),
             self.writes_beside.map(|writes| format!(" with {writes} background writes/s")),
             self.node.as_ref().map(|node| format!(" at {node}")),
