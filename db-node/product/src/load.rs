@@ -1,6 +1,6 @@
 //! Loads the tables from records and rebuilds the indexes.
 //!
-//! A node serves nothing until this is done. Only three threads build indexes: more would need their scratch
+//! A node serves nothing until this is done. Only four threads build indexes: more would need their scratch
 //! memory at once, and page faults already take up to a third of startup.
 
 use std::iter::from_fn;

@@ -1,18 +1,15 @@
 //! The inverted index over the words of names and keywords.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::OnceLock;
 
-use agora_machine::{DenseMap, prefetch};
-use foldhash::fast::RandomState;
+use agora_machine::DenseMap;
 
-use super::words::{Word, each_variant, each_word};
+use super::bulk::invert;
+use super::words::{Field, Word, each_term};
 use crate::rows::item::{Item, ItemKey};
 use crate::search::posting::Posting;
-
-/// Rows lie in the order of their categories, so a build fetches this many ahead.
-const PREFETCHED: usize = 8;
 
 /// No command depends on it, so it is outside the state's checksum. A clone rebuilds it on first use.
 #[derive(Debug)]
@@ -24,27 +21,6 @@ pub struct Lists {
     words: [BTreeMap<Word, Posting>; 2],
     /// By the number of words in the name.
     pub lengths: BTreeMap<usize, Posting>,
-}
-
-#[derive(Clone, Copy)]
-pub enum Field {
-    Name,
-    Keywords,
-}
-
-/// Visits the words of an item, and returns how many its name has.
-pub fn each_term(item: &Item, mut visit: impl FnMut(Field, &str)) -> usize {
-    let mut length = 0;
-    each_word(&item.name, |word| {
-        length += 1;
-        visit(Field::Name, word);
-    });
-    each_variant(&item.name, |word| visit(Field::Name, word));
-    for keyword in item.keywords.iter() {
-        each_word(keyword, |word| visit(Field::Keywords, word));
-        each_variant(keyword, |word| visit(Field::Keywords, word));
-    }
-    length
 }
 
 impl Default for TextIndex {
@@ -88,25 +64,9 @@ impl TextIndex {
 }
 
 impl Lists {
-    /// In order of age, so that each list is only appended to.
     fn build(items: &DenseMap<ItemKey, Item>) -> Self {
-        let mut rows: Vec<_> = items
-            .iter()
-            .filter(|(_, item)| item.is_searchable())
-            .map(|(_, item)| (item.created, item))
-            .collect();
-        rows.sort_unstable_by_key(|(created, _)| *created);
-        let mut words: [HashMap<Word, Posting, RandomState>; 2] = Default::default();
-        let mut lengths = BTreeMap::<_, Posting>::new();
-        let mut ahead = rows.iter().skip(PREFETCHED);
-        for &(created, item) in &rows {
-            ahead.next().inspect(|(_, later)| prefetch(*later));
-            let length = each_term(item, |field, word| {
-                words[field as usize].entry(word.into()).or_default().insert(created)
-            });
-            lengths.entry(length).or_default().insert(created);
-        }
-        Lists { words: words.map(BTreeMap::from_iter), lengths }
+        let (words, lengths) = invert(items);
+        Lists { words, lengths }
     }
 
     pub fn of(&self, field: Field, forms: &[Word]) -> Vec<&Posting> {
@@ -119,5 +79,43 @@ impl Lists {
             let later = words.range::<str, _>((Bound::Excluded(prefix), Bound::Unbounded));
             later.take_while(move |(word, _)| word.starts_with(prefix)).map(|(_, list)| list)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use agora_machine::{StateMachine, Timestamp};
+    use agora_proto::common::Idempotency;
+    use agora_proto::product::{Command, Condition, RegisterItem, command};
+    use prost::Message;
+
+    use super::*;
+    use crate::ProductDb;
+
+    #[test]
+    fn a_build_from_several_blocks_equals_the_inserts() {
+        let mut db = ProductDb::default();
+        for n in 0..20_001_u64 {
+            let item = RegisterItem {
+                seller_id: 1,
+                name: format!("lamp lamp lampshade{} no{n}{}", n % 7, " é".repeat(n as usize % 3)),
+                category: n as u32 % 11,
+                keywords: vec![format!("k{}", n % 100)],
+                condition: Condition::New.into(),
+                price_cents: 1,
+                quantity: 1,
+            };
+            let idempotency = Some(Idempotency::new("test", &n.to_be_bytes(), &[]));
+            let register = Command { idempotency, body: Some(command::Body::RegisterItem(item)) };
+            db.apply(Timestamp(1), &register.encode_to_vec());
+        }
+        let flat = |lists: &Lists| {
+            let words = lists.words.iter().flatten().map(|(word, list)| (word.to_string(), list));
+            let all = words.chain(lists.lengths.iter().map(|(length, list)| (length.to_string(), list)));
+            Vec::from_iter(all.map(|(name, list)| (name, list.newest(u64::MAX, usize::MAX))))
+        };
+        let inserted = flat(db.search.text.lists(&db.items));
+        assert!(inserted.len() > 40_000);
+        assert!(flat(&Lists::build(&db.items)) == inserted);
     }
 }

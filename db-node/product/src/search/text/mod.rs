@@ -2,6 +2,7 @@
 //!
 //! A rank depends on the item and the query alone, not on word frequencies, so cursors are stable under writes.
 
+mod bulk;
 mod index;
 mod plan;
 mod words;

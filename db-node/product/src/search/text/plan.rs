@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use super::index::{Field, Lists, each_term};
-use super::words::{Word, each_word, forms};
+use super::index::Lists;
+use super::words::{Field, Word, each_term, each_word, forms};
 use crate::rows::item::Item;
 use crate::search::offsets::Offsets;
 use crate::search::posting::{Posting, union};

@@ -6,6 +6,8 @@ use smallstr::SmallString;
 use unicode_normalization::UnicodeNormalization;
 use unicode_segmentation::UnicodeSegmentation;
 
+use crate::rows::item::Item;
+
 /// A folded word.
 pub type Word = SmallString<[u8; 16]>;
 
@@ -22,6 +24,27 @@ const PLURALS: [(&str, &str); 10] = [
     ("f", "ves"),
     ("fe", "ves"),
 ];
+
+#[derive(Clone, Copy)]
+pub enum Field {
+    Name,
+    Keywords,
+}
+
+/// Visits the words of an item, and returns how many its name has.
+pub fn each_term(item: &Item, mut visit: impl FnMut(Field, &str)) -> usize {
+    let mut length = 0;
+    each_word(&item.name, |word| {
+        length += 1;
+        visit(Field::Name, word);
+    });
+    each_variant(&item.name, |word| visit(Field::Name, word));
+    for keyword in item.keywords.iter() {
+        each_word(keyword, |word| visit(Field::Keywords, word));
+        each_variant(keyword, |word| visit(Field::Keywords, word));
+    }
+    length
+}
 
 /// Visits the words of a text, without case, diacritics and apostrophes.
 pub fn each_word(text: &str, mut visit: impl FnMut(&str)) {
