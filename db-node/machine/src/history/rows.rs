@@ -1,7 +1,7 @@
 //! The encoded rows of a history table: a write buffer on top of a view of the store.
 
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,9 +13,24 @@ use crate::changes::{Changes, HistoryPart};
 use crate::record::{Record, TableId};
 
 /// Memory of a buffered row besides its bytes.
-const ROW_OVERHEAD_BYTES: usize = 96;
+const ROW_OVERHEAD_BYTES: usize = 120;
 /// Tables from this id on are indexes.
 pub(crate) const FIRST_INDEX: u8 = 128;
+
+/// A key in a write buffer. Its head decides most comparisons without a call to `memcmp`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    /// The first bytes, padded with zeros.
+    head: [u64; 2],
+    bytes: ByteView,
+}
+
+impl From<&[u8]> for Key {
+    fn from(bytes: &[u8]) -> Key {
+        let head = u128::from_be_bytes(std::array::from_fn(|at| bytes.get(at).copied().unwrap_or(0)));
+        Key { head: [(head >> 64) as u64, head as u64], bytes: bytes.into() }
+    }
+}
 
 /// The rows of a history table. A key starts with the table's id, and a value is never empty.
 ///
@@ -27,10 +42,10 @@ pub struct HistoryRows {
     history: History,
     stored: Option<Arc<dyn HistoryView>>,
     /// `None` is a tombstone for a stored row.
-    buffer: OrdMap<ByteView, Option<ByteView>>,
+    buffer: OrdMap<Key, Option<ByteView>>,
     /// Overwritten rows count again, so that it also bounds what was written since the last flush.
     buffered_bytes: usize,
-    changed: BTreeSet<ByteView>,
+    changed: BTreeMap<Key, Option<ByteView>>,
 }
 
 impl HistoryRows {
@@ -46,7 +61,7 @@ impl HistoryRows {
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<Bytes> {
-        match self.buffer.get(key) {
+        match self.buffer.get(&Key::from(key)) {
             Some(buffered) => buffered.as_deref().map(Bytes::copy_from_slice),
             None => self.stored.as_ref()?.get(key),
         }
@@ -54,9 +69,9 @@ impl HistoryRows {
 
     /// Writes a row, or removes it.
     pub(crate) fn put(&mut self, key: &[u8], value: Option<&[u8]>) {
-        let key = ByteView::from(key);
-        self.changed.insert(key.clone());
-        self.buffer(key, value.map(ByteView::from));
+        let (key, value) = (Key::from(key), value.map(ByteView::from));
+        self.changed.insert(key.clone(), value.clone());
+        self.buffer(key, value);
     }
 
     /// As [`HistoryRows::put`], while a state is loaded: it is no change, and flushes a full buffer.
@@ -68,9 +83,11 @@ impl HistoryRows {
         }
     }
 
-    fn buffer(&mut self, key: ByteView, value: Option<ByteView>) {
-        debug_assert!(key.first() == Some(&self.id.0) && value.as_ref().is_none_or(|it| !it.is_empty()));
-        self.buffered_bytes += ROW_OVERHEAD_BYTES + key.len() + value.as_ref().map_or(0, |it| it.len());
+    fn buffer(&mut self, key: Key, value: Option<ByteView>) {
+        debug_assert!(
+            key.bytes.first() == Some(&self.id.0) && value.as_ref().is_none_or(|it| !it.is_empty())
+        );
+        self.buffered_bytes += ROW_OVERHEAD_BYTES + key.bytes.len() + value.as_ref().map_or(0, |it| it.len());
         if value.is_none() && self.stored.is_none() {
             self.buffer.remove(&key);
         } else {
@@ -88,7 +105,7 @@ impl HistoryRows {
         if start >= end {
             return Box::new(std::iter::empty());
         }
-        let buffered = self.buffer.range(ByteView::from(start)..ByteView::from(end));
+        let buffered = self.buffer.range(Key::from(start)..Key::from(end));
         let buffered: Box<dyn Iterator<Item = _>> = match order {
             Order::Ascending => Box::new(buffered),
             Order::Descending => Box::new(buffered.rev()),
@@ -97,7 +114,7 @@ impl HistoryRows {
         let (mut buffered, mut stored) = (buffered.peekable(), stored.into_iter().flatten().peekable());
         Box::new(std::iter::from_fn(move || {
             loop {
-                let Some((key, _)) = buffered.peek() else { return stored.next() };
+                let Some((Key { bytes: key, .. }, _)) = buffered.peek() else { return stored.next() };
                 let stored_comes = stored.peek().map_or(Ordering::Greater, |row| match order {
                     Order::Ascending => row.key[..].cmp(key),
                     Order::Descending => key[..].cmp(&row.key),
@@ -109,7 +126,7 @@ impl HistoryRows {
                 }
                 if let (key, Some(value)) = buffered.next()? {
                     return Some(Record {
-                        key: Bytes::copy_from_slice(key),
+                        key: Bytes::copy_from_slice(&key.bytes),
                         value: Bytes::copy_from_slice(value),
                     });
                 }
@@ -124,10 +141,7 @@ impl HistoryRows {
 
     /// Moves what changed since the last call to the end of `changes`.
     pub fn take_changes(&mut self, changes: &mut Changes) {
-        let rows = std::mem::take(&mut self.changed).into_iter().map(|key| {
-            let value = self.buffer.get(&key).cloned().flatten();
-            (key, value)
-        });
+        let rows = std::mem::take(&mut self.changed).into_iter().map(|(key, value)| (key.bytes, value));
         changes.push_history(HistoryPart { is_index: self.id.0 >= FIRST_INDEX, rows: rows.collect() });
     }
 
@@ -138,7 +152,7 @@ impl HistoryRows {
 
     /// The rows in the write buffer, in key order. `None` is a removal.
     pub fn buffered(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
-        self.buffer.iter().map(|(key, value)| (&key[..], value.as_deref()))
+        self.buffer.iter().map(|(key, value)| (&key.bytes[..], value.as_deref()))
     }
 
     /// Writes the buffer to the store, if there is one. Call it on a clone to let commands go on meanwhile.
@@ -160,12 +174,10 @@ impl HistoryRows {
             return;
         }
         self.renew_view();
-        self.buffered_bytes = 0;
-        let (flushed, changed) = (std::mem::take(&mut self.buffer), std::mem::take(&mut self.changed));
-        for key in &changed {
-            self.buffer(key.clone(), flushed.get(key).cloned().flatten());
+        (self.buffer, self.buffered_bytes) = Default::default();
+        for (key, value) in self.changed.clone() {
+            self.buffer(key, value);
         }
-        self.changed = changed;
     }
 }
 
