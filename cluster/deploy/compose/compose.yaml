@@ -28,8 +28,9 @@ services:
     profiles: [tools]
     restart: "no"
     command: status --config /etc/agora/cluster.toml
-    tmpfs: [/tmp]
     volumes:
+      # On disk: an audit's temporary files grow with the purchases.
+      - /tmp
       - {<<: *tls, volume: {subpath: admin}}
       - backups:/var/lib/agora
   customer-1:
