@@ -4,10 +4,13 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::process::Command;
 
+use agora_clients::{BuyerClient, SellerClient};
 use agora_cluster::network::{Cut, Direction, Flow, Gray, Network};
 use agora_cluster::{Cluster, StartOptions};
 
 use crate::common::*;
+use crate::market::{card, lamp, sign_up};
+use crate::small_disk::SmallDisk;
 
 /// Waits for a status that passes the check, with its columns and wrapped lines joined by single spaces.
 fn until_status(home: &Path, what: &str, check: impl Fn(&str) -> bool) {
@@ -110,4 +113,45 @@ fn status_says_why_a_term_began() {
         until_status(home, reason, |status| status.contains(&reason.replace("{}", leader)));
         restart(leader, data);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_filling_product_disk_is_a_warning_and_then_stops_only_the_sellers() {
+    let home = tempfile::tempdir().unwrap();
+    let (home, data) = (home.path(), &home.path().join("data"));
+    let mut file = small_cluster_of(1, 1, data);
+    file.financial.approval_rate = 1.0;
+    let directory = file.data_of("product-1");
+    let Some(disk) = SmallDisk::mount(&directory) else {
+        return crate::skip::skip("mounting a tmpfs needs root");
+    };
+    let _launcher = Launcher::up(&write(&file, home));
+    let seller: SellerClient = sign_up(&file.seller, "sam").await;
+    let buyer: BuyerClient = sign_up(&file.buyer, "ada").await;
+    let item = seller.register_item(&lamp("lamp", 9)).await.unwrap().item_id;
+    let until_health = |code, text: &str| {
+        until(text, || {
+            let (exit, printed) = run_in(home, "health");
+            exit == code && printed.contains(text)
+        });
+    };
+
+    disk.nearly_fill(11 << 20);
+    until_health(0, "warning: product-1: its disk has");
+    disk.nearly_fill(5 << 20);
+    until_health(1, "refusing new work");
+    let change =
+        reqwest::Client::new().patch(format!("{}/v1/items/{item}", file.url(file.seller[0].address)));
+    let change = change.bearer_auth(seller.token().unwrap()).header("Idempotency-Key", "k");
+    let change = change.json(&serde_json::json!({"price": "1.00"}));
+    let refused = change.try_clone().unwrap().send().await.unwrap();
+    assert_eq!(refused.status(), 429);
+    assert!(refused.text().await.unwrap().contains("disks are nearly full"));
+    buyer.add_to_cart(item, 1).await.unwrap();
+    buyer.purchase(&card()).await.unwrap();
+    assert_eq!(run_in(home, "backup shop.bak").0, 0);
+
+    fs::remove_file(disk.ballast()).unwrap();
+    until("healthy", || run_in(home, "health").0 == 0);
+    assert_eq!(change.send().await.unwrap().status(), 200);
 }

@@ -21,6 +21,8 @@ mod released;
 mod signals;
 #[path = "../../db-node/tests/skip.rs"]
 mod skip;
+#[path = "../../db-node/tests/small_disk.rs"]
+mod small_disk;
 mod tls;
 #[path = "common/tool.rs"]
 mod tool;

@@ -222,7 +222,7 @@ async fn a_node_with_a_full_disk_exits_and_catches_up_later() {
     let mut nodes = Nodes::new(5, 1);
     let name = nodes.customers()[3].clone();
     let data = nodes.file.data_of(&name);
-    let Some(disk) = limits::SmallDisk::mount(&data) else {
+    let Some(disk) = crate::small_disk::SmallDisk::mount(&data) else {
         return crate::skip::skip("mounting a tmpfs needs root");
     };
     for name in nodes.customers() {

@@ -9,18 +9,21 @@ use agora_proto::common::{self, Code, ItemId};
 use agora_proto::customer::command::Body as Change;
 use agora_proto::customer::response::Body;
 use agora_proto::customer::*;
+use agora_proto::database::status_reply::Group;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 
 use crate::nodes::accounts::{buyer, create_buyer, idempotency};
-use crate::nodes::limits::SmallDisk;
+use crate::nodes::items::register_item;
 use crate::nodes::{Nodes, deadline};
+use crate::small_disk::SmallDisk;
 
 const BUYERS: u8 = 16;
 const ITEM: Option<ItemId> = Some(ItemId { category: 1, number: 1 });
 
 fn start(nodes: &mut Nodes, name: &str) {
-    let mut command = nodes.command(Role::Customer, name);
+    let role = if name.starts_with("product") { Role::Product } else { Role::Customer };
+    let mut command = nodes.command(role, name);
     command.env("AGORA_HISTORY_CACHE_MIB", "0");
     nodes.start_by(command, name);
 }
@@ -198,8 +201,7 @@ async fn a_nearly_full_disk_refuses_only_new_work_and_only_until_there_is_room()
     begin(&database, 0, 1).await;
     let budget = async || nodes.status(&name, false).await?.system.map(|system| system.dedup_budget_bytes);
 
-    std::fs::write(disk.ballast(), vec![1; agora_storage::disk_space(&data).unwrap().0 as usize - (5 << 20)])
-        .unwrap();
+    disk.nearly_fill(5 << 20);
     until("it refuses", async || budget().await == Some(0)).await;
     for refused in [add(&database, 2, 1).await, begin(&database, 1, 1).await] {
         let Body::Refusal(refusal) = refused else { panic!("{refused:?}") };
@@ -217,6 +219,64 @@ async fn a_nearly_full_disk_refuses_only_new_work_and_only_until_there_is_room()
     shop(&database, 1..2).await;
     assert_history(&database, 2, 2).await;
     nodes.kill(&name);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn reads_that_stall_on_every_node_cause_no_election() {
+    const FAILURE_TIMEOUT_MS: u64 = 2_000;
+    const STALL: Duration = Duration::from_millis(3 * FAILURE_TIMEOUT_MS);
+    if !agora_sabotage::ARMED {
+        return crate::skip::skip("slowing a disk needs the feature `chaos/sabotage`");
+    }
+    let mut nodes = Nodes::with(3, 3, |file| file.timing.failure_timeout_ms = Some(FAILURE_TIMEOUT_MS));
+    let names: Vec<_> = nodes.members().into_iter().map(|(_, name)| name).collect();
+    names.iter().for_each(|name| start(&mut nodes, name));
+    let (customer, product) = (nodes.customer(), nodes.product());
+    shop(&customer, 0..8).await;
+    stream::iter(0..400)
+        .for_each_concurrent(16, async |number| _ = register_item(&product, &format!("lamp {number}")).await)
+        .await;
+    until("history is flushed", async || names.iter().all(|name| history_files(&nodes, name).len() >= 2))
+        .await;
+    nodes.until_all_in_roster(&nodes.customers()).await;
+    let eras = async || {
+        let era = async |name: &String| match nodes.status(name, false).await.unwrap().group.unwrap() {
+            Group::Broadcast(group) => group.epoch_counter,
+            Group::Raft(group) => group.term,
+        };
+        futures::future::join_all(names.iter().map(era)).await
+    };
+    let before = eras().await;
+
+    for stalls_query in [true, false] {
+        let faults = format!("history_read_ms={}", STALL.as_millis());
+        names.iter().for_each(|name| nodes.inject_faults(name, &faults));
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        let started = Instant::now();
+        let of_customer = async {
+            if stalls_query {
+                assert_history(&customer, 0, 8).await
+            } else {
+                _ = add(&customer, 0, 9).await
+            }
+            started.elapsed()
+        };
+        let of_product = async {
+            register_item(&product, &format!("{stalls_query}")).await;
+            started.elapsed()
+        };
+        let heal = async {
+            tokio::time::sleep(STALL * 2 / 3).await;
+            // Status does not wait for the disk either.
+            assert_eq!(eras().await, before);
+            names.iter().for_each(|name| nodes.inject_faults(name, ""));
+        };
+        let (of_customer, of_product, ()) = tokio::join!(of_customer, of_product, heal);
+        assert!(of_customer.min(of_product) > STALL / 2, "no stall: {of_customer:?}, {of_product:?}");
+        nodes.agree().await;
+        assert_eq!(eras().await, before);
+    }
 }
 
 #[test]

@@ -12,4 +12,5 @@ mod process;
 mod product_faults;
 mod service;
 mod skip;
+mod small_disk;
 mod support;

@@ -3,6 +3,7 @@
 mod format;
 mod hot;
 mod recover;
+mod waiting;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -135,3 +135,29 @@ impl Reservations {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use agora_machine::{StateMachine, Timestamp, report_command};
+    use agora_proto::common::Code;
+    use agora_proto::system::Report;
+
+    use super::*;
+    use crate::ProductDb;
+    use crate::bounds::{MARKS_MAX, RESERVATIONS_MAX};
+
+    #[test]
+    fn ended_reservations_count_against_the_limit_only_before_version_6() {
+        let (mut db, now) = (ProductDb::default(), Timestamp(1));
+        db.reservations.ended_count = RESERVATIONS_MAX + MARKS_MAX;
+        let lines = [agora_proto::product::ReserveLine { item: Some(Default::default()), quantity: 1 }];
+        let codes = [5, 6].map(|max_version| {
+            let report = Report { members: vec![0], max_version, dedup_budget_bytes: 1, ..Report::default() };
+            db.apply(now, &report_command(report));
+            let reserved = db.reserve(now, PurchaseId([1; 16]), 1, &lines);
+            let released = db.release_reservation(now, PurchaseId([2; 16]));
+            [reserved, released].map(|outcome| outcome.err().map(|refusal| refusal.code()))
+        });
+        assert_eq!(codes, [[Some(Code::RateLimited); 2], [Some(Code::InsufficientStock), None]]);
+    }
+}

@@ -21,6 +21,8 @@ pub(crate) struct Machine {
     pub clock_ms: i64,
     /// Extra latency of each sync.
     pub sync_ms: u64,
+    /// Extra latency of each read of the history store.
+    pub history_read_ms: u64,
     /// Whether the disk is full.
     pub full: bool,
     /// Whether the node rejects every command.
@@ -68,6 +70,7 @@ fn parse(text: &str) -> Machine {
         match key {
             "clock_ms" => machine.clock_ms = value.parse().unwrap_or_default(),
             "sync_ms" => machine.sync_ms = value.parse().unwrap_or_default(),
+            "history_read_ms" => machine.history_read_ms = value.parse().unwrap_or_default(),
             "full" => machine.full = value == "yes",
             "refuse_writes" => machine.refuse_writes = value == "yes",
             "loss_percent" => machine.messages.loss_percent = value.parse().unwrap_or_default(),
@@ -100,7 +103,7 @@ mod tests {
         let messages = Messages { loss_percent: 20, duplication_percent: 0, delay_ms: 40 };
         assert_eq!(
             machine,
-            Machine { clock_ms: -5000, sync_ms: 30, full: true, refuse_writes: false, messages }
+            Machine { clock_ms: -5000, sync_ms: 30, full: true, messages, ..Machine::default() }
         );
     }
 }

@@ -118,6 +118,13 @@ pub fn sync() -> io::Result<()> {
     Ok(())
 }
 
+/// The failpoint before a read of the history store. Sleeps for the injected latency.
+#[inline]
+pub fn history_read() {
+    #[cfg(feature = "armed")]
+    std::thread::sleep(std::time::Duration::from_millis(armed::machine().history_read_ms));
+}
+
 /// Faults of the individual messages that this process sends to its peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Messages {

@@ -60,6 +60,11 @@ impl Purchases {
         self.started.len() + self.ended_count
     }
 
+    #[cfg(test)]
+    pub(crate) fn set_ended_count(&mut self, count: usize) {
+        self.ended_count = count;
+    }
+
     pub(crate) fn row(&self, id: PurchaseKey) -> Option<PurchaseRow> {
         self.started.get(&id).cloned().or_else(|| self.ended.get(&id))
     }

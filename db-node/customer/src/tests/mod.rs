@@ -12,12 +12,13 @@ mod security;
 mod sessions;
 mod sweep;
 
-use agora_machine::{StateMachine, Timestamp};
+use agora_machine::{StateMachine, Timestamp, report_command};
 use agora_proto::common::{Code, Idempotency, ItemId, Refusal, Role};
 use agora_proto::customer::command::Body as Change;
 use agora_proto::customer::query::Body as Question;
 use agora_proto::customer::response::Body;
 use agora_proto::customer::*;
+use agora_proto::system::Report;
 use bytes::Bytes;
 use prost::Message;
 
@@ -43,6 +44,17 @@ impl Subject {
         subject.run(account(Role::Buyer, "ada")).unwrap();
         subject.login(1, 1).unwrap();
         subject
+    }
+
+    fn at_version(mut self, version: u32) -> Self {
+        let report = Report {
+            members: vec![0],
+            max_version: version,
+            dedup_budget_bytes: 1 << 30,
+            ..Report::default()
+        };
+        self.db.apply(Timestamp(self.now), &report_command(report));
+        self
     }
 
     fn run(&mut self, change: Change) -> Result<Body, Refusal> {

@@ -252,3 +252,13 @@ fn a_page_of_large_purchases_is_shorter() {
     let rest = page(&subject, 100, Some(first.next.unwrap().number));
     assert_eq!((rest.purchases.len(), rest.next), (1, None));
 }
+
+#[test]
+fn the_limit_on_purchases_ends_with_version_6() {
+    let mut subject = with_cart(&[(1, 1)]).at_version(5);
+    subject.db.purchases.set_ended_count(crate::limits::PURCHASES_MAX);
+    assert_eq!(subject.refused(begin(1, 1)), Code::RateLimited);
+    let mut subject = subject.at_version(6);
+    subject.run(begin(1, 1)).unwrap();
+    subject.run(complete(1, &[(1, 1)])).unwrap();
+}

@@ -1,23 +1,9 @@
 //! The account security of cluster version 4, and its absence in version 3.
 
-use agora_machine::report_command;
-use agora_proto::system::Report;
-
 use super::*;
 use crate::SESSIONS_PER_USER_MAX;
 
 impl Subject {
-    fn at_version(mut self, version: u32) -> Self {
-        let report = Report {
-            members: vec![0],
-            max_version: version,
-            dedup_budget_bytes: 1 << 30,
-            ..Report::default()
-        };
-        self.db.apply(Timestamp(self.now), &report_command(report));
-        self
-    }
-
     fn restart(&mut self) {
         self.db = CustomerDb::load(self.db.records()).unwrap();
     }

@@ -85,3 +85,37 @@ impl Donor {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use agora_broadcast::{Base, Epoch, MemberList};
+    use agora_storage::{Directory, Identity};
+
+    use super::*;
+    use crate::machine::MachineKind;
+    use crate::simulation::machine::Counters;
+
+    #[tokio::test]
+    async fn asking_for_the_last_chunk_again_renews_the_retention_and_begins_no_snapshot() {
+        let root = tempfile::tempdir().unwrap();
+        let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
+        let store = Directory::open(root.path(), &identity).unwrap().state();
+        let replica = Replica::open(MachineKind::of::<Counters>(), store).unwrap();
+        let add = (agora_machine::Timestamp(1), crate::simulation::machine::add("a", 1));
+        replica.apply(&[add], position::of(Slot(7), Epoch::FOUNDING)).unwrap();
+        let (events, mut driver) = mpsc::channel(8);
+        let (donor, to) = (Donor::new(replica, events, 2), MemberId(1));
+        let answer_base = async {
+            let Some(Event::BaseAt { answer, .. }) = driver.recv().await else { panic!("no snapshot began") };
+            answer.send(Some((Epoch::FOUNDING, Base::founded(MemberList::default())))).unwrap();
+        };
+        let (first, ()) = tokio::join!(donor.chunk(to, FetchChunk::default()), answer_base);
+        assert!(!first.unwrap().chunk.unwrap().last);
+        for _ in 0..3 {
+            let fetched = donor.chunk(to, FetchChunk { slot: 7, number: 1 });
+            let reply = tokio::time::timeout(RESUME_WITHIN, fetched).await.unwrap();
+            assert!(reply.unwrap().chunk.unwrap().last);
+            assert!(matches!(driver.try_recv(), Ok(Event::GivesSnapshot { slot: Slot(7), .. })));
+        }
+    }
+}

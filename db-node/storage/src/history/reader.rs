@@ -28,6 +28,7 @@ impl HistoryReader {
     /// # Errors
     /// The disk failed, or the table is corrupt.
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        agora_sabotage::history_read();
         let value = match &self.snapshot {
             Some(snapshot) => snapshot.get(&self.keyspace, key),
             None => self.keyspace.get(key),
@@ -41,6 +42,7 @@ impl HistoryReader {
         start: &[u8],
         end: &[u8],
     ) -> impl DoubleEndedIterator<Item = Result<(Bytes, Bytes), StorageError>> + use<'_> {
+        agora_sabotage::history_read();
         let rows = match &self.snapshot {
             Some(snapshot) => snapshot.range(&self.keyspace, start..end),
             None => self.keyspace.range(start..end),
