@@ -73,3 +73,39 @@ async fn a_disabled_account_is_locked_out_until_it_is_enabled() {
     seller.login_with_jwt("bert", PASSWORD).await.unwrap();
     assert_eq!(seller.items(&Default::default()).await.unwrap().items, []);
 }
+
+#[test]
+fn verify_fails_if_one_of_three_nodes_has_corrupt_history() {
+    let home = tempfile::tempdir().unwrap();
+    let (home, file) = (home.path(), small_cluster_of(1, 3, &home.path().join("data")));
+    let config = write(&file, home);
+    let _launcher = Launcher::start_with(
+        Command::new(PROGRAM).env("AGORA_HISTORY_CACHE_MIB", "0"),
+        &["--config", config.to_str().unwrap()],
+    );
+    until_version(&file, agora_machine::CLUSTER_VERSION);
+    let load = "bench load --target product --keys chosen --clients 16 --seconds 1 --warmup 1 --data data";
+    let tables = || {
+        let find = Command::new("find")
+            .arg(file.data_of("product-2"))
+            .args(["-path", "*/history-*/tables/*"])
+            .output();
+        Vec::from_iter(
+            text(&find.unwrap().stdout).lines().filter(|it| !it.contains("/keyspaces/0/")).map(String::from),
+        )
+    };
+    until("history is flushed", || run_in(home, load).0 == 0 && tables().len() >= 2);
+    until("all agree", || run_in(home, "status --verify").0 == 0);
+    // Repeated, since a compaction may replace the files.
+    until("verify fails", || {
+        for table in tables().iter().filter_map(|path| File::options().write(true).open(path).ok()) {
+            std::os::unix::fs::FileExt::write_all_at(&table, &[0x55; 64], 40).unwrap();
+        }
+        let verified = cluster(&["status", "--verify"], &file.data);
+        let is_skipped = text(&verified.stdout).contains("2 of 3 compared");
+        assert_eq!(is_skipped, text(&verified.stderr).contains("product-2 was ready, but gave no checksum"));
+        assert!(!(is_skipped && verified.status.success()), "{verified:?}");
+        is_skipped
+    });
+    until("it logs the cause", || done(&["logs", "product-2"], &file.data).contains("is corrupt"));
+}

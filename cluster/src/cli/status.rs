@@ -1,6 +1,6 @@
 //! `status`: a table of the running cluster's processes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
 use std::path::Path;
 use std::process::ExitCode;
@@ -32,7 +32,7 @@ pub struct StatusArgs {
     #[arg(long)]
     json: bool,
     /// Also compare the state checksums of each database's replicas; works under write load. Exits with 1 if
-    /// they differ or can't be compared. Unresponsive nodes are listed and skipped.
+    /// they differ, can't be compared, or a node fails meanwhile. Nodes that are down are listed and skipped.
     #[arg(long)]
     verify: bool,
     /// Refresh every second until interrupted.
@@ -72,14 +72,20 @@ pub async fn status(args: StatusArgs) -> anyhow::Result<ExitCode> {
     if args.watch {
         return watch(&source, &args).await;
     }
+    let mut failed = BTreeSet::new();
     let (mut status, verdicts) = if args.verify {
-        progress::show(|| "computing checksums".into(), compared(&source)).await?
+        progress::show(|| "computing checksums".into(), compared(&source, &mut failed)).await?
     } else {
         (fetch(&source, Checksums::Skip).await?, Vec::new())
     };
     let checkup = source.check(&mut status).await?;
     out::line(&render(&status, &checkup, &verdicts, &args)?);
-    let mut code = ExitCode::SUCCESS;
+    let mut code = if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+    for name in failed {
+        out::note(&format!(
+            "error: {name} was ready, but gave no checksum; its log tells if it found corruption"
+        ));
+    }
     for (role, verdict) in verdicts {
         if !matches!(verdict, Verdict::Agree { .. }) {
             code = ExitCode::FAILURE;
@@ -158,13 +164,22 @@ pub(super) async fn fetch(source: &Source<'_>, checksums: Checksums) -> anyhow::
     })
 }
 
-/// Polls until the nodes of each database report checksums at a common position.
-async fn compared(source: &Source<'_>) -> anyhow::Result<(ClusterStatus, Vec<(Role, Verdict)>)> {
+/// Polls until the nodes of each database report checksums at a common position. Adds to `failed` those that
+/// fail meanwhile, as one does that reads corrupt history.
+async fn compared(
+    source: &Source<'_>,
+    failed: &mut BTreeSet<String>,
+) -> anyhow::Result<(ClusterStatus, Vec<(Role, Verdict)>)> {
     let (deadline, mut ahead) = (Instant::now() + COMPARE_TIMEOUT, LOOKAHEAD);
     let mut verdicts = [Role::Customer, Role::Product].map(|role| (role, Verdict::Moving));
     loop {
         let is_last = Instant::now() >= deadline;
-        let status = fetch(source, predict_positions(source, ahead).await?).await?;
+        let (positions, before) = predict_positions(source, ahead).await?;
+        let status = fetch(source, positions).await?;
+        let has_checksum =
+            |name: &str| status.processes.iter().any(|it| it.name == name && it.checksum.is_some());
+        let asked = before.processes.into_iter().filter(|it| it.ready && it.applied.is_some());
+        failed.extend(asked.map(|node| node.name).filter(|name| !has_checksum(name)));
         for (role, verdict) in &mut verdicts {
             let now = compare(&status, *role);
             if *verdict == Verdict::Moving || matches!(now, Verdict::Differ { .. }) {
@@ -178,8 +193,12 @@ async fn compared(source: &Source<'_>) -> anyhow::Result<(ClusterStatus, Vec<(Ro
     }
 }
 
-/// Measures each group's progress during `after`, and extrapolates by the same amount.
-async fn predict_positions(source: &Source<'_>, after: Duration) -> anyhow::Result<Checksums> {
+/// Measures each group's progress during `after`, and extrapolates by the same amount. Also returns the
+/// latest status.
+async fn predict_positions(
+    source: &Source<'_>,
+    after: Duration,
+) -> anyhow::Result<(Checksums, ClusterStatus)> {
     let before = fetch(source, Checksums::Skip).await?;
     tokio::time::sleep(after).await;
     let now = fetch(source, Checksums::Skip).await?;
@@ -187,7 +206,7 @@ async fn predict_positions(source: &Source<'_>, after: Duration) -> anyhow::Resu
         let [before, now] = [&before, &now].map(|status| status.furthest(role).and_then(|node| node.applied));
         now.map_or(0, |now| now.saturating_add(now.saturating_sub(before.unwrap_or(now))))
     });
-    Ok(Checksums::At { customer, product })
+    Ok((Checksums::At { customer, product }, now))
 }
 
 fn describe(verdict: &Verdict) -> String {
