@@ -1,5 +1,7 @@
 //! Shows on standard error that a long command is working.
 
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use agora_admin::out;
@@ -37,4 +39,18 @@ pub fn of_archive(doing: &'static str, archive: &Archive) -> impl Fn() -> String
         let (read, size) = progress();
         format!("{doing}: loaded {} of {}", out::bytes(read), out::bytes(size))
     }
+}
+
+/// The disk space below a directory that is being filled.
+pub fn written(directory: &Path) -> String {
+    format!("{} on disk", out::bytes(disk_bytes(directory)))
+}
+
+fn disk_bytes(directory: &Path) -> u64 {
+    let bytes = |entry: std::fs::DirEntry| match entry.metadata() {
+        Ok(found) if found.is_dir() => disk_bytes(&entry.path()),
+        Ok(found) => found.blocks() * 512,
+        Err(_) => 0,
+    };
+    std::fs::read_dir(directory).into_iter().flatten().flatten().map(bytes).sum()
 }

@@ -8,6 +8,7 @@ use agora_process::ClusterFile;
 use anyhow::Context;
 use clap::Args;
 
+use crate::cli::progress;
 use crate::cli::target::DEFAULT_DATA;
 
 #[derive(Debug, Args)]
@@ -29,7 +30,9 @@ pub async fn recover(args: RecoverArgs) -> anyhow::Result<ExitCode> {
     let (file, home) = cluster_file(&args)?;
     // The printed commands may be run from another directory.
     let into = std::path::absolute(&args.into)?;
-    let recovered = agora_db_node::recovery::recover(&file, &args.name, &into).await?;
+    let recovering = agora_db_node::recovery::recover(&file, &args.name, &into);
+    let message = || format!("recovering: {}", progress::written(&into.join(".unfinished")));
+    let recovered = progress::show(message, recovering).await?;
     let names: Vec<&str> = recovered.directories.iter().map(|(name, _)| name.as_str()).collect();
     out::line(&format!(
         "Recovered the {} database from {} (log position {}) into {} for {}.\n\n\

@@ -25,14 +25,17 @@ pub struct RestoreArgs {
 }
 
 pub async fn restore(args: RestoreArgs) -> anyhow::Result<ExitCode> {
-    let mut archive = Archive::open(&args.file)?;
+    let path = args.file.clone();
+    let opened = tokio::task::spawn_blocking(move || Archive::open(&path));
+    let mut archive = progress::show(|| "verifying the backup".into(), opened).await??;
     let mut target = match &args.config {
         Some(path) => ClusterFile::read(path)?,
         None => archive.config()?,
     };
     target.data = args.data;
     let shutdown = listen()?;
-    let message = progress::of_archive("restoring", &archive);
+    let loaded = progress::of_archive("restoring", &archive);
+    let message = || format!("{}, {}", loaded(), progress::written(&target.data));
     let restored = progress::show(message, agora_backup::restore(archive, &target, &shutdown.stop)).await;
     if restored.is_err() && shutdown.stop.is_cancelled() {
         out::note("interrupted; nothing was restored");

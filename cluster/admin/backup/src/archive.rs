@@ -14,13 +14,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use agora_group::{catch_history_failure, temporary_history};
-use agora_machine::{Record, StateMachine};
+use agora_machine::{History, Record, StateMachine};
 use agora_process::ClusterFile;
 use agora_proto::snapshot::Records;
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use prost::Message;
 use sha2::{Digest, Sha256};
+use tokio_util::sync::CancellationToken;
 
 const MAGIC: &[u8; 8] = b"AGORABAK";
 const FORMAT: u32 = 1;
@@ -117,14 +118,20 @@ pub struct Archive {
     lengths: [u64; SECTIONS],
     scratch: PathBuf,
     bytes_read: Arc<AtomicU64>,
+    /// Makes loading fail, and any use of what was loaded.
+    pub(crate) stop: CancellationToken,
 }
 
-/// Counts the bytes that are read.
-struct Counted<'a>(&'a File, &'a AtomicU64);
+/// Reads an archive's file, and counts the bytes.
+struct Counted<'a>(&'a Archive);
 
 impl Read for Counted<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.read(buffer).inspect(|bytes| _ = self.1.fetch_add(*bytes as u64, Ordering::Relaxed))
+        let Archive { file, bytes_read, stop, .. } = self.0;
+        if stop.is_cancelled() {
+            return Err(io::Error::other("interrupted"));
+        }
+        (&*file).read(buffer).inspect(|bytes| _ = bytes_read.fetch_add(*bytes as u64, Ordering::Relaxed))
     }
 }
 
@@ -167,7 +174,8 @@ impl Archive {
         }
         let sum = lengths.into_iter().try_fold(0, u64::checked_add);
         ensure!(sum == Some(payload), "it is corrupt: its section lengths do not add up to its size");
-        Ok(Archive { file, lengths, scratch: std::env::temp_dir(), bytes_read: Arc::default() })
+        let (bytes_read, stop) = Default::default();
+        Ok(Archive { file, lengths, scratch: std::env::temp_dir(), bytes_read, stop })
     }
 
     /// Sets the directory for the temporary files of what is loaded from it. The default is the system's.
@@ -175,8 +183,8 @@ impl Archive {
         self.scratch = directory.into();
     }
 
-    pub(crate) fn scratch(&self) -> &Path {
-        &self.scratch
+    pub(crate) fn new_history(&self) -> History {
+        temporary_history(&self.scratch, &self.stop)
     }
 
     /// A function that returns how many bytes have been loaded so far, and the size of all sections.
@@ -202,13 +210,13 @@ impl Archive {
     pub(crate) fn section(&mut self, section: Section) -> io::Result<impl BufRead + '_> {
         let before: u64 = self.lengths[..section as usize].iter().sum();
         self.file.seek(SeekFrom::Start(HEADER_BYTES + before))?;
-        Ok(BufReader::new(Counted(&self.file, &self.bytes_read).take(self.lengths[section as usize])))
+        Ok(BufReader::new(Counted(self).take(self.lengths[section as usize])))
     }
 
     /// Loads a database, which also checks its internal invariants. Its history goes to temporary files,
     /// so use the result inside [`catch_history_failure`].
     pub(crate) fn load<M: StateMachine>(&mut self, section: Section) -> anyhow::Result<M> {
-        let history = temporary_history(&self.scratch);
+        let history = self.new_history();
         let (mut input, mut failure) = (self.section(section)?, None);
         let batches =
             std::iter::from_fn(|| read_batch(&mut input).map_err(|error| failure = Some(error)).ok()?);

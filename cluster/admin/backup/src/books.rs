@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use agora_customer::CustomerDb;
 use agora_frontends::ledger_dump;
-use agora_group::{catch_history_failure, temporary_history};
+use agora_group::catch_history_failure;
 use agora_machine::{HistoryTable, Order, TableId};
 use agora_product::ProductDb;
 use agora_proto::common::{ItemId, Role};
@@ -135,7 +135,7 @@ impl Rows<Charge> for Charges {
 
 /// Sorts the ledger's charges by id, in temporary files.
 pub(crate) fn read_charges(archive: &mut Archive) -> anyhow::Result<Charges> {
-    let mut charges = Charges::new(TableId(1), &temporary_history(archive.scratch()));
+    let mut charges = Charges::new(TableId(1), &archive.new_history());
     for entry in ledger_dump::read(archive.section(Section::Ledger)?) {
         let entry = entry.context("can't load the ledger")?;
         if let (ledger_dump::State::Approved, Some(authorization_id)) = (entry.state, entry.authorization_id)

@@ -33,6 +33,7 @@ pub async fn restore(
         let staging = Staging::create(&target.data).with_context(failed)?;
         let staged = ClusterFile { data: target.data.join(RESTORE_STAGING), ..target.clone() };
         archive.set_scratch(&staged.data);
+        archive.stop = stop.clone();
         for section in [Section::Ledger, Section::Customer, Section::Product, Section::Config] {
             match section {
                 Section::Ledger => ledger_dump::restore(&staged, archive.section(section)?)

@@ -13,6 +13,7 @@ use agora_machine::{History, HistoryStore, HistoryView, Order, Record, TableId};
 use agora_storage::{HISTORY_CACHE_BYTES, HistoryDb, HistoryReader, StorageError};
 use bytes::Bytes;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use super::error::ReplicaError;
 
@@ -56,12 +57,11 @@ pub fn catch_history_failure<T>(work: impl FnOnce() -> T) -> Result<T, ReplicaEr
 }
 
 /// A history store for a state that is loaded outside a replica, such as a backup's. Its files are in a new
-/// subdirectory, which is deleted with the last clone. Use it inside [`catch_history_failure`].
-pub fn temporary_history(directory: &Path) -> History {
-    History::in_store(Arc::new(Fjall::new(
-        HistoryDb::temporary(directory, HISTORY_CACHE_BYTES),
-        Alarm::default(),
-    )))
+/// subdirectory, which is deleted with the last clone. Use it inside [`catch_history_failure`]. Once `stop` is
+/// cancelled, reading from the store fails.
+pub fn temporary_history(directory: &Path, stop: &CancellationToken) -> History {
+    let store = Fjall::new(HistoryDb::temporary(directory, HISTORY_CACHE_BYTES), Alarm::default());
+    History::in_store(Arc::new(Fjall { stop: Some((stop.clone(), directory.into())), ..store }))
 }
 
 /// Raised by the first failed read of a replica's history. Clones share it.
@@ -88,11 +88,13 @@ pub(crate) struct Fjall {
     mark: AtomicU64,
     is_loading: AtomicBool,
     alarm: Alarm,
+    /// With the directory, for the error.
+    stop: Option<(CancellationToken, Arc<Path>)>,
 }
 
 impl Fjall {
     pub(crate) fn new(db: HistoryDb, alarm: Alarm) -> Fjall {
-        Fjall { db: Arc::new(db), mark: AtomicU64::new(0), is_loading: true.into(), alarm }
+        Fjall { db: Arc::new(db), mark: AtomicU64::new(0), is_loading: true.into(), alarm, stop: None }
     }
 }
 
@@ -100,7 +102,12 @@ impl HistoryStore for Fjall {
     fn view(&self, table: TableId) -> Option<Arc<dyn HistoryView>> {
         let is_loading = self.is_loading.load(Ordering::Relaxed);
         let reader = if is_loading { self.db.latest(table.0) } else { self.db.snapshot(table.0) }?;
-        Some(Arc::new(View { reader, alarm: self.alarm.clone(), _db: Arc::clone(&self.db) }))
+        Some(Arc::new(View {
+            reader,
+            alarm: self.alarm.clone(),
+            stop: self.stop.clone(),
+            _db: Arc::clone(&self.db),
+        }))
     }
 
     fn write(&self, table: TableId, rows: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>) {
@@ -143,12 +150,17 @@ impl HistoryDisk for Fjall {
 struct View {
     reader: HistoryReader,
     alarm: Alarm,
+    stop: Option<(CancellationToken, Arc<Path>)>,
     /// Declared last, so that it outlives the reader.
     _db: Arc<HistoryDb>,
 }
 
 impl View {
     fn read<T>(&self, result: Result<T, StorageError>) -> T {
+        if let Some((_, directory)) = self.stop.as_ref().filter(|(stop, _)| stop.is_cancelled()) {
+            let (directory, source) = (directory.to_path_buf(), std::io::ErrorKind::Interrupted.into());
+            HistoryFailure::unwind(StorageError::Io { directory, action: "read the history store", source });
+        }
         result.unwrap_or_else(|error| HistoryFailure::unwind(self.alarm.raise(error).0))
     }
 }
@@ -162,5 +174,23 @@ impl HistoryView for View {
         let rows = self.reader.scan(start, end).map(|row| self.read(row));
         let rows = rows.map(|(key, value)| Record { key, value });
         if order == Order::Descending { Box::new(rows.rev()) } else { Box::new(rows) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use agora_machine::HistoryTable;
+
+    use super::*;
+
+    #[test]
+    fn cancelling_a_temporary_history_ends_a_scan() {
+        let (root, stop) = (tempfile::tempdir().unwrap(), CancellationToken::new());
+        let mut table = HistoryTable::new(TableId(1), &temporary_history(root.path(), &stop));
+        (0..9_u8).for_each(|key| table.load(&key, Some(&())));
+        table.rows().flush();
+        table.rows().rebase();
+        assert_eq!(table.records().count(), 9);
+        assert!(catch_history_failure(|| table.records().inspect(|_| stop.cancel()).count()).is_err());
     }
 }
