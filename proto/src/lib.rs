@@ -78,3 +78,7 @@ pub use purpose::Purpose;
 
 /// The encoded `FileDescriptorSet` of all protocols, for gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+/// In the reason why a node is not ready, this precedes the progress of a snapshot that it is receiving.
+#[doc(hidden)]
+pub const SNAPSHOT_PROGRESS: &str = "; snapshot: ";

@@ -46,7 +46,7 @@ impl Cluster {
     /// # Errors
     /// - `role` is not the product database, the group is full, or the name is taken.
     /// - The process can't be started or the group refuses; the node is then discarded.
-    /// - `within` elapses; the node then keeps catching up.
+    /// - `within` elapses without progress of its snapshot; the node then keeps catching up.
     pub async fn add_node(
         &self,
         role: Role,
@@ -107,7 +107,7 @@ impl Cluster {
             return Err(ClusterError::NotWrittenDown { name, why: Box::new(why) });
         }
         let waited = until.saturating_duration_since(Instant::now());
-        match self.wait_for(&[process], waited).await {
+        match self.wait_caught_up(&process, waited).await {
             Err(ClusterError::NotReady { missing, .. }) => {
                 Err(ClusterError::StillLearning { name, waited: within, says: missing.join("; ") })
             }

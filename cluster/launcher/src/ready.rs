@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use agora_admin::ClusterError;
 use agora_process::Role;
+use agora_proto::SNAPSHOT_PROGRESS;
 use futures::StreamExt;
 use futures::future::try_join_all;
 use futures::stream::FuturesUnordered;
@@ -130,6 +131,22 @@ impl Cluster {
         if missing.is_empty() { Ok(()) } else { Err(ClusterError::NotReady { waited: within, missing }) }
     }
 
+    /// Waits for an empty node. The time limit starts anew whenever its snapshot advances, since that may take hours.
+    pub(crate) async fn wait_caught_up(
+        &self,
+        process: &Process,
+        within: Duration,
+    ) -> Result<(), ClusterError> {
+        let mut timer = CatchUpTimer::new(within);
+        loop {
+            let poll_until = timer.deadline.min(Instant::now() + POLL_INTERVAL_MAX);
+            let Some(why) = self.wait_for_one(process, poll_until).await? else { return Ok(()) };
+            if timer.has_expired(&why, Instant::now()) {
+                return Err(ClusterError::NotReady { waited: within, missing: vec![why] });
+            }
+        }
+    }
+
     /// Returns `None` once it is ready, or its reason at the deadline.
     async fn wait_for_one(
         &self,
@@ -154,6 +171,28 @@ impl Cluster {
     }
 }
 
+/// A deadline that a snapshot's progress renews.
+struct CatchUpTimer {
+    within: Duration,
+    deadline: Instant,
+    progress: String,
+}
+
+impl CatchUpTimer {
+    fn new(within: Duration) -> CatchUpTimer {
+        CatchUpTimer { within, deadline: Instant::now() + within, progress: String::new() }
+    }
+
+    fn has_expired(&mut self, why_not_ready: &str, now: Instant) -> bool {
+        if let Some((_, progress)) = why_not_ready.split_once(SNAPSHOT_PROGRESS)
+            && progress != self.progress
+        {
+            (self.deadline, self.progress) = (now + self.within, progress.into());
+        }
+        now >= self.deadline
+    }
+}
+
 fn count(roles: &[Role], role: Role) -> usize {
     roles.iter().filter(|other| **other == role).count()
 }
@@ -165,4 +204,20 @@ pub(crate) fn died_at_start(process: &Process) -> ClusterError {
     };
     let log = process.spec.log.clone();
     ClusterError::DiedAtStart { name: process.spec.name.clone(), how, tail: process.log_tail(), log }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_progress_of_a_snapshot_extends_a_catch_up() {
+        let mut timer = CatchUpTimer::new(Duration::from_secs(10));
+        let start = timer.deadline - timer.within;
+        let mut at = |seconds, why: &str| timer.has_expired(why, start + Duration::from_secs(seconds));
+        assert!(!at(9, &format!("slot 1{SNAPSHOT_PROGRESS}received 1 MiB")));
+        assert!(!at(18, &format!("slot 1{SNAPSHOT_PROGRESS}received 2 MiB")));
+        assert!(!at(27, &format!("slot 2{SNAPSHOT_PROGRESS}received 2 MiB")));
+        assert!(at(28, "slot 3"));
+    }
 }

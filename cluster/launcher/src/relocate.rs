@@ -173,7 +173,7 @@ impl Cluster {
             return Ok(Moved::ToBeStarted { name, address, file: file.data.join("cluster.toml") });
         }
         new.start().await?;
-        self.wait_for(&[new], within).await?;
+        self.wait_caught_up(&new, within).await?;
         Ok(Moved::Here { name, address })
     }
 

@@ -22,7 +22,7 @@ impl Cluster {
     /// # Errors
     /// - Another membership change is in progress, it is not a database node, or its group has no quorum
     ///   without it; it then keeps its data.
-    /// - It can't be started, or does not rejoin in time.
+    /// - It can't be started, or `within` elapses without progress of its snapshot.
     pub async fn replace_node(&self, name: &str, within: Duration) -> Result<String, ClusterError> {
         // Two concurrent replacements could each count the other's node towards a quorum.
         let _change_guard = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeUnderWay)?;
@@ -45,7 +45,7 @@ impl Cluster {
         .await?;
         process.start().await?;
         drop(start_guard);
-        self.wait_ready_of(&[&name], within).await?;
+        self.wait_caught_up(&process, within).await?;
         Ok(name)
     }
 

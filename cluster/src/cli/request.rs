@@ -4,13 +4,15 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use agora_admin::{Checksums, INTERRUPTED, ProcessStatus, out};
 use agora_launcher::{Request, Response, call, fetch_status};
 use agora_process::Role;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A reason in which only numbers change is printed at this interval.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 pub async fn send(data: &Path, request: Request, done: &str) -> anyhow::Result<ExitCode> {
     match call(data, &request).await? {
@@ -37,7 +39,7 @@ pub async fn send_with_progress(data: &Path, request: Request, done: &str) -> an
 
 /// Prints why each database node is not ready, whenever that changes. Never returns.
 pub async fn print_progress(data: &Path) {
-    let mut printed: BTreeMap<String, String> = BTreeMap::new();
+    let mut printed: BTreeMap<String, (String, Instant)> = BTreeMap::new();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let Ok(status) = fetch_status(data, Checksums::Skip).await else {
@@ -48,9 +50,13 @@ pub async fn print_progress(data: &Path) {
         };
         let late = status.processes.iter().filter(is_node);
         for (name, reason) in late.filter_map(reason) {
-            if printed.get(&name) != Some(&reason) {
+            let words = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "");
+            let is_new = |(last, at): &(String, Instant)| {
+                *last != reason && (words(last) != words(&reason) || at.elapsed() >= REPEAT_INTERVAL)
+            };
+            if printed.get(&name).is_none_or(is_new) {
                 out::note(&format!("waiting: {name}: {reason}"));
-                printed.insert(name, reason);
+                printed.insert(name, (reason, Instant::now()));
             }
         }
     }

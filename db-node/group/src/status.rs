@@ -6,6 +6,7 @@ use tokio::sync::watch;
 
 use crate::diagnostics::{Diagnostics, Era};
 use crate::peer::Links;
+use crate::snapshot::Progress;
 
 /// A node's view of its group. Positions are slots or log indexes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -111,15 +112,20 @@ pub(crate) struct Publisher {
     diagnostics: watch::Sender<Diagnostics>,
     links: Links,
     directory: String,
+    snapshot: Progress,
 }
 
 impl Publisher {
-    pub(crate) fn new(links: Links, directory: String) -> (Publisher, watch::Receiver<GroupStatus>) {
+    pub(crate) fn new(
+        links: Links,
+        directory: String,
+        snapshot: Progress,
+    ) -> (Publisher, watch::Receiver<GroupStatus>) {
         let (status, published) = watch::channel(GroupStatus {
             not_ready_because: Some("it is starting".into()),
             ..GroupStatus::default()
         });
-        (Publisher { status, diagnostics: watch::Sender::default(), links, directory }, published)
+        (Publisher { status, diagnostics: watch::Sender::default(), links, directory, snapshot }, published)
     }
 
     pub(crate) fn diagnostics(&self) -> watch::Receiver<Diagnostics> {
@@ -133,6 +139,9 @@ impl Publisher {
 
     pub(crate) fn publish(&self, mut status: GroupStatus, quorum: Quorum) {
         status.not_ready_because = self.cause(quorum).or(status.not_ready_because);
+        if let Some(why) = &mut status.not_ready_because {
+            why.extend(self.snapshot.describe());
+        }
         let unreachable = self.links.unreachable();
         self.diagnostics.send_modify(|diagnostics| diagnostics.unreachable = unreachable);
         self.status.send_replace(status);

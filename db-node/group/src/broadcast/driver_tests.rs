@@ -61,7 +61,7 @@ impl Harness {
         let (readers, read_jobs) = mpsc::channel(64);
         let (snapshots, wanted) = mpsc::channel(1);
         let (state_report, state_durable) = watch::channel(Slot(0));
-        let (publisher, status_out) = Publisher::new(links.clone(), String::new());
+        let (publisher, status_out) = Publisher::new(links.clone(), String::new(), Default::default());
         let status = StatusReport::new(Vec::new(), address_book, publisher);
         let outbox = Outbox::new(links, 1, 3, &LinkFaults::default());
         let clock = Clock::start();

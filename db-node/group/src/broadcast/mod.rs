@@ -232,7 +232,7 @@ pub fn start_with(
     };
     let links = Links::new(handshake, Arc::new(Tcp(peers.dialer)), peers.timing, stop.clone());
     let outbox = Outbox::new(links.clone(), options.me, members.into(), &options.faults);
-    let (publisher, status_out) = Publisher::new(links.clone(), path);
+    let (publisher, status_out) = Publisher::new(links.clone(), path, sink.progress());
     let diagnostics = publisher.diagnostics();
     let status = StatusReport::new(names, address_book.clone(), publisher);
     let (snapshots, wanted) = mpsc::channel(1);

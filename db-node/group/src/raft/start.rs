@@ -402,7 +402,8 @@ pub(crate) async fn start_loaded(
     let closing = CancellationToken::new();
     let (command_queue, commands) = mpsc::channel::<Command>(calls_max.max(1));
     let (query_queue, queries) = mpsc::channel::<Query>(calls_max.max(1));
-    let (publisher, status) = Publisher::new(links.clone(), path.clone());
+    let (sink, installing) = (Sink::new(scratch), Arc::default());
+    let (publisher, status) = Publisher::new(links.clone(), path.clone(), sink.progress());
     let diagnostics = publisher.diagnostics();
     let report = StatusReport {
         view: view.clone(),
@@ -422,7 +423,6 @@ pub(crate) async fn start_loaded(
     background.spawn(address_book::follow(view.clone(), members));
     background.spawn(reconcile::run(view.clone(), roster.clone(), Arc::clone(&followers)));
     background.spawn(report.run());
-    let (sink, installing) = (Sink::new(scratch), Arc::default());
     let snapshots =
         SnapshotReceiver { view: view.clone(), log: log.clone(), replica: replica.clone(), sink, installing };
     let maintenance = Maintenance {

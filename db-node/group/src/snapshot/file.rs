@@ -3,12 +3,14 @@
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use agora_machine::Record;
 use agora_proto::snapshot as pb;
 use prost::Message;
 
+use super::progress::Counters;
 use super::spool;
 
 /// A longer length prefix counts as corruption.
@@ -27,18 +29,28 @@ pub(crate) fn put(record: Record, bytes: &mut Vec<u8>) {
 #[derive(Debug)]
 pub(crate) struct SnapshotFile {
     pub(super) path: PathBuf,
+    pub(super) counters: Arc<Counters>,
 }
 
 impl SnapshotFile {
     pub(super) fn new(directory: &Path) -> SnapshotFile {
         static NEXT: AtomicU64 = AtomicU64::new(0);
-        SnapshotFile { path: directory.join(format!("snapshot-{}", NEXT.fetch_add(1, Ordering::Relaxed))) }
+        let path = directory.join(format!("snapshot-{}", NEXT.fetch_add(1, Ordering::Relaxed)));
+        SnapshotFile { path, counters: Arc::default() }
     }
 
     /// Blocks.
     pub(crate) fn records(&self) -> Result<impl Iterator<Item = Result<Record, String>>, String> {
         let file = File::open(&self.path).map_err(|error| format!("{}: {error}", self.path.display()))?;
-        Ok(records(BufReader::with_capacity(1 << 20, file)))
+        Ok(records(BufReader::with_capacity(1 << 20, Counted(file, Arc::clone(&self.counters)))))
+    }
+}
+
+struct Counted(File, Arc<Counters>);
+
+impl Read for Counted {
+    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+        self.0.read(buffer).inspect(|bytes| _ = self.1.loaded.fetch_add(*bytes as u64, Ordering::Relaxed))
     }
 }
 

@@ -5,6 +5,7 @@
 
 mod disk_space;
 mod file;
+mod progress;
 mod sink;
 mod source;
 mod spool;
@@ -13,6 +14,7 @@ mod tests;
 mod transfer;
 
 pub(crate) use file::SnapshotFile;
+pub(crate) use progress::Progress;
 pub(crate) use sink::Sink;
 pub(crate) use source::Source;
 pub(crate) use transfer::{RESUME_WITHIN, Window, exchange};

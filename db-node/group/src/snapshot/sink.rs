@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use agora_proto::snapshot::Chunk;
 use parking_lot::Mutex;
@@ -10,6 +11,7 @@ use tokio::time::Instant;
 
 use super::disk_space::DiskSpace;
 use super::file::SnapshotFile;
+use super::progress::Progress;
 use super::spool::Spool;
 use super::transfer::RESUME_WITHIN;
 use crate::runtime;
@@ -21,6 +23,7 @@ pub(crate) struct Sink {
     partial: Arc<Mutex<Option<Partial>>>,
     /// Fair, so that chunks are written in the order of their arrival.
     turn: Arc<tokio::sync::Mutex<()>>,
+    progress: Progress,
 }
 
 #[derive(Debug)]
@@ -35,7 +38,12 @@ struct Partial {
 
 impl Sink {
     pub(crate) fn new(scratch: PathBuf) -> Sink {
-        Sink { disk_space: DiskSpace::new(scratch), partial: Arc::default(), turn: Arc::default() }
+        let (partial, turn, progress) = Default::default();
+        Sink { disk_space: DiskSpace::new(scratch), partial, turn, progress }
+    }
+
+    pub(crate) fn progress(&self) -> Progress {
+        self.progress.clone()
     }
 
     /// Adds a chunk; the last one yields the file. An error discards the transfer.
@@ -92,6 +100,7 @@ impl Sink {
                 self.disk_space.check(&partial.file.path).and_then(|()| partial.spool.append(&chunk.records));
             written.map_err(|error| self.disk_error(&error))?;
             partial.hasher.update(&chunk.records);
+            partial.file.counters.received.fetch_add(chunk.records.len() as u64, Ordering::Relaxed);
             partial.next += 1;
         }
         if partial.hasher.clone().finalize() != chunk.checksum {
@@ -108,6 +117,7 @@ impl Sink {
 
     fn begin(&self, position: u64) -> io::Result<Partial> {
         let file = SnapshotFile::new(&self.disk_space.directory);
+        self.progress.follow(&file.counters);
         let (spool, hasher) = (Spool::create(&file.path)?, crc32fast::Hasher::new());
         Ok(Partial { position, next: 0, hasher, last_chunk_at: Instant::now(), spool, file })
     }

@@ -106,3 +106,18 @@ async fn a_window_of_concurrent_chunks_is_written_in_order_and_can_be_repeated()
         assert_eq!(sink.resume_at(), Some((1, 1 + transfer::WINDOW_CHUNKS_MAX as u64)));
     }
 }
+
+#[tokio::test]
+async fn progress_follows_the_transfer_and_the_install_and_then_ends() {
+    let (_, sink, _scratch) = begun().await;
+    let (mut bytes, progress) = (Vec::new(), sink.progress());
+    file::put(Record { key: vec![1].into(), value: vec![2; 3 << 20].into() }, &mut bytes);
+    let first = Chunk { position: 2, checksum: crc32fast::hash(&bytes), ..Chunk::default() };
+    sink.write(Chunk { records: bytes.into(), ..first.clone() }).await.unwrap();
+    assert_eq!(progress.describe().unwrap(), "; snapshot: received 3 MiB");
+    let file = sink.write(Chunk { number: 1, last: true, ..first }).await.unwrap().unwrap();
+    assert_eq!(file.records().unwrap().count(), 1);
+    assert_eq!(progress.describe().unwrap(), "; snapshot: installed 3 of 3 MiB");
+    drop(file);
+    assert_eq!(progress.describe(), None);
+}
