@@ -1,7 +1,8 @@
 //! Builds the text index at startup, by blocked sort-based indexing: blocks of items are inverted in parallel, and
 //! their sorted runs merged. A block's words fit into the CPU's cache, which the whole vocabulary does not.
 
-use std::collections::{BTreeMap, HashMap};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap, HashMap};
 
 use agora_machine::{DenseMap, prefetch};
 use foldhash::fast::RandomState;
@@ -17,21 +18,12 @@ const PREFETCHED: usize = 8;
 /// An item with its creation number.
 type Row<'a> = (u64, &'a Item);
 
-/// The occurrences of one word in one block.
-struct Entry {
-    /// The word's first bytes, which decide most comparisons.
-    head: u64,
-    word: Word,
-    /// A range of [`Runs::rows`].
-    rows: std::ops::Range<u32>,
-}
-
-/// The inverted blocks of one field.
-#[derive(Default)]
-struct Runs {
-    entries: Vec<Entry>,
-    /// Positions among all rows.
-    rows: Vec<u32>,
+/// One field of a block, inverted.
+struct Run {
+    /// In order, each with the end of its part of `rows`.
+    words: Vec<(Word, u32)>,
+    /// Positions within the block.
+    rows: Vec<u16>,
 }
 
 /// The lists by word for each field, and by the length of the name.
@@ -39,18 +31,18 @@ pub fn invert(items: &DenseMap<ItemKey, Item>) -> ([BTreeMap<Word, Posting>; 2],
     let searchable = items.iter().filter(|(_, item)| item.is_searchable());
     let mut rows: Vec<_> = searchable.map(|(_, item)| (item.created, item)).collect();
     rows.sort_unstable_by_key(|(created, _)| *created);
-    let half = rows.len() / 2;
-    let ((mut older, mut lengths), (newer, more)) =
-        join(|| invert_blocks(&rows[..half], 0), || invert_blocks(&rows[half..], half as u32));
-    lengths.extend(more);
-    older.iter_mut().zip(newer).for_each(|(older, newer)| older.append(newer));
+    let blocks: Vec<_> = rows.chunks(BLOCK_ITEMS).collect();
+    let (older, newer) = blocks.split_at(blocks.len() / 2);
+    let ((mut runs, lengths), (later_runs, later_lengths)) =
+        join(|| invert_blocks(older), || invert_blocks(newer));
+    runs.iter_mut().zip(later_runs).for_each(|(runs, later)| runs.extend(later));
     let created: Vec<_> = rows.into_iter().map(|(created, _)| created).collect();
     let mut by_length = BTreeMap::<_, Posting>::new();
-    for (length, created) in lengths.into_iter().zip(&created) {
+    for (length, created) in lengths.into_iter().chain(later_lengths).zip(&created) {
         by_length.entry(length).or_default().insert(*created);
     }
-    let [names, keywords] = older;
-    (join(|| names.merge(&created), || keywords.merge(&created)).into(), by_length)
+    let [names, keywords] = runs;
+    (join(|| merge(names, &created), || merge(keywords, &created)).into(), by_length)
 }
 
 fn join<A, B: Send>(one: impl FnOnce() -> A, other: impl FnOnce() -> B + Send) -> (A, B) {
@@ -60,30 +52,29 @@ fn join<A, B: Send>(one: impl FnOnce() -> A, other: impl FnOnce() -> B + Send) -
     })
 }
 
-/// The runs of rows whose positions start at `first`, and the length of each name.
-fn invert_blocks(rows: &[Row<'_>], first: u32) -> ([Runs; 2], Vec<usize>) {
-    let (mut runs, mut blocks, mut lengths): ([Runs; 2], [Block; 2], Vec<_>) = Default::default();
-    let mut ahead = rows.iter().skip(PREFETCHED);
-    let mut positions = first..;
-    for rows in rows.chunks(BLOCK_ITEMS) {
-        for ((_, item), row) in rows.iter().zip(&mut positions) {
+/// The runs of each field, and the length of each name.
+fn invert_blocks(blocks: &[&[Row<'_>]]) -> ([Vec<Run>; 2], Vec<usize>) {
+    let (mut runs, mut fields, mut lengths): ([Vec<Run>; 2], [Inverter; 2], Vec<_>) = Default::default();
+    for rows in blocks {
+        let mut ahead = rows.iter().skip(PREFETCHED);
+        for ((_, item), row) in rows.iter().zip(0..) {
             ahead.next().inspect(|(_, later)| prefetch(*later));
-            lengths.push(each_term(item, |field, word| blocks[field as usize].add(word, row)));
+            lengths.push(each_term(item, |field, word| fields[field as usize].add(word, row)));
         }
-        blocks.iter_mut().zip(&mut runs).for_each(|(block, runs)| block.drain_into(runs));
+        runs.iter_mut().zip(&mut fields).for_each(|(runs, field)| runs.push(field.take_run()));
     }
     (runs, lengths)
 }
 
 #[derive(Default)]
-struct Block {
+struct Inverter {
     ids: HashMap<Word, u32, RandomState>,
     /// Word ids and rows.
-    occurrences: Vec<(u32, u32)>,
+    occurrences: Vec<(u32, u16)>,
 }
 
-impl Block {
-    fn add(&mut self, word: &str, row: u32) {
+impl Inverter {
+    fn add(&mut self, word: &str, row: u16) {
         let id = self.ids.get(word).copied().unwrap_or_else(|| {
             let id = self.ids.len() as u32;
             self.ids.insert(word.into(), id);
@@ -93,53 +84,51 @@ impl Block {
     }
 
     /// Groups the rows by a counting sort.
-    fn drain_into(&mut self, runs: &mut Runs) {
-        let mut next = vec![0; self.ids.len()];
+    fn take_run(&mut self) -> Run {
+        let mut sorted: Vec<_> = self.ids.drain().map(|(word, id)| (head(&word), word, id)).collect();
+        sorted.sort_unstable();
+        let (mut next, mut end) = (vec![0; sorted.len()], 0);
         self.occurrences.iter().for_each(|(id, _)| next[*id as usize] += 1);
-        let (first, mut end) = (runs.entries.len(), runs.rows.len() as u32);
-        for (word, id) in self.ids.drain() {
-            let start = end;
-            end += std::mem::replace(&mut next[id as usize], start);
-            let head = u64::from_be_bytes(std::array::from_fn(|at| *word.as_bytes().get(at).unwrap_or(&0)));
-            runs.entries.push(Entry { head, word, rows: start..end });
+        let mut words = Vec::with_capacity(sorted.len());
+        for (_, word, id) in sorted {
+            end += std::mem::replace(&mut next[id as usize], end);
+            words.push((word, end));
         }
-        runs.entries[first..].sort_unstable_by(Entry::order);
-        runs.rows.resize(end as usize, 0);
+        let mut rows = vec![0; end as usize];
         for (id, row) in self.occurrences.drain(..) {
-            runs.rows[next[id as usize] as usize] = row;
+            rows[next[id as usize] as usize] = row;
             next[id as usize] += 1;
         }
+        Run { words, rows }
     }
 }
 
-impl Entry {
-    fn order(&self, other: &Entry) -> std::cmp::Ordering {
-        self.head.cmp(&other.head).then_with(|| self.word.cmp(&other.word))
-    }
+/// A word's first bytes, which decide most comparisons.
+fn head(word: &str) -> u64 {
+    u64::from_be_bytes(std::array::from_fn(|at| word.as_bytes().get(at).copied().unwrap_or(0)))
 }
 
-impl Runs {
-    fn append(&mut self, later: Runs) {
-        let offset = self.rows.len() as u32;
-        let moved =
-            |entry: Entry| Entry { rows: entry.rows.start + offset..entry.rows.end + offset, ..entry };
-        self.entries.extend(later.entries.into_iter().map(moved));
-        self.rows.extend(later.rows);
-    }
-
-    fn merge(mut self, created: &[u64]) -> BTreeMap<Word, Posting> {
-        // Stable, so a word's rows stay in order.
-        self.entries.sort_by(Entry::order);
-        let mut numbers = Vec::new();
-        let list = |entries: &[Entry]| {
-            numbers.clear();
-            for Entry { rows, .. } in entries {
-                let rows = &self.rows[rows.start as usize..rows.end as usize];
-                numbers.extend(rows.iter().map(|row| created[*row as usize]));
-            }
+fn merge(runs: Vec<Run>, created: &[u64]) -> BTreeMap<Word, Posting> {
+    let mut lists = Vec::with_capacity(runs.iter().map(|run| run.words.len()).sum());
+    let (mut words, rows): (Vec<_>, Vec<_>) =
+        runs.into_iter().map(|run| (run.words.into_iter(), run.rows)).unzip();
+    // Equal words leave the heap in the order of their blocks.
+    let mut next = |block: usize, start: u32| {
+        words[block].next().map(|(word, end)| Reverse((head(&word), word, block, start, end)))
+    };
+    let mut heap: BinaryHeap<_> = (0..rows.len()).filter_map(|block| next(block, 0)).collect();
+    let mut numbers = Vec::new();
+    while let Some(Reverse((_, word, block, start, end))) = heap.pop() {
+        let created = &created[block * BLOCK_ITEMS..];
+        numbers
+            .extend(rows[block][start as usize..end as usize].iter().map(|row| created[usize::from(*row)]));
+        heap.extend(next(block, end));
+        if heap.peek().is_none_or(|Reverse((_, following, ..))| *following != word) {
             numbers.dedup();
-            (entries[0].word.clone(), Posting::from_sorted(&numbers))
-        };
-        self.entries.chunk_by(|one, other| one.order(other).is_eq()).map(list).collect()
+            lists.push((word, Posting::from_sorted(&numbers)));
+            numbers.clear();
+        }
     }
+    drop(rows);
+    BTreeMap::from_iter(lists)
 }
