@@ -1,10 +1,12 @@
 //! How a customer group of three nodes scales with its purchases: memory, disk, pages of history, restart,
 //! catch-up and audit.
 //!
-//! `cargo bench -p agora --bench history`. `AGORA_PURCHASES` lists the sizes, and `TMPDIR` selects the disk. Linux only.
+//! `cargo bench -p agora --bench history`. Linux only. `AGORA_PURCHASES` lists the sizes. Loading takes about an
+//! hour, so `AGORA_DATA` may name a directory to keep, from which a later run continues.
 
 mod shop;
 
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
@@ -30,13 +32,13 @@ async fn main() -> Result<()> {
     let sizes = std::env::var("AGORA_PURCHASES").unwrap_or_else(|_| SIZES.into());
     let sizes: Vec<u64> =
         sizes.split(',').map(str::parse).collect::<Result<_, _>>().context("AGORA_PURCHASES")?;
-    let root = tempfile::tempdir()?;
-    let mut options = StartOptions::standard(root.path(), Ports::Free)?;
-    options.program = Some(PROGRAM.into());
-    let ClusterFile { customer, product, buyer, seller, financial, .. } = &mut options.file;
-    customer.truncate(NODES);
-    [product, buyer, seller].into_iter().for_each(|processes| processes.truncate(1));
-    financial.approval_rate = 1.0;
+    let temporary = tempfile::tempdir()?;
+    let data = std::env::var_os("AGORA_DATA").map_or_else(|| temporary.path().into(), PathBuf::from);
+    let mut options = match data.join("cluster.toml") {
+        kept if kept.exists() => StartOptions::from_file(ClusterFile::read(&kept)?),
+        _ => new_cluster(&data)?,
+    };
+    (options.program, options.ready_within) = (Some(PROGRAM.into()), READY_WITHIN);
     let cluster = Cluster::start(options).await?;
     let measured = tokio::select! {
         measured = measure(&cluster, &sizes) => measured,
@@ -44,6 +46,15 @@ async fn main() -> Result<()> {
     };
     cluster.stop().await;
     measured
+}
+
+fn new_cluster(data: &Path) -> Result<StartOptions> {
+    let mut options = StartOptions::standard(data, Ports::Free)?;
+    let ClusterFile { customer, product, buyer, seller, financial, .. } = &mut options.file;
+    customer.truncate(NODES);
+    [product, buyer, seller].into_iter().for_each(|processes| processes.truncate(1));
+    financial.approval_rate = 1.0;
+    Ok(options)
 }
 
 async fn measure(cluster: &Cluster, sizes: &[u64]) -> Result<()> {

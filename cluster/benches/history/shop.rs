@@ -34,13 +34,15 @@ pub struct Shop {
     card: Card,
     /// Of each buyer.
     purchases: u64,
+    /// New for each size, since sessions expire during the measurements.
+    token_salt: [u8; 16],
 }
 
 impl Shop {
-    /// Creates the accounts and items.
+    /// Creates the accounts and items, unless an earlier run has.
     pub async fn open(file: &ClusterFile) -> Result<Shop> {
         let timeouts = PaymentTimeouts { connect: TIMEOUT, request: TIMEOUT };
-        let shop = Shop {
+        let mut shop = Shop {
             customer: connect(&file.customer),
             product: connect(&file.product),
             payments: PaymentClient::new(file.url(file.financial.address), timeouts)?,
@@ -51,7 +53,20 @@ impl Shop {
                 security_code: "123".into(),
             },
             purchases: 0,
+            token_salt: [0; 16],
         };
+        let query = product::Query { body: Some(product::query::Body::GetTotals(product::GetTotals {})) };
+        if let Some(product::response::Body::Totals(totals)) =
+            shop.product.query(&query, Instant::now() + TIMEOUT).await?.body
+            && totals.units_sold > 0
+        {
+            ensure!(
+                totals.units_sold.is_multiple_of(BUYERS),
+                "an earlier run was interrupted while it loaded"
+            );
+            shop.purchases = totals.units_sold / BUYERS;
+            return Ok(shop);
+        }
         concurrently(1..=BUYERS, async |number| shop.create_account(Role::Buyer, number).await).await?;
         concurrently(1..=SELLERS, async |seller| {
             shop.create_account(Role::Seller, seller.into()).await?;
@@ -79,8 +94,11 @@ impl Shop {
     /// Adds purchases of one line each until there are `total`, and returns how many.
     pub async fn buy_up_to(&mut self, total: u64) -> Result<u64> {
         let rounds = self.purchases..total / BUYERS;
-        ensure!(total.is_multiple_of(BUYERS) && !rounds.is_empty(), "sizes must rise in steps of {BUYERS}");
-        self.purchases = rounds.end;
+        ensure!(
+            total.is_multiple_of(BUYERS) && rounds.end >= rounds.start.max(1),
+            "sizes must rise in steps of {BUYERS}"
+        );
+        (self.purchases, self.token_salt) = (rounds.end, rand::random());
         concurrently(1..=BUYERS, async |user_id| {
             let login = OpenSession { role: Role::Buyer.into(), user_id, token_hash: self.token(user_id) };
             self.change(Some(new_key()), Body::OpenSession(login)).await
@@ -92,9 +110,8 @@ impl Shop {
         Ok((rounds.end - rounds.start) * BUYERS)
     }
 
-    /// New for each size, since sessions expire during the measurements.
     fn token(&self, buyer: u64) -> Bytes {
-        key_hash(&[&buyer.to_be_bytes(), &self.purchases.to_be_bytes()]).to_vec().into()
+        key_hash(&[&buyer.to_be_bytes(), &self.token_salt]).to_vec().into()
     }
 
     async fn buy(&self, buyer_id: u64) -> Result<()> {
