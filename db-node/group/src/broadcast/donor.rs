@@ -68,7 +68,6 @@ impl Donor {
         tracing::info!(peer = %to, slot = slot.0, "sending a snapshot");
         let header = FetchChunkReply {
             chunk: None,
-            pipelined: true,
             epoch: Some(wire::epoch_to(epoch)),
             base: records::base(&base).into(),
         };

@@ -78,7 +78,6 @@ impl Fetcher {
                 // The donor has begun a new snapshot.
                 (window, requested) = (new_window(), chunk.number.saturating_add(1));
             }
-            window.set_pipelined(reply.pipelined);
             (slot, number) = (chunk.position, chunk.number.saturating_add(1));
             if let Some(file) = self.sink.write(chunk).await? {
                 return tokio::select! {

@@ -37,7 +37,7 @@ impl Handler for Inbox {
             match call.body.ok_or("a request without a body")? {
                 Body::Retransmission(frame) => self.message(from, frame).await.map(|()| Bytes::new()),
                 Body::FetchChunk(fetch) => {
-                    Ok(self.donor.chunk(member_id(from), fetch).await?.encode_to_vec().into())
+                    Ok(crate::snapshot::encode_reply(&self.donor.chunk(member_id(from), fetch).await?))
                 }
             }
         })

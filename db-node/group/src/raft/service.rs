@@ -46,7 +46,11 @@ impl Handler for Service {
     fn request(&self, from: NodeId, payload: Bytes) -> BoxFuture<'_, Result<Bytes, String>> {
         Box::pin(async move {
             let request = pb::RaftRequest::decode(payload).map_err(|error| error.to_string())?;
-            Ok(pb::RaftReply { body: Some(self.handle(from, request).await?) }.encode_to_vec().into())
+            let reply = pb::RaftReply { body: Some(self.handle(from, request).await?) };
+            Ok(match reply.body {
+                Some(Reply::Snapshot(_)) => crate::snapshot::encode_reply(&reply),
+                _ => reply.encode_to_vec().into(),
+            })
         })
     }
 }
@@ -67,7 +71,7 @@ impl Service {
                 let last = chunk.last.as_ref().and_then(|meta| meta.log_id).map(wire::log_id);
                 self.history.check(vote, last.as_slice(), &self.log).await?;
                 let vote = self.snapshots.receive(vote, chunk).await?.map(wire::vote_to_pb);
-                Ok(Reply::Snapshot(pb::SnapshotReply { vote, pipelined: true }))
+                Ok(Reply::Snapshot(pb::SnapshotReply { vote }))
             }
             Request::Forward(forward) => self.forwarded(forward).await.map(Reply::Forward),
             Request::ReadIndex(request) => {

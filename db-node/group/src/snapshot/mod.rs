@@ -17,4 +17,4 @@ pub(crate) use file::SnapshotFile;
 pub(crate) use progress::Progress;
 pub(crate) use sink::Sink;
 pub(crate) use source::Source;
-pub(crate) use transfer::{RESUME_WITHIN, Window, exchange};
+pub(crate) use transfer::{RESUME_WITHIN, Window, encode_reply, exchange};

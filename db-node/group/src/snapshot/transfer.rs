@@ -3,8 +3,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use agora_proto::snapshot::Capabilities;
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt, Shared};
+use prost::Message;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::peer::{Lane, LinkError, Links, NodeId};
@@ -18,6 +20,17 @@ pub(super) const WINDOW_CHUNKS_MAX: usize = 16;
 const DELAY_TARGET: Duration = Duration::from_millis(100);
 
 type Reply = Shared<BoxFuture<'static, Result<Bytes, LinkError>>>;
+
+/// Encodes a reply in a transfer, and announces that this build takes a window of requests.
+pub(crate) fn encode_reply(reply: &impl Message) -> Bytes {
+    let mut bytes = reply.encode_to_vec();
+    bytes.extend(Capabilities { pipelined: true }.encode_to_vec());
+    bytes.into()
+}
+
+pub(super) fn is_pipelined(reply: &[u8]) -> bool {
+    Capabilities::decode(reply).is_ok_and(|peer| peer.pipelined)
+}
 
 /// Requests in flight to one peer, which gets them in order.
 pub(crate) struct Window {
@@ -38,11 +51,6 @@ impl Window {
         Window { links, peer, outage_max, in_flight, size: 1, is_pipelined: false, fastest }
     }
 
-    /// Lets it grow, if the peer has announced that it handles that.
-    pub(crate) fn set_pipelined(&mut self, is_pipelined: bool) {
-        self.is_pipelined = is_pipelined;
-    }
-
     pub(crate) fn has_room(&self) -> bool {
         self.in_flight.len() < if self.is_pipelined { self.size } else { 1 }
     }
@@ -58,8 +66,12 @@ impl Window {
         self.in_flight.push_back((request, sent.map(|reply| (Instant::now(), reply.boxed().shared()))));
     }
 
-    /// The reply to the oldest request, if there is one.
+    /// The reply to the oldest request, if there is one. It tells whether the window may grow.
     pub(crate) async fn reply(&mut self) -> Option<Result<Bytes, LinkError>> {
+        Some(self.next_reply().await?.inspect(|reply| self.is_pipelined = is_pipelined(reply)))
+    }
+
+    async fn next_reply(&mut self) -> Option<Result<Bytes, LinkError>> {
         let (request, sent) = self.in_flight.pop_front()?;
         if let Some((sent_at, reply)) = sent {
             match timeout(RESUME_WITHIN, reply).await {

@@ -64,7 +64,6 @@ async fn upload(links: Links, target: NodeId, vote: Vote, mut source: Source) ->
         if let Some(theirs) = reply.vote {
             return Ok(Uploaded::Rejected(theirs));
         }
-        window.set_pipelined(reply.pipelined);
     }
 }
 
