@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use agora_clients::{BuyerClient, SellerClient};
 use agora_net::Address;
@@ -157,6 +158,35 @@ async fn one_trace_follows_a_purchase_to_both_databases_and_the_bank() {
     assert_eq!(malformed.send().await.unwrap().status(), 200);
     let metrics = http().get(format!("{url}/metrics")).send().await.unwrap().text().await.unwrap();
     assert!(metrics.contains("agora_purchases_total{state=\"completed\"} 1\n"), "{metrics}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rejected_batch_of_spans_is_dropped_and_a_throttled_one_waits() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    let batches = Arc::new(Mutex::new(Vec::new()));
+    let received = Arc::clone(&batches);
+    let receive = async move |body: bytes::Bytes| {
+        let mut received = received.lock();
+        let status = *[400, 429].get(received.len()).unwrap_or(&200);
+        received.push((Instant::now(), body));
+        (reqwest::StatusCode::from_u16(status).unwrap(), [("retry-after", "2")])
+    };
+    tokio::spawn(axum::serve(listener, axum::Router::new().fallback(receive)).into_future());
+    let home = tempfile::tempdir().unwrap();
+    let file = small_cluster(&home.path().join("data"));
+    write(&file, home.path());
+    let variables = [("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.as_str()), ("OTEL_BSP_SCHEDULE_DELAY", "50")];
+    let _frontend = Background(
+        command_in(home.path(), "serve buyer-1 --config small.toml").envs(variables).spawn().unwrap(),
+    );
+    until("three exports", || {
+        tokio::spawn(http().get(format!("http://{}/v1/cart", file.buyer[0].address)).send());
+        batches.lock().len() >= 3
+    });
+    let [rejected, throttled, retried] = [0, 1, 2].map(|at| batches.lock()[at].clone());
+    assert!(rejected.1 != throttled.1 && throttled.1 == retried.1);
+    assert!(retried.0 - throttled.0 >= Duration::from_secs(2));
 }
 
 #[tokio::test]

@@ -95,10 +95,13 @@ struct Collector {
 impl HttpClient for Collector {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         let (http, request) = (self.http.clone(), reqwest::Request::try_from(request)?);
-        let sent = self.runtime.spawn(async move { http.execute(request).await?.error_for_status() }).await?;
-        if let (false, Err(error)) = (self.is_failing.swap(sent.is_err(), Ordering::Relaxed), &sent) {
+        let sent = self.runtime.spawn(async move { http.execute(request).await }).await?;
+        let refusal = sent.as_ref().ok().and_then(|response| response.error_for_status_ref().err());
+        let error = sent.as_ref().err().or(refusal.as_ref());
+        if let (false, Some(error)) = (self.is_failing.swap(error.is_some(), Ordering::Relaxed), error) {
             tracing::warn!(?error, "can't export traces");
         }
-        Ok(Response::builder().status(sent?.status()).body(Bytes::new())?)
+        // The exporter retries every `Err`, and decides on a response by its status and `Retry-After`.
+        Ok(Response::from(sent?).map(|_| Bytes::new()))
     }
 }
