@@ -115,10 +115,9 @@ pub fn new_node(
         from.with_product_node(Endpoint { name: name.clone(), address: address.intern()? });
     file.seats.next = file.seats.next.max(free);
     file.listen.extend(addresses::wildcard(address).map(|listen| (name.clone(), Address(listen))));
-    // Any other metrics address belongs to one machine.
-    if let Some(last) = file.metrics.values().map(|metrics| metrics.host_port()).max_by_key(HostPort::port)
-        && let Some(last) = last.socket_addr()
-        && (last.ip().is_loopback() || last.ip().is_unspecified())
+    if let Some((last, _)) = file.metrics.iter().max_by_key(|(_, metrics)| metrics.host_port().port())
+        && let Some(last) =
+            file.metrics_if_at(last, address).and_then(|metrics| metrics.host_port().socket_addr())
         && let Some(port) = last.port().checked_add(1)
     {
         file.metrics.insert(name.clone(), Address(SocketAddr::new(last.ip(), port)));

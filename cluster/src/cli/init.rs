@@ -43,8 +43,7 @@ pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
     if let Some(directory) = &args.tls {
         file.tls = Some(issue_all(&file, directory)?);
         file.accounts.min_password_length = 8;
-        let ports = (args.base_port + METRICS_OFFSET..).map(|port| Address(([127, 0, 0, 1], port).into()));
-        file.metrics = file.processes().map(|(_, name, _)| name.to_owned()).zip(ports).collect();
+        assign_metrics(&mut file, args.base_port + METRICS_OFFSET);
     }
     file.listen = file
         .host_ports()
@@ -55,6 +54,18 @@ pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
     out::line("# addresses belong to that machine.");
     out::line(&file.to_toml()?);
     Ok(ExitCode::SUCCESS)
+}
+
+/// Metrics bind the same interface as their process, so that a scraper on another machine reaches them.
+fn assign_metrics(file: &mut ClusterFile, first_port: u16) {
+    let entries = file.host_ports().zip(first_port..).map(|((_, name, at), port)| {
+        let at = at.with_port(port);
+        (
+            name.to_owned(),
+            Address(wildcard(&at).or(at.socket_addr()).unwrap_or(([127, 0, 0, 1], port).into())),
+        )
+    });
+    file.metrics = entries.collect();
 }
 
 fn assign_round_robin(file: &mut ClusterFile, hosts: &[HostPort]) -> Result<(), AddressError> {
@@ -71,6 +82,27 @@ fn assign_round_robin(file: &mut ClusterFile, hosts: &[HostPort]) -> Result<(), 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn metrics_bind_loopback_only_if_their_process_does() {
+        for (name, bound) in [("db1", "0.0.0.0"), ("192.0.2.1", "192.0.2.1"), ("localhost", "127.0.0.1")] {
+            let mut file = standard(STANDARD_BASE, "data".into()).unwrap();
+            assign_round_robin(&mut file, &[host(name).unwrap()]).unwrap();
+            assign_metrics(&mut file, 7301);
+            assert_eq!(file.metrics.values().filter(|at| at.host_port().host() == bound).count(), 19);
+        }
+    }
+
+    #[test]
+    fn added_and_moved_nodes_have_metrics_on_their_own_address() {
+        let mut file = standard(STANDARD_BASE, "data".into()).unwrap();
+        assign_round_robin(&mut file, &[host("192.0.2.1").unwrap()]).unwrap();
+        assign_metrics(&mut file, 7301);
+        let file = agora_admin::new_node(&file, &[], None, &"192.0.2.2:7206".parse().unwrap()).unwrap().file;
+        let file = file.with_moved_node("customer-1", ([192, 0, 2, 3], 7101).into(), 1);
+        let bound = ["product-6", "customer-1"].map(|name| file.metrics[name].to_string());
+        assert_eq!(bound, ["192.0.2.2:7320", "192.0.2.3:7301"]);
+    }
 
     #[test]
     fn no_machine_has_a_majority_of_a_database_when_there_are_three() {

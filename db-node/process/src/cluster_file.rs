@@ -480,9 +480,9 @@ impl ClusterFile {
     /// A copy in which a customer node has this address and move count.
     pub fn with_moved_node(&self, name: &str, address: SocketAddr, moves: u32) -> Self {
         let mut file = self.clone();
+        file.move_listeners(name, &address.into());
         file.customer.iter_mut().filter(|node| node.name == name).for_each(|node| node.address = address);
         file.moves.insert(name.to_owned(), moves);
-        file.move_listeners(name, address.port());
         file
     }
 

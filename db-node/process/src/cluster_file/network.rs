@@ -188,11 +188,27 @@ impl ClusterFile {
         self.tcp.retain(|name, _| names.contains(name));
     }
 
-    /// For a node that moves, keeps only the entries that are valid on any machine.
-    pub(super) fn move_listeners(&mut self, name: &str, port: u16) {
+    /// What the metrics of this process would bind if it ran at `address`. `None` if it has no entry, or one that
+    /// fits only its present machine.
+    pub fn metrics_if_at(&self, name: &str, address: &HostPort) -> Option<Address> {
+        let entry = *self.metrics.get(name)?;
+        let bound = entry.host_port();
+        if bound.is_unspecified() || bound.is_loopback() {
+            return Some(entry);
+        }
+        let is_own_host = self.host_ports().any(|(_, other, at)| other == name && at.host() == bound.host());
+        let moved = address.with_port(bound.port()).socket_addr().unwrap_or(([0; 4], bound.port()).into());
+        is_own_host.then_some(Address(moved))
+    }
+
+    /// For a node that is about to move, keeps only the entries that are valid on its new machine.
+    pub(super) fn move_listeners(&mut self, name: &str, to: &HostPort) {
         self.listen.retain(|other, at| other != name || at.host_port().is_unspecified());
-        self.listen.entry(name.to_owned()).and_modify(|at| at.0.set_port(port));
-        self.metrics.retain(|other, at| other != name || at.host_port().is_unspecified() || at.is_loopback());
+        self.listen.entry(name.to_owned()).and_modify(|at| at.0.set_port(to.port()));
+        match self.metrics_if_at(name, to) {
+            Some(metrics) => self.metrics.insert(name.to_owned(), metrics),
+            None => self.metrics.remove(name),
+        };
     }
 
     pub(super) fn validate_network(&self) -> Result<(), String> {
