@@ -1,4 +1,4 @@
-//! Sets a node's data aside, and marks a data directory as being restored.
+//! Sets a node's data aside.
 
 use std::fs::{DirBuilder, DirEntry};
 use std::io::ErrorKind;
@@ -6,10 +6,6 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use crate::error::ClusterError;
-
-/// The subdirectory in which a restore is built, since no rename can replace a target that is a mount point.
-/// It is removed last, so it also marks a restore that was killed.
-pub const RESTORE_STAGING: &str = ".restoring";
 
 /// Renames a directory to `NAME.WHY-N`, with the lowest free N. For a symlink, it renames and recreates the
 /// target, so that the node stays on its disk.

@@ -32,7 +32,7 @@ pub use alias::Alias;
 pub use checkup::{Checkup, group_remarks};
 pub use cluster_file::{NewNode, new_node, with_recorded_changes, without_node, write_file};
 pub use command::{INTERRUPTED, interrupted, listen, time};
-pub use data_directory::{RESTORE_STAGING, set_aside};
+pub use data_directory::set_aside;
 pub use discovery::discover;
 pub use endpoints::Endpoints;
 pub use error::{ClusterError, Taken};

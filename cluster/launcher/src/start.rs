@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_admin::{ClusterError, Prober, RESTORE_STAGING, addresses, with_recorded_changes, write_file};
+use agora_admin::{ClusterError, Prober, addresses, with_recorded_changes, write_file};
 use agora_process::{ClusterFile, ORPHANS_END_WITHIN, Role};
 use futures::future::try_join_all;
 use parking_lot::{Mutex, RwLock};
@@ -64,11 +64,7 @@ impl Cluster {
         }
         let prober = Prober::of(&file)?;
         let data = file.data.clone();
-        if data.join(RESTORE_STAGING).exists() {
-            let why =
-                "a restore into it has not finished; if it was killed, empty the directory and restore again";
-            return Err(ClusterError::io("use", &data)(std::io::Error::other(why)));
-        }
+        agora_process::refuse_unfinished_restore(&data).map_err(ClusterError::io("use", &data))?;
         addresses::wait_for_names(&file).await;
         let here =
             || file.host_ports().filter(|(_, name, address)| addresses::belongs_here(&file, name, address));

@@ -6,7 +6,7 @@ use agora_clients::{BuyerClient, SellerClient};
 use sha2::{Digest, Sha256};
 
 use super::*;
-use crate::common::refused;
+use crate::common::{refused, run_in};
 use crate::market::{card, lamp, log_in, sign_up};
 
 const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/format-1.bak");
@@ -99,4 +99,9 @@ fn the_remains_of_a_killed_restore_are_not_started() {
     assert!(
         refused(&["up", "--config", arg(&config)], root.path()).contains("restore into it has not finished")
     );
+    for name in ["customer-1", "product-1", "financial"] {
+        let (code, why) = run_in(root.path(), &format!("serve {name} --config small.toml"));
+        assert!(code == 1 && why.contains("restore into it has not finished"), "{why}");
+        assert!(!root.path().join(name).exists());
+    }
 }

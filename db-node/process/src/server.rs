@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use agora_net::{Acceptor, Credentials, HostPort};
 use agora_telemetry::Exporter;
+use anyhow::Context;
 use tokio::net::TcpListener;
 
-use crate::{ClusterFile, Role};
+use crate::{ClusterFile, Role, refuse_unfinished_restore};
 
 const DISK_SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -30,9 +31,11 @@ impl Server {
     /// Waits for as long as the process's host name does not resolve to this machine.
     ///
     /// # Errors
-    /// There is no such process, its certificate is unusable, or a port is taken.
+    /// There is no such process, its data is half restored, its certificate is unusable, or a port is taken.
     pub async fn bind(file: &ClusterFile, role: Role, name: &str) -> anyhow::Result<Server> {
         let address = HostPort::from(file.find(role, name)?.1);
+        refuse_unfinished_restore(&file.data)
+            .with_context(|| format!("can't use {}", file.data.display()))?;
         let database = role.to_string();
         let is_node = matches!(role, Role::Customer | Role::Product);
         agora_telemetry::install(is_node.then_some(("database", database.as_str())).as_slice())?;

@@ -5,10 +5,10 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use agora_admin::{RESTORE_STAGING, write_file};
+use agora_admin::write_file;
 use agora_db_node::restore::{restore_customer, restore_product};
 use agora_frontends::ledger_dump;
-use agora_process::ClusterFile;
+use agora_process::{ClusterFile, RESTORE_STAGING};
 use anyhow::{Context, ensure};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
