@@ -28,7 +28,7 @@ pub async fn audit(args: AuditArgs) -> anyhow::Result<ExitCode> {
     Ok(if audit.balanced { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn print(audit: &Audit) {
+pub(super) fn print(audit: &Audit) {
     let Audit { accounts, items, purchases, in_flight, charges, units_sold, mismatches, .. } = audit;
     out::line(&format!(
         "accounts: {accounts}, items: {items}, purchases: {purchases} (and {in_flight} in flight), \

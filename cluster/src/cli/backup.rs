@@ -1,10 +1,14 @@
-//! `backup`: writes a consistent cut of a running cluster to a file.
+//! `backup`: writes a consistent cut of a running cluster to a file or to standard output.
 
+use std::fs::File;
+use std::io::IsTerminal;
+use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use agora_admin::{INTERRUPTED, listen, out};
+use anyhow::ensure;
 use clap::Args;
 use indicatif::ProgressBar;
 use parking_lot::Mutex;
@@ -16,13 +20,14 @@ const LOG_EVERY: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 pub struct BackupArgs {
-    /// The backup file to create. It must not exist.
+    /// The backup file to create. It must not exist. `-` is standard output.
     file: PathBuf,
     #[command(flatten)]
     source: SourceArgs,
 }
 
 pub async fn backup(args: BackupArgs) -> anyhow::Result<ExitCode> {
+    let stream = (args.file.as_os_str() == "-").then(standard_output).transpose()?;
     let (shutdown, cluster, started) = (listen()?, args.source.cluster_file().await?, Instant::now());
     out::note("taking a consistent snapshot");
     let (spinner, logged) = (ProgressBar::new_spinner(), Mutex::new(None));
@@ -35,14 +40,35 @@ pub async fn backup(args: BackupArgs) -> anyhow::Result<ExitCode> {
         spinner.set_message(message);
         spinner.tick();
     };
-    let backup = agora_backup::backup(&cluster, &args.file, args.source.timeout, &progress);
+    let backup = async {
+        match &stream {
+            Some(stream) => {
+                agora_backup::backup_to_stream(&cluster, stream, args.source.timeout, &progress).await
+            }
+            None => agora_backup::backup(&cluster, &args.file, args.source.timeout, &progress).await,
+        }
+    };
     let outcome = shutdown.stop.run_until_cancelled(backup).await;
     spinner.finish_and_clear();
     let Some(bytes) = outcome.transpose()? else {
-        out::note("interrupted; no backup was written");
+        out::note(if stream.is_some() {
+            "interrupted; the output is incomplete"
+        } else {
+            "interrupted; no backup was written"
+        });
         return Ok(ExitCode::from(INTERRUPTED));
     };
-    let seconds = started.elapsed().as_secs_f64();
-    out::line(&format!("Backed up to {}: {} in {seconds:.1} s.", args.file.display(), out::bytes(bytes)));
+    let summary = format!("{} in {:.1} s.", out::bytes(bytes), started.elapsed().as_secs_f64());
+    match stream {
+        Some(_) => out::note(&format!("Backed up to standard output: {summary}")),
+        None => out::line(&format!("Backed up to {}: {summary}", args.file.display())),
+    }
     Ok(ExitCode::SUCCESS)
+}
+
+/// As a file, since `Stdout` is line-buffered and has no fsync.
+fn standard_output() -> anyhow::Result<File> {
+    let output = std::io::stdout();
+    ensure!(!output.is_terminal(), "standard output is a terminal: redirect it, or give a file name");
+    Ok(output.as_fd().try_clone_to_owned()?.into())
 }

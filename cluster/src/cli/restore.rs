@@ -1,38 +1,44 @@
-//! `restore`: creates a data directory from a backup.
+//! `restore`: creates a data directory from a backup, or only checks the backup.
 
-use std::path::PathBuf;
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use agora_admin::addresses::is_local;
 use agora_admin::{INTERRUPTED, listen, out};
-use agora_backup::Archive;
+use agora_backup::{Archive, Books};
 use agora_process::ClusterFile;
+use anyhow::{Context, ensure};
 use clap::Args;
+use indicatif::ProgressBar;
 
-use crate::cli::progress;
 use crate::cli::recover::quoted;
+use crate::cli::source::with_archive;
+use crate::cli::{audit, progress};
 
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// The backup file. It is only read.
+    /// The backup file. It is only read. `-` is standard input.
     file: PathBuf,
     /// The data directory to create. If it exists, it must be empty.
-    #[arg(long, value_name = "DIR")]
-    data: PathBuf,
+    #[arg(long, value_name = "DIR", required_unless_present = "check")]
+    data: Option<PathBuf>,
     /// A cluster file with other addresses or group sizes [default: the one in the backup]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// Restore nothing: verify the checksum, load every store and audit them. Exit 1 if any of that fails.
+    #[arg(long)]
+    check: bool,
 }
 
 pub async fn restore(args: RestoreArgs) -> anyhow::Result<ExitCode> {
-    let path = args.file.clone();
-    let opened = tokio::task::spawn_blocking(move || Archive::open(&path));
-    let mut archive = progress::show(|| "verifying the backup".into(), opened).await??;
-    let mut target = match &args.config {
-        Some(path) => ClusterFile::read(path)?,
-        None => archive.config()?,
-    };
-    target.data = args.data;
+    let config = args.config.as_deref().map(ClusterFile::read).transpose()?;
+    let Some(data) = args.data.filter(|_| !args.check) else { return check(&args.file).await };
+    agora_backup::check_target(&data).with_context(|| format!("can't restore into {}", data.display()))?;
+    // The system's temporary directory may be in RAM.
+    let spool = data.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
+    let mut archive = open(&args.file, spool).await?;
+    let target = ClusterFile { data, ..config.map_or_else(|| archive.config(), Ok)? };
     let shutdown = listen()?;
     let loaded = progress::of_archive("restoring", &archive);
     let message = || format!("{}, {}", loaded(), progress::written(&target.data));
@@ -44,7 +50,7 @@ pub async fn restore(args: RestoreArgs) -> anyhow::Result<ExitCode> {
     restored?;
     out::line(&format!(
         "Restored {}. Start it with `agora up --data {}`.",
-        args.file.display(),
+        if is_standard_input(&args.file) { "the backup".into() } else { args.file.to_string_lossy() },
         quoted(&target.data)
     ));
     for (_, name, address) in target.host_ports() {
@@ -57,4 +63,34 @@ pub async fn restore(args: RestoreArgs) -> anyhow::Result<ExitCode> {
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn check(file: &Path) -> anyhow::Result<ExitCode> {
+    let mut archive = open(file, &std::env::temp_dir()).await?;
+    let cluster = archive.config()?.cluster;
+    let audit = with_archive(archive, Some("checking"), |archive| Ok(Books::read(archive)?.audit())).await?;
+    out::line(&format!("The backup of cluster {cluster:?} is intact."));
+    audit::print(&audit);
+    Ok(if audit.balanced { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn is_standard_input(file: &Path) -> bool {
+    file.as_os_str() == "-"
+}
+
+async fn open(file: &Path, spool: &Path) -> anyhow::Result<Archive> {
+    let (file, spool) = (file.to_owned(), spool.to_owned());
+    if !is_standard_input(&file) {
+        let opened = tokio::task::spawn_blocking(move || Archive::open(&file));
+        return progress::show(|| "verifying the backup".into(), opened).await?;
+    }
+    ensure!(
+        !std::io::stdin().is_terminal(),
+        "standard input is a terminal: redirect it, or give a file name"
+    );
+    let counter = ProgressBar::hidden();
+    let input = counter.wrap_read(std::io::stdin());
+    let read = tokio::task::spawn_blocking(move || Archive::from_stream(input, &spool));
+    let message = || format!("reading the backup: {} so far", out::bytes(counter.position()));
+    progress::show(message, read).await?.context("can't use standard input")
 }

@@ -21,7 +21,7 @@ pub struct SourceArgs {
     /// The cluster file; works from any machine that can reach the cluster [default: the one in the data directory]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// How long to keep retrying while a store is unavailable. The transfer itself has no time limit.
+    /// How long to keep retrying while a store is unavailable. It does not limit a transfer.
     #[arg(long, value_name = "TIME", value_parser = time, default_value = "20s")]
     pub timeout: Duration,
 }
@@ -40,7 +40,7 @@ impl SourceArgs {
         Ok(if file.data.join("cluster.toml").exists() { with_recorded_changes(file)? } else { file })
     }
 
-    /// Takes a snapshot and runs `work` on it. A signal deletes the temporary files and exits.
+    /// Takes a snapshot and runs `work` on it.
     pub async fn with_snapshot<T: Send + 'static>(
         &self,
         doing: Option<&'static str>,
@@ -48,18 +48,27 @@ impl SourceArgs {
     ) -> anyhow::Result<T> {
         let cluster = self.cluster_file().await?;
         let snapshot = agora_backup::snapshot(&cluster, self.timeout);
-        let mut archive = progress::show(|| "copying a consistent snapshot".into(), snapshot).await?;
-        let (shutdown, scratch) = (listen()?, tempfile::Builder::new().prefix("agora-books-").tempdir());
-        let scratch = scratch.context("can't create a temporary directory")?;
-        archive.set_scratch(scratch.path());
-        let message = doing.map(|doing| progress::of_archive(doing, &archive));
-        let work = shutdown.stop.run_until_cancelled(tokio::task::spawn_blocking(move || work(&mut archive)));
-        let done = match message {
-            Some(message) => progress::show(message, work).await,
-            None => work.await,
-        };
-        drop(scratch);
-        // The blocking task can't be cancelled.
-        done.unwrap_or_else(|| std::process::exit(INTERRUPTED.into()))?
+        let archive = progress::show(|| "copying a consistent snapshot".into(), snapshot).await?;
+        with_archive(archive, doing, work).await
     }
+}
+
+/// Runs `work` on a blocking thread. A signal deletes the temporary files and exits.
+pub async fn with_archive<T: Send + 'static>(
+    mut archive: Archive,
+    doing: Option<&'static str>,
+    work: impl FnOnce(&mut Archive) -> anyhow::Result<T> + Send + 'static,
+) -> anyhow::Result<T> {
+    let (shutdown, scratch) = (listen()?, tempfile::Builder::new().prefix("agora-books-").tempdir());
+    let scratch = scratch.context("can't create a temporary directory")?;
+    archive.set_scratch(scratch.path());
+    let message = doing.map(|doing| progress::of_archive(doing, &archive));
+    let work = shutdown.stop.run_until_cancelled(tokio::task::spawn_blocking(move || work(&mut archive)));
+    let done = match message {
+        Some(message) => progress::show(message, work).await,
+        None => work.await,
+    };
+    drop(scratch);
+    // The blocking task can't be cancelled.
+    done.unwrap_or_else(|| std::process::exit(INTERRUPTED.into()))?
 }

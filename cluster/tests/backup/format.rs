@@ -74,6 +74,7 @@ fn a_corrupt_file_is_refused_and_nothing_is_left() {
         (resealed, "can't load the product database"),
     ] {
         fs::write(&bad, bytes).unwrap();
+        assert!(refused(&["restore", arg(&bad), "--check"], &empty).contains(expected));
         for target in [&root.path().join("new/nested"), &empty] {
             let why = refused(&["restore", arg(&bad)], target);
             assert!(why.contains(expected), "{why}");

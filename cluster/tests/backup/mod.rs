@@ -3,6 +3,7 @@
 mod format;
 mod hot;
 mod recover;
+mod streams;
 mod waiting;
 
 use std::collections::BTreeMap;

@@ -78,9 +78,11 @@ impl<W: Write> Writer<W> {
         self.put(bytes)
     }
 
-    pub(crate) fn finish(mut self) -> io::Result<()> {
+    /// Returns the archive's size.
+    pub(crate) fn finish(mut self) -> io::Result<u64> {
         self.put(self.lengths.map(u64::to_be_bytes).as_flattened())?;
-        self.out.write_all(&self.checksum.finalize())
+        self.out.write_all(&self.checksum.finalize())?;
+        Ok(HEADER_BYTES + self.lengths.iter().sum::<u64>() + TRAILER_BYTES)
     }
 
     fn put(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -104,6 +106,19 @@ fn read_batch(section: &mut impl BufRead) -> anyhow::Result<Option<Records>> {
     let mut body = vec![0; length];
     section.read_exact(&mut body).context("a batch is truncated")?;
     Ok(Some(Records::decode(Bytes::from(body))?))
+}
+
+fn check_header(input: &mut impl Read) -> anyhow::Result<()> {
+    ensure!(
+        read_array(input)? == *MAGIC,
+        "it is not an Agora backup, or is encrypted, compressed or corrupt"
+    );
+    let format = u32::from_be_bytes(read_array(input)?);
+    ensure!(
+        format == FORMAT,
+        "it has backup format {format}, not {FORMAT}: it is corrupt or needs a newer Agora"
+    );
+    Ok(())
 }
 
 fn read_array<const N: usize>(from: &mut impl Read) -> io::Result<[u8; N]> {
@@ -142,10 +157,26 @@ impl Archive {
     /// It is unreadable, corrupt, of an unknown format, or not a backup.
     pub fn open(path: &Path) -> anyhow::Result<Archive> {
         let open = || {
-            ensure!(path.metadata()?.is_file(), "it is not a regular file");
+            ensure!(path.metadata()?.is_file(), "it is not a regular file; to read a pipe, give `-`");
             Archive::verify(File::open(path)?)
         };
         open().with_context(|| format!("can't use {}", path.display()))
+    }
+
+    /// Reads a backup from a stream and verifies it. The section lengths come last, so it is spooled to an unnamed
+    /// file in `directory`.
+    ///
+    /// # Errors
+    /// As [`Archive::open`], or that file can't be written.
+    pub fn from_stream(mut input: impl Read, directory: &Path) -> anyhow::Result<Archive> {
+        let mut header = Vec::new();
+        if input.by_ref().take(HEADER_BYTES).read_to_end(&mut header)? as u64 == HEADER_BYTES {
+            check_header(&mut &header[..])?;
+        }
+        let failed = || format!("can't copy it to a temporary file in {}", directory.display());
+        let mut file = tempfile::tempfile_in(directory).with_context(failed)?;
+        io::copy(&mut header.as_slice().chain(input), &mut file).with_context(failed)?;
+        Archive::verify(file)
     }
 
     pub(crate) fn verify(mut file: File) -> anyhow::Result<Archive> {
@@ -154,12 +185,7 @@ impl Archive {
         let payload =
             payload.with_context(|| format!("it is truncated or not an Agora backup: {size} bytes"))?;
         file.rewind()?;
-        ensure!(read_array(&mut file)? == *MAGIC, "it is not an Agora backup, or its header is corrupt");
-        let format = u32::from_be_bytes(read_array(&mut file)?);
-        ensure!(
-            format == FORMAT,
-            "it has backup format {format}, not {FORMAT}: it is corrupt or needs a newer Agora"
-        );
+        check_header(&mut file)?;
 
         file.rewind()?;
         let mut checksum = Sha256::new();
@@ -246,14 +272,12 @@ mod tests {
         let mut bytes = Vec::new();
         let mut writer = Writer::new(&mut bytes).unwrap();
         ALL.into_iter().zip(sections).for_each(|(section, content)| writer.append(section, content).unwrap());
-        writer.finish().unwrap();
+        assert_eq!(writer.finish().unwrap(), bytes.len() as u64);
         bytes
     }
 
     fn verify(bytes: &[u8]) -> anyhow::Result<Archive> {
-        let mut file = tempfile::tempfile().unwrap();
-        file.write_all(bytes).unwrap();
-        Archive::verify(file)
+        Archive::from_stream(bytes, &std::env::temp_dir())
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Creates a backup file, or a temporary snapshot.
+//! Creates a backup, or a temporary snapshot.
 
 use std::fs::File;
 use std::path::Path;
@@ -8,7 +8,8 @@ use agora_process::ClusterFile;
 use anyhow::{Context, ensure};
 
 use crate::archive::Archive;
-use crate::transfer::{Durability, Progress, transfer};
+use crate::partial;
+use crate::transfer::{Destination, Progress, transfer};
 
 /// Backs a running cluster up into a new file of mode 0600, and returns its size. The file appears complete or not at all.
 ///
@@ -24,12 +25,25 @@ pub async fn backup(
     let failed = || format!("can't write {}", path.display());
     let absolute = std::path::absolute(path).with_context(failed)?;
     let directory = absolute.parent().with_context(failed)?;
-    let partial = tempfile::Builder::new().prefix(".agora-backup-").tempfile_in(directory);
-    let partial = partial.with_context(failed)?;
-    let bytes = transfer(cluster, partial.as_file(), Durability::Synced, timeout, progress).await?;
+    let partial = partial::create(directory).with_context(failed)?;
+    let bytes = transfer(cluster, partial.as_file(), Destination::File, timeout, progress).await?;
     partial.persist_noclobber(path).map_err(|failure| failure.error).with_context(failed)?;
     sync_directory(directory)?;
     Ok(bytes)
+}
+
+/// Backs a running cluster up into an open file or pipe, and returns the size. It needs no temporary file.
+///
+/// # Errors
+/// Writing fails, a store stays unavailable for `timeout`, or a node fails during its transfer. What was written
+/// then has no valid checksum.
+pub async fn backup_to_stream(
+    cluster: &ClusterFile,
+    stream: &File,
+    timeout: Duration,
+    progress: Progress<'_>,
+) -> anyhow::Result<u64> {
+    transfer(cluster, stream, Destination::Stream, timeout, progress).await
 }
 
 /// A consistent cut of a running cluster, in an unnamed temporary file.
@@ -39,7 +53,7 @@ pub async fn backup(
 pub async fn snapshot(cluster: &ClusterFile, timeout: Duration) -> anyhow::Result<Archive> {
     let failed = || format!("can't create a temporary file in {}", std::env::temp_dir().display());
     let file = tempfile::tempfile().with_context(failed)?;
-    transfer(cluster, &file, Durability::Temporary, timeout, &|_, _| {}).await?;
+    transfer(cluster, &file, Destination::Temporary, timeout, &|_, _| {}).await?;
     tokio::task::spawn_blocking(|| Archive::verify(file)).await?
 }
 

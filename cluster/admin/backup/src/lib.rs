@@ -2,7 +2,7 @@
 //!
 //! - `nodes`: finds the database nodes that can serve a cut;
 //! - `cut`: pins the three stores at one consistent point;
-//! - `transfer`, `create`: stream a cut into an archive;
+//! - `transfer`, `create`, `partial`: stream a cut into an archive;
 //! - `archive`: the file format;
 //! - `restore`: turns an archive into a data directory;
 //! - `books`, `audit`, `export`: read, check and print an archive's contents.
@@ -16,13 +16,14 @@ mod create;
 mod cut;
 mod export;
 mod nodes;
+mod partial;
 mod restore;
 mod transfer;
 
 pub use archive::{Archive, Section};
 pub use audit::{Audit, Mismatch, MismatchKind};
 pub use books::Books;
-pub use create::{backup, snapshot};
+pub use create::{backup, backup_to_stream, snapshot};
 pub use export::{Format, Table, export};
-pub use restore::restore;
+pub use restore::{check_target, restore};
 pub use transfer::Progress;

@@ -49,6 +49,25 @@ pub async fn restore(
     restoring.await?
 }
 
+/// Checks that a directory can be restored into, before a backup is fetched.
+///
+/// # Errors
+/// It exists and is not empty.
+pub fn check_target(target: &Path) -> anyhow::Result<()> {
+    if !target.exists() {
+        return Ok(());
+    }
+    for entry in fs::read_dir(target)? {
+        let name = entry?.file_name();
+        ensure!(
+            name == "lost+found",
+            "it is not empty (it holds {}): use a new or empty directory",
+            name.display()
+        );
+    }
+    Ok(())
+}
+
 /// Removes all that a restore has created, unless it is published.
 struct Staging {
     target: PathBuf,
@@ -63,14 +82,7 @@ impl Staging {
         let parents = parents.map(Path::to_owned).collect();
         let mut staging = Staging { target: target.to_owned(), parents, entries: Vec::new() };
         DirBuilder::new().recursive(true).mode(0o700).create(target)?;
-        for entry in fs::read_dir(target)? {
-            let name = entry?.file_name();
-            ensure!(
-                name == "lost+found",
-                "it is not empty (it holds {}): use a new or empty directory",
-                name.display()
-            );
-        }
+        check_target(target)?;
         // Fails if another restore got here first.
         DirBuilder::new().mode(0o700).create(target.join(RESTORE_STAGING))?;
         staging.entries.push(target.join(RESTORE_STAGING));

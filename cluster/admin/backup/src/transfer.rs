@@ -26,16 +26,19 @@ const SYNC_EVERY_BYTES: usize = 4 << 20;
 pub type Progress<'a> = &'a (dyn Fn(Section, u64) + Sync);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Durability {
-    Synced,
+pub(crate) enum Destination {
+    File,
+    /// Needs no fsync.
     Temporary,
+    /// Can't be rewound, and so gets one transfer.
+    Stream,
 }
 
 /// Returns the size of the archive.
 pub(crate) async fn transfer(
     cluster: &ClusterFile,
     file: &File,
-    durability: Durability,
+    destination: Destination,
     timeout: Duration,
     progress: Progress<'_>,
 ) -> anyhow::Result<u64> {
@@ -48,11 +51,13 @@ pub(crate) async fn transfer(
     loop {
         let cut = take_cut(cluster, timeout).await?;
         let ((chunks, queued), file) = (mpsc::channel(CHUNKS_QUEUED), file.try_clone()?);
-        let writer = tokio::task::spawn_blocking(move || write(&file, queued, durability));
+        let writer = tokio::task::spawn_blocking(move || write(&file, queued, destination));
         let downloaded = download(config.clone(), cut, Sink { chunks, bytes: 0, progress }).await;
-        let size = writer.await?.context("can't write the snapshot to disk")?;
+        let size = writer.await?.context("can't write the snapshot")?;
         match downloaded {
-            Err(error) if transfers < TRANSFERS_MAX => tracing::warn!("starting over: {error:#}"),
+            Err(error) if transfers < TRANSFERS_MAX && destination != Destination::Stream => {
+                tracing::warn!("starting over: {error:#}");
+            }
             outcome => return outcome.map(|()| size),
         }
         transfers += 1;
@@ -116,17 +121,19 @@ async fn receive<T, E: Into<anyhow::Error>>(
 fn write(
     mut file: &File,
     mut chunks: mpsc::Receiver<Option<(Section, Bytes)>>,
-    durability: Durability,
+    destination: Destination,
 ) -> io::Result<u64> {
-    file.set_len(0)?;
-    file.rewind()?;
-    let sync = || if durability == Durability::Synced { file.sync_data() } else { Ok(()) };
+    if destination != Destination::Stream {
+        file.set_len(0)?;
+        file.rewind()?;
+    }
+    let is_durable = destination != Destination::Temporary && file.metadata()?.is_file();
+    let sync = || if is_durable { file.sync_data() } else { Ok(()) };
     let (mut writer, mut unsynced) = (Writer::new(file)?, 0);
     while let Some(next) = chunks.blocking_recv() {
         let Some((section, chunk)) = next else {
-            writer.finish()?;
-            sync()?;
-            break;
+            let size = writer.finish()?;
+            return sync().map(|()| size);
         };
         writer.append(section, &chunk)?;
         unsynced += chunk.len();
@@ -135,5 +142,5 @@ fn write(
             unsynced = 0;
         }
     }
-    file.stream_position()
+    Ok(0)
 }
