@@ -5,6 +5,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = [
         "common",
         "customer",
+        "customer_extension",
         "product",
         "database",
         "broadcast",
@@ -23,6 +24,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(out.join("descriptors.bin"), protox::prost::Message::encode_to_vec(&served))?;
     tonic_prost_build::configure()
         .bytes(".")
+        .type_attribute(".agora.v1.customer_extension", "#[non_exhaustive]")
         .codec_path("crate::codec::Batching")
         .compile_fds(descriptors)?;
     Ok(())

@@ -10,6 +10,7 @@ mod demo;
 mod examples;
 mod handshakes;
 mod health;
+mod jwt;
 mod launcher;
 mod market;
 mod members;

@@ -21,7 +21,7 @@ use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 
 use crate::common::*;
-use crate::market::{card, lamp, sign_up};
+use crate::market::{card, lamp, now_ms, sign_up};
 
 fn http() -> reqwest::Client {
     reqwest::Client::builder().no_proxy().build().unwrap()
@@ -71,6 +71,11 @@ fn metrics_and_health_checks_follow_the_cluster() {
             .filter_map(|line| line.strip_prefix(name)?.rsplit(' ').next()?.parse::<f64>().ok())
             .sum()
     };
+    assert_eq!(total("agora_last_backup_timestamp_seconds"), 0.0);
+    assert_eq!(run_in(home.path(), "backup shop.bak").0, 0);
+    until("both frontends date the backup", || {
+        (total("agora_last_backup_timestamp_seconds") / 2.0 - now_ms() as f64 / 1e3).abs() < 120.0
+    });
     let mut dead = done(&["kill", "product-leader"], &file.data);
     until("a leader change", || {
         total("agora_leader_changes_total") >= 2.0 && total("agora_is_leader") == 1.0

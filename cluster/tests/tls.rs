@@ -22,7 +22,7 @@ use tonic::codegen::{Service, http};
 use tonic::transport::Channel;
 
 use crate::common::*;
-use crate::market::{PASSWORD, card, lamp};
+use crate::market::{PASSWORD, card, lamp, until_version};
 
 /// A cluster file, `small.toml`, at `localhost` with the certificates of `init`.
 struct Site {
@@ -229,6 +229,13 @@ async fn bad_client_certificates_are_refused_with_their_cause_and_change_nothing
     assert!(audit.contains("accounts: 0,") && audit.contains("charges: 0,"), "{audit}");
     site.create_account("tls/buyer-1").await.unwrap();
     assert!(site.run("audit").contains("accounts: 1,"));
+
+    until_version(&site.file, agora_machine::CLUSTER_VERSION);
+    for words in ["disable-account buyer tlsbuyer-1", "enable-account buyer tlsbuyer-1", "rotate-jwt-key"] {
+        let (code, why) = run_in(site.home.path(), &format!("{words} --config frontend.toml"));
+        assert!(code == 1 && why.contains("has the role frontend, but admin is required"), "{why}");
+        site.run(words);
+    }
 }
 
 #[allow(deprecated, reason = "ring is the only provider in this build")]

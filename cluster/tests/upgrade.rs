@@ -80,7 +80,9 @@ async fn data_of_70edfea_open_whole() {
 async fn nodes_move_to_the_next_version_one_at_a_time_under_load() {
     let directory = tempfile::tempdir().unwrap();
     let mut file = small_cluster_of(3, 3, &directory.path().join("data"));
-    file.log.max_cluster_version = Some(CLUSTER_VERSION - 1);
+    // The last version with history in the state store, so that the upgrade migrates it.
+    let old_version = 5;
+    file.log.max_cluster_version = Some(old_version);
     let _launcher = Launcher::up(&write(&file, directory.path()));
     let seller: SellerClient = sign_up(&file.seller, "mina").await;
     let buyer: BuyerClient = sign_up(&file.buyer, "ada").await;
@@ -107,7 +109,7 @@ async fn nodes_move_to_the_next_version_one_at_a_time_under_load() {
         restart(node, &file.data);
     }
     for last in ["customer-3", "product-3"] {
-        let held = format!("version {} (upgrade waits for {last})", CLUSTER_VERSION - 1);
+        let held = format!("version {old_version} (upgrade waits for {last})");
         until(&held, || done(&["status"], &file.data).contains(&held));
         restart(last, &file.data);
     }

@@ -1,11 +1,14 @@
-//! Authorization: which certificate role may call which gRPC method.
+//! Authorization: which certificate role may call which gRPC method, and send which command.
 
+use agora_customer::CustomerDb;
 use agora_net::{Caller, CertRole};
 use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use tonic::Status;
 use tonic::service::Routes;
+
+use crate::args::Kind;
 
 /// Guards all routes of a node whose peers have this role.
 pub(crate) fn guard(routes: axum::Router, peers: CertRole) -> Routes {
@@ -31,4 +34,13 @@ fn authorize(caller: Caller, path: &str, peers: CertRole) -> Result<(), String> 
         // All other methods are replication.
         _ => caller.require(&[peers]),
     }
+}
+
+/// Checks a command for the database of this name.
+pub(crate) fn authorize_command(caller: Caller, database: &str, command: &[u8]) -> Result<(), String> {
+    // Without TLS it need not be decoded.
+    let is_restricted = caller != Caller::Unauthenticated
+        && database == Kind::Customer.name()
+        && CustomerDb::is_operator_command(command);
+    if is_restricted { caller.require(&[CertRole::Admin]) } else { Ok(()) }
 }

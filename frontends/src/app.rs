@@ -11,10 +11,10 @@ use agora_proto::common::{Code, Role};
 use agora_proto::customer::{self, GetSession, TouchSession, command, query, response};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use tokio::sync::OnceCell;
 use tokio_util::task::TaskTracker;
 
-use crate::auth::jwt::Signer;
+use crate::auth::jwt::KeySet;
+use crate::auth::key_cache::KeyCache;
 use crate::auth::passwords::Passwords;
 use crate::auth::session_cache::SessionCache;
 use crate::auth::token::{Token, bearer, credential, invalid_session};
@@ -47,8 +47,7 @@ pub struct App {
     pub passwords: Passwords,
     /// The shortest new password, in characters.
     pub min_password_length: usize,
-    /// The cluster's JWT key, fetched on first use.
-    pub signer: OnceCell<Signer>,
+    pub jwt_keys: KeyCache,
     /// Seller frontends need it too, because they also recover abandoned purchases.
     pub payments: PaymentClient,
     /// Requests in flight.
@@ -102,7 +101,7 @@ impl App {
                 ),
             },
             min_password_length: cluster.accounts.min_password_length,
-            signer: OnceCell::new(),
+            jwt_keys: KeyCache::default(),
             passwords: Passwords::new(cluster.admission.password_hashes)?,
             payments: PaymentClient::with_dialer(bank, PAYMENT_TIMEOUTS, &dialer(CertRole::Financial))?,
             request_limit: ConcurrencyLimit::new(cluster.admission.frontend_requests),
@@ -156,12 +155,12 @@ impl Context {
         Context { deadline: now + self.deadline.saturating_duration_since(now) / 2, ..self.clone() }
     }
 
-    /// The cluster's JWT key.
+    /// The cluster's JWT keys as they are now.
     ///
     /// # Errors
-    /// It is not cached, and fetching it from the customer database failed.
-    pub async fn signer(&self) -> Result<&Signer, Problem> {
-        self.signer.get_or_try_init(|| Signer::fetch(&self.databases, self.deadline)).await
+    /// The customer database is unavailable.
+    pub async fn fetch_jwt_keys(&self) -> Result<Arc<KeySet>, Problem> {
+        self.jwt_keys.fetch(&self.databases, self.deadline).await
     }
 
     /// For tasks that outlive the request.
@@ -348,7 +347,7 @@ impl FromRequestParts<Arc<App>> for Token {
         let token = bearer(&parts.headers)?;
         if credential(&parts.headers)?.contains('.') {
             let Ok(context) = Context::from_request_parts(parts, app).await;
-            if !Box::pin(context.signer()).await?.verifies(credential(&parts.headers)?) {
+            if !app.jwt_keys.verifies(credential(&parts.headers)?, &app.databases, context.deadline).await? {
                 return Err(invalid_session());
             }
         }

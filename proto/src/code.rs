@@ -25,7 +25,14 @@ impl Refusal {
 
     /// `unavailable`: the call is newer than the cluster version in force.
     pub fn upgrade_pending() -> Self {
-        let detail = "this needs cluster version 4: finish upgrading the database nodes (see `agora status`)";
+        Refusal::needs_version(4)
+    }
+
+    /// `unavailable`, until this cluster version is in force.
+    pub fn needs_version(version: u32) -> Self {
+        let detail = format!(
+            "this needs cluster version {version}: finish upgrading the database nodes (see `agora status`)"
+        );
         Refusal::new(Code::Unavailable, detail)
     }
 

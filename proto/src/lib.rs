@@ -13,6 +13,11 @@ pub mod customer {
     #![allow(missing_docs, clippy::doc_markdown)]
     tonic::include_proto!("agora.v1.customer");
 }
+/// The customer database's calls from cluster version 7.
+pub mod customer_extension {
+    #![allow(missing_docs, clippy::doc_markdown)]
+    tonic::include_proto!("agora.v1.customer_extension");
+}
 /// The product database's commands, queries and responses.
 pub mod product {
     #![allow(missing_docs, clippy::doc_markdown)]

@@ -185,3 +185,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations: {summary: "New TLS files were rejected; the log says why."}
+  # Backups finish at hours 0 and 24. One frontend never learns of the second.
+  - interval: 1m
+    input_series:
+      - {series: 'agora_last_backup_timestamp_seconds{instance="a"}', values: '1x1440 86400x1700'}
+      - {series: 'agora_last_backup_timestamp_seconds{instance="b"}', values: '1x3140'}
+    alert_rule_test:
+      - {alertname: AgoraBackupOverdue, eval_time: 50h}
+      - alertname: AgoraBackupOverdue
+        eval_time: 51h
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "No backup has finished in the last 26 hours."}

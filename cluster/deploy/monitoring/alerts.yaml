@@ -85,3 +85,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "New TLS files were rejected; the log says why."}
+      - alert: AgoraBackupOverdue
+        expr: time() - max by (job) (agora_last_backup_timestamp_seconds) > 26 * 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "No backup has finished in the last 26 hours."}

@@ -3,16 +3,16 @@
 use std::process::ExitCode;
 use std::time::Instant;
 
-use agora_admin::{Access, out};
-use agora_db_client::{Customer, Database, Options, Product, Schema};
-use agora_process::{ClusterFile, Role};
+use agora_admin::out;
+use agora_db_client::{Customer, Product};
+use agora_process::Role;
 use agora_proto::common;
 use agora_proto::customer::{self, SetDisabled};
 use agora_proto::product::{self, WithdrawItems};
 use anyhow::{anyhow, bail, ensure};
 use clap::{Args, ValueEnum};
 
-use crate::cli::source::SourceArgs;
+use crate::cli::source::{SourceArgs, connect};
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
 enum UserRole {
@@ -84,10 +84,4 @@ async fn withdraw(source: &SourceArgs, seller_id: u64) -> anyhow::Result<()> {
             _ => bail!("unexpected response from the product database"),
         }
     }
-}
-
-fn connect<S: Schema>(file: &ClusterFile, role: Role) -> anyhow::Result<Database<S>> {
-    let nodes = file.host_ports().filter(|(its, ..)| *its == role).map(|(_, name, at)| (name.to_owned(), at));
-    let options = Options { moves: file.moves.clone(), ..Options::default() };
-    Ok(Database::new(nodes.collect(), options, Access::of(file)?.dialer(role)).patient())
 }

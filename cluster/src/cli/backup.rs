@@ -8,15 +8,18 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use agora_admin::{INTERRUPTED, listen, out};
+use agora_db_client::Customer;
+use agora_process::{ClusterFile, Role};
 use anyhow::ensure;
 use clap::Args;
 use indicatif::ProgressBar;
 use parking_lot::Mutex;
 
-use crate::cli::source::SourceArgs;
+use crate::cli::source::{SourceArgs, connect};
 
 /// Without a terminal, progress is a line for each section and one at this interval.
 const LOG_EVERY: Duration = Duration::from_secs(2);
+const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 pub struct BackupArgs {
@@ -63,7 +66,16 @@ pub async fn backup(args: BackupArgs) -> anyhow::Result<ExitCode> {
         Some(_) => out::note(&format!("Backed up to standard output: {summary}")),
         None => out::line(&format!("Backed up to {}: {summary}", args.file.display())),
     }
+    let unrecorded = record(&cluster).await.err();
+    out::warning(
+        unrecorded.map(|why| format!("the backup is complete, but its metric was not updated: {why:#}")),
+    );
     Ok(ExitCode::SUCCESS)
+}
+
+async fn record(cluster: &ClusterFile) -> anyhow::Result<()> {
+    connect::<Customer>(cluster, Role::Customer)?.record_backup(Instant::now() + RECORD_TIMEOUT).await??;
+    Ok(())
 }
 
 /// As a file, since `Stdout` is line-buffered and has no fsync.

@@ -11,6 +11,7 @@ mod events;
 mod export;
 mod health;
 mod init;
+mod jwt_key;
 mod logs;
 mod progress;
 mod recover;
@@ -113,6 +114,8 @@ enum Command {
     DisableAccount(account::DisableArgs),
     /// Let a disabled account log in again.
     EnableAccount(account::AccountArgs),
+    /// Sign new JWTs with a new key. Earlier keys keep verifying for a while.
+    RotateJwtKey(jwt_key::RotateArgs),
     /// Gracefully stop one process, or the whole cluster and its launcher, and wait for the exit.
     Stop(StopArgs),
     /// Start a temporary cluster, shop while processes are killed, and check every guarantee.
@@ -299,6 +302,7 @@ async fn execute(command: Command) -> anyhow::Result<ExitCode> {
         Command::Restore(args) => restore::restore(args).await,
         Command::DisableAccount(args) => account::disable(args).await,
         Command::EnableAccount(args) => account::enable(args).await,
+        Command::RotateJwtKey(args) => jwt_key::rotate(args).await,
         Command::Audit(args) => audit::audit(args).await,
         Command::Export(args) => export::export(args).await,
         Command::Health(args) => health::health(args).await,

@@ -1,12 +1,13 @@
-//! The running cluster that `backup`, `audit` and `export` read from.
+//! The running cluster whose data a command reads or changes.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use agora_admin::{Checksums, INTERRUPTED, listen, time, with_recorded_changes};
+use agora_admin::{Access, Checksums, INTERRUPTED, listen, time, with_recorded_changes};
 use agora_backup::Archive;
+use agora_db_client::{Database, Options, Schema};
 use agora_launcher::fetch_status;
-use agora_process::ClusterFile;
+use agora_process::{ClusterFile, Role};
 use anyhow::Context;
 use clap::Args;
 
@@ -71,4 +72,11 @@ pub async fn with_archive<T: Send + 'static>(
     drop(scratch);
     // The blocking task can't be cancelled.
     done.unwrap_or_else(|| std::process::exit(INTERRUPTED.into()))?
+}
+
+/// A client of one database, with the admin certificate.
+pub fn connect<S: Schema>(file: &ClusterFile, role: Role) -> anyhow::Result<Database<S>> {
+    let nodes = file.host_ports().filter(|(its, ..)| *its == role).map(|(_, name, at)| (name.to_owned(), at));
+    let options = Options { moves: file.moves.clone(), ..Options::default() };
+    Ok(Database::new(nodes.collect(), options, Access::of(file)?.dialer(role)).patient())
 }

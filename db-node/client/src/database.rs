@@ -103,6 +103,11 @@ impl<S: Schema> Database<S> {
         Database { group: Arc::new(group), on_overload: OnOverload::FailFast, schema: PhantomData }
     }
 
+    /// A handle on the same connections for other message types.
+    pub(crate) fn cast<T>(&self) -> Database<T> {
+        Database { group: Arc::clone(&self.group), on_overload: self.on_overload, schema: PhantomData }
+    }
+
     /// Connects now, on the current runtime, so that calls can come from other runtimes.
     pub fn start(&self) {
         self.group.start();

@@ -5,7 +5,7 @@
 //! idempotency key or is idempotent by design. It does not interpret the calls.
 //!
 //! - `database`: the public API and the retry loop.
-//! - `accounts`: typed wrappers for the operator's commands.
+//! - `accounts`, `extension`: typed wrappers for the operator's commands and the signing keys.
 //! - `attempts`: the retry state of one call.
 //! - `routing`: node selection.
 //! - `node`, `nodes`: the health of one node, and the member list.
@@ -23,6 +23,7 @@ mod connector;
 mod database;
 mod detector;
 mod error;
+mod extension;
 mod leader;
 mod liveness;
 mod node;

@@ -14,7 +14,7 @@ use crate::dedup::DedupKeys;
 use crate::keys::TokenHash;
 use crate::response::respond;
 use crate::state::CustomerDb;
-use crate::validate;
+use crate::{extension, validate};
 
 /// A well-formed command.
 pub(crate) struct Parsed {
@@ -68,6 +68,14 @@ fn is_new_work(change: &Change) -> bool {
 }
 
 impl CustomerDb {
+    /// Whether only an operator may send this command.
+    pub fn is_operator_command(command: &[u8]) -> bool {
+        match parse(command) {
+            Ok(parsed) => matches!(parsed.change, Change::SetDisabled(_)),
+            Err(_) => extension::parse(command).is_some(),
+        }
+    }
+
     pub(crate) fn reads_history(&self, command: &[u8]) -> bool {
         let Ok(Parsed { once, change, .. }) = parse(command) else { return false };
         matches!(
@@ -89,7 +97,12 @@ impl CustomerDb {
         }
         let Parsed { session, once, change } = match parse(command) {
             Ok(parsed) => parsed,
-            Err(Malformed(why)) => return respond(Err(Refusal::new(Code::MalformedRequest, why))),
+            Err(Malformed(why)) => {
+                return match extension::parse(command) {
+                    Some(change) => self.apply_extension(now, change),
+                    None => respond(Err(Refusal::new(Code::MalformedRequest, why))),
+                };
+            }
         };
         // Before deduplication: an older build cannot parse these, and so records nothing.
         if needs_edits(&change) && !self.system.has_edits() {

@@ -7,7 +7,7 @@ use agora_machine::{
 use bytes::Bytes;
 
 use crate::state::CustomerDb;
-use crate::{commands, queries};
+use crate::{commands, extension, queries};
 
 impl StateMachine for CustomerDb {
     const RULES: u32 = 3;
@@ -18,7 +18,9 @@ impl StateMachine for CustomerDb {
     }
 
     fn check(command: &[u8]) -> Result<(), Malformed> {
-        commands::parse(command).map(drop)
+        commands::parse(command)
+            .map(drop)
+            .or_else(|malformed| extension::parse(command).map(drop).ok_or(malformed))
     }
 
     fn apply(&mut self, now: Timestamp, command: &[u8]) -> Bytes {
@@ -43,6 +45,7 @@ impl StateMachine for CustomerDb {
         self.carts.saved.take_changes(&mut changes);
         self.purchases.take_changes(&mut changes);
         self.security.take_changes(&mut changes);
+        self.last_backup_ms.take_changes(&mut changes);
         self.system.take_changes(&mut changes);
         changes
     }
@@ -62,6 +65,7 @@ impl StateMachine for CustomerDb {
                 .chain(carts)
                 .chain(self.purchases.live_records())
                 .chain(self.security.records())
+                .chain(self.last_backup_ms.records())
                 .chain(self.system.records()),
         )
     }

@@ -28,9 +28,11 @@ impl CustomerDb {
         if query.len() > COMMAND_BYTES {
             return Err(Malformed(format!("a query has at most {COMMAND_BYTES} bytes, not {}", query.len())));
         }
-        let query = Query::decode(query).map_err(|error| Malformed(format!("no query: {error}")))?;
-        let question =
-            query.body.ok_or_else(|| Malformed("a query without a body, or of a later version".into()))?;
+        let decoded = Query::decode(query).map_err(|error| Malformed(format!("no query: {error}")))?;
+        let Some(question) = decoded.body else {
+            let unknown = || Malformed("a query without a body, or of a later version".into());
+            return self.answer_extension(local_now, query).ok_or_else(unknown);
+        };
         Ok(respond(match question {
             Question::GetCredentials(query) => self.get_credentials(&query),
             Question::GetSession(query) => self.get_session(local_now, &query),

@@ -1,9 +1,9 @@
-//! Account security: password changes, closed and disabled accounts, and the key that signs JWTs.
+//! Account security: password changes, and closed and disabled accounts.
 
 use agora_machine::Timestamp;
 use agora_proto::common::Refusal;
 use agora_proto::customer::{
-    ChangePassword, CloseAccount, Done, GetAccount, SetDisabled, SigningKey, Withdrawals, response::Body,
+    ChangePassword, CloseAccount, Done, GetAccount, SetDisabled, Withdrawals, response::Body,
 };
 
 use crate::keys::Role;
@@ -13,7 +13,6 @@ use crate::validate;
 /// Longer than a request takes, so that no item is listed after the last withdrawal.
 const WITHDRAWAL_DELAY_MS: u64 = 20_000;
 const WITHDRAWALS_LISTED: usize = 100;
-const SIGNING_KEY_BYTES: usize = 256;
 
 impl CustomerDb {
     pub(crate) fn change_password(
@@ -72,16 +71,5 @@ impl CustomerDb {
             self.security.withdrawals.remove(seller);
         }
         Body::Done(Done {})
-    }
-
-    pub(crate) fn init_signing_key(&mut self, offered: SigningKey) -> Result<Body, Refusal> {
-        if let Some(key) = self.security.signing_key.get(&()) {
-            return Ok(Body::SigningKey(SigningKey { pkcs8: key.clone().into() }));
-        }
-        if !(1..=SIGNING_KEY_BYTES).contains(&offered.pkcs8.len()) {
-            return Err(Refusal::field("pkcs8", format!("must have 1 to {SIGNING_KEY_BYTES} bytes")));
-        }
-        self.security.signing_key.insert((), offered.pkcs8.to_vec());
-        Ok(Body::SigningKey(offered))
     }
 }

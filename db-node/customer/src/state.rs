@@ -27,6 +27,8 @@ const SOURCES: TableId = TableId(11);
 const DISABLED: TableId = TableId(12);
 const WITHDRAWALS: TableId = TableId(13);
 const SIGNING_KEY: TableId = TableId(14);
+const RETIRED_KEYS: TableId = TableId(15);
+const LAST_BACKUP: TableId = TableId(16);
 
 /// The customer database.
 #[derive(Clone, Debug)]
@@ -38,6 +40,7 @@ pub struct CustomerDb {
     pub(crate) carts: Carts,
     pub(crate) purchases: Purchases,
     pub(crate) security: Security,
+    pub(crate) last_backup_ms: Table<(), u64>,
     pub(crate) system: System,
 }
 
@@ -66,7 +69,9 @@ impl CustomerDb {
                 disabled: Table::new(DISABLED),
                 withdrawals: Table::new(WITHDRAWALS),
                 signing_key: Table::new(SIGNING_KEY),
+                retired_keys: Table::new(RETIRED_KEYS),
             },
+            last_backup_ms: Table::new(LAST_BACKUP),
             system: System::default(),
         }
     }
@@ -106,6 +111,8 @@ impl CustomerDb {
             DISABLED => self.security.disabled.load(record),
             WITHDRAWALS => self.security.withdrawals.load(record),
             SIGNING_KEY => self.security.signing_key.load(record),
+            RETIRED_KEYS => self.security.retired_keys.load(record),
+            LAST_BACKUP => self.last_backup_ms.load(record),
             table if System::owns(table) => self.system.load(record),
             TableId(other) => {
                 Err(record.corrupt(format!("there is no table {other} in the customer database")))

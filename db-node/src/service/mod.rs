@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use agora_group::GroupHandle;
 use agora_group::raft::Roster;
+use agora_net::Caller;
 use agora_proto::database::database_server::{Database, DatabaseServer};
 use agora_proto::database::{Call, ChangeSeatReply, ChangeSeatRequest, StatusReply, StatusRequest};
 use tokio_util::sync::CancellationToken;
@@ -120,7 +121,8 @@ impl Database for Service {
         if self.shared.stop.is_cancelled() {
             return Err(Status::unavailable("this node is stopping"));
         }
-        Ok(Response::new(Pipeline::new(Arc::clone(&self.shared), request.into_inner())))
+        let caller = request.extensions().get().copied().unwrap_or(Caller::Unauthenticated);
+        Ok(Response::new(Pipeline::new(Arc::clone(&self.shared), caller, request.into_inner())))
     }
 
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusReply>, Status> {

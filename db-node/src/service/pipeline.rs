@@ -10,6 +10,7 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 
 use agora_group::{Answer, Failure};
+use agora_net::Caller;
 use agora_proto::database::{Call, Reply, call};
 use agora_proto::limits::COMMAND_BYTES;
 use agora_telemetry::Span;
@@ -26,6 +27,7 @@ use super::admission::Permit;
 use super::gate::Pass;
 use super::meter::Measurement;
 use super::replies::reply;
+use crate::access::authorize_command;
 
 /// The most calls read before polling for replies again.
 const READ_BATCH: usize = 128;
@@ -34,6 +36,7 @@ const READ_BATCH: usize = 128;
 /// answered.
 pub struct Pipeline {
     shared: Arc<Shared>,
+    caller: Caller,
     incoming: Incoming,
     in_flight: FuturesUnordered<InFlight>,
     /// Immediate rejections, at most `READ_BATCH`.
@@ -51,8 +54,9 @@ enum Incoming {
 }
 
 impl Pipeline {
-    pub(super) fn new(shared: Arc<Shared>, calls: Streaming<Call>) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, caller: Caller, calls: Streaming<Call>) -> Self {
         Pipeline {
+            caller,
             incoming: Incoming::Open(Box::new(calls)),
             in_flight: FuturesUnordered::new(),
             ready: VecDeque::new(),
@@ -80,7 +84,7 @@ impl Pipeline {
                 Poll::Ready(Some(Ok(call))) => {
                     let free = self.shared.stream_calls_max.saturating_sub(self.in_flight.len());
                     let id = call.id;
-                    match start_call(&self.shared, call, free) {
+                    match start_call(&self.shared, self.caller, call, free) {
                         Ok(call) => self.in_flight.push(call),
                         Err(failure) => self.ready.push_back(reply(id, Err(failure))),
                     }
@@ -148,8 +152,8 @@ impl Future for InFlight {
     }
 }
 
-/// Starts a call, unless it is malformed or exceeds a limit.
-fn start_call(shared: &Arc<Shared>, call: Call, free: usize) -> Result<InFlight, Failure> {
+/// Starts a call, unless it is malformed or forbidden, or exceeds a limit.
+fn start_call(shared: &Arc<Shared>, caller: Caller, call: Call, free: usize) -> Result<InFlight, Failure> {
     let (is_command, mut bytes) = match call.body {
         Some(call::Body::Command(command)) => (true, command),
         Some(call::Body::Query(query)) => (false, query),
@@ -160,6 +164,9 @@ fn start_call(shared: &Arc<Shared>, call: Call, free: usize) -> Result<InFlight,
     let measurement = Measurement { received: is_command.then(Instant::now), span: span.unwrap_or_default() };
     if bytes.len() > COMMAND_BYTES {
         return Err(Failure::Malformed(format!("{} bytes, but the limit is {COMMAND_BYTES}", bytes.len())));
+    }
+    if is_command {
+        authorize_command(caller, shared.options.database, &bytes).map_err(Failure::Malformed)?;
     }
     let permit = if free > 0 { shared.admission.try_admit(bytes.len()) } else { None };
     let Some(permit) = permit else {

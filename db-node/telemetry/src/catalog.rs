@@ -26,6 +26,7 @@ const GAUGES: &[(&str, &str)] = &[
     ("agora_epoch", "Current broadcast epoch"),
     ("agora_has_leader", "1 if this node knows a Raft leader"),
     ("agora_is_leader", "1 if this node is the Raft leader"),
+    ("agora_last_backup_timestamp_seconds", "When the last backup finished; 0 if there was none"),
     ("agora_purchases_unfinished", "Purchases in flight or owed a void, in the whole cluster"),
     ("agora_ready", "1 if this node serves"),
     ("agora_refusing_new_work", "1 while a majority's disks are nearly full"),

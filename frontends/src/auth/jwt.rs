@@ -3,20 +3,16 @@
 //! `sid` holds the opaque token, which is looked up as always. So logout and idle expiry apply, and the signing key,
 //! which the frontends share through the customer database, opens no session.
 
-use std::time::Instant;
-
 use agora_proto::common::Role;
-use agora_proto::customer::{SigningKey, command};
+use agora_proto::customer_extension::SigningKeys;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
-use ring::rand::SystemRandom;
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-use crate::databases::{Databases, Failure, expected};
 use crate::problem::Problem;
 
 /// Limits what a verifier that cannot see logouts accepts.
@@ -35,49 +31,65 @@ pub fn unverified_session(jwt: &str) -> Option<Uuid> {
     Some(serde_json::from_slice::<Claims>(&payload).ok()?.sid)
 }
 
-pub struct Signer {
+/// The keys that verify, oldest first. The last one is current.
+pub struct KeySet(Vec<Key>);
+
+struct Key {
     header: Header,
     private: EncodingKey,
     public: DecodingKey,
-    /// The public key as a JWK Set (RFC 7517).
-    pub jwks: Value,
+    jwk: Value,
+    /// The date of the last login that it signs.
+    signs_until_ms: u64,
 }
 
-impl Signer {
-    /// Offers a new key to the database, which keeps the first.
-    pub async fn fetch(databases: &Databases, deadline: Instant) -> Result<Self, Problem> {
-        let offered = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new()).map_err(unusable)?;
-        let init = command::Body::InitSigningKey(SigningKey { pkcs8: offered.as_ref().to_vec().into() });
-        let stored = databases.change_customer(deadline, None, init).await.map_err(Failure::harmless)?;
-        Signer::new(&expected!(customer::SigningKey, stored)?.pkcs8)
-    }
-
-    fn new(pkcs8: &[u8]) -> Result<Self, Problem> {
+impl Key {
+    fn new(pkcs8: &[u8], signs_until_ms: u64) -> Result<Self, Problem> {
         let public = *Ed25519KeyPair::from_pkcs8(pkcs8).map_err(unusable)?.public_key();
         let (x, kid) = (BASE64.encode(public), BASE64.encode(Sha256::digest(public)));
-        let key = json!({"kty": "OKP", "crv": "Ed25519", "alg": "EdDSA", "use": "sig", "kid": kid, "x": x});
-        Ok(Signer {
+        Ok(Key {
+            jwk: json!({"kty": "OKP", "crv": "Ed25519", "alg": "EdDSA", "use": "sig", "kid": kid, "x": x}),
             header: Header { kid: Some(kid), ..Header::new(Algorithm::EdDSA) },
             private: EncodingKey::from_ed_der(pkcs8),
             public: DecodingKey::from_ed_der(public.as_ref()),
-            jwks: json!({"keys": [key]}),
+            signs_until_ms,
         })
-    }
-
-    /// Ed25519 is deterministic, so a retried login gets the same JWT.
-    pub fn sign(&self, role: Role, user_id: u64, session: &str, at_ms: u64) -> Result<String, Problem> {
-        let role = if role == Role::Buyer { "buyer" } else { "seller" };
-        let (sub, iat) = (user_id.to_string(), (at_ms / 1000).saturating_sub(BACKDATED_S));
-        let claims = json!({"sub": sub, "role": role, "sid": session, "iat": iat, "exp": iat + LIFETIME_S});
-        jsonwebtoken::encode(&self.header, &claims, &self.private).map_err(unusable)
-    }
-
-    pub fn verifies(&self, jwt: &str) -> bool {
-        jsonwebtoken::decode::<Claims>(jwt, &self.public, &Validation::new(Algorithm::EdDSA)).is_ok()
     }
 }
 
-fn unusable(error: impl std::fmt::Display) -> Problem {
+impl KeySet {
+    pub fn new(stored: &SigningKeys) -> Result<Self, Problem> {
+        let retired = stored.retired.iter().map(|key| Key::new(&key.pkcs8, key.retired_at_ms));
+        let current = stored.current.iter().map(|key| Key::new(&key.pkcs8, u64::MAX));
+        retired.chain(current).collect::<Result<_, _>>().map(KeySet)
+    }
+
+    /// The public keys as a JWK Set (RFC 7517), the current one first.
+    pub fn jwks(&self) -> Value {
+        json!({"keys": Vec::from_iter(self.0.iter().rev().map(|key| &key.jwk))})
+    }
+
+    /// Signs with the key in force at the login. Ed25519 is deterministic, so a retried login gets the same JWT.
+    pub fn sign(&self, role: Role, user_id: u64, session: &str, at_ms: u64) -> Result<String, Problem> {
+        let key =
+            self.0.iter().find(|key| at_ms <= key.signs_until_ms).ok_or_else(|| unusable("there is none"))?;
+        let role = if role == Role::Buyer { "buyer" } else { "seller" };
+        // A subject is unique only within its issuer, and each role numbers its own accounts.
+        let (iss, sub) = (format!("agora-{role}"), user_id.to_string());
+        let iat = (at_ms / 1000).saturating_sub(BACKDATED_S);
+        let claims = json!({"iss": iss, "sub": sub, "role": role, "sid": session, "iat": iat, "exp": iat + LIFETIME_S});
+        jsonwebtoken::encode(&key.header, &claims, &key.private).map_err(unusable)
+    }
+
+    /// Whether the JWT is valid. `None` if it names a key that is not in this set.
+    pub fn verify(&self, jwt: &str) -> Option<bool> {
+        let Ok(header) = jsonwebtoken::decode_header(jwt) else { return Some(false) };
+        let key = self.0.iter().find(|key| key.header.kid == header.kid)?;
+        Some(jsonwebtoken::decode::<Claims>(jwt, &key.public, &Validation::new(Algorithm::EdDSA)).is_ok())
+    }
+}
+
+pub(super) fn unusable(error: impl std::fmt::Display) -> Problem {
     tracing::error!(%error, "the JWT signing key is unusable");
     Problem::internal()
 }

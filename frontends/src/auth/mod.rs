@@ -1,6 +1,7 @@
 //! Passwords and session tokens.
 
 pub mod jwt;
+pub mod key_cache;
 pub mod passwords;
 pub mod session_cache;
 pub mod token;

@@ -123,9 +123,11 @@ fn created(session: impl Serialize) -> Response {
 
 /// Returns the user's id and the token.
 async fn open(context: &Context, key: &IdempotencyKey, login: Login) -> Result<(u64, String), Problem> {
-    let fresh = context.renew_deadline();
-    let signer =
-        if login.token_format == Some(TokenFormat::Jwt) { Some(fresh.signer().await?) } else { None };
+    let wants_jwt = login.token_format == Some(TokenFormat::Jwt);
+    if wants_jwt && context.jwt_keys.stale().is_none() {
+        // Before cluster version 4 this fails, and no session must be opened then.
+        context.renew_deadline().fetch_jwt_keys().await?;
+    }
     let challenge = login_challenge(context, &login.username).await?;
     let (proof, proven) = prove(context, key, &challenge, login.password).await?;
     let context = &context.renew_deadline();
@@ -140,7 +142,7 @@ async fn open(context: &Context, key: &IdempotencyKey, login: Login) -> Result<(
         return Err(Problem::new(Code::BadCredentials, "wrong username or password"));
     };
     // The fingerprint needs no credentials: the scope identifies the user, and the password was verified.
-    let request: &[u8] = if signer.is_some() { b"log in for a JWT" } else { b"log in" };
+    let request: &[u8] = if wants_jwt { b"log in for a JWT" } else { b"log in" };
     let idempotency = key.idempotency(&Scope::logins(context.role, user_id), &[request]);
     let claim = context.claim_for_session(key, user_id, &idempotency).await?;
     let session = |token: Token| OpenSession { role: context.role.into(), user_id, token_hash: token.hash() };
@@ -154,8 +156,14 @@ async fn open(context: &Context, key: &IdempotencyKey, login: Login) -> Result<(
     let (token, at_ms) = token_of(change_session(context, idempotency, claim, open).await?, secret)?;
     // Don't cache the user: a replayed login does not touch the session.
     context.sessions.insert(&token, None, Instant::now());
-    let jwt = signer.map(|signer| signer.sign(context.role, user_id, &token.reveal(), at_ms));
-    Ok((user_id, jwt.transpose()?.unwrap_or_else(|| token.reveal())))
+    if !wants_jwt {
+        return Ok((user_id, token.reveal()));
+    }
+    // Only keys read after the login are sure to include the one that was in force at it.
+    let keys = context.renew_deadline().fetch_jwt_keys().await;
+    let keys =
+        keys.map_err(|_| CallError::OutcomeUnknown("can't read the signing keys after a login".into()))?;
+    Ok((user_id, keys.sign(context.role, user_id, &token.reveal(), at_ms)?))
 }
 
 /// The token and the date of the attempt that took effect, which may be from before cluster version 4.

@@ -21,7 +21,7 @@ use crate::app::App;
 use crate::connections::{Connections, HttpService, Timeouts};
 use crate::server::admission::AdmissionControl;
 use crate::server::cors::CrossOrigin;
-use crate::server::routes;
+use crate::server::{backup_metric, routes};
 use crate::{purchase, tcp, web, withdrawals};
 
 const CONNECTIONS_MAX: usize = 8_192;
@@ -97,6 +97,7 @@ async fn serve(
     let router = routes::router(app.clone(), public.merge(web::router(role, origins.clone())))?;
     purchase::counters::register();
     tokio::spawn(purchase::finisher::run(app.clone(), stop.clone()).boxed());
+    tokio::spawn(backup_metric::run(app.databases.customer.clone()).boxed());
     if role == Role::Seller {
         tokio::spawn(withdrawals::run(app.databases.clone()).boxed());
     }

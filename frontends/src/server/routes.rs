@@ -1,6 +1,7 @@
 //! A frontend's router.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::middleware::from_fn_with_state;
@@ -12,6 +13,8 @@ use crate::problem::Problem;
 use crate::rest;
 use crate::server::health;
 use crate::server::observe::{AccessLog, observe};
+
+const FRESH_KEYS_WITHIN: Duration = Duration::from_millis(500);
 
 /// All routes of a frontend, with their middleware.
 ///
@@ -36,7 +39,16 @@ pub fn router(app: Arc<App>, unversioned: Router<Arc<App>>) -> anyhow::Result<Ro
 }
 
 async fn jwks(context: Context) -> Result<axum::Json<serde_json::Value>, Problem> {
-    Ok(axum::Json(context.signer().await?.jwks.clone()))
+    // A verifier asks when it meets a new key, so the cache is only for outages.
+    let keys = match context.jwt_keys.stale() {
+        Some(stale) => context
+            .jwt_keys
+            .fetch(&context.databases, Instant::now() + FRESH_KEYS_WITHIN)
+            .await
+            .unwrap_or(stale),
+        None => context.fetch_jwt_keys().await?,
+    };
+    Ok(axum::Json(keys.jwks()))
 }
 
 pub fn probes() -> Router<Arc<App>> {

@@ -3,6 +3,7 @@
 mod accounts;
 mod carts;
 mod dedup;
+mod extension;
 mod model;
 mod purchases;
 mod random;

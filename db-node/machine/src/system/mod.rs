@@ -152,6 +152,15 @@ impl System {
         self.cluster.version >= cluster::EDITS
     }
 
+    /// Admits a call of cluster version 7: key rotation, and the date of the last backup.
+    ///
+    /// # Errors
+    /// An earlier version is in force.
+    pub fn require_operations(&self) -> Result<(), Refusal> {
+        let needed = cluster::OPERATIONS;
+        if self.cluster.version >= needed { Ok(()) } else { Err(Refusal::needs_version(needed)) }
+    }
+
     /// Log time without its long gaps. Everything expires by this, and the methods below take it as `now`.
     pub fn uptime(&self, log_time: Timestamp) -> Timestamp {
         let latest = self.time.get(&()).map_or(u64::MAX, |last| last.saturating_add(GAP_MAX_MS));
