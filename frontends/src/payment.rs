@@ -4,11 +4,13 @@
 //! by transaction id, so they can be retried until the outcome is known.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use agora_net::Dialer;
 use agora_proto::{Cents, key_hash};
 use agora_telemetry::{Span, TRACEPARENT};
+use parking_lot::Mutex;
 use reqwest::StatusCode;
 use reqwest::header::CONTENT_TYPE;
 
@@ -105,7 +107,10 @@ impl Default for PaymentTimeouts {
 /// A client of the financial service. Clones share their connections.
 #[derive(Clone, Debug)]
 pub struct PaymentClient {
-    http: reqwest::Client,
+    dialer: Dialer,
+    timeouts: PaymentTimeouts,
+    /// With the dialer's generation at which it was built.
+    pool: Arc<Mutex<Option<(u64, reqwest::Client)>>>,
     url: String,
 }
 
@@ -127,14 +132,27 @@ impl PaymentClient {
         timeouts: PaymentTimeouts,
         dialer: &Dialer,
     ) -> Result<Self, PaymentError> {
-        let http = dialer
+        let client =
+            PaymentClient { dialer: dialer.clone(), timeouts, pool: Arc::default(), url: base_url.into() };
+        client.http().map(|_| client)
+    }
+
+    /// Drops the pooled connections after a TLS reload, so that no card goes to a revoked server.
+    fn http(&self) -> Result<reqwest::Client, PaymentError> {
+        let (generation, mut pool) = (self.dialer.generation(), self.pool.lock());
+        if let Some((_, http)) = pool.as_ref().filter(|(built_at, _)| *built_at >= generation) {
+            return Ok(http.clone());
+        }
+        let http = self
+            .dialer
             .http()
-            .connect_timeout(timeouts.connect)
-            .timeout(timeouts.request)
+            .connect_timeout(self.timeouts.connect)
+            .timeout(self.timeouts.request)
             .redirect(reqwest::redirect::Policy::none())
             .build()
             .map_err(|error| PaymentError::NotDone(error.to_string()))?;
-        Ok(PaymentClient { http, url: base_url.into() })
+        *pool = Some((generation, http.clone()));
+        Ok(http)
     }
 
     /// Authorizes a payment, once per transaction id.
@@ -177,7 +195,7 @@ impl PaymentClient {
     async fn call(&self, operation: &str, parameters: &[(&str, &str)]) -> Result<Element, PaymentError> {
         let span = Span::client(|| operation.to_owned());
         let mut request = self
-            .http
+            .http()?
             .post(&self.url)
             .header(CONTENT_TYPE, soap::CONTENT_TYPE)
             .header("SOAPAction", format!("\"{}:{operation}\"", soap::FINANCIAL_NAMESPACE))

@@ -50,11 +50,9 @@ impl Transport {
         let frontends = Arc::new(Frontends::new(&servers.iter().map(secured).collect::<Vec<_>>())?);
         // Loading the system's roots takes longer than a call.
         let needs_roots = frontends.urls().any(|url| url.starts_with("https:"));
-        let roots = if needs_roots { super::roots::load(ca_cert)? } else { Vec::new() };
+        let builder = if needs_roots { super::roots::trusting(ca_cert)? } else { reqwest::Client::builder() };
         // Ignore proxy variables, which are meant for Internet traffic.
-        let http = roots
-            .into_iter()
-            .fold(reqwest::Client::builder(), reqwest::ClientBuilder::add_root_certificate)
+        let http = builder
             .no_proxy()
             .connect_timeout(options.connect_timeout)
             .redirect(reqwest::redirect::Policy::none())

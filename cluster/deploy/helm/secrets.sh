@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Issues or renews a release's certificates from the CA in DIR, and prints them as Secrets.
+# CA_FILE names another file in DIR to ship in place of ca.pem.
 set -euo pipefail
 if [ $# -lt 3 ]; then
     echo "usage: $0 RELEASE NAMESPACE DIR [CLUSTER_DOMAIN] | kubectl apply -f -" >&2
@@ -20,6 +21,7 @@ for component in customer product financial seller buyer admin; do
     *) flags=(--role "$component" --host "*.$name.$domain") ;;
     esac
     agora cert "$name" --tls "$directory" "${flags[@]}" >&2
+    trusted=$(encode "${CA_FILE:-ca.pem}")
     cat <<YAML
 ---
 apiVersion: v1
@@ -27,7 +29,7 @@ kind: Secret
 type: kubernetes.io/tls
 metadata: {name: $name-tls, namespace: "$namespace"}
 data:
-  ca.crt: $(encode ca.pem)
+  ca.crt: $trusted
   tls.crt: $(encode "$name.pem")
   tls.key: $(encode "$name.key")
 YAML

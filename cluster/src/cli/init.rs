@@ -26,7 +26,7 @@ pub struct InitArgs {
     #[arg(long, value_name = "DIR", default_value = "data")]
     data: PathBuf,
     /// Turn TLS on: write a CA, a certificate for each process and one for operators into this directory.
-    /// Repeating the command renews the certificates and keeps the CA. Passwords then need 8 characters.
+    /// An existing CA is kept. Passwords then need 8 characters.
     #[arg(long, value_name = "DIR")]
     tls: Option<PathBuf>,
 }

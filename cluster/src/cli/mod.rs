@@ -124,7 +124,7 @@ enum Command {
     Bench(agora_bench::Bench),
     /// Print a starter cluster file for one or more machines.
     Init(init::InitArgs),
-    /// Issue or renew one certificate from the cluster's CA.
+    /// Issue, renew or revoke certificates with the cluster's CA.
     Cert(cert::CertArgs),
     /// Run one server process of a cluster file in the foreground.
     Serve(serve::ServeArgs),

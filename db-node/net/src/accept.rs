@@ -14,8 +14,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-use crate::credentials::PROVIDER;
 use crate::pacing::paced;
+use crate::revocable::Peer;
+use crate::trust::{PROVIDER, Side};
 use crate::{CertRole, Credentials, HANDSHAKE_TIMEOUT, HostPort, READ_BUFFER_BYTES, Stream, certificate};
 
 /// Reads bypass a buffer this small. HTTP/1.1 has many connections and small requests.
@@ -107,6 +108,7 @@ impl Acceptor {
             Acceptor::MutualHttps(own) => (Some(own), b"http/1.1", UNBUFFERED),
             Acceptor::Https { .. } => (None, b"http/1.1", UNBUFFERED),
         };
+        let client = clients.map(|own| Peer::expect(Side::Client, own));
         let (peer, config) = (tcp.peer_addr().ok()?, self.config(clients, protocol).ok()?);
         let start = |tcp| {
             Box::pin(
@@ -121,7 +123,10 @@ impl Acceptor {
             Ok(tls) => {
                 let leaf = tls.get_ref().1.peer_certificates().and_then(<[_]>::first);
                 let caller = Caller::Tls(leaf.and_then(|leaf| CertRole::of(leaf)));
-                Some((Box::new(tls), caller))
+                match client {
+                    Some(client) => Some((client.identified_by(tls.get_ref().1).guard(tls), caller)),
+                    None => Some((Box::new(tls), caller)),
+                }
             }
             Err((error, mut tcp)) => {
                 report(peer, &error);
@@ -141,7 +146,7 @@ impl Acceptor {
         let builder =
             ServerConfig::builder_with_provider(PROVIDER.clone()).with_safe_default_protocol_versions()?;
         let builder = match clients {
-            Some(trusted) => builder.with_client_cert_verifier(trusted.current().clients.clone()),
+            Some(trusted) => builder.with_client_cert_verifier(trusted.current().trust.clients.clone()),
             None => builder.with_no_client_auth(),
         };
         let mut config = builder.with_cert_resolver(Arc::new(self.clone()));

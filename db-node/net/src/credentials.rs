@@ -4,37 +4,26 @@ use std::fmt::{self, Display};
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use rustls::RootCertStore;
-use rustls::client::{WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor};
-use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
-use rustls::server::WebPkiClientVerifier;
-use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::CertifiedKey;
 
 use crate::certificate::{self, CertRole};
 use crate::requirements::{self, Usage, Validity};
+use crate::trust::{PROVIDER, REVOKED, Side, Trust, certificates};
 
-const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 const REMINDER_INTERVAL: Duration = Duration::from_secs(86_400);
 const FILE_BYTES_MAX: u64 = 1 << 20;
-
-#[allow(deprecated, reason = "ring lacks post-quantum key exchange, but builds far faster than aws-lc")]
-pub(crate) static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
-    // The default order starts with P-384, which is by far the slowest in ring.
-    let kx_groups = vec![ring::kx_group::X25519, ring::kx_group::SECP256R1, ring::kx_group::SECP384R1];
-    CryptoProvider { kx_groups, ..ring::default_provider() }.into()
-});
 
 /// Where credentials are stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PemFiles {
-    /// One or more trusted CA certificates.
+    /// One or more trusted CA certificates, and any CRLs.
     pub ca: PathBuf,
     /// The certificate, followed by any intermediates.
     pub cert: PathBuf,
@@ -71,10 +60,9 @@ struct State {
 
 pub(crate) struct Loaded {
     pub key: Arc<CertifiedKey>,
-    pub servers: Arc<WebPkiServerVerifier>,
-    pub clients: Arc<dyn ClientCertVerifier>,
-    roots: Arc<RootCertStore>,
-    authorities: Vec<CertificateDer<'static>>,
+    pub trust: Trust,
+    /// The number of reloads.
+    pub generation: u64,
     /// What every load is checked against, if it is known.
     usage: Option<Usage>,
 }
@@ -93,16 +81,16 @@ impl Loaded {
         let Some((leaf, intermediates)) = chain.split_first() else {
             return Validity::Invalid("there is no certificate".into());
         };
-        let verified = usage.check(leaf).and_then(|()| {
-            self.verify(leaf, intermediates, usage).map_err(|error| requirements::explain(&error))
-        });
+        let verified = usage
+            .check(leaf)
+            .and_then(|()| self.verify(chain, usage).map_err(|error| requirements::explain(&error)));
         match (requirements::period("the certificate", leaf), verified) {
             (Validity::Invalid(why), _) | (_, Err(why)) => return Validity::Invalid(why),
             (Validity::Expiring(when), _) => return Validity::Expiring(when),
             (Validity::Valid, Ok(())) => {}
         }
         // rustls ignores the dates of a root, but other clients do not.
-        let roots = self.authorities.iter().filter(|_| *usage != Usage::Public);
+        let roots = self.trust.authorities.iter().filter(|_| *usage != Usage::Public);
         for issuer in intermediates.iter().chain(roots) {
             if let Validity::Expiring(when) | Validity::Invalid(when) =
                 requirements::period("a CA certificate", issuer)
@@ -113,26 +101,28 @@ impl Loaded {
         Validity::Valid
     }
 
-    fn verify(
-        &self,
-        leaf: &CertificateDer<'_>,
-        chain: &[CertificateDer<'_>],
-        usage: &Usage,
-    ) -> Result<(), rustls::Error> {
+    fn verify(&self, chain: &[CertificateDer<'_>], usage: &Usage) -> Result<(), rustls::Error> {
         if usage.needs_client_auth() {
-            self.clients.verify_client_cert(leaf, chain, UnixTime::now())?;
+            self.trust.verify(Side::Client, chain, UnixTime::now())?;
         }
         if let Usage::Process(..) = usage {
-            let (leaf, algorithms) = (leaf.try_into()?, PROVIDER.signature_verification_algorithms.all);
-            verify_server_cert_signed_by_trust_anchor(
-                &leaf,
-                &self.roots,
-                chain,
-                UnixTime::now(),
-                algorithms,
-            )?;
+            self.trust.verify(Side::Server, chain, UnixTime::now())?;
         }
         Ok(())
+    }
+
+    fn verify_own(&self) -> Result<(), rustls::Error> {
+        self.verify(&self.key.cert, self.usage.as_ref().unwrap_or(&Usage::Client))
+    }
+
+    /// Takes only the new CRLs from rejected files: a flawed certificate must not delay a revocation. A CRL with a
+    /// bad signature would fail every handshake, and shows on our own certificate.
+    fn with_crls_of(&self, ca: &Path) -> Option<Loaded> {
+        let (trust, generation) = (self.trust.with_crls_of(&read(ca).ok()?)?, self.generation + 1);
+        let next = Loaded { key: Arc::clone(&self.key), trust, generation, usage: self.usage.clone() };
+        let is_usable =
+            next.verify_own().err().is_none_or(|error| error == REVOKED) || self.verify_own().is_err();
+        is_usable.then_some(next)
     }
 
     /// A reload must not replace a certificate that peers accept with one that they would refuse.
@@ -212,6 +202,11 @@ impl Credentials {
         self.current().validity()
     }
 
+    /// Whether a CRL lists the certificate, and it is valid otherwise.
+    pub fn is_revoked(&self) -> bool {
+        self.current().verify_own() == Err(REVOKED)
+    }
+
     /// Keeps reloading while there are no handshakes, so that the expiry metric follows a renewal. Logs an
     /// invalid or expiring certificate at once, and then daily.
     pub async fn watch(self) {
@@ -253,6 +248,12 @@ impl Credentials {
                     Err(error) if is_new => tracing::warn!(%error, "keeping the previous TLS files"),
                     Err(_) => {}
                 }
+                if state.is_rejected
+                    && let Some(loaded) = state.loaded.with_crls_of(&self.files.ca)
+                {
+                    state.loaded = loaded.into();
+                    tracing::info!(ca = %self.files.ca.display(), "loaded a new CRL");
+                }
             }
         }
         Arc::clone(&state.loaded)
@@ -270,11 +271,8 @@ impl PemFiles {
         usage: Option<Usage>,
         previous: Option<&Loaded>,
     ) -> Result<Loaded, TlsError> {
-        let (authorities, chain) = (certificates(&self.ca, ca)?, certificates(&self.cert, cert)?);
-        let mut roots = RootCertStore::empty();
-        for authority in &authorities {
-            roots.add(authority.clone()).map_err(|error| unusable(&self.ca, error))?;
-        }
+        let trust = Trust::parse(ca).map_err(|why| unusable(&self.ca, why))?;
+        let chain = certificates(cert).map_err(|why| unusable(&self.cert, why))?;
         let key = PrivateKeyDer::from_pem_slice(key)
             .map_err(|_| unusable(&self.key, "it holds no unencrypted PEM private key"))?;
         let key = CertifiedKey::from_der(chain, key, &PROVIDER).map_err(|error| match error {
@@ -284,18 +282,15 @@ impl PemFiles {
             rustls::Error::InvalidCertificate(error) => unusable(&self.cert, error),
             error => unusable(&self.key, error),
         })?;
-        let (roots, bad_ca) = (Arc::new(roots), |error| unusable(&self.ca, error));
-        let servers = WebPkiServerVerifier::builder_with_provider(roots.clone(), PROVIDER.clone()).build();
-        let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), PROVIDER.clone()).build();
-        let (servers, clients) = (servers.map_err(bad_ca)?, clients.map_err(bad_ca)?);
         if let Some((usage, leaf)) = usage.as_ref().zip(key.cert.first()) {
             usage.check(leaf).map_err(|why| unusable(&self.cert, why))?;
         }
-        let loaded = Loaded { key: key.into(), servers, clients, roots, authorities, usage };
+        let generation = previous.map_or(0, |previous| previous.generation + 1);
+        let loaded = Loaded { key: key.into(), trust, generation, usage };
         if let Some(previous) = previous {
             loaded.may_replace(previous).map_err(|why| unusable(&self.cert, why))?;
         }
-        publish_expiry(&self.ca, &loaded.authorities);
+        publish_expiry(&self.ca, &loaded.trust.authorities);
         publish_expiry(&self.cert, &loaded.key.cert);
         Ok(loaded)
     }
@@ -308,14 +303,6 @@ fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
         return Err(unusable(path, format!("it is larger than {FILE_BYTES_MAX} bytes")));
     }
     Ok(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).to_vec())
-}
-
-fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    found
-        .ok()
-        .filter(|found| !found.is_empty())
-        .ok_or_else(|| unusable(path, "it holds no valid PEM certificate"))
 }
 
 fn publish_expiry(path: &Path, certificates: &[CertificateDer<'_>]) {

@@ -14,6 +14,8 @@ use tonic::transport::{self, Channel, Endpoint, Uri};
 use tower::util::BoxService;
 
 use crate::refusal::HandshakeError;
+use crate::revocable::Peer;
+use crate::trust::Side;
 use crate::verifier::Verifier;
 use crate::{CertRole, Credentials, HostPort, READ_BUFFER_BYTES, Stream};
 
@@ -70,6 +72,12 @@ impl Dialer {
         }
     }
 
+    /// Changes when the TLS files are reloaded. Replace an [HTTP client](Dialer::http) then, or its pooled
+    /// connections would outlive the revocation of their server.
+    pub fn generation(&self) -> u64 {
+        self.0.as_ref().map_or(0, |verifier| verifier.credentials.current().generation)
+    }
+
     fn connector(&self) -> BoxService<Uri, TokioIo<Stream>, io::Error> {
         let dialer = self.clone();
         BoxService::new(tower::service_fn(move |uri| dialer.clone().dial(uri)))
@@ -81,6 +89,7 @@ impl Dialer {
         let tcp = connect(&address).await?;
         tcp.set_nodelay(true)?;
         let Some(verifier) = self.0 else { return Ok(TokioIo::new(Box::new(tcp))) };
+        let server = Peer::expect(Side::Server, &verifier.credentials);
         let config = std::sync::Arc::new(verifier.config(b"h2").map_err(io::Error::other)?);
         let name = ServerName::try_from(address.host()).map_err(io::Error::other)?;
         let tcp = BufReader::with_capacity(READ_BUFFER_BYTES, tcp);
@@ -89,7 +98,7 @@ impl Dialer {
         // In TLS 1.3 the server verifies our certificate after our side of the handshake. Wait for its HTTP/2
         // settings or its alert, which hyper would reduce to "connection closed".
         tls.fill_buf().await.map_err(failed)?;
-        Ok(TokioIo::new(Box::new(tls)))
+        Ok(TokioIo::new(server.identified_by(tls.get_ref().1).guard(tls)))
     }
 }
 

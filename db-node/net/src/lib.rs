@@ -15,6 +15,8 @@ mod pacing;
 mod refusal;
 mod requirements;
 mod resolve;
+mod revocable;
+mod trust;
 mod verifier;
 
 use tokio::io::{AsyncRead, AsyncWrite};

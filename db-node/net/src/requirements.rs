@@ -118,7 +118,7 @@ pub(crate) fn period(what: &str, der: &[u8]) -> Validity {
 
 /// rustls prints times as Unix seconds, and some causes as bare identifiers.
 pub(crate) fn explain(error: &rustls::Error) -> String {
-    use rustls::CertificateError::{ExpiredContext, UnknownIssuer};
+    use rustls::CertificateError::{ExpiredContext, Revoked, UnknownIssuer};
     match error {
         rustls::Error::InvalidCertificate(ExpiredContext { not_after, .. }) => {
             let until = UNIX_EPOCH + Duration::from_secs(not_after.as_secs());
@@ -127,6 +127,7 @@ pub(crate) fn explain(error: &rustls::Error) -> String {
         rustls::Error::InvalidCertificate(UnknownIssuer) => {
             "the certificate is not signed by a trusted CA (UnknownIssuer)".into()
         }
+        rustls::Error::InvalidCertificate(Revoked) => "the certificate is revoked".into(),
         error => error.to_string(),
     }
 }

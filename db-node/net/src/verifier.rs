@@ -9,7 +9,8 @@ use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
 use crate::certificate::{self, CertRole};
-use crate::credentials::{Credentials, PROVIDER};
+use crate::credentials::Credentials;
+use crate::trust::PROVIDER;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Verifier {
@@ -42,8 +43,13 @@ impl ServerCertVerifier for Verifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let verified =
-            self.credentials.current().servers.verify_server_cert(leaf, intermediates, name, ocsp, now)?;
+        let verified = self.credentials.current().trust.servers.verify_server_cert(
+            leaf,
+            intermediates,
+            name,
+            ocsp,
+            now,
+        )?;
         certificate::require(CertRole::of(leaf), &[self.server])
             .map_err(|why| Error::General(format!("the server's {why}")))?;
         Ok(verified)
@@ -55,7 +61,7 @@ impl ServerCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.credentials.current().servers.verify_tls12_signature(message, cert, signature)
+        self.credentials.current().trust.servers.verify_tls12_signature(message, cert, signature)
     }
 
     fn verify_tls13_signature(
@@ -64,7 +70,7 @@ impl ServerCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.credentials.current().servers.verify_tls13_signature(message, cert, signature)
+        self.credentials.current().trust.servers.verify_tls13_signature(message, cert, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -1,5 +1,7 @@
 //! Clusters with host names and TLS: what works, and what is refused.
 
+mod life_cycle;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
