@@ -604,3 +604,19 @@ async fn an_untrusted_certificate_and_a_wrong_scheme_get_their_hints() {
         assert!(code(&output) == 3 && stderr(&output).contains(wanted), "{}", stderr(&output));
     }
 }
+
+#[tokio::test]
+async fn a_ca_with_a_plain_server_warns() {
+    for (args, warns) in [
+        (&["cart", "--ca-cert", "ca.pem"][..], true),
+        (&["cart", "--ca-cert", "ca.pem", "--json"], true),
+        (&["cart"], false),
+    ] {
+        let server = Server::playing([Step::status(200, CART)]).await;
+        let output = Home::logged_in().await.run("buyer", &server.url(), args).await;
+        assert_eq!((code(&output), stderr(&output).contains("is not encrypted")), (0, warns), "{output:?}");
+    }
+    let server = Server::playing([Step::problem(401, "invalid_session", "log in")]).await;
+    let output = Home::new().run("buyer", &server.url(), &["cart", "--ca-cert", "ca.pem", "--json"]).await;
+    assert!(serde_json::from_slice::<Value>(&output.stderr).is_ok(), "{output:?}");
+}

@@ -79,6 +79,15 @@ impl Common {
         if named.is_empty() { defaults.collect() } else { named }
     }
 
+    /// A warning if a CA is given, but a server is reached without TLS.
+    pub fn plaintext_warning(&self, metadata: &Metadata) -> Option<String> {
+        let is_plain = |server: &String| server.trim_start().to_ascii_lowercase().starts_with("http://");
+        let server = self.servers(metadata).into_iter().find(is_plain).filter(|_| self.ca_cert.is_some())?;
+        Some(format!(
+            "warning: {server} is not encrypted: --ca-cert and AGORA_CA_CERT apply only to https://"
+        ))
+    }
+
     pub fn options(&self) -> ClientOptions {
         ClientOptions {
             deadline: Duration::from_secs(self.timeout),

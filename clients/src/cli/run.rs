@@ -8,6 +8,7 @@ use clap::{CommandFactory, FromArgMatches};
 use super::arguments::{Arguments, Top, with_negative_numbers};
 use super::executor::{Executor, Invocation};
 use super::failure::{CliError, DONE};
+use super::output::note;
 use super::program::Program;
 use super::{report, shell};
 
@@ -26,7 +27,10 @@ pub(super) fn main<P: Program>(args: impl IntoIterator<Item = OsString>) -> Exit
         Err(error) => return ExitCode::from(report::usage(&error, &metadata, report::wants_json(&args))),
     };
     let json = arguments.common.per_call.json;
-    match start::<P>(arguments) {
+    let mut warning = arguments.common.plaintext_warning(&metadata);
+    // With --json, a failure's standard error is one JSON value, so only a success warns.
+    warning.take_if(|_| !json).iter().for_each(|warning| note(warning));
+    match start::<P>(arguments).inspect(|_| warning.iter().for_each(|warning| note(warning))) {
         Ok(code) => ExitCode::from(code),
         Err(error) => ExitCode::from(report::error(&error, &metadata, json)),
     }
