@@ -179,8 +179,16 @@ async fn bad_client_certificates_are_refused_with_their_cause_and_change_nothing
             &bank,
             PaymentTimeouts::default(),
             &site.dialer(holder, CertRole::Financial),
-        );
-        assert_refused(client.unwrap().authorize(&payment).await, cause);
+        )
+        .unwrap();
+        // If the server's alert arrives before the request is written, hyper drops the cause.
+        let (mut refusal, deadline) = (client.authorize(&payment).await, std::time::Instant::now() + TIMEOUT);
+        while format!("{refusal:?}").contains("connection was not ready")
+            && std::time::Instant::now() < deadline
+        {
+            refusal = client.authorize(&payment).await;
+        }
+        assert_refused(refusal, cause);
     }
     for (name, address) in
         [("customer-1", site.file.customer[0].address), ("financial", site.file.financial.address)]
