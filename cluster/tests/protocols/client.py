@@ -87,7 +87,9 @@ def signed_tokens(buyer: Client) -> None:
     token = buyer.call("Login", "j", **LOGIN, token_format="jwt")["token"]
     assert buyer.call("Login", "j", **LOGIN, token_format="jwt")["token"] == token
     keys = jwt.PyJWKClient(f"{URL}/.well-known/jwks.json", ssl_context=TLS)
-    claims = jwt.decode(token, keys.get_signing_key_from_jwt(token), ["EdDSA"], issuer="agora-buyer")
+    claims = jwt.decode(
+        token, keys.get_signing_key_from_jwt(token), ["EdDSA"], issuer="agora-buyer"
+    )
     assert (claims["sub"], claims["role"]) == ("1", "buyer")
     for buyer.session in (jwt.encode(claims, "", "none"), token[:-8] + "A" * 8):
         assert buyer.attempt("DisplayCart")["code"] == "invalid_session"
