@@ -388,7 +388,7 @@ pub(crate) async fn start_loaded(
         removed: Arc::clone(&removed),
     };
     close_gap(log.clone(), &mut machine).await.map_err(|error| log_failed(error.to_string()))?;
-    let raft = Raft::new(me, Arc::new(config), network, log.clone(), machine).await;
+    let raft = Raft::new(me, Arc::new(config), network.clone(), log.clone(), machine).await;
     let raft = raft.map_err(|error| log_failed(error.to_string()))?;
     let (view, follow) = View::new(me, raft.clone(), links.clone(), replica.clock().clone(), removed);
     let (proposer, propose) = Proposer::new(view.clone());
@@ -397,7 +397,7 @@ pub(crate) async fn start_loaded(
         view.me,
         log.vote().map_or(0, |vote| vote.leader_id.term),
     )));
-    let election = ElectionTimer::new(view.clone(), log.clone(), Arc::clone(&terms));
+    let election = ElectionTimer::new(view.clone(), network, Arc::clone(&terms));
 
     let closing = CancellationToken::new();
     let (command_queue, commands) = mpsc::channel::<Command>(calls_max.max(1));

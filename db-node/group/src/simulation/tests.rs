@@ -388,6 +388,29 @@ fn a_removed_member_restarts_without_causing_an_election() {
     });
 }
 
+/// It knows that it lacks committed entries, and so never campaigns.
+#[test]
+fn a_member_that_is_removed_while_it_lags_learns_of_it() {
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(4).await;
+        let behind = (leader + 1) % 4;
+        world.network.throttle(behind, 1000);
+        for _ in 0..200 {
+            write_within(&world, leader, TIMEOUT).await;
+        }
+        sleep(Duration::from_millis(300)).await;
+        world.remove(behind);
+        assert_eq!(world.settle().await.removed, 1);
+        sleep(Duration::from_secs(10)).await;
+        let status = world.handle(behind).unwrap().status();
+        assert!(status.last < 200, "it has caught up: {status:?}");
+        assert!(
+            status.not_ready_because.as_ref().is_some_and(|why| why.contains("was removed")),
+            "{status:?}"
+        );
+    });
+}
+
 /// Reads keep a leader talking to its followers, whatever its disk does.
 #[test]
 fn a_leader_with_a_stalled_disk_is_replaced_despite_reads() {

@@ -7,12 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_proto::raft as pb;
+use futures::future::join_all;
 use openraft::errors::RaftError;
 use openraft::raft::TransferLeaderRequest;
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::raft::log::store::LogStore;
+use crate::raft::network::Network;
 use crate::raft::terms::{Cause, Terms};
 use crate::raft::types::{LogId, NodeId, TypeConfig, Vote, VoteRequest, VoteResponse};
 use crate::raft::view::View;
@@ -37,6 +39,7 @@ const UNREACHABLE_TIMEOUTS: u32 = 2;
 pub(crate) struct ElectionTimer {
     view: View,
     log: LogStore,
+    network: Network,
     backed: Arc<Mutex<Option<Candidacy>>>,
     /// The latest entry that a leader has announced as committed.
     committed: Arc<Mutex<Option<LogId>>>,
@@ -50,8 +53,15 @@ struct Candidacy {
 }
 
 impl ElectionTimer {
-    pub(crate) fn new(view: View, log: LogStore, terms: Arc<Mutex<Terms>>) -> ElectionTimer {
-        ElectionTimer { view, log, backed: Arc::default(), committed: Arc::default(), terms }
+    pub(crate) fn new(view: View, network: Network, terms: Arc<Mutex<Terms>>) -> ElectionTimer {
+        ElectionTimer {
+            view,
+            log: network.log.clone(),
+            network,
+            backed: Arc::default(),
+            committed: Arc::default(),
+            terms,
+        }
     }
 
     pub(crate) fn note_transfer(&self, leader: NodeId) {
@@ -103,7 +113,10 @@ impl ElectionTimer {
         sleep(self.stagger()).await;
         let mut backoff = STAGGER;
         while is_due() {
-            if self.back(self.view.me, self.log.last()) {
+            if self.lacks_committed(self.log.last()) {
+                self.ask_if_removed().await;
+                backoff = STAGGER * (1 << DOUBLINGS_MAX);
+            } else if self.back(self.view.me, self.log.last()) {
                 self.drop_lease().await?;
                 // openraft ignores this on a learner.
                 self.view.raft.trigger().elect(true).await?;
@@ -112,6 +125,15 @@ impl ElectionTimer {
             sleep(self.rtt() + backoff + runtime::random_below(backoff)).await;
         }
         Ok(())
+    }
+
+    /// A node that can't win must not campaign, but a pre-vote is also how it learns of its removal.
+    async fn ask_if_removed(&self) {
+        let term = self.log.vote().map_or(0, |vote| vote.leader_id.term);
+        let request = VoteRequest::new(Vote::new(term + 1, self.view.me), self.log.last());
+        let peers = self.view.links.present().into_keys();
+        let asked = join_all(peers.map(|peer| self.network.ask_if_removed(peer, &request)));
+        let _ = timeout(VOTE_GRACE + self.rtt(), asked).await;
     }
 
     /// Whether there is neither a live leader nor an election in progress.

@@ -32,6 +32,14 @@ pub(crate) struct Network {
     pub(crate) removed: Arc<AtomicBool>,
 }
 
+impl Network {
+    /// Sends a pre-vote whose result is ignored, except if it says that this node was removed.
+    pub(crate) async fn ask_if_removed(&self, target: NodeId, request: &VoteRequest) {
+        let peer = Peer { network: self.clone(), target, follower: Arc::default(), lane: Lane::Control };
+        let _ = peer.pre_vote(request).await;
+    }
+}
+
 pub(super) struct Peer {
     pub(super) network: Network,
     pub(super) target: NodeId,
