@@ -1,4 +1,4 @@
-//! The serde form of the cluster file, in which a frontend has more keys than an [`Endpoint`].
+//! The serde form of the cluster file, whose tables have more keys than the public types have fields.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use agora_net::Address;
 use serde::{Deserialize, Serialize};
 
-use super::{Accounts, Admission, ClusterFile, Endpoint, Financial, Http, Links, Log, Seats, Tls};
+use super::compat::MemberIds;
+use super::{Accounts, Admission, ClusterFile, Endpoint, Financial, Http, Links, Log, Role, Seats, Tls};
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -17,7 +18,7 @@ pub(super) struct RawClusterFile {
     product: Vec<Endpoint>,
     buyer: Vec<Frontend>,
     seller: Vec<Frontend>,
-    financial: Financial,
+    financial: RawFinancial,
     #[serde(default)]
     links: Links,
     #[serde(default)]
@@ -28,8 +29,8 @@ pub(super) struct RawClusterFile {
     timing: crate::Timing,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     moves: BTreeMap<String, u32>,
-    #[serde(default, skip_serializing_if = "Seats::are_unchanged")]
-    seats: Seats,
+    #[serde(default, skip_serializing_if = "RawSeats::are_unchanged")]
+    seats: RawSeats,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tls: Option<Tls>,
     #[serde(default, skip_serializing_if = "Http::is_default")]
@@ -51,13 +52,60 @@ struct Frontend {
     tcp: Option<Address>,
 }
 
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RawFinancial {
+    name: String,
+    address: Address,
+    #[serde(default = "super::default_approval_rate")]
+    approval_rate: f64,
+    #[serde(default)]
+    seed: u64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    members: Vec<Endpoint>,
+}
+
+/// Keys without a value are not written, so that builds without them can read the file.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct RawSeats {
+    changes: u64,
+    next: usize,
+    #[serde(skip_serializing_if = "is_zero")]
+    next_customer: usize,
+    #[serde(skip_serializing_if = "is_zero")]
+    next_financial: usize,
+    product: BTreeMap<String, usize>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    customer: BTreeMap<String, usize>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    financial: BTreeMap<String, usize>,
+}
+
+impl RawSeats {
+    fn are_unchanged(&self) -> bool {
+        self.changes == 0
+    }
+}
+
+fn is_zero(number: &usize) -> bool {
+    *number == 0
+}
+
 impl From<RawClusterFile> for ClusterFile {
     fn from(file: RawClusterFile) -> Self {
         let tcp =
             file.buyer.iter().chain(&file.seller).filter_map(|it| Some((it.name.clone(), it.tcp?))).collect();
         let endpoint = |Frontend { name, address, .. }| Endpoint { name, address: address.0 };
         let [buyer, seller] = [file.buyer, file.seller].map(|all| all.into_iter().map(endpoint).collect());
-        ClusterFile {
+        let RawFinancial { name, address, approval_rate, seed, members } = file.financial;
+        let RawSeats { changes, next, next_customer, next_financial, product, customer, financial } =
+            file.seats;
+        // Quoted, so that it is no private key and validation refuses it.
+        let public = |(name, moves): (String, u32)| {
+            (if name.contains('/') { format!("'{name}'") } else { name }, moves)
+        };
+        let mut parsed = ClusterFile {
             buyer,
             seller,
             tcp,
@@ -65,24 +113,40 @@ impl From<RawClusterFile> for ClusterFile {
             data: file.data,
             customer: file.customer,
             product: file.product,
-            financial: file.financial,
+            financial: Financial { name, address: address.0, approval_rate, seed },
             links: file.links,
             admission: file.admission,
             log: file.log,
             timing: file.timing,
-            moves: file.moves,
-            seats: file.seats,
+            moves: file.moves.into_iter().map(public).collect(),
+            seats: Seats { changes, next, product },
             tls: file.tls,
             http: file.http,
             listen: file.listen,
             metrics: file.metrics,
             accounts: file.accounts,
-        }
+        };
+        parsed.set_further_ledger_members(members.into_iter());
+        parsed.set_member_ids(Role::Customer, MemberIds { next: next_customer, by_name: customer });
+        parsed.set_member_ids(Role::Financial, MemberIds { next: next_financial, by_name: financial });
+        parsed
     }
 }
 
 impl From<ClusterFile> for RawClusterFile {
     fn from(file: ClusterFile) -> Self {
+        let (moves, members) = (file.move_counts(), file.endpoints(Role::Financial).split_off(1));
+        let [customer, financial] = [Role::Customer, Role::Financial].map(|role| file.member_ids(role));
+        let seats = RawSeats {
+            changes: file.seats.changes,
+            next: file.seats.next,
+            next_customer: customer.next,
+            next_financial: financial.next,
+            product: file.seats.product,
+            customer: customer.by_name,
+            financial: financial.by_name,
+        };
+        let Financial { name, address, approval_rate, seed } = file.financial;
         let frontend = |Endpoint { name, address }| Frontend {
             tcp: file.tcp.get(&name).copied(),
             name,
@@ -96,13 +160,13 @@ impl From<ClusterFile> for RawClusterFile {
             data: file.data,
             customer: file.customer,
             product: file.product,
-            financial: file.financial,
+            financial: RawFinancial { name, address: Address(address), approval_rate, seed, members },
             links: file.links,
             admission: file.admission,
             log: file.log,
             timing: file.timing,
-            moves: file.moves,
-            seats: file.seats,
+            moves,
+            seats,
             tls: file.tls,
             http: file.http,
             listen: file.listen,

@@ -1,0 +1,140 @@
+//! The cluster file's `[links]`, `[admission]` and `[log]`.
+
+use serde::{Deserialize, Serialize};
+
+/// Faults that each customer node injects into its messages to peers.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Links {
+    /// The share of messages that are lost, 0 to 0.9.
+    pub loss: f64,
+    /// The share of messages that are sent twice, 0 to 1.
+    pub duplication: f64,
+    /// Maximum random delay of a message, which also reorders messages.
+    pub delay_ms_max: u64,
+    /// Seeds the faults.
+    pub seed: u64,
+}
+
+impl Default for Links {
+    fn default() -> Self {
+        Links { loss: 0.0, duplication: 0.0, delay_ms_max: 0, seed: 1 }
+    }
+}
+
+/// Upper bound of the in-flight limits.
+const COUNT_MAX: usize = 1_000_000;
+/// Admits one call of the maximum size.
+const CALL_BYTES_MIN: usize = 64 * 1024;
+
+/// Limits on work in flight. Excess requests are rejected at once, to be retried later.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Admission {
+    /// Requests in flight at a frontend from one address; all addresses together get a quarter more. Beyond
+    /// it: 503. Admitted requests queue in the databases, so this also bounds latency under overload.
+    pub frontend_requests: usize,
+    /// Rate limit and burst of one client (a session, or an address before login) at a frontend. Beyond it:
+    /// 429.
+    pub client_requests_per_s: u32,
+    /// How long a frontend waits for the databases before it answers 503, or 504 if a write may have been
+    /// applied. Should be far above an election and below the clients' timeout. Purchases may take longer.
+    pub answer_within_ms: u64,
+    /// Commands and queries in flight at a database node. Beyond it: overloaded.
+    pub node_calls: usize,
+    /// Their total encoded size. Beyond it: overloaded.
+    pub node_call_bytes: usize,
+    /// Concurrent password hashes in a frontend.
+    pub password_hashes: usize,
+    /// Space of each database for idempotency keys that callers chose. The median of its nodes' values counts.
+    /// From cluster version 6 they are on disk, and the default value leaves the limit to the free space.
+    #[serde(skip_serializing_if = "is_default_dedup_budget")]
+    pub dedup_mebibytes: u32,
+}
+
+/// The default is not written, so that builds without the setting can read the file.
+fn is_default_dedup_budget(mebibytes: &u32) -> bool {
+    *mebibytes == Admission::default().dedup_mebibytes
+}
+
+impl Default for Admission {
+    fn default() -> Self {
+        Admission {
+            frontend_requests: 128,
+            client_requests_per_s: 2_000,
+            answer_within_ms: 3_000,
+            node_calls: 20_000,
+            node_call_bytes: 64 << 20,
+            password_hashes: 2,
+            dedup_mebibytes: 2560,
+        }
+    }
+}
+
+impl Admission {
+    pub(super) fn validate(&self) -> Result<(), String> {
+        let bounds = [self.frontend_requests, self.node_calls, self.password_hashes];
+        if bounds.contains(&0) || self.client_requests_per_s == 0 || self.dedup_mebibytes == 0 {
+            return Err("each limit under [admission] must be at least 1".into());
+        }
+        if bounds.iter().any(|bound| *bound > COUNT_MAX) {
+            return Err(format!(
+                "`frontend_requests`, `node_calls` and `password_hashes` under [admission] may be {COUNT_MAX} at most"
+            ));
+        }
+        // The upper bound is the frontends' request timeout.
+        if !(100..=10_000).contains(&self.answer_within_ms) {
+            return Err("`admission.answer_within_ms` must be 100 to 10000".into());
+        }
+        if self.node_call_bytes < CALL_BYTES_MIN {
+            return Err(format!("`admission.node_call_bytes` must be at least {CALL_BYTES_MIN}"));
+        }
+        Ok(())
+    }
+}
+
+/// The customer nodes' log retention and the product nodes' log store. A node that lags beyond the retained
+/// log gets a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Log {
+    /// Maximum slots retained.
+    pub keep_slots: u64,
+    /// Maximum mebibytes retained.
+    pub keep_mebibytes: usize,
+    /// The product nodes' log store. It may differ between nodes and change at a restart.
+    #[serde(skip_serializing_if = "LogStore::is_default")]
+    pub product: LogStore,
+    /// Keeps the cluster version from rising above this, so that an upgrade can still be rolled back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_cluster_version: Option<u32>,
+}
+
+/// The storage engine of a product node's log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum LogStore {
+    /// Plain files, which are faster.
+    Files,
+    /// sled, like the state.
+    #[default]
+    Sled,
+}
+
+impl LogStore {
+    /// The default is not written, so that builds without the setting can read the file.
+    fn is_default(&self) -> bool {
+        *self == LogStore::default()
+    }
+}
+
+impl Default for Log {
+    fn default() -> Self {
+        Log {
+            keep_slots: 100_000,
+            keep_mebibytes: 64,
+            product: LogStore::default(),
+            max_cluster_version: None,
+        }
+    }
+}
