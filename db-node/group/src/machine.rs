@@ -18,6 +18,8 @@ pub struct MachineKind {
     pub(crate) version: MachineVersion,
     pub(crate) check: fn(&[u8]) -> Result<(), Malformed>,
     pub(crate) load: Load,
+    /// What a Raft member's handshake gives as its protocol.
+    pub(crate) raft_name: &'static str,
 }
 
 impl MachineKind {
@@ -28,7 +30,14 @@ impl MachineKind {
             version: MachineVersion { own: M::RULES, replays_from: M::REPLAYS_FROM },
             check: M::check,
             load: |records, history| Ok(Box::new(M::load_with(records, history)?)),
+            raft_name: "raft",
         }
+    }
+
+    /// Names its Raft group in the handshake, so that the members refuse those of the cluster's other Raft group.
+    #[must_use]
+    pub fn in_raft_group(self, name: &'static str) -> MachineKind {
+        MachineKind { raft_name: name, ..self }
     }
 }
 

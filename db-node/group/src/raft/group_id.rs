@@ -2,8 +2,9 @@
 //!
 //! It derives from the first member's node id, which includes a random disk id.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use agora_proto::raft as pb;
 use bytes::Bytes;
@@ -44,19 +45,29 @@ pub(crate) fn differ(one: u64, other: u64) -> bool {
     one != other && [one, other].into_iter().all(|id| id != NONE && are_known(id))
 }
 
-/// Refuses links between nodes of different groups. Holds this node's group, which it may learn later.
-pub(crate) struct SameGroup(pub(crate) Arc<AtomicU64>);
+/// Refuses links between nodes of different groups.
+pub(crate) struct SameGroup {
+    /// This node's group, which it may learn later.
+    pub(crate) own: Arc<AtomicU64>,
+    /// The member ids in the cluster file.
+    pub(crate) listed: BTreeSet<usize>,
+    /// Set once a node that has a group, and that the file does not list, has called. The file is then stale.
+    pub(crate) met_unlisted: Arc<AtomicBool>,
+}
 
 impl Hooks for SameGroup {
     fn extension(&self) -> Bytes {
-        pb::Handshake { group: self.0.load(Ordering::Relaxed) }.encode_to_vec().into()
+        pb::Handshake { group: self.own.load(Ordering::Relaxed) }.encode_to_vec().into()
     }
 
-    fn admit(&self, _: NodeId, extension: Bytes) -> Result<(), String> {
+    fn admit(&self, peer: NodeId, extension: Bytes) -> Result<(), String> {
         let theirs = pb::Handshake::decode(extension).map_err(|error| error.to_string())?;
-        if differ(self.0.load(Ordering::Relaxed), theirs.group) {
+        if differ(self.own.load(Ordering::Relaxed), theirs.group) {
             return Err("the two nodes hold data of different groups that were bootstrapped under the same name: give \
                  the node with the wrong data directory its correct one, or an empty one with `agora replace-node`".into());
+        }
+        if theirs.group != NONE && !self.listed.contains(&peer.member()) {
+            self.met_unlisted.store(true, Ordering::Relaxed);
         }
         Ok(())
     }

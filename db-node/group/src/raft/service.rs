@@ -1,5 +1,8 @@
 //! Incoming RPCs: validates them, and passes them to openraft.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use agora_proto::peer::peer_server::PeerServer;
 use agora_proto::raft as pb;
 use agora_proto::raft::forward_reply::Outcome;
@@ -38,6 +41,7 @@ pub(crate) struct Service {
     pub(crate) read_index: ReadIndex,
     pub(crate) snapshots: SnapshotReceiver,
     pub(crate) history: validate::History,
+    pub(crate) met_unlisted: Arc<AtomicBool>,
 }
 
 impl Handler for Service {
@@ -99,7 +103,8 @@ impl Service {
                 // A vote alone does not count: its candidate may have lost the only copy of the first entry.
                 let is_initialized =
                     self.view.raft.is_initialized().await.map_err(|error| error.to_string())?;
-                let founded = is_initialized && self.log.last().is_some();
+                let founded =
+                    is_initialized && self.log.last().is_some() || self.met_unlisted.load(Ordering::Relaxed);
                 Ok(Reply::Probe(pb::ProbeReply { founded, node: self.view.me.to_bits() }))
             }
         }

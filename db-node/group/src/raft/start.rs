@@ -373,8 +373,10 @@ pub(crate) async fn start_loaded(
     AnotherPlace::check(&path, machine.member_of_disk(me), member)?;
     let version = replica.kind().version.own;
     let background = Background { stop: CancellationToken::new(), tasks: TaskTracker::new() };
-    let (group, hooks) = (machine.group(), Box::new(SameGroup(machine.group())));
-    let handshake = Handshake { cluster: cluster.clone(), protocol: "raft", version, me, hooks };
+    let (group, listed, met_unlisted) = (machine.group(), members.keys().copied().collect(), Arc::default());
+    let hooks = Box::new(SameGroup { own: machine.group(), listed, met_unlisted: Arc::clone(&met_unlisted) });
+    let protocol = replica.kind().raft_name;
+    let handshake = Handshake { cluster: cluster.clone(), protocol, version, me, hooks };
     let links = Links::new(handshake, dial, timing, background.stop.clone());
     let config = config::openraft(&cluster, links.timers())
         .validate()
@@ -419,7 +421,7 @@ pub(crate) async fn start_loaded(
     background.spawn(follow);
     background.spawn(propose);
     background.spawn(election.clone().run());
-    background.spawn(bootstrap::run(view.clone(), members.clone()));
+    background.spawn(bootstrap::run(view.clone(), members.clone(), Arc::clone(&met_unlisted)));
     background.spawn(address_book::follow(view.clone(), members));
     background.spawn(reconcile::run(view.clone(), roster.clone(), Arc::clone(&followers)));
     background.spawn(report.run());
@@ -443,8 +445,17 @@ pub(crate) async fn start_loaded(
     runtime::spawn(callers.track_future(background.until_stopped(serve_queries)));
 
     let history = Default::default();
-    let service =
-        Service { view, log, election, roster: roster.clone(), proposer, read_index, snapshots, history };
+    let service = Service {
+        view,
+        log,
+        election,
+        roster: roster.clone(),
+        proposer,
+        read_index,
+        snapshots,
+        history,
+        met_unlisted,
+    };
     let service = PeerService::new(links, service);
     let summed = replica.clone();
     let sum = move |index| summed.checksum_at(index, applied_index);

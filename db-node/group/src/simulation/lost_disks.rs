@@ -32,6 +32,44 @@ fn bootstrap_survives_the_first_leader_losing_its_disk_right_after_the_vote() {
     }
 }
 
+/// Member 0 has a cluster file that lists it alone.
+#[test]
+fn the_wiped_first_member_of_a_grown_group_rejoins_it() {
+    for seed in 0..8 {
+        executor::run(seed, async {
+            let world = World::new(1, Disks::Honest).await;
+            for _ in 0..2 {
+                world.settle().await;
+                world.add().await;
+            }
+            world.settle().await;
+            world.lose_disk(0);
+            sleep(Duration::from_secs(5)).await;
+            world.start(0).await;
+            // A group of its own would answer with other counters.
+            world.settle().await;
+        });
+    }
+}
+
+#[test]
+fn a_stale_file_of_empty_nodes_bootstraps_no_group_beside_a_survivor() {
+    executor::run(QUIET, async {
+        let (world, _) = with_a_leader(3).await;
+        world.add().await;
+        world.settle().await;
+        (0..3).for_each(|at| world.lose_disk(at));
+        sleep(Duration::from_secs(5)).await;
+        // Only the others hear from the survivor.
+        world.network.cut(3, 0);
+        for at in 0..3 {
+            world.start(at).await;
+        }
+        sleep(Duration::from_secs(10)).await;
+        assert!((0..3).all(|at| world.term(at) == Some(0)), "{:?}", world.statuses());
+    });
+}
+
 #[test]
 fn the_survivor_of_a_lost_majority_points_to_recovery() {
     for behind_leader in 0..3 {
