@@ -7,6 +7,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "customer",
         "customer_extension",
         "product",
+        "ledger",
         "database",
         "broadcast",
         "snapshot",
@@ -25,6 +26,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     tonic_prost_build::configure()
         .bytes(".")
         .type_attribute(".agora.v1.customer_extension", "#[non_exhaustive]")
+        .type_attribute(".agora.v1.ledger", "#[non_exhaustive]")
         .codec_path("crate::codec::Batching")
         .compile_fds(descriptors)?;
     Ok(())

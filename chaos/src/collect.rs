@@ -83,7 +83,9 @@ impl Collector {
                 readings
             }
         };
-        readings.replicas = join_all([Role::Customer, Role::Product].map(|role| self.replicas(role))).await;
+        let has_lone_ledger = self.cluster.file().endpoints(Role::Financial).len() == 1;
+        let groups = Role::GROUPS.into_iter().filter(|role| *role != Role::Financial || !has_lone_ledger);
+        readings.replicas = join_all(groups.map(|role| self.replicas(role))).await;
         readings
     }
 
@@ -143,8 +145,7 @@ impl Collector {
     }
 
     async fn replicas(&self, role: Role) -> ReplicaReading {
-        let file = self.cluster.file();
-        let nodes = if role == Role::Customer { file.customer.len() } else { file.product.len() };
+        let nodes = self.cluster.file().endpoints(role).len();
         let deadline = Instant::now() + self.converge_within;
         let state = loop {
             let status = self.cluster.status(Checksums::Compute).await.ok();

@@ -12,6 +12,7 @@ mod handshakes;
 mod health;
 mod jwt;
 mod launcher;
+mod ledger;
 mod market;
 mod members;
 mod moving;

@@ -28,6 +28,10 @@ fn authorize(caller: Caller, path: &str, peers: CertRole) -> Result<(), String> 
         "/agora.v1.database.Database/Status" | "/metrics" | "/healthz" | "/readyz" => Ok(()),
         _ if path.starts_with("/grpc.health.") || path.starts_with("/grpc.reflection.") => Ok(()),
         _ if path.starts_with("/agora.v1.admin.Diagnostics/") => Ok(()),
+        // Frontends pay over SOAP, and must not choose the decision.
+        "/agora.v1.database.Database/Pipeline" if peers == CertRole::Financial => {
+            caller.require(&[CertRole::Admin])
+        }
         "/agora.v1.database.Database/Pipeline" => caller.require(&[CertRole::Frontend, CertRole::Admin]),
         "/agora.v1.database.Database/ChangeSeat" => caller.require(&[CertRole::Admin]),
         _ if path.starts_with("/agora.v1.admin.") => caller.require(&[CertRole::Admin]),
@@ -43,4 +47,18 @@ pub(crate) fn authorize_command(caller: Caller, database: &str, command: &[u8]) 
         && database == Kind::Customer.name()
         && CustomerDb::is_operator_command(command);
     if is_restricted { caller.require(&[CertRole::Admin]) } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_admin_sends_commands_to_the_ledger_and_only_its_members_replicate() {
+        let roles = [CertRole::Admin, CertRole::Frontend, CertRole::Financial, CertRole::Product];
+        let allowed =
+            |path| roles.map(|role| authorize(Caller::Tls(Some(role)), path, CertRole::Financial).is_ok());
+        assert_eq!(allowed("/agora.v1.database.Database/Pipeline"), [true, false, false, false]);
+        assert_eq!(allowed("/agora.v1.peer.Peer/Link"), [false, false, true, false]);
+    }
 }

@@ -20,13 +20,16 @@ pub(crate) struct Args {
     pub(crate) config: PathBuf,
 }
 
-/// The two databases.
+/// The replicated groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Kind {
     /// Accounts, sessions, carts, purchases; replicated by atomic broadcast.
     Customer,
     /// Items, search, stock, reservations, feedback; replicated by Raft.
     Product,
+    /// The ledger, which the financial service runs; replicated by Raft.
+    #[value(skip)]
+    Financial,
 }
 
 impl Kind {
@@ -34,6 +37,7 @@ impl Kind {
         match self {
             Kind::Customer => Role::Customer,
             Kind::Product => Role::Product,
+            Kind::Financial => Role::Financial,
         }
     }
 
@@ -42,6 +46,7 @@ impl Kind {
         match self {
             Kind::Customer => "customer",
             Kind::Product => "product",
+            Kind::Financial => "financial",
         }
     }
 }

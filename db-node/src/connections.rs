@@ -13,7 +13,7 @@ use agora_net::{Acceptor, Caller, Io};
 use futures::{Stream, StreamExt};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::{Sleep, sleep};
 use tonic::transport::server::Connected;
 
@@ -35,7 +35,15 @@ pub(crate) struct Connection<S = TcpStream> {
     missing: usize,
     /// The deadline for the preface.
     deadline: Pin<Box<Sleep>>,
-    _permit: OwnedSemaphorePermit,
+    _permit: Box<dyn Send>,
+}
+
+impl<S> Connection<S> {
+    /// `permit` is held until the connection closes.
+    pub(crate) fn new(stream: S, caller: Caller, preface_timeout: Duration, permit: Box<dyn Send>) -> Self {
+        let deadline = Box::pin(sleep(preface_timeout));
+        Connection { stream, caller, is_http1: false, missing: PREFACE_BYTES, deadline, _permit: permit }
+    }
 }
 
 /// Accepts connections forever, with at most `limit` open at a time.
@@ -48,15 +56,7 @@ pub(crate) fn connections(
     futures::stream::unfold((listener, permits), move |(listener, permits)| async move {
         let permit = Arc::clone(&permits).acquire_owned().await.ok()?;
         let stream = accept(&listener).await;
-        let deadline = Box::pin(sleep(preface_timeout));
-        let connection = Connection {
-            stream,
-            caller: Caller::Unauthenticated,
-            is_http1: false,
-            missing: PREFACE_BYTES,
-            deadline,
-            _permit: permit,
-        };
+        let connection = Connection::new(stream, Caller::Unauthenticated, preface_timeout, Box::new(permit));
         Some((Ok(connection), (listener, permits)))
     })
 }

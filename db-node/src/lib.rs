@@ -1,4 +1,4 @@
-//! The database node: one member of the customer or the product group.
+//! The database node: one member of the customer group, the product group or the ledger's.
 //!
 //! It combines a state machine, a replication group, a data directory and a gRPC service into one process.
 //! Only this crate knows which protocol replicates which database.
@@ -8,6 +8,7 @@
 //! - `connections`: the connection limit.
 //! - `access`: authorization by certificate role.
 //! - `monitor`, `probes`: the group's status as metrics and health checks.
+//! - [`ledger`]: the node inside the financial service, and the migration of its earlier formats.
 //! - `member`: pairs each state machine with its protocol.
 //! - [`recovery`]: bootstraps a database from one surviving node.
 //! - [`restore`]: bootstraps a database from a backup.
@@ -17,6 +18,7 @@ mod access;
 mod args;
 mod connections;
 mod disk_space;
+pub mod ledger;
 mod member;
 mod monitor;
 mod node;

@@ -1,4 +1,4 @@
-//! Starts a group member: atomic broadcast for the customer database, Raft for the product database.
+//! Starts a group member: atomic broadcast for the customer database, Raft for the product database and the ledger.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,17 +7,19 @@ use agora_customer::CustomerDb;
 use agora_group::broadcast::{self, Bounds, BroadcastOptions, LinkFaults};
 use agora_group::raft::{self, RaftOptions, Roster};
 use agora_group::{GroupHandle, MachineKind, PeerOptions, Reporter, Timing};
+use agora_ledger::Ledger;
 use agora_machine::CLUSTER_VERSION;
 use agora_net::Dialer;
 use agora_process::{ClusterFile, Endpoint};
 use agora_product::ProductDb;
 use agora_storage::Directory;
+use anyhow::Context;
 use tonic::service::RoutesBuilder;
 
 use crate::args::Kind;
 use crate::{disk_space, task};
 
-/// A running member of either group.
+/// A running member of any group.
 pub(crate) enum Running {
     Broadcast(broadcast::Running),
     Raft(Box<raft::Running>),
@@ -52,7 +54,7 @@ pub(crate) async fn start(
             service.add_to(routes);
             (group, Running::Broadcast(running))
         }
-        Kind::Product => {
+        Kind::Product | Kind::Financial => {
             let options = RaftOptions { cluster, me, members, directory, calls_max };
             let (group, service, running) = raft::start_with(machine(kind), options, peers).await?;
             routes.add_service(service);
@@ -76,16 +78,20 @@ pub(crate) fn machine(kind: Kind) -> MachineKind {
     match kind {
         Kind::Customer => MachineKind::of::<CustomerDb>(),
         Kind::Product => MachineKind::of::<ProductDb>(),
+        Kind::Financial => MachineKind::of::<Ledger>().in_raft_group("raft: financial"),
     }
 }
 
-/// The group's members in the cluster file, by member id. A customer node's id is its index.
+/// The group's members in the cluster file, by member id.
 pub(crate) fn members(kind: Kind, file: &ClusterFile) -> raft::Seats {
-    let members = match kind {
-        Kind::Customer => file.customer.iter().enumerate().collect(),
-        Kind::Product => file.product_seats(),
-    };
-    members.into_iter().map(|(at, member)| (at, (member.name.clone(), member.address))).collect()
+    file.members(kind.role()).into_iter().map(|(id, member)| (id, (member.name, member.address))).collect()
+}
+
+/// The member id of the node with this name.
+pub(crate) fn id_of(kind: Kind, file: &ClusterFile, name: &str) -> anyhow::Result<usize> {
+    file.find(kind.role(), name)?;
+    let id = file.members(kind.role()).into_iter().find(|(_, member)| member.name == name);
+    id.map(|(id, _)| id).context("the cluster file gives this node no member id")
 }
 
 /// The number of address changes of each customer node, by member id.

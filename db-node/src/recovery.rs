@@ -14,7 +14,7 @@ use crate::{member, node, working_copy};
 /// The result of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovered {
-    /// Which database: customer or product.
+    /// Which group: customer, product or financial.
     pub database: &'static str,
     /// The last slot or log index recovered.
     pub upto: u64,
@@ -34,7 +34,7 @@ const SOURCE: &str = ".source";
 /// The node is unknown or running, its data is unusable, or a target exists. No directory is created then.
 pub async fn recover(file: &ClusterFile, name: &str, into: &Path) -> anyhow::Result<Recovered> {
     let is_of = |kind: &Kind| file.find(kind.role(), name).is_ok();
-    let kind = [Kind::Customer, Kind::Product].into_iter().find(is_of);
+    let kind = [Kind::Customer, Kind::Product, Kind::Financial].into_iter().find(is_of);
     let kind = kind.with_context(|| format!("the cluster file has no database node \"{name}\""))?;
     let survivor = file.data_of(name);
     if !survivor.is_dir() {
@@ -98,7 +98,9 @@ async fn replay(kind: Kind, file: &ClusterFile, name: &str, staging: &ClusterFil
     let (machine, runtime) = (member::machine(kind), tokio::runtime::Handle::current());
     let filled = tokio::task::spawn_blocking(move || match kind {
         Kind::Customer => broadcast::recover(machine, &survivor, &directories),
-        Kind::Product => runtime.block_on(raft::recover(machine, &survivor, &members, &directories)),
+        Kind::Product | Kind::Financial => {
+            runtime.block_on(raft::recover(machine, &survivor, &members, &directories))
+        }
     });
     Ok(filled.await??)
 }

@@ -26,6 +26,7 @@ use crate::limits::rate::{Client, RateLimiter};
 use crate::payment::{PaymentClient, PaymentTimeouts};
 use crate::problem::Problem;
 use crate::single_flight::SingleFlight;
+use crate::witness::Witness;
 
 /// The deadline of requests that wait for more than the databases, such as purchases.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -50,6 +51,7 @@ pub struct App {
     pub jwt_keys: KeyCache,
     /// Seller frontends need it too, because they also recover abandoned purchases.
     pub payments: PaymentClient,
+    pub witness: Witness,
     /// Requests in flight.
     pub request_limit: Arc<ConcurrencyLimit>,
     /// Purchases in flight, including those whose client has disconnected.
@@ -81,11 +83,12 @@ impl App {
             endpoints.iter().map(|e| (e.name.clone(), e.host_port())).collect::<Vec<_>>()
         };
         let options = || agora_db_client::Options {
-            moves: cluster.moves.clone(),
+            moves: cluster.move_counts(),
             ..agora_db_client::Options::default()
         };
         let dialer = |server| Dialer::new(credentials, server);
-        let bank = format!("{}/", cluster.url(cluster.financial.address));
+        let bank = cluster.members(agora_process::Role::Financial).into_iter();
+        let bank = bank.map(|(id, member)| (id, format!("{}/", cluster.url(member.address)))).collect();
         Ok(Arc::new(App {
             role,
             databases: Databases {
@@ -103,7 +106,8 @@ impl App {
             min_password_length: cluster.accounts.min_password_length,
             jwt_keys: KeyCache::default(),
             passwords: Passwords::new(cluster.admission.password_hashes)?,
-            payments: PaymentClient::with_dialer(bank, PAYMENT_TIMEOUTS, &dialer(CertRole::Financial))?,
+            payments: PaymentClient::for_members(bank, PAYMENT_TIMEOUTS, &dialer(CertRole::Financial))?,
+            witness: Witness::default(),
             request_limit: ConcurrencyLimit::new(cluster.admission.frontend_requests),
             purchase_limit: ConcurrencyLimit::new(
                 cluster.admission.frontend_requests / REQUESTS_PER_PURCHASE,

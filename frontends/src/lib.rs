@@ -16,6 +16,7 @@ mod databases;
 pub mod financial;
 mod handler;
 mod idempotency;
+pub mod ledger_dump;
 mod limits;
 mod month;
 pub mod payment;
@@ -27,9 +28,9 @@ mod single_flight;
 mod tcp;
 mod web;
 mod withdrawals;
+mod witness;
 
 pub use financial::financial_main;
-pub use financial::ledger::dump as ledger_dump;
 
 /// Runs a buyer frontend until a shutdown signal.
 pub fn buyer_main(args: Vec<OsString>) -> ExitCode {

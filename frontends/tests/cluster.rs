@@ -128,7 +128,7 @@ impl Cluster {
 
     fn readiness(&self) -> Vec<String> {
         let frontends = self.buyers.iter().chain(&self.sellers).map(|url| format!("{url}/readyz"));
-        frontends.chain([format!("http://{}/healthz", self.file.financial.address)]).collect()
+        frontends.chain([format!("http://{}/readyz", self.file.financial.address)]).collect()
     }
 
     /// Waits for readiness. Returns false if a port was taken.

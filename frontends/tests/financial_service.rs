@@ -32,7 +32,7 @@ struct Service {
 impl Service {
     async fn start(data: &Path, decisions: Decisions) -> Service {
         // A child that another test forks shares this process's file locks until it execs.
-        for lock in [data, &data.join("ledger/lock")].into_iter().flat_map(std::fs::File::open) {
+        for lock in [data, &data.join("lock")].into_iter().flat_map(std::fs::File::open) {
             lock.lock().unwrap();
             lock.unlock().unwrap();
         }
@@ -113,6 +113,39 @@ async fn voids_balance_the_books() {
     assert_eq!(books["voided"], serde_json::json!({ "count": 1, "cents": 50 }));
     assert_eq!(books["charged"], serde_json::json!({ "count": 1, "cents": 700 }));
     assert_eq!(books["voided_unseen"], 1);
+    service.stop().await;
+}
+
+#[tokio::test]
+async fn no_card_is_on_the_disk_and_no_second_service_opens_it() {
+    let data = tempfile::tempdir().unwrap();
+    let service = Service::start(data.path(), ALL).await;
+    authorize(&service.client(), "findable-id", 5).await.unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let second = serve(listener, data.path().to_owned(), ALL, CancellationToken::new()).await;
+    assert!(second.unwrap_err().to_string().contains("in use"));
+    service.stop().await;
+    let (mut all, mut pending) = (Vec::new(), vec![data.path().to_owned()]);
+    while let Some(path) = pending.pop() {
+        match std::fs::read_dir(&path) {
+            Ok(entries) => pending.extend(entries.map(|entry| entry.unwrap().path())),
+            Err(_) => all.extend(std::fs::read(path).unwrap()),
+        }
+    }
+    let finds = |text: &str| memchr::memmem::find(&all, text.as_bytes()).is_some();
+    assert!(finds("findable-id") && !finds("4111111111111111") && !finds("Lovelace"));
+}
+
+#[tokio::test]
+async fn a_snapshot_is_pinned_before_its_headers_are_sent() {
+    let data = tempfile::tempdir().unwrap();
+    let service = Service::start(data.path(), ALL).await;
+    service.client().void("before").await.unwrap();
+    let unread = reqwest::get(service.url() + ledger_dump::PATH).await.unwrap();
+    service.client().void("after").await.unwrap();
+    let body = unread.bytes().await.unwrap();
+    let ids: Vec<_> = ledger_dump::read(&body[..]).map(|entry| entry.unwrap().transaction_id).collect();
+    assert_eq!(ids, ["before"]);
     service.stop().await;
 }
 
@@ -298,7 +331,7 @@ async fn a_ledger_corrupted_after_kill_9_is_refused_and_a_snapshot_restores_it()
     );
 
     cluster.kill("financial");
-    let segment = data.join("ledger/log/0000000000000001.log");
+    let segment = data.join("log/0000000000000001.log");
     let mut bytes = std::fs::read(&segment).unwrap();
     let void = memchr::memmem::rfind(&bytes, b"voided").unwrap();
     bytes[void] ^= 1;

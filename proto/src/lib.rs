@@ -23,6 +23,11 @@ pub mod product {
     #![allow(missing_docs, clippy::doc_markdown)]
     tonic::include_proto!("agora.v1.product");
 }
+/// The ledger's commands, queries and responses.
+pub mod ledger {
+    #![allow(missing_docs, clippy::doc_markdown)]
+    tonic::include_proto!("agora.v1.ledger");
+}
 /// The client API of a database node.
 pub mod database {
     #![allow(missing_docs, clippy::doc_markdown)]
@@ -83,6 +88,10 @@ pub use purpose::Purpose;
 
 /// The encoded `FileDescriptorSet` of all protocols, for gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+/// An HTTP header of calls to the financial service: a transaction that the calling shop has on record as paid.
+#[doc(hidden)]
+pub const WITNESS_HEADER: &str = "agora-witness";
 
 /// In the reason why a node is not ready, this precedes the progress of a snapshot that it is receiving.
 #[doc(hidden)]

@@ -132,7 +132,7 @@ pub enum Target {
     ProductMinority,
     /// The largest minority of customer nodes.
     CustomerMinority,
-    /// The financial service.
+    /// Some member of the financial service.
     Financial,
     /// All processes of the cluster.
     Everything,
@@ -194,7 +194,7 @@ impl fmt::Display for Target {
             Target::CustomerGroup => "all customer nodes",
             Target::ProductMinority => "a minority of the product nodes",
             Target::CustomerMinority => "a minority of the customer nodes",
-            Target::Financial => "the financial service",
+            Target::Financial => "a member of the financial service",
             Target::BuyerFrontends => "all buyer frontends",
             Target::SellerFrontends => "all seller frontends",
             Target::ProductLink => "a link between product nodes",

@@ -66,14 +66,14 @@ impl InjectError {
 /// Injects faults into a cluster.
 #[derive(Clone, Debug)]
 pub struct Injector {
-    cluster: Subject,
+    pub(super) cluster: Subject,
     /// Time limit for a process to become ready after a fault is reverted.
-    ready_within: Duration,
+    pub(super) ready_within: Duration,
     network: Option<Network>,
     disks: Disks,
     timeline: Arc<Timeline>,
     /// Victims that have not recovered yet.
-    hit: Arc<Mutex<BTreeSet<String>>>,
+    pub(super) hit: Arc<Mutex<BTreeSet<String>>>,
     /// Victims whose fault is expected to make them exit.
     may_exit: Arc<Mutex<BTreeSet<String>>>,
     /// See [`Injector::unruly`].
@@ -520,13 +520,13 @@ fn cuts(fault: Fault, names: &[String]) -> Vec<Cut> {
     }
 }
 
-/// How many of a role's `all` processes may be down within the availability guarantee. Purchases need the
-/// financial service, so only some plans target it.
-fn max_down(role: Role, all: usize) -> usize {
+/// How many of a role's `all` processes may be down within the availability guarantee. Purchases need a
+/// lone financial service, so only some plans target it.
+pub(super) fn max_down(role: Role, all: usize) -> usize {
     match role {
         Role::Customer | Role::Product => all.saturating_sub(1) / 2,
         Role::Buyer | Role::Seller => all.saturating_sub(1),
-        Role::Financial => 1,
+        Role::Financial => (all.saturating_sub(1) / 2).max(1),
     }
 }
 

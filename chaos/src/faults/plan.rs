@@ -33,7 +33,7 @@ pub enum Kind {
     Disks,
     /// Skew the clocks of running database nodes; needs the `sabotage` feature
     Clocks,
-    /// All of the above, plus crashes of the financial service
+    /// All of the above, plus crashes, partitions and wiped disks of the financial service's members
     Everything,
     /// Take backups while processes of every kind are killed and paused; audit them all and restore one
     Backup,
@@ -115,8 +115,10 @@ impl Plan {
     #[must_use]
     pub fn draw(kind: Kind, seed: u64, length: Duration, customer: CustomerNodes, reach: Reach) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
-        let (choices, impossible): (Vec<_>, Vec<_>) =
+        let (mut choices, impossible): (Vec<_>, Vec<_>) =
             choices(kind, customer).into_iter().partition(|(fault, _)| is_possible(*fault, reach));
+        // An existing cluster's ledger may have one member.
+        choices.retain(|choice| reach == Reach::Everything || *choice != (Fault::Wipe, Target::Financial));
         let impossible = impossible.into_iter().map(|(fault, _)| fault).collect();
         let mut steps = Vec::new();
         // Even the shortest plan gets a fault.
@@ -277,7 +279,7 @@ fn choices(kind: Kind, customer: CustomerNodes) -> Vec<(Fault, Target)> {
             each(&[KillAll, Roll], &[ProductGroup, CustomerGroup]),
             each(&[Roll], &ALL_FRONTENDS),
             each(&[KillEverything], &[Target::Everything]),
-            each(&[Kill, Terminate, Pause], &[Financial]),
+            each(&[Kill, Terminate, Pause, Isolate, Disconnect, Wipe], &[Financial]),
             each(&[ClockAhead, ClockBehind, SlowDisk, StuckDisk, FullDisk], &NODES),
             each(&[BadLinks], &[CustomerNode, CustomerGroup]),
         ]

@@ -59,7 +59,7 @@ pub struct Gap {
 pub struct FaultGap {
     /// The fault.
     pub fault: Fault,
-    /// The kind of victim. The financial service is reported separately, because purchases must wait for it.
+    /// The kind of victim. The financial service is reported separately, because only purchases need it.
     pub whom: &'static str,
     /// The number of injections.
     pub times: usize,
@@ -101,7 +101,7 @@ pub(super) const KINDS: &[OperationKind] = &[
     OperationKind { name: "purchases", holds: |action| matches!(action, Action::MakePurchase(_)) },
 ];
 
-/// The name of the financial service's process.
+/// How the names of the financial service's members start.
 const FINANCIAL: &str = "financial";
 /// A gap up to this long after recovery is still attributed to the fault.
 const AFTERMATH_NS: u64 = 2_000 * MILLISECOND_NS;
@@ -211,7 +211,7 @@ fn gaps_by_fault(events: &[&Event], bars: &[Bar], from_ns: u64, to_ns: u64) -> V
     let mut gaps: BTreeMap<Kind, FaultGap> = BTreeMap::new();
     // Faults after the workload has stopped delay no client.
     for bar in bars.iter().filter(|bar| bar.from_ns < to_ns) {
-        let whom = if bar.process == FINANCIAL { "the financial service" } else { "a process" };
+        let whom = if bar.process.starts_with(FINANCIAL) { "the financial service" } else { "a process" };
         let from_s = bar.from_ns as f64 / 1e9;
         let none = || FaultGap {
             fault: bar.fault,

@@ -4,8 +4,8 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use agora_net::HostPort;
-use agora_process::{ClusterFile, Endpoint, FreePorts, standard_cluster};
+use agora_net::{AddressError, HostPort};
+use agora_process::{ClusterFile, Endpoint, FreePorts, Role, standard_cluster};
 use tokio::time::{Instant, sleep};
 
 use crate::error::{ClusterError, Taken};
@@ -35,7 +35,8 @@ pub const HIGHEST_BASE: u16 = u16::MAX - 1204;
 const BIND_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-const STANDARD_PROCESSES: u16 = 19;
+/// The standard processes, of which the financial service is the last, and two more of its members.
+const RESERVED_PORTS: u16 = 21;
 
 /// The cluster file of the standard cluster on this machine, with fixed ports.
 ///
@@ -51,12 +52,28 @@ pub fn standard(base: u16, data: PathBuf) -> Result<ClusterFile, ClusterError> {
     Ok(file)
 }
 
-/// Like [`standard`], on free ports. Also returns their reservation.
+/// Gives the financial service this many members: `financial`, `financial-2` and so on, on the ports after the first
+/// member's and on its host.
+///
+/// # Errors
+/// The host name is invalid.
+pub fn set_ledger_members(file: &mut ClusterFile, count: u16) -> Result<(), AddressError> {
+    let first = file.financial.host_port();
+    let further = (1..count).map(|n| {
+        let address = first.with_port(first.port().saturating_add(n)).intern()?;
+        Ok(Endpoint { name: format!("financial-{}", n + 1), address })
+    });
+    let members = file.endpoints(Role::Financial).into_iter().take(1).map(Ok).chain(further);
+    file.set_endpoints(Role::Financial, members.collect::<Result<_, AddressError>>()?);
+    Ok(())
+}
+
+/// Like [`standard`], on free ports. Also returns their reservation, which has room for a ledger of three.
 ///
 /// # Errors
 /// There are too few free ports.
 pub fn standard_on_free_ports(data: PathBuf) -> Result<(ClusterFile, FreePorts), ClusterError> {
-    let mut ports = FreePorts::claim(STANDARD_PROCESSES).map_err(ClusterError::NoFreePorts)?;
+    let mut ports = FreePorts::claim(RESERVED_PORTS).map_err(ClusterError::NoFreePorts)?;
     // If the reservation were too small, validation would reject the duplicate port 0.
     let file = standard_cluster(data, || ports.next().unwrap_or(local(0)));
     Ok((file, ports))

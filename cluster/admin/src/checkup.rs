@@ -1,11 +1,11 @@
 //! Active checks for faults that a process does not report itself: a write through each node, its links to
-//! its peers, and a new TLS handshake.
+//! its peers, a new TLS handshake, and whether the ledger is the shop's.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 use agora_net::{Usage, Validity};
-use agora_process::{ClusterFile, Tls};
+use agora_process::{ClusterFile, Role, Tls};
 use agora_proto::admin::{Era, Inspection, ProbeWriteReply};
 use futures::future::{join, join_all};
 
@@ -49,7 +49,7 @@ impl Checkup {
         let mut processes = BTreeMap::new();
         // If it fails, `admin.error` says why.
         if let Ok(prober) = Prober::of(file) {
-            let is_node = |process: &ProcessStatus| process.applied.is_some() && admin.error.is_none();
+            let is_node = |process: &ProcessStatus| process.syncs.is_some() && admin.error.is_none();
             let all = join_all(status.processes.iter().map(async |process| {
                 let mut checked = Checked::default();
                 if may_answer(process) {
@@ -60,6 +60,9 @@ impl Checkup {
                 }
                 if is_node(process) && checked.fault.is_none() {
                     checked.check_node(&prober, process).await;
+                }
+                if process.role == Role::Financial && checked.write.is_some() && checked.fault.is_none() {
+                    checked.check_ledger(&prober, file, process).await;
                 }
                 checked
             }))
@@ -165,6 +168,12 @@ impl Checked {
             {
                 self.warnings.push(warning);
             }
+        }
+    }
+
+    async fn check_ledger(&mut self, prober: &Prober, file: &ClusterFile, member: &ProcessStatus) {
+        if let Some(witness) = prober.witness(file).await {
+            self.fault = prober.ledger_refuses(&member.host_port(), &witness).await;
         }
     }
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use agora_net::{Address, AddressError, HostPort};
-use agora_process::{ClusterFile, ClusterFileError, Endpoint};
+use agora_process::{ClusterFile, ClusterFileError, Endpoint, Role};
 use agora_proto::database::RaftMember;
 
 use crate::addresses;
@@ -40,7 +40,7 @@ pub fn with_recorded_changes(given: ClusterFile) -> Result<ClusterFile, ClusterE
         read => read?,
     };
     if own.cluster != given.cluster {
-        let is_changed = own.seats.changes > 0 || !own.moves.is_empty();
+        let is_changed = own.seats.changes > 0 || !own.move_counts().is_empty();
         // Overwriting the file would lose the only record of those changes.
         return match is_changed {
             true => Err(ClusterError::AnotherCluster { path, kept: own.cluster, given: given.cluster }),
@@ -51,25 +51,14 @@ pub fn with_recorded_changes(given: ClusterFile) -> Result<ClusterFile, ClusterE
     if own.seats.changes < given.seats.changes || own.seats.changes == 0 {
         return Ok(given);
     }
-    if own.seats.changes == given.seats.changes {
-        let names = |file: &ClusterFile| {
-            let seats = file.product_seats().into_iter();
-            seats.map(|(member_id, node)| (member_id, node.name.clone())).collect::<Vec<_>>()
-        };
-        return match names(&own) == names(&given) {
-            true => Ok(given),
-            false => Err(ClusterError::ChangedApart { path, changes: own.seats.changes }),
-        };
+    if own.seats.changes > given.seats.changes {
+        // A node that was added since may have moved, too.
+        return Ok(with_recorded_moves(given.with_members_of(&own), &own));
     }
-    let address = |node: &Endpoint| {
-        let named = given.product.iter().find(|other| other.name == node.name);
-        named.map_or(node.address, |other| other.address)
-    };
-    let node = |node: &Endpoint| Endpoint { name: node.name.clone(), address: address(node) };
-    let product = own.product.iter().map(node).collect();
-    let mut file = ClusterFile { product, seats: own.seats, ..given };
-    file.prune_listeners();
-    Ok(file)
+    match own.has_members_of(&given) {
+        true => Ok(given),
+        false => Err(ClusterError::ChangedApart { path, changes: own.seats.changes }),
+    }
 }
 
 fn with_recorded_moves(given: ClusterFile, own: &ClusterFile) -> ClusterFile {
@@ -83,12 +72,12 @@ fn with_recorded_moves(given: ClusterFile, own: &ClusterFile) -> ClusterFile {
     })
 }
 
-/// A product node that is about to be added.
+/// A node that is about to be added.
 #[non_exhaustive]
 pub struct NewNode {
     /// Its name.
     pub name: String,
-    /// Its Raft member id.
+    /// Its member id.
     pub member_id: usize,
     /// The cluster file, including the node.
     pub file: ClusterFile,
@@ -98,6 +87,7 @@ pub struct NewNode {
 /// address is left from an interrupted attempt, and is reused.
 pub fn new_node(
     file: &ClusterFile,
+    role: Role,
     known: &[RaftMember],
     name: Option<String>,
     address: &HostPort,
@@ -107,13 +97,12 @@ pub fn new_node(
     let resumed = known.iter().find(|member| {
         member.address == address.to_string() && name.as_ref().is_none_or(|name| member.name == *name)
     });
-    let mut from = file.clone();
-    from.seats.next = from.seats.next.max(resumed.map_or(free, id_of));
+    let member_id = resumed.map_or(file.next_member_id(role).max(free), id_of);
     let resumed = resumed.map(|member| member.name.clone()).filter(|name| !name.is_empty());
-    let name = resumed.or(name).unwrap_or_else(|| next_name(&from));
-    let (mut file, member_id) =
-        from.with_product_node(Endpoint { name: name.clone(), address: address.intern()? });
-    file.seats.next = file.seats.next.max(free);
+    let name = resumed.or(name).unwrap_or_else(|| next_name(file, role, member_id));
+    let mut file =
+        file.with_member(role, member_id, Endpoint { name: name.clone(), address: address.intern()? });
+    file.skip_member_ids(role, free);
     file.listen.extend(addresses::wildcard(address).map(|listen| (name.clone(), Address(listen))));
     if let Some((last, _)) = file.metrics.iter().max_by_key(|(_, metrics)| metrics.host_port().port())
         && let Some(last) =
@@ -126,16 +115,16 @@ pub fn new_node(
 }
 
 /// Numbers are never reused, even after a removal.
-fn next_name(file: &ClusterFile) -> String {
-    let number = |node: &Endpoint| node.name.strip_prefix("product-")?.parse::<usize>().ok();
-    let highest = file.product.iter().filter_map(number).max().unwrap_or_default();
-    format!("product-{}", highest.max(file.seats.next).max(file.product.len()) + 1)
+fn next_name(file: &ClusterFile, role: Role, member_id: usize) -> String {
+    let number = |node: Endpoint| node.name.strip_prefix(&format!("{role}-"))?.parse::<usize>().ok();
+    let highest = file.endpoints(role).into_iter().filter_map(number).max().unwrap_or_default();
+    format!("{role}-{}", highest.max(member_id) + 1)
 }
 
-/// The file without a removed product node, whose member id is never reused.
-pub fn without_node(file: &ClusterFile, name: &str, member_id: usize) -> ClusterFile {
-    let mut file = file.without_product_node(name);
-    file.seats.next = file.seats.next.max(member_id + 1);
+/// The file without a removed node, whose member id is never reused.
+pub fn without_node(file: &ClusterFile, role: Role, name: &str, member_id: usize) -> ClusterFile {
+    let mut file = file.without_member(role, name);
+    file.skip_member_ids(role, member_id + 1);
     file
 }
 
@@ -156,13 +145,17 @@ mod tests {
     fn a_new_node_gets_listeners_like_the_others() {
         let (mut file, at) = (file(Path::new("data")), |text: &str| text.parse::<Address>().unwrap());
         file.metrics.insert("product-1".into(), at("127.0.0.1:9100"));
-        let NewNode { name, file, .. } = new_node(&file, &[], None, &"db4:7206".parse().unwrap()).unwrap();
+        let NewNode { name, file, .. } =
+            new_node(&file, Role::Product, &[], None, &"db4:7206".parse().unwrap()).unwrap();
         assert_eq!((file.listen[&name], file.metrics[&name]), (at("0.0.0.0:7206"), at("127.0.0.1:9101")));
     }
 
     #[test]
     fn names_are_not_reused() {
         let file = file(Path::new("data"));
+        assert_eq!(next_name(&file, Role::Financial, 1), "financial-2");
+        let next_name =
+            |file: &ClusterFile| next_name(file, Role::Product, file.next_member_id(Role::Product));
         assert_eq!(next_name(&file), "product-6");
         let (more, _) = file.with_product_node(node("product-6", 1));
         assert_eq!(next_name(&more), "product-7");
@@ -176,7 +169,7 @@ mod tests {
         let address: HostPort = ([127, 0, 0, 1], 20_299).into();
         let planned = |known: &[RaftMember], name: Option<&str>| {
             let NewNode { name, member_id, file } =
-                new_node(&file, known, name.map(str::to_owned), &address).unwrap();
+                new_node(&file, Role::Product, known, name.map(str::to_owned), &address).unwrap();
             file.validate().unwrap();
             (name, member_id, file.seats.next)
         };

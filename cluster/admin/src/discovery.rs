@@ -15,17 +15,24 @@ pub async fn discover(
 ) -> Result<ClusterStatus, ClusterFileError> {
     let prober = Prober::of(&file)?;
     let status = probe_following_moves(&prober, &mut file, checksums).await;
-    let voters = status.furthest(Role::Product).and_then(|node| node.voters.clone()).unwrap_or_default();
-    let unlisted: Vec<_> =
-        voters.into_iter().filter(|name| file.find(Role::Product, name).is_err()).collect();
-    if unlisted.is_empty() {
+    let listed = file.processes().count();
+    for role in Role::GROUPS {
+        let mut unlisted = status.members(role);
+        unlisted.retain(|name| file.find(role, name).is_err());
+        if unlisted.is_empty() {
+            continue;
+        }
+        let members = known_members(&prober, &file, role).await;
+        let added = unlisted.into_iter().filter_map(|name| {
+            let address: HostPort =
+                members.iter().find(|member| member.name == name)?.address.parse().ok()?;
+            Some(Endpoint { name: name.to_owned(), address: address.intern().ok()? })
+        });
+        file.set_endpoints(role, file.endpoints(role).into_iter().chain(added).collect());
+    }
+    if file.processes().count() == listed {
         return Ok(status);
     }
-    let members = known_members(&prober, &file.product).await;
-    file.product.extend(unlisted.into_iter().filter_map(|name| {
-        let address: HostPort = members.iter().find(|member| member.name == name)?.address.parse().ok()?;
-        Some(Endpoint { name, address: address.intern().ok()? })
-    }));
     Ok(probe_following_moves(&prober, &mut file, checksums).await)
 }
 

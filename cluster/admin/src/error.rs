@@ -144,7 +144,7 @@ pub enum ClusterError {
         /// Its address.
         address: SocketAddr,
     },
-    /// The address is that of another product node, which an earlier attempt may have added.
+    /// The address is that of another node of the group, which an earlier attempt may have added.
     #[error(
         "{at} is the address of {other}. If that node replaces {name}, finish with `agora \
          remove-node {name}`; otherwise choose another address",
@@ -180,9 +180,9 @@ pub enum ClusterError {
         /// Its address.
         address: SocketAddr,
     },
-    /// A product node must be moved by the launcher at its destination.
+    /// A member of a Raft group must be moved by the launcher at its destination.
     #[error(
-        "{at} is not on this machine: to move a product node, run this command on the destination \
+        "{at} is not on this machine: to move a product or financial node, run this command on the destination \
          machine. (Its launcher needs a cluster file with at least one local process, such as a frontend)",
         at = HostPort::from(*address)
     )]
@@ -192,7 +192,7 @@ pub enum ClusterError {
     },
     /// The group is too small to remove a node.
     #[error(
-        "{name} can't be moved: a product group of {count} is too small, since tolerating one failure \
+        "{name} can't be moved: a group of {count} is too small, since tolerating one failure \
          takes 3 nodes. Add nodes first with `agora add-node`"
     )]
     TooFewToMove {
@@ -224,11 +224,11 @@ pub enum ClusterError {
         /// Why the removal failed.
         why: Box<ClusterError>,
     },
-    /// Only the product group's members can be changed.
+    /// The members of this role can't be changed.
     #[error(
         "the {role} group's members are fixed: its atomic broadcast uses a fixed set of member ids. Only \
-         the product database can add and remove nodes; `agora replace-node` replaces or moves a node of \
-         either"
+         the Raft groups can add and remove nodes; `agora replace-node` replaces or moves a node of \
+         any group"
     )]
     FixedMembers {
         /// The group.
@@ -262,7 +262,7 @@ pub enum ClusterError {
     },
     /// Two cluster files record different membership changes.
     #[error(
-        "the given cluster file and {path} have diverged: both record product membership changes, but \
+        "the given cluster file and {path} have diverged: both record membership changes, but \
          not the same {changes} changes. Use only the file that matches the group (`agora status` shows \
          its members)"
     )]
@@ -302,7 +302,7 @@ pub enum ClusterError {
     #[error(
         "{name} was added and is running, but {why}. Once that is fixed, the next membership change \
          records it. If the cluster restarts before then, it omits {name}: `agora add-node product \
-         --name {name}` restores it with its data"
+         --name {name}`, or the same for its own group, restores it with its data"
     )]
     NotWrittenDown {
         /// The node.

@@ -35,9 +35,9 @@ pub struct Health {
 impl Health {
     /// Evaluates a status and its active checks.
     pub fn of(status: &ClusterStatus, checkup: &Checkup) -> Self {
-        let stalls = [Role::Customer, Role::Product].map(|role| stall(status, checkup, role));
-        let databases = [Role::Customer, Role::Product].map(|role| database(status, checkup, role));
-        let tiers = [Role::Financial, Role::Seller, Role::Buyer].map(|role| tier(status, checkup, role));
+        let stalls = Role::GROUPS.map(|role| stall(status, checkup, role));
+        let databases = Role::GROUPS.map(|role| database(status, checkup, role));
+        let tiers = [Role::Seller, Role::Buyer].map(|role| tier(status, checkup, role));
         let mut found: Vec<_> = stalls.into_iter().chain(databases).chain(tiers).flatten().collect();
         found.extend(checkup.problems().into_iter().map(|problem| (Level::Degraded, problem)));
         found.sort_by_key(|(level, _)| std::cmp::Reverse(*level));
@@ -72,9 +72,11 @@ pub fn lost_quorum(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Opt
         status.furthest(role).and_then(|node| node.voters.as_ref()).filter(|voters| !voters.is_empty());
     let votes = |node: &&ProcessStatus| voters.is_none_or(|voters| voters.contains(&node.name));
     let all = voters.map_or_else(|| status.of_role(role).count(), Vec::len);
-    let down: Vec<_> = status.of_role(role).filter(votes).filter(|node| node.applied.is_none()).collect();
+    let down: Vec<_> =
+        status.of_role(role).filter(votes).filter(|node| node.applied.is_none() && !node.ready).collect();
     let (up, needed) = (all.saturating_sub(down.len()), all / 2 + 1);
-    (up < needed && all > 0).then(|| {
+    // A lone financial service is simply up or down.
+    (up < needed && all > usize::from(role == Role::Financial)).then(|| {
         let verb = if down.iter().any(|node| checkup.fails_tls(node)) {
             "TLS fails, so check your certificate and those of"
         } else if down.iter().any(|node| node.condition == Condition::Paused) {
@@ -84,8 +86,9 @@ pub fn lost_quorum(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Opt
         };
         let (more, names) = (needed - up, names(&down));
         format!(
-            "{role} database: quorum lost, {up} of {all} nodes answer and it needs {needed}; \
-             {verb} at least {more} of {names}"
+            "{}: quorum lost, {up} of {all} nodes answer and it needs {needed}; \
+             {verb} at least {more} of {names}",
+            tier_name(role)
         )
     })
 }
@@ -107,11 +110,12 @@ fn stall(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level
     // Older nodes and those with a bad certificate are not probed, and may be committing.
     let unknown = nodes().filter(|node| node.ready || checkup.fails_tls(node)).count();
     let is_stalled = match writes.as_slice() {
-        [] => unknown == 0 && nodes().next().is_some(),
+        [] => unknown == 0 && nodes().any(|node| node.applied.is_some()),
         writes => unknown <= nodes().count() / 2 && writes.iter().all(|write| !write.progressed),
     };
-    (is_stalled && lost_quorum(status, checkup, role).is_none())
-        .then(|| (Level::Unavailable, format!("{role} database: commits nothing, although a quorum answers")))
+    (is_stalled && lost_quorum(status, checkup, role).is_none()).then(|| {
+        (Level::Unavailable, format!("{}: commits nothing, although a quorum answers", tier_name(role)))
+    })
 }
 
 fn database(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level, String)> {
@@ -124,18 +128,13 @@ fn tier(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level,
     let (healthy, unhealthy): (Vec<_>, Vec<_>) = status
         .of_role(role)
         .partition(|process| process.ready || waits_for_database(status, checkup, process));
-    let what = match role {
-        Role::Customer | Role::Product => "database",
-        Role::Buyer | Role::Seller => "frontends",
-        Role::Financial => "service",
-    };
     let remedy = |process: &ProcessStatus| match process.condition {
         Condition::Dead => "restart",
         Condition::Paused => "resume",
         Condition::Up | Condition::Elsewhere | Condition::Silent => "check",
     };
     let mut problem =
-        format!("{role} {what}: {} of {} ready", healthy.len(), healthy.len() + unhealthy.len());
+        format!("{}: {} of {} ready", tier_name(role), healthy.len(), healthy.len() + unhealthy.len());
     for verb in ["restart", "resume", "check"] {
         let concerned: Vec<_> = unhealthy.iter().copied().filter(|process| remedy(process) == verb).collect();
         if !concerned.is_empty() {
@@ -144,6 +143,15 @@ fn tier(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level,
     }
     let level = if healthy.is_empty() { Level::Unavailable } else { Level::Degraded };
     (!unhealthy.is_empty()).then_some((level, problem))
+}
+
+/// What messages call all processes of a role.
+pub fn tier_name(role: Role) -> String {
+    match role {
+        Role::Customer | Role::Product => format!("{role} database"),
+        Role::Buyer | Role::Seller => format!("{role} frontends"),
+        Role::Financial => format!("{role} service"),
+    }
 }
 
 fn names(processes: &[&ProcessStatus]) -> String {

@@ -36,7 +36,7 @@ pub use data_directory::set_aside;
 pub use discovery::discover;
 pub use endpoints::Endpoints;
 pub use error::{ClusterError, Taken};
-pub use health::{Health, Level, lost_quorum, waits_for_database};
+pub use health::{Health, Level, lost_quorum, tier_name, waits_for_database};
 pub use members::Members;
 pub use prober::{Checksums, Prober};
 pub use status::{ClusterStatus, Condition, ProcessStatus};

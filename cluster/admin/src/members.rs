@@ -14,7 +14,9 @@ use crate::alias::Alias;
 use crate::cluster_file::{NewNode, new_node, without_node, write_file};
 use crate::data_directory::set_aside;
 use crate::error::ClusterError;
-use crate::membership::{PROPOSAL_TIMEOUT, addition, known_members, propose, removal};
+use crate::membership::{
+    PROPOSAL_TIMEOUT, VOTERS_MIN, addition, check_changeable, find_member, known_members, propose, removal,
+};
 use crate::prober::{Checksums, Prober};
 use crate::{addresses, certificates, discovery, out};
 
@@ -37,33 +39,33 @@ impl<'a> Members<'a> {
         Ok(Members { path, prober: Prober::of(&file)?, file })
     }
 
-    /// Adds a product node once it has been started, and waits until it is a voter.
+    /// Adds a node once it has been started, and waits until it is a voter.
     pub async fn add(
         &mut self,
         role: Role,
         name: Option<String>,
         address: Option<HostPort>,
     ) -> anyhow::Result<()> {
-        ensure!(role == Role::Product, ClusterError::FixedMembers { role });
+        check_changeable(role)?;
         let is_requested = |node: &agora_process::Endpoint| match (&name, address.as_ref()) {
             (Some(name), address) => node.name == *name && address.is_none_or(|at| *at == node.host_port()),
             (None, address) => address == Some(&node.host_port()),
         };
-        let listed = self.file.product_seats().into_iter().find(|(_, node)| is_requested(node));
+        let listed = self.file.members(role).into_iter().find(|(_, node)| is_requested(node));
         let (member_id, name, address) = match listed {
             Some((member_id, node)) => (member_id, node.name.clone(), node.host_port()),
             None => {
-                self.list(name, address.context("give --address, or the --name of a node in the file")?)
+                self.list(role, name, address.context("give --address, or the --name of a node in the file")?)
                     .await?
             }
         };
-        let status = async || self.prober.node_status(Role::Product, &address).await.map(drop);
+        let status = async || self.prober.node_status(role, &address).await.map(drop);
         if status().await.is_err() {
             out::note(&format!("waiting for {name}: {}", self.how_to_start(&name, &address)));
-            wait_for(&name, status).await?;
+            wait_for(role, &name, status).await?;
         }
-        self.propose(addition(member_id, &name, &address)).await?;
-        wait_for(&name, async || self.prober.ready(Role::Product, &address).await).await?;
+        self.propose(role, addition(member_id, &name, &address)).await?;
+        wait_for(role, &name, async || self.prober.ready(role, &address).await).await?;
         out::line(&format!("{name}: added as a voter"));
         Ok(())
     }
@@ -71,33 +73,27 @@ impl<'a> Members<'a> {
     /// Adds a new node to the file, without which it can't start.
     async fn list(
         &mut self,
+        role: Role,
         name: Option<String>,
         address: HostPort,
     ) -> anyhow::Result<(usize, String, HostPort)> {
-        let known = known_members(&self.prober, &self.file.product).await;
-        ensure!(!known.is_empty(), "no product node answers; `agora status` says why");
-        let NewNode { name, member_id, file } = new_node(&self.file, &known, name, &address)?;
+        let known = known_members(&self.prober, &self.file, role).await;
+        ensure!(!known.is_empty(), "no {role} node answers with its members; `agora status` says why");
+        let NewNode { name, member_id, file } = new_node(&self.file, role, &known, name, &address)?;
         self.write(file)?;
         self.certify(&name);
         Ok((member_id, name, address))
     }
 
-    /// Removes a product node.
+    /// Removes a node.
     pub async fn remove(&mut self, name: &str) -> anyhow::Result<()> {
         let name = self.resolve(name).await?;
-        ensure!(
-            self.file.find(Role::Customer, &name).is_err(),
-            ClusterError::FixedMembers { role: Role::Customer }
-        );
-        let known = known_members(&self.prober, &self.file.product).await;
-        let member = known.iter().find(|member| member.name == name).map(|member| member.seat as usize);
-        let listed = self.file.product_seats().into_iter().find(|(_, node)| node.name == name);
-        let member_id = member
-            .or(listed.map(|(member_id, _)| member_id))
-            .with_context(|| format!("{name} is not a product node"))?;
-        self.propose(removal(member_id, &name)).await?;
+        let member = find_member(&self.prober, &self.file, &name).await;
+        let (role, member_id) = member.with_context(|| format!("{name} is not a member of any group"))?;
+        check_changeable(role)?;
+        self.propose(role, removal(member_id, &name)).await?;
         out::line(&format!("{name}: removed; stop its process and discard its data"));
-        let left = without_node(&self.file, &name, member_id);
+        let left = without_node(&self.file, role, &name, member_id);
         // Only a warning: the file may be a read-only ConfigMap, and the change has committed.
         out::warning(
             self.write(left).err().map(|why| format!("take {name} out of the cluster file: {why:#}")),
@@ -110,17 +106,18 @@ impl<'a> Members<'a> {
         let name = self.resolve(name).await?;
         let status = discovery::probe_following_moves(&self.prober, &mut self.file, Checksums::Skip).await;
         let node = status.processes.iter().find(|node| node.name == name);
-        let Some(node) = node.filter(|node| matches!(node.role, Role::Customer | Role::Product)) else {
+        let Some(node) = node.filter(|node| node.role.is_group()) else {
             bail!(ClusterError::NotADatabase { name });
         };
         let current = node.host_port();
         if let Some(address) = &address {
             ensure!(*address != current, ClusterError::AlreadyThere { name, address: node.address });
-            if let Some(other) = self.file.product.iter().find(|other| other.host_port() == *address) {
+            let is_raft = node.role != Role::Customer;
+            let peers = self.file.endpoints(node.role);
+            if let Some(other) = peers.iter().find(|other| other.host_port() == *address) {
                 // A node that is listed but does not vote is left from an interrupted run of this command.
-                let voters = status.furthest(Role::Product).and_then(|node| node.voters.as_ref());
-                let resumes =
-                    node.role == Role::Product && voters.is_some_and(|all| !all.contains(&other.name));
+                let voters = status.furthest(node.role).and_then(|node| node.voters.as_ref());
+                let resumes = is_raft && voters.is_some_and(|all| !all.contains(&other.name));
                 ensure!(
                     resumes,
                     ClusterError::AddressOfAnother {
@@ -130,8 +127,10 @@ impl<'a> Members<'a> {
                     }
                 );
             }
-            if node.role == Role::Product {
-                let added = self.add(Role::Product, None, Some(address.clone())).await;
+            if is_raft {
+                let count = status.members(node.role).len();
+                ensure!(count >= VOTERS_MIN, ClusterError::TooFewToMove { name, count });
+                let added = self.add(node.role, None, Some(address.clone())).await;
                 added.with_context(|| {
                     format!("{name} is still a member; remove it once its successor votes")
                 })?;
@@ -163,9 +162,10 @@ impl<'a> Members<'a> {
         Ok(alias.resolve(&discovery::discover(self.file.clone(), Checksums::Skip).await?)?)
     }
 
-    async fn propose(&self, request: ChangeSeatRequest) -> Result<(), ClusterError> {
-        let nodes = || self.file.product.iter().map(|node| (node.name.clone(), node.host_port())).collect();
-        propose(&self.prober, nodes, request, PROPOSAL_TIMEOUT).await
+    async fn propose(&self, role: Role, request: ChangeSeatRequest) -> Result<(), ClusterError> {
+        let nodes =
+            || self.file.endpoints(role).iter().map(|node| (node.name.clone(), node.host_port())).collect();
+        propose(&self.prober, role, nodes, request, PROPOSAL_TIMEOUT).await
     }
 
     /// Failure is only a warning: the node's own machine may have the certificate already.
@@ -195,10 +195,10 @@ impl<'a> Members<'a> {
     }
 }
 
-async fn wait_for(name: &str, check: impl AsyncFn() -> Result<(), String>) -> anyhow::Result<()> {
+async fn wait_for(role: Role, name: &str, check: impl AsyncFn() -> Result<(), String>) -> anyhow::Result<()> {
     let deadline = Instant::now() + NODE_TIMEOUT;
     while let Err(why) = check().await {
-        ensure!(Instant::now() < deadline, "{name}: {why}; continue with `add-node product --name {name}`");
+        ensure!(Instant::now() < deadline, "{name}: {why}; continue with `add-node {role} --name {name}`");
         sleep(POLL_INTERVAL).await;
     }
     Ok(())

@@ -1,9 +1,9 @@
-//! Asks the product group about its members and proposes changes, with or without a launcher.
+//! Asks a group about its members and proposes changes, with or without a launcher.
 
 use std::time::Duration;
 
 use agora_net::HostPort;
-use agora_process::{Endpoint, Role};
+use agora_process::{ClusterFile, Role};
 use agora_proto::database::change_seat_reply::Outcome;
 use agora_proto::database::status_reply::Group;
 use agora_proto::database::{ChangeSeatRequest, RaftMember, StatusReply};
@@ -15,13 +15,36 @@ use crate::prober::Prober;
 
 /// Time limit for a membership change to commit.
 pub const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(60);
+/// A group refuses a removal that would leave fewer nodes.
+pub const VOTERS_MIN: usize = 3;
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The members that any of these nodes knows of, with repeats.
-pub async fn known_members(prober: &Prober, nodes: &[Endpoint]) -> Vec<RaftMember> {
-    let statuses = join_all(
-        nodes.iter().map(|node| async move { prober.node_status(Role::Product, &node.host_port()).await }),
-    );
+/// Checks that the processes of this role can be added and removed.
+pub fn check_changeable(role: Role) -> Result<(), ClusterError> {
+    match role {
+        Role::Product | Role::Financial => Ok(()),
+        role => Err(ClusterError::FixedMembers { role }),
+    }
+}
+
+/// The group and the member id of a node that the file lists or, failing that, that its group knows.
+pub async fn find_member(prober: &Prober, file: &ClusterFile, name: &str) -> Option<(Role, usize)> {
+    let listed = file.processes().find(|(_, other, _)| *other == name).map(|(role, ..)| role);
+    for role in Role::GROUPS.into_iter().filter(|role| listed.is_none_or(|listed| listed == *role)) {
+        let known = known_members(prober, file, role).await.into_iter().find(|member| member.name == name);
+        let in_file = || file.members(role).into_iter().find(|(_, node)| node.name == name).map(|(id, _)| id);
+        if let Some(id) = known.and_then(|member| member.seat.try_into().ok()).or_else(in_file) {
+            return Some((role, id));
+        }
+    }
+    None
+}
+
+/// The members that any of a group's nodes in the file knows of, with repeats.
+pub async fn known_members(prober: &Prober, file: &ClusterFile, role: Role) -> Vec<RaftMember> {
+    let nodes = file.endpoints(role).into_iter();
+    let statuses =
+        join_all(nodes.map(|node| async move { prober.node_status(role, &node.host_port()).await }));
     let members = |status: StatusReply| match status.group {
         Some(Group::Raft(raft)) => raft.members,
         _ => Vec::new(),
@@ -43,6 +66,7 @@ pub fn removal(member_id: usize, name: &str) -> ChangeSeatRequest {
 /// Proposes a change through each node in turn, until one reports the group's decision.
 pub async fn propose(
     prober: &Prober,
+    role: Role,
     nodes: impl Fn() -> Vec<(String, HostPort)>,
     request: ChangeSeatRequest,
     within: Duration,
@@ -54,7 +78,7 @@ pub async fn propose(
             if node == name || Instant::now() >= until {
                 continue;
             }
-            why = match prober.change_seat(&address, request.clone()).await {
+            why = match prober.change_seat(role, &address, request.clone()).await {
                 Ok(reply) => match reply.outcome() {
                     Outcome::Done | Outcome::Learning => return Ok(()),
                     Outcome::Refused => {

@@ -1,12 +1,14 @@
-//! Probes processes: database nodes over gRPC, the others over HTTP.
+//! Probes processes: the members of a group over gRPC, frontends over HTTP.
 
 use std::collections::HashMap;
 use std::error::Error;
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use agora_db_client::{Customer, Database, Options};
 use agora_net::{HostPort, Validity};
 use agora_process::{ClusterFile, ClusterFileError, Role};
+use agora_proto::WITNESS_HEADER;
 use agora_proto::admin::diagnostics_client::DiagnosticsClient;
 use agora_proto::admin::{InspectRequest, Inspection, ProbeWriteReply, ProbeWriteRequest};
 use agora_proto::database::change_seat_reply::Outcome;
@@ -14,7 +16,9 @@ use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::status_reply::Group;
 use agora_proto::database::{ChangeSeatReply, ChangeSeatRequest, MovedMember, StatusReply, StatusRequest};
 use parking_lot::Mutex;
+use reqwest::StatusCode;
 use tonic::transport::Channel;
+use uuid::Uuid;
 
 use crate::access::Access;
 use crate::status::ProcessStatus;
@@ -30,6 +34,7 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(25);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// A refused connection, which is normal while a process starts or restarts.
 const NOT_LISTENING: &str = "not listening yet";
+const NO_ANSWER: &str = "no answer within";
 
 /// Whether a node also computes the checksum of its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +43,7 @@ pub enum Checksums {
     Skip,
     /// A checksum at the node's current position.
     Compute,
-    /// Checksums at these positions. A node that is behind waits briefly to reach its position.
+    /// Checksums at these positions. A node that is behind waits briefly to reach its position. The ledger gives none.
     At {
         /// A slot of the customer group.
         customer: u64,
@@ -50,6 +55,8 @@ pub enum Checksums {
 impl Checksums {
     fn request(self, role: Role) -> StatusRequest {
         let checksum_at = match self {
+            // See `Prober::probe_at`.
+            Checksums::At { .. } if role == Role::Financial => return StatusRequest::default(),
             Checksums::At { customer, .. } if role == Role::Customer => customer,
             Checksums::At { product, .. } => product,
             Checksums::Skip | Checksums::Compute => 0,
@@ -65,12 +72,15 @@ pub struct Prober {
     frontends: reqwest::Client,
     financial: reqwest::Client,
     nodes: Mutex<HashMap<(Role, HostPort), Channel>>,
+    /// Whether the cluster file listed only one member of the financial service.
+    lists_lone_ledger: bool,
 }
 
 impl Prober {
     /// A prober with this cluster's admin credentials.
     pub fn of(file: &ClusterFile) -> Result<Self, ClusterFileError> {
-        Access::of(file).map(Prober::new)
+        let lists_lone_ledger = file.endpoints(Role::Financial).len() == 1;
+        Ok(Prober { lists_lone_ledger, ..Prober::new(Access::of(file)?) })
     }
 
     fn new(access: Access) -> Self {
@@ -79,20 +89,36 @@ impl Prober {
             financial: access.http(Role::Financial),
             access,
             nodes: Mutex::default(),
+            lists_lone_ledger: false,
         }
     }
 
     /// Whether the process can serve; if not, why.
     pub async fn ready(&self, role: Role, address: &HostPort) -> Result<(), String> {
-        match role {
-            Role::Customer | Role::Product => {
-                let status = self.node_status(role, address).await?;
-                let reason = || format!("not ready: {}", status.not_ready_because);
-                if status.ready { Ok(()) } else { Err(reason()) }
-            }
-            Role::Buyer | Role::Seller => self.http_ready(role, address, "readyz").await,
-            Role::Financial => self.http_ready(role, address, "healthz").await,
+        if !role.is_group() {
+            return self.http_ready(role, address, "readyz").await;
         }
+        match self.node_status(role, address).await {
+            Ok(status) if status.ready => Ok(()),
+            Ok(status) => Err(format!("not ready: {}", status.not_ready_because)),
+            Err(why) => self.as_unreplicated_ledger(role, address, why).await,
+        }
+    }
+
+    /// The financial service of release 97b8a18 speaks no gRPC. `why` is the failure of such a call.
+    async fn as_unreplicated_ledger(
+        &self,
+        role: Role,
+        address: &HostPort,
+        why: String,
+    ) -> Result<(), String> {
+        let has_answered = why != NOT_LISTENING && !why.starts_with(NO_ANSWER);
+        let may_be_old = role == Role::Financial && has_answered;
+        // A member of a group has this route.
+        let is_old = async || {
+            self.get(role, address, "members").await.is_ok_and(|it| it.status() == StatusCode::NOT_FOUND)
+        };
+        if may_be_old && is_old().await { self.http_ready(role, address, "healthz").await } else { Err(why) }
     }
 
     /// Fills `status` in from a probe. Returns the moved customer nodes that the process knows of.
@@ -101,21 +127,41 @@ impl Prober {
         status: &mut ProcessStatus,
         checksums: Checksums,
     ) -> Result<Vec<MovedMember>, String> {
-        let address = status.host_port();
-        if !matches!(status.role, Role::Customer | Role::Product) {
-            self.ready(status.role, &address).await?;
+        self.probe_by(status, checksums.request(status.role)).await
+    }
+
+    /// Fills the status of a group's member in, with its checksum at this position.
+    pub async fn probe_at(&self, status: &mut ProcessStatus, checksum_at: u64) -> Result<(), String> {
+        self.probe_by(status, StatusRequest { checksum: true, checksum_at }).await.map(drop)
+    }
+
+    async fn probe_by(
+        &self,
+        status: &mut ProcessStatus,
+        request: StatusRequest,
+    ) -> Result<Vec<MovedMember>, String> {
+        let (role, address) = (status.role, status.host_port());
+        let reply = match role.is_group() {
+            true => match self.node_status_by(role, &address, request).await {
+                Err(why) => self.as_unreplicated_ledger(role, &address, why).await.map(|()| None),
+                Ok(reply) => Ok(Some(reply)),
+            },
+            false => self.ready(role, &address).await.map(|()| None),
+        };
+        let Some(mut reply) = reply? else {
             status.ready = true;
-            if status.role == Role::Financial {
-                status.syncs = self.ledger_syncs(&address).await;
-            }
             return Ok(Vec::new());
-        }
-        let mut reply = self.node_status_by(status.role, &address, checksums.request(status.role)).await?;
+        };
         let moved = match &mut reply.group {
             Some(Group::Broadcast(group)) => std::mem::take(&mut group.moved),
             _ => Vec::new(),
         };
-        status.set_reply(reply);
+        let is_alone = matches!(&reply.group, Some(Group::Raft(raft)) if raft.members.len() == 1);
+        status.set_readiness(&reply);
+        // Scripts take a process with a term or a position for a database node.
+        if !(role == Role::Financial && self.lists_lone_ledger && is_alone) {
+            status.set_replication(reply);
+        }
         Ok(moved)
     }
 
@@ -140,13 +186,14 @@ impl Prober {
         }
     }
 
-    /// Proposes a membership change through a product node.
+    /// Proposes a membership change through a member.
     pub(crate) async fn change_seat(
         &self,
+        role: Role,
         address: &HostPort,
         request: ChangeSeatRequest,
     ) -> Result<ChangeSeatReply, String> {
-        let mut client = self.node(Role::Product, address)?;
+        let mut client = self.node(role, address)?;
         match tokio::time::timeout(CHANGE_TIMEOUT, client.change_seat(request)).await {
             Ok(Err(status)) if status.code() == tonic::Code::PermissionDenied => {
                 Ok(ChangeSeatReply { outcome: Outcome::Refused.into(), why: describe(&status) })
@@ -192,7 +239,7 @@ impl Prober {
             return false;
         }
         let (role, address) = (process.role, &process.host_port());
-        if !matches!(role, Role::Customer | Role::Product) {
+        if !role.is_group() {
             return self
                 .get(role, address, "healthz")
                 .await
@@ -238,17 +285,33 @@ impl Prober {
         Ok(channel)
     }
 
-    /// Whether a frontend or the financial service answers, ready or not.
+    /// Whether a frontend answers, ready or not.
     pub(crate) async fn is_alive(&self, role: Role, address: &HostPort) -> bool {
-        !matches!(role, Role::Customer | Role::Product)
-            && self.http_ready(role, address, "healthz").await.is_ok()
+        !role.is_group() && self.http_ready(role, address, "healthz").await.is_ok()
     }
 
-    /// The financial service's fsync count.
-    async fn ledger_syncs(&self, address: &HostPort) -> Option<u64> {
-        let answer = self.get(Role::Financial, address, "metrics").await.ok()?;
-        let metrics = answer.text().await.ok()?;
-        metrics.lines().find_map(|line| line.strip_prefix("agora_financial_syncs_total ")?.parse().ok())
+    /// Why the ledger takes no payments of a shop that has this purchase on record, if it says so.
+    pub(crate) async fn ledger_refuses(&self, address: &HostPort, witness: &str) -> Option<String> {
+        let request = self.financial.get(format!("{}://{address}/ledger", self.access.scheme()));
+        let answer = request.header(WITNESS_HEADER, witness).timeout(CHECK_TIMEOUT).send().await.ok()?;
+        Some(
+            Some(answer)
+                .filter(|it| it.status() == StatusCode::CONFLICT)?
+                .text()
+                .await
+                .ok()?
+                .trim()
+                .to_owned(),
+        )
+    }
+
+    /// Some completed purchase, if there is one and the customer database answers.
+    pub(crate) async fn witness(&self, file: &ClusterFile) -> Option<String> {
+        let nodes = file.customer.iter().map(|node| (node.name.clone(), node.host_port())).collect();
+        let options = Options { moves: file.move_counts(), ..Options::default() };
+        let customer = Database::<Customer>::new(nodes, options, self.access.dialer(Role::Customer));
+        let purchase = customer.any_purchase(Instant::now() + PROBE_TIMEOUT).await.ok()?.ok()??;
+        Some(Uuid::from_bytes(purchase).to_string())
     }
 
     async fn get(&self, role: Role, address: &HostPort, path: &str) -> reqwest::Result<reqwest::Response> {
@@ -295,7 +358,7 @@ fn io_cause(error: &dyn Error) -> Option<String> {
 }
 
 fn no_answer(timeout: Duration) -> String {
-    format!("no answer within {}", humantime::format_duration(timeout))
+    format!("{NO_ANSWER} {}", humantime::format_duration(timeout))
 }
 
 #[cfg(test)]
@@ -308,7 +371,7 @@ mod tests {
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let (prober, address) = (Prober::new(Access::default()), socket.local_addr().unwrap());
-        for role in [Role::Customer, Role::Product, Role::Buyer] {
+        for role in [Role::Customer, Role::Product, Role::Financial, Role::Buyer] {
             assert_eq!(prober.ready(role, &address.into()).await.unwrap_err(), NOT_LISTENING);
         }
     }

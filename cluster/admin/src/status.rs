@@ -37,9 +37,14 @@ impl ClusterStatus {
     /// The product node that says it leads the highest term with a leader. Followers may still name a dead
     /// one, and a deposed leader may not know it yet.
     pub fn acting_leader(&self) -> Option<&ProcessStatus> {
-        let claimants = self.processes.iter().filter(|node| node.raft_role.as_deref() == Some("leader"));
+        self.acting_leader_of(Role::Product)
+    }
+
+    /// The same for either Raft group.
+    pub fn acting_leader_of(&self, role: Role) -> Option<&ProcessStatus> {
+        let claimants = self.of_role(role).filter(|node| node.raft_role.as_deref() == Some("leader"));
         let leader = claimants.max_by_key(|node| node.term)?;
-        let is_deposed = self.processes.iter().any(|node| node.term > leader.term && node.leader.is_some());
+        let is_deposed = self.of_role(role).any(|node| node.term > leader.term && node.leader.is_some());
         (!is_deposed).then_some(leader)
     }
 
@@ -79,7 +84,7 @@ impl std::fmt::Display for Condition {
     }
 }
 
-/// A snapshot of one process. The database fields are `None` for other roles and for unresponsive nodes.
+/// A snapshot of one process. The database fields are `None` for frontends, for a financial service of one member, and for unresponsive nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProcessStatus {
     /// Its name.
@@ -102,13 +107,13 @@ pub struct ProcessStatus {
     pub not_ready_because: Option<String>,
     /// Its exit status, if the exit was unexpected.
     pub died: Option<String>,
-    /// The product group's term, as this node knows it.
+    /// Its Raft group's term, as this node knows it.
     pub term: Option<u64>,
-    /// The product group's leader, as this node knows it.
+    /// Its Raft group's leader, as this node knows it.
     pub leader: Option<String>,
     /// Its Raft role: leader, follower, candidate or learner.
     pub raft_role: Option<String>,
-    /// The product group's voters, as this node knows them.
+    /// Its Raft group's voters, as this node knows them.
     pub voters: Option<Vec<String>>,
     /// The customer group's epoch, as this node knows it.
     pub epoch: Option<u64>,
@@ -209,16 +214,19 @@ impl ProcessStatus {
         self.up = condition == Condition::Up;
     }
 
-    /// Copies the fields of a database node's reply.
-    pub(crate) fn set_reply(&mut self, reply: StatusReply) {
-        let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
+    /// Copies the fields of a node's reply that say nothing of its group.
+    pub(crate) fn set_readiness(&mut self, reply: &StatusReply) {
         self.ready = reply.ready;
-        self.not_ready_because = non_empty(reply.not_ready_because);
+        self.not_ready_because = Some(reply.not_ready_because.clone()).filter(|why| !why.is_empty());
+        (self.disk_bytes, self.syncs) = (Some(reply.disk_bytes), Some(reply.syncs));
+    }
+
+    /// Copies the other fields.
+    pub(crate) fn set_replication(&mut self, reply: StatusReply) {
+        let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
         self.applied = Some(reply.applied);
         self.last = Some(reply.last);
         self.first = Some(reply.first);
-        self.disk_bytes = Some(reply.disk_bytes);
-        self.syncs = Some(reply.syncs);
         self.checksum = non_empty(reply.checksum);
         if let Some(system) = reply.system {
             let here = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;

@@ -132,7 +132,7 @@ fn outage(probes: &[Probe], role: Role) -> Option<Outage> {
     let members = tier().filter(|probe| voters.is_none_or(|voters| voters.contains(&probe.target.name)));
     let (live, down): (Vec<_>, Vec<_>) = members.partition(|probe| probe.state().is_live());
     let (up, all) = (live.len(), live.len() + down.len());
-    let needed = if matches!(role, Role::Customer | Role::Product) { all / 2 + 1 } else { 1 };
+    let needed = if role.is_group() { all / 2 + 1 } else { 1 };
     let is_stalled =
         |probe: &&Probe| probe.unready_since.is_some_and(|since| since.elapsed() > STALLED_AFTER);
     if all == 0 || (up >= needed && !live.iter().all(is_stalled)) {

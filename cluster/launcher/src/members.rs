@@ -1,6 +1,6 @@
-//! Adds and removes product nodes while the cluster runs.
+//! Adds and removes the nodes of a group while the cluster runs.
 //!
-//! The Raft group decides its membership. The launcher only starts and stops the process, and records the
+//! The group decides its membership. The launcher only starts and stops the process, and records the
 //! decision in the cluster file. A new node starts from a temporary file that lists it, and enters the
 //! cluster's own file once it is a learner. A removed node leaves the file as soon as the removal commits. So
 //! even if the launcher crashes, the file never lists a node that was never a member.
@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_admin::membership::PROPOSAL_TIMEOUT;
+use agora_admin::membership::{PROPOSAL_TIMEOUT, check_changeable};
 use agora_admin::{
     ClusterError, NewNode, addresses, membership, new_node, set_aside, without_node, write_file,
 };
@@ -40,11 +40,11 @@ pub struct Removed {
 }
 
 impl Cluster {
-    /// Starts an empty product node, adds it to the group, and waits until it is a voter. Returns its name. A
+    /// Starts an empty node, adds it to the group, and waits until it is a voter. Returns its name. A
     /// node that joined in an earlier attempt keeps its data.
     ///
     /// # Errors
-    /// - `role` is not the product database, the group is full, or the name is taken.
+    /// - The members of `role` can't be changed, the group is full, or the name is taken.
     /// - The process can't be started or the group refuses; the node is then discarded.
     /// - `within` elapses without progress of its snapshot; the node then keeps catching up.
     pub async fn add_node(
@@ -68,13 +68,13 @@ impl Cluster {
         let _change_guard = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeUnderWay)?;
         let until = Instant::now() + within;
         let file = self.file();
-        let count = file.product.len();
+        let count = file.endpoints(role).len();
         if count >= DATABASE_NODES_MAX {
             return Err(ClusterError::GroupFull { role, count });
         }
-        let address = address.map_or_else(|| next_address(&file), Ok)?;
-        let known = self.known_members().await;
-        let NewNode { name, member_id, file: updated, .. } = new_node(&file, &known, name, &address)?;
+        let address = address.map_or_else(|| next_address(&file, role), Ok)?;
+        let known = self.known_members(role).await;
+        let NewNode { name, member_id, file: updated, .. } = new_node(&file, role, &known, name, &address)?;
         updated.validate()?;
         addresses::check_free([(name.as_str(), address.clone())].into_iter()).await?;
         agora_admin::certificates::provide(&updated, &name, None)?;
@@ -87,7 +87,7 @@ impl Cluster {
             set_aside(&file.data_of(&name), "replaced")?;
         }
         let process = Arc::new(Process::new(
-            self.spec_of_new(&file, &name, address, &join_config)?,
+            self.spec_of_new(&file, role, &name, address, &join_config)?,
             self.inner.closed.clone(),
         ));
         self.include(&process);
@@ -115,37 +115,29 @@ impl Cluster {
         }
     }
 
-    /// Removes a live or dead node from the product group. A local node is then stopped, and its data
+    /// Removes a live or dead node from its group. A local node is then stopped, and its data
     /// directory set aside.
     ///
     /// # Errors
-    /// It is not a product node or the group refuses, and nothing has changed; or the group does not decide
+    /// It is not a member of a group or the group refuses, and nothing has changed; or the group does not decide
     /// in time.
     pub async fn remove_node(&self, name: &str) -> Result<Removed, ClusterError> {
         let _change_guard = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeUnderWay)?;
         let file = self.file();
         // A member may be missing from every remaining cluster file.
-        let unlisted = match file.processes().any(|(_, other, _)| other == name) {
-            true => None,
-            false => self.known_members().await.into_iter().find(|member| member.name == name),
-        };
-        let (name, member_id) = match unlisted {
-            Some(member) => (member.name, usize::try_from(member.seat).unwrap_or_default()),
+        let find = async |name: &str| membership::find_member(&self.inner.prober, &file, name).await;
+        let (name, member) = match find(name).await {
+            Some(member) => (name.to_owned(), Some(member)),
             None => {
                 let name = self.known_name(name).await?;
-                let role = file.processes().find(|(_, other, _)| *other == name).map(|(role, ..)| role);
-                match role {
-                    Some(role @ (Role::Customer | Role::Product)) => check_changeable(role)?,
-                    _ => return Err(ClusterError::NotADatabase { name }),
-                }
-                let member_id = file.product_seats().into_iter().find(|(_, node)| node.name == name);
-                let Some((member_id, _)) = member_id else { return Err(ClusterError::NotADatabase { name }) };
-                (name, member_id)
+                (name.clone(), find(&name).await)
             }
         };
+        let Some((role, member_id)) = member else { return Err(ClusterError::NotADatabase { name }) };
+        check_changeable(role)?;
         let request = membership::removal(member_id, &name);
-        self.propose(request, PROPOSAL_TIMEOUT).await?;
-        self.write(without_node(&file, &name, member_id))?;
+        self.propose(role, request, PROPOSAL_TIMEOUT).await?;
+        self.write(without_node(&file, role, &name, member_id))?;
         let _start_guard = self.inner.setting_aside.lock().await;
         let process = self.processes().into_iter().find(|process| process.spec.name == name);
         let left_to_do = match process.filter(|process| process.spec.place == Place::Here) {
@@ -166,13 +158,13 @@ impl Cluster {
 
     /// Proposes the addition, and tries to undo it if the outcome is unknown.
     async fn propose_addition(&self, process: &Process, member_id: usize) -> Result<(), ClusterError> {
-        let Spec { name, address, .. } = &process.spec;
+        let Spec { name, role, address, .. } = &process.spec;
         let request = membership::addition(member_id, name, address);
-        let proposed = self.propose(request.clone(), PROPOSAL_TIMEOUT).await;
+        let proposed = self.propose(*role, request.clone(), PROPOSAL_TIMEOUT).await;
         // Never undo a refusal: the member id may belong to another node.
         if let Err(ClusterError::Undecided { .. }) = &proposed {
             let request = ChangeSeatRequest { remove: true, ..request };
-            if let Err(error) = self.propose(request, UNDO_TIMEOUT).await {
+            if let Err(error) = self.propose(*role, request, UNDO_TIMEOUT).await {
                 tracing::warn!(%error, "a node that was not added may be left in the group as a learner");
             }
         }
@@ -192,14 +184,15 @@ impl Cluster {
         }
     }
 
-    /// The members that any product node reports. Other launchers may have changed them.
-    pub(crate) async fn known_members(&self) -> Vec<RaftMember> {
-        membership::known_members(&self.inner.prober, &self.file().product).await
+    /// The members that any node of a group reports. Other launchers may have changed them.
+    pub(crate) async fn known_members(&self, role: Role) -> Vec<RaftMember> {
+        membership::known_members(&self.inner.prober, &self.file(), role).await
     }
 
     fn spec_of_new(
         &self,
         file: &ClusterFile,
+        role: Role,
         name: &str,
         address: HostPort,
         join_config: &Path,
@@ -207,7 +200,7 @@ impl Cluster {
         let one = self.local().into_iter().next().ok_or(ClusterError::NothingLocal)?;
         Ok(Spec {
             name: name.to_owned(),
-            role: Role::Product,
+            role,
             address,
             program: one.spec.program.clone(),
             config: file.data.join("cluster.toml"),
@@ -222,8 +215,8 @@ impl Cluster {
     async fn wait_listening(&self, process: &Process) -> Result<(), ClusterError> {
         let until = Instant::now() + LISTEN_TIMEOUT;
         loop {
-            let Spec { name, address, .. } = &process.spec;
-            let Err(why) = self.inner.prober.node_status(Role::Product, address).await else {
+            let Spec { name, role, address, .. } = &process.spec;
+            let Err(why) = self.inner.prober.node_status(*role, address).await else {
                 return Ok(());
             };
             if matches!(process.life(), Life::Down { .. }) {
@@ -238,16 +231,20 @@ impl Cluster {
     }
 
     /// Proposes a change through the nodes that may be running.
-    async fn propose(&self, request: ChangeSeatRequest, within: Duration) -> Result<(), ClusterError> {
+    async fn propose(
+        &self,
+        role: Role,
+        request: ChangeSeatRequest,
+        within: Duration,
+    ) -> Result<(), ClusterError> {
         let running = || {
             let runs = |node: &Process| {
                 matches!(node.life(), Life::Up { .. }) || node.spec.place == Place::Elsewhere
             };
-            let nodes =
-                self.processes().into_iter().filter(|node| node.spec.role == Role::Product && runs(node));
+            let nodes = self.processes().into_iter().filter(|node| node.spec.role == role && runs(node));
             nodes.map(|node| (node.spec.name.clone(), node.spec.address.clone())).collect()
         };
-        membership::propose(&self.inner.prober, running, request, within).await
+        membership::propose(&self.inner.prober, role, running, request, within).await
     }
 
     /// Persists a new cluster file and makes it current.
@@ -262,16 +259,10 @@ impl Cluster {
     }
 }
 
-fn check_changeable(role: Role) -> Result<(), ClusterError> {
-    match role {
-        Role::Product => Ok(()),
-        role => Err(ClusterError::FixedMembers { role }),
-    }
-}
-
-/// The first free port above the last local product node.
-fn next_address(file: &ClusterFile) -> Result<HostPort, ClusterError> {
-    let local = file.product.iter().map(Endpoint::host_port).filter(addresses::is_local);
+/// The first free port above the group's last local node.
+fn next_address(file: &ClusterFile, role: Role) -> Result<HostPort, ClusterError> {
+    let nodes = file.endpoints(role);
+    let local = nodes.iter().map(Endpoint::host_port).filter(addresses::is_local);
     let last = local.max_by_key(HostPort::port).ok_or(ClusterError::NothingLocal)?;
     let taken = |address: &HostPort| file.host_ports().any(|(_, _, other)| other == *address);
     let candidates = (1..=PORTS_TRIED).filter_map(|more| last.port().checked_add(more));
@@ -291,6 +282,6 @@ mod tests {
         let (file, _claim) = addresses::standard_on_free_ports("data".into()).unwrap();
         let last = file.processes().map(|(_, _, address)| address).max().unwrap();
         let _held = std::net::TcpListener::bind((last.ip(), last.port() + 1));
-        assert!(next_address(&file).unwrap().port() >= last.port() + 2);
+        assert!(next_address(&file, Role::Product).unwrap().port() >= last.port() + 2);
     }
 }

@@ -109,8 +109,8 @@ impl Cluster {
     fn serves_without(&self, role: Role, missing: usize) -> bool {
         let all = self.processes().iter().filter(|process| process.spec.role == role).count();
         match role {
-            Role::Customer | Role::Product => missing <= all.saturating_sub(1) / 2,
-            Role::Buyer | Role::Seller | Role::Financial => missing < self.count_here(role),
+            Role::Customer | Role::Product | Role::Financial => missing <= all.saturating_sub(1) / 2,
+            Role::Buyer | Role::Seller => missing < self.count_here(role),
         }
     }
 

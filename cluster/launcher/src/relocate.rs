@@ -5,7 +5,7 @@
 //! launchers learn the address from the peers' statuses. On another machine, that machine's launcher starts
 //! it: by the same command, or by `up` with the file written here.
 //!
-//! A product node is replaced by a new member, which joins before the old one is removed.
+//! A member of a Raft group is replaced by a new member, which joins before the old one is removed.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_admin::membership::VOTERS_MIN;
 use agora_admin::{ClusterError, addresses};
 use agora_net::HostPort;
 use agora_process::Role;
@@ -21,8 +22,6 @@ use agora_proto::database::MovedMember;
 use crate::cluster::Cluster;
 use crate::process::{Place, Process, Spec};
 
-/// The group refuses a removal that would leave fewer nodes.
-const PRODUCT_NODES_MIN: usize = 3;
 /// Consecutive failed probes after which a node counts as down. A single one may be a stall.
 const PROBES_UNTIL_DOWN: usize = 3;
 
@@ -86,8 +85,8 @@ impl Cluster {
     /// Moves a database node to `address`.
     ///
     /// A customer node keeps its name, and is stopped if it runs here. If `address` is local, it starts there
-    /// with an empty directory, and the call waits until it has rejoined. A product node is replaced by a new
-    /// member.
+    /// with an empty directory, and the call waits until it has rejoined. A member of a Raft group is replaced by a new
+    /// one.
     ///
     /// # Errors
     /// - It is not a database node, the address is taken, it still runs elsewhere, or its group has no quorum
@@ -116,12 +115,12 @@ impl Cluster {
         }
         let file = self.file();
         let role = file.processes().find(|(_, other, _)| *other == name).map(|(role, ..)| role);
-        if !matches!(role, Some(Role::Customer | Role::Product)) {
+        let Some(role) = role.filter(|role| role.is_group()) else {
             return Err(ClusterError::NotADatabase { name });
-        }
+        };
         match file.host_ports().find(|(.., other)| other == to) {
             Some((_, other, _)) if other == name => return Err(ClusterError::AlreadyThere { name, address }),
-            Some((Role::Product, other, _)) if role == Some(Role::Product) => {
+            Some((theirs, other, _)) if theirs == role && role != Role::Customer => {
                 return Err(ClusterError::AddressOfPeer { name, address, other: other.to_owned() });
             }
             Some((_, other, _)) => {
@@ -130,8 +129,8 @@ impl Cluster {
             None => {}
         }
         match role {
-            Some(Role::Product) => self.move_product_node(name, to, within).await,
-            _ => self.move_customer_node(name, to, within).await,
+            Role::Customer => self.move_customer_node(name, to, within).await,
+            _ => self.move_raft_node(role, name, to, within).await,
         }
     }
 
@@ -177,8 +176,9 @@ impl Cluster {
         Ok(Moved::Here { name, address })
     }
 
-    async fn move_product_node(
+    async fn move_raft_node(
         &self,
+        role: Role,
         old: String,
         to: &HostPort,
         within: Duration,
@@ -187,11 +187,11 @@ impl Cluster {
         if !addresses::is_local(to) {
             return Err(ClusterError::NotOnThisMachine { address });
         }
-        let count = self.file().product.len();
-        if count < PRODUCT_NODES_MIN {
+        let count = self.file().endpoints(role).len();
+        if count < VOTERS_MIN {
             return Err(ClusterError::TooFewToMove { name: old, count });
         }
-        let new = match self.add_node_at(Role::Product, None, Some(to.clone()), within).await {
+        let new = match self.add_node_at(role, None, Some(to.clone()), within).await {
             Err(why @ (ClusterError::StillLearning { .. } | ClusterError::NotWrittenDown { .. })) => {
                 return Err(ClusterError::MoveBegun { old, why: Box::new(why) });
             }

@@ -29,7 +29,7 @@ impl Cluster {
         let process = self.named(&self.resolve_stopped(name).await?)?;
         let name = process.spec.name.clone();
         let role = process.spec.role;
-        if !matches!(role, Role::Customer | Role::Product) {
+        if !role.is_group() {
             return Err(ClusterError::NotADatabase { name });
         }
         self.check_quorum_without(&name, role).await?;
@@ -108,7 +108,7 @@ impl Cluster {
             return 0;
         }
         let known =
-            self.known_members().await.into_iter().filter(|member| unlisted.remove(member.name.as_str()));
+            self.known_members(role).await.into_iter().filter(|member| unlisted.remove(member.name.as_str()));
         let addresses: Vec<HostPort> = known.filter_map(|member| member.address.parse().ok()).collect();
         let probes = join_all(addresses.iter().map(|address| self.inner.prober.ready(role, address)));
         probes.await.iter().flatten().count()

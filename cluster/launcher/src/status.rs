@@ -1,11 +1,8 @@
 //! Cluster status from the launcher's process table and from probes.
 
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 use std::sync::Arc;
 
 use agora_admin::{Checksums, ClusterStatus, Condition, ProcessStatus};
-use agora_process::Role;
 use futures::future::join_all;
 
 use crate::cluster::Cluster;
@@ -24,10 +21,10 @@ impl Cluster {
         ClusterStatus { cluster: file.cluster.clone(), data: file.data.clone(), processes: statuses }
     }
 
-    /// Probes only the database nodes, which causes no quorum reads.
+    /// Probes only the groups' members, which causes no quorum reads.
     pub async fn status_of_databases(&self) -> ClusterStatus {
         let (file, mut nodes) = (self.file(), self.processes());
-        nodes.retain(|process| matches!(process.spec.role, Role::Customer | Role::Product));
+        nodes.retain(|process| process.spec.role.is_group());
         let processes = self.statuses_of(&nodes, Checksums::Skip).await;
         ClusterStatus { cluster: file.cluster.clone(), data: file.data.clone(), processes }
     }
@@ -68,26 +65,9 @@ impl Cluster {
     }
 
     async fn probe(&self, status: &mut ProcessStatus, checksums: Checksums) {
-        let reported_moves = self.inner.prober.probe(status, checksums).await;
-        if status.role == Role::Financial {
-            let ledger = self.file().data_of(&status.name);
-            status.disk_bytes = ledger.is_dir().then(|| disk_usage(&ledger));
-        }
-        match reported_moves {
+        match self.inner.prober.probe(status, checksums).await {
             Ok(moved) => self.record_moves(&moved),
             Err(why) => status.not_ready_because = Some(why),
         }
     }
-}
-
-/// The disk usage of a directory tree.
-fn disk_usage(directory: &Path) -> u64 {
-    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    let bytes = entries.map(|entry| match entry.metadata() {
-        Ok(metadata) if metadata.is_dir() => disk_usage(&entry.path()),
-        Ok(metadata) => metadata.blocks() * 512,
-        // Deleted since it was listed.
-        Err(_) => 0,
-    });
-    bytes.sum()
 }

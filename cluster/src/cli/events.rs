@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use agora_admin::{Checkup, ClusterStatus, lost_quorum, out};
+use agora_admin::{Checkup, ClusterStatus, lost_quorum, out, tier_name};
 use agora_launcher::Cluster;
 use agora_process::Role;
 
@@ -18,13 +18,14 @@ pub(super) fn print(event: &str) {
 pub(super) async fn follow(cluster: &Cluster, mut status: ClusterStatus) {
     let mut last = BTreeMap::new();
     loop {
-        for role in [Role::Customer, Role::Product] {
+        for role in Role::GROUPS {
+            let tier = tier_name(role);
             let Some(now) = state(cluster, &status, role).await else { continue };
             match (last.insert(role, now.clone()), &now) {
                 (Some(before), _) if before == now => {}
                 (None, Ok(_)) => {}
-                (Some(Err(_)), Ok(state)) => print(&format!("{role} database: quorum regained; {state}")),
-                (Some(Ok(_)), Ok(state)) => print(&format!("{role} database: {state}")),
+                (Some(Err(_)), Ok(state)) => print(&format!("{tier}: quorum regained; {state}")),
+                (Some(Ok(_)), Ok(state)) => print(&format!("{tier}: {state}")),
                 (_, Err(lost)) => print(lost),
             }
         }

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use agora_admin::addresses::{HIGHEST_BASE, STANDARD_BASE, standard, wildcard};
+use agora_admin::addresses::{HIGHEST_BASE, STANDARD_BASE, set_ledger_members, standard, wildcard};
 use agora_admin::certificates::issue_all;
 use agora_admin::out;
 use agora_net::{Address, AddressError, HostPort};
-use agora_process::ClusterFile;
+use agora_process::{ClusterFile, Role};
 use clap::Args;
 
 /// With TLS, plain HTTP ports for metrics start this far above the base.
@@ -16,9 +16,12 @@ const METRICS_OFFSET: u16 = 301;
 #[derive(Debug, Args)]
 pub struct InitArgs {
     /// Name or IP address of a machine; repeat for each. Processes are assigned round-robin, so with three or more
-    /// machines each database survives the loss of one [default: 127.0.0.1]
+    /// machines each group survives the loss of one [default: 127.0.0.1]
     #[arg(long, value_parser = host)]
     host: Vec<HostPort>,
+    /// Members of the financial service [default: 3 with three or more hosts, else 1]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=9))]
+    financial: Option<u16>,
     /// Base for all port numbers.
     #[arg(long, value_name = "PORT", default_value_t = STANDARD_BASE, value_parser = clap::value_parser!(u16).range(1..=HIGHEST_BASE.into()))]
     base_port: u16,
@@ -38,6 +41,7 @@ fn host(text: &str) -> Result<HostPort, AddressError> {
 
 pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
     let mut file = standard(args.base_port, args.data.clone())?;
+    set_ledger_members(&mut file, args.financial.unwrap_or(if args.host.len() >= 3 { 3 } else { 1 }))?;
     assign_round_robin(&mut file, &args.host)?;
     file.validate()?;
     if let Some(directory) = &args.tls {
@@ -69,13 +73,13 @@ fn assign_metrics(file: &mut ClusterFile, first_port: u16) {
 }
 
 fn assign_round_robin(file: &mut ClusterFile, hosts: &[HostPort]) -> Result<(), AddressError> {
-    let Some(first) = hosts.first() else { return Ok(()) };
-    for tier in [&mut file.customer, &mut file.product, &mut file.seller, &mut file.buyer] {
+    for role in Role::GROUPS.into_iter().chain([Role::Seller, Role::Buyer]) {
+        let mut tier = file.endpoints(role);
         for (endpoint, host) in tier.iter_mut().zip(hosts.iter().cycle()) {
             endpoint.address = host.with_port(endpoint.host_port().port()).intern()?;
         }
+        file.set_endpoints(role, tier);
     }
-    file.financial.address = first.with_port(file.financial.host_port().port()).intern()?;
     Ok(())
 }
 
@@ -98,7 +102,9 @@ mod tests {
         let mut file = standard(STANDARD_BASE, "data".into()).unwrap();
         assign_round_robin(&mut file, &[host("192.0.2.1").unwrap()]).unwrap();
         assign_metrics(&mut file, 7301);
-        let file = agora_admin::new_node(&file, &[], None, &"192.0.2.2:7206".parse().unwrap()).unwrap().file;
+        let file = agora_admin::new_node(&file, Role::Product, &[], None, &"192.0.2.2:7206".parse().unwrap())
+            .unwrap()
+            .file;
         let file = file.with_moved_node("customer-1", ([192, 0, 2, 3], 7101).into(), 1);
         let bound = ["product-6", "customer-1"].map(|name| file.metrics[name].to_string());
         assert_eq!(bound, ["192.0.2.2:7320", "192.0.2.3:7301"]);
@@ -108,12 +114,13 @@ mod tests {
     fn no_machine_has_a_majority_of_a_database_when_there_are_three() {
         let mut file = standard(STANDARD_BASE, "data".into()).unwrap();
         let hosts: Vec<HostPort> = (1..=3).map(|n| host(&format!("db{n}")).unwrap()).collect();
+        set_ledger_members(&mut file, 3).unwrap();
         assign_round_robin(&mut file, &hosts).unwrap();
         file.validate().unwrap();
         for host in hosts {
-            for group in [&file.customer, &file.product] {
+            for group in Role::GROUPS.map(|role| file.endpoints(role)) {
                 let nodes = group.iter().filter(|node| node.host_port().host() == host.host()).count();
-                assert!((1..=2).contains(&nodes));
+                assert!((1..=group.len() / 2).contains(&nodes));
             }
         }
     }

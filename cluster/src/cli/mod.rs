@@ -14,6 +14,7 @@ mod init;
 mod jwt_key;
 mod logs;
 mod progress;
+mod rebuild_ledger;
 mod recover;
 mod request;
 mod restore;
@@ -80,17 +81,17 @@ enum Command {
     /// file: run `agora up` there with that file. If a launcher already runs there, `agora kill` the node on
     /// the old machine, then run this command on the new one.
     ///
-    /// For a product node, --address adds a new node at that address, which must be on this machine, then
+    /// For a product or financial node, --address adds a new node at that address, which must be on this machine, then
     /// removes the old one.
     ///
     /// Changes nothing if the group has no majority without the node.
     ReplaceNode(ReplaceNodeArgs),
-    /// Add a node to the running product database.
+    /// Add a node to a running group.
     ///
     /// The node joins as a learner; the command waits until it has caught up and is a voter. The limit is 9
     /// nodes. The customer database's membership is fixed.
     AddNode(AddNodeArgs),
-    /// Remove a node from the running product database.
+    /// Remove a node from its running group.
     ///
     /// The node may be up or down. It is stopped, and its data is set aside. At least 3 nodes must remain.
     RemoveNode(NodeArgs),
@@ -98,6 +99,9 @@ enum Command {
     ///
     /// Creates new data directories for all nodes and prints the next steps. Writes that had not reached that
     /// node are lost. The node's directory is only read, and may be a copy.
+    ///
+    /// `recover financial`, without --into, instead adds the charges of the recorded purchases to a running ledger
+    /// that has lost them.
     Recover(recover::RecoverArgs),
     /// Back up the running cluster into one file, while it keeps serving.
     ///
@@ -158,7 +162,7 @@ struct StoppedArgs {
 
 #[derive(Debug, Args)]
 struct NodeArgs {
-    /// A node of the product database, like `product-2`, or its current role: `product-leader`,
+    /// A node, like `product-2` or `financial-3`, or its current role: `product-leader`,
     /// `product-follower`.
     name: String,
     #[command(flatten)]
@@ -179,7 +183,7 @@ struct ReplaceNodeArgs {
 
 #[derive(Debug, Args)]
 struct AddNodeArgs {
-    /// Which database.
+    /// Which group.
     database: Database,
     /// Name of the new node [default: the next number, as in `product-6`]
     #[arg(long)]
@@ -197,6 +201,8 @@ enum Database {
     Customer,
     /// Items, stock, feedback.
     Product,
+    /// The ledger of payments.
+    Financial,
 }
 
 impl From<Database> for Role {
@@ -204,6 +210,7 @@ impl From<Database> for Role {
         match database {
             Database::Customer => Role::Customer,
             Database::Product => Role::Product,
+            Database::Financial => Role::Financial,
         }
     }
 }

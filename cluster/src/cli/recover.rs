@@ -4,20 +4,22 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use agora_admin::{out, with_recorded_changes};
-use agora_process::ClusterFile;
+use agora_process::{ClusterFile, Role};
 use anyhow::Context;
 use clap::Args;
+use clap::error::ErrorKind;
 
-use crate::cli::progress;
+use crate::cli::source::SourceArgs;
 use crate::cli::target::DEFAULT_DATA;
+use crate::cli::{progress, rebuild_ledger};
 
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
-    /// The surviving database node, like `product-3`. It must be stopped.
+    /// The surviving node, like `product-3`, which must be stopped; or `financial`.
     name: String,
-    /// Where the new data directories go, one for each node of the database.
+    /// Where the new data directories go, one for each node of the group.
     #[arg(long, value_name = "DIR")]
-    into: PathBuf,
+    into: Option<PathBuf>,
     /// The cluster file [default: the one in the data directory]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -27,9 +29,16 @@ pub struct RecoverArgs {
 }
 
 pub async fn recover(args: RecoverArgs) -> anyhow::Result<ExitCode> {
+    let Some(into) = &args.into else {
+        if args.name != Role::Financial.to_string() {
+            let message = "--into <DIR> is required, except for `recover financial`\n";
+            clap::Error::raw(ErrorKind::MissingRequiredArgument, message).exit();
+        }
+        return rebuild_ledger::rebuild(&SourceArgs::new(args.data, args.config)).await;
+    };
     let (file, home) = cluster_file(&args)?;
     // The printed commands may be run from another directory.
-    let into = std::path::absolute(&args.into)?;
+    let into = std::path::absolute(into)?;
     let recovering = agora_db_node::recovery::recover(&file, &args.name, &into);
     let message = || format!("recovering: {}", progress::written(&into.join(".unfinished")));
     let recovered = progress::show(message, recovering).await?;
@@ -104,7 +113,7 @@ mod tests {
         std::fs::write(data.join("cluster.toml"), now.to_toml().unwrap()).unwrap();
         let found = |config: Option<&Path>, data: Option<&Path>| {
             let [config, data] = [config, data].map(|path| path.map(Path::to_owned));
-            cluster_file(&RecoverArgs { name: "product-1".into(), into: "new".into(), config, data }).unwrap()
+            cluster_file(&RecoverArgs { name: "product-1".into(), into: None, config, data }).unwrap()
         };
         assert_eq!(found(Some(&config), None), (now.clone(), data.clone()));
         assert_eq!(found(None, Some(&data)), (now, data.clone()));

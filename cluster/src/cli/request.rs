@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use agora_admin::{Checksums, INTERRUPTED, ProcessStatus, out};
 use agora_launcher::{Request, Response, call, fetch_status};
-use agora_process::Role;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A reason in which only numbers change is printed at this interval.
@@ -45,9 +44,7 @@ pub async fn print_progress(data: &Path) {
         let Ok(status) = fetch_status(data, Checksums::Skip).await else {
             continue;
         };
-        let is_node = |process: &&ProcessStatus| {
-            matches!(process.role, Role::Customer | Role::Product) && !process.ready
-        };
+        let is_node = |process: &&ProcessStatus| process.role.is_group() && !process.ready;
         let late = status.processes.iter().filter(is_node);
         for (name, reason) in late.filter_map(reason) {
             let words = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "");

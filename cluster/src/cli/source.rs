@@ -27,7 +27,13 @@ pub struct SourceArgs {
     pub timeout: Duration,
 }
 
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(20);
+
 impl SourceArgs {
+    pub fn new(data: Option<PathBuf>, config: Option<PathBuf>) -> Self {
+        SourceArgs { data, config, timeout: DEFAULT_TIMEOUT }
+    }
+
     pub async fn cluster_file(&self) -> anyhow::Result<ClusterFile> {
         let Some(config) = &self.config else {
             let data = self.data.clone().unwrap_or_else(|| DEFAULT_DATA.into());
@@ -77,6 +83,6 @@ pub async fn with_archive<T: Send + 'static>(
 /// A client of one database, with the admin certificate.
 pub fn connect<S: Schema>(file: &ClusterFile, role: Role) -> anyhow::Result<Database<S>> {
     let nodes = file.host_ports().filter(|(its, ..)| *its == role).map(|(_, name, at)| (name.to_owned(), at));
-    let options = Options { moves: file.moves.clone(), ..Options::default() };
+    let options = Options { moves: file.move_counts(), ..Options::default() };
     Ok(Database::new(nodes.collect(), options, Access::of(file)?.dialer(role)).patient())
 }

@@ -6,10 +6,13 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use agora_admin::{Checksums, Checkup, ClusterStatus, Health, Verdict, compare, discover, out};
+use agora_admin::{
+    Checksums, Checkup, ClusterStatus, Health, Prober, ProcessStatus, Verdict, compare, discover, out,
+};
 use agora_launcher::fetch_status;
 use agora_process::{ClusterFile, Role};
 use clap::Args;
+use futures::future::join_all;
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -58,11 +61,13 @@ impl<'a> Source<'a> {
 
     /// Runs in this process, since a launcher's open connections would hide a bad certificate.
     async fn check(&self, status: &mut ClusterStatus) -> anyhow::Result<Checkup> {
+        Ok(Checkup::run(&self.file()?, status).await)
+    }
+
+    fn file(&self) -> anyhow::Result<ClusterFile> {
         Ok(match self {
-            Source::Launcher(data) => {
-                Checkup::run(&ClusterFile::read(&data.join("cluster.toml"))?, status).await
-            }
-            Source::Processes(file) => Checkup::run(file, status).await,
+            Source::Launcher(data) => ClusterFile::read(&data.join("cluster.toml"))?,
+            Source::Processes(file) => (**file).clone(),
         })
     }
 }
@@ -171,11 +176,22 @@ async fn compared(
     failed: &mut BTreeSet<String>,
 ) -> anyhow::Result<(ClusterStatus, Vec<(Role, Verdict)>)> {
     let (deadline, mut ahead) = (Instant::now() + COMPARE_TIMEOUT, LOOKAHEAD);
-    let mut verdicts = [Role::Customer, Role::Product].map(|role| (role, Verdict::Moving));
+    let mut verdicts = Role::GROUPS.map(|role| (role, Verdict::Moving)).to_vec();
     loop {
         let is_last = Instant::now() >= deadline;
-        let (positions, before) = predict_positions(source, ahead).await?;
-        let status = fetch(source, positions).await?;
+        let ([customer, product, financial], before) = predict_positions(source, ahead).await?;
+        let databases = fetch(source, Checksums::At { customer, product });
+        let (status, ledger) = tokio::join!(databases, ledger_checksums(source, &before, financial));
+        let mut status = status?;
+        for member in ledger? {
+            status
+                .processes
+                .iter_mut()
+                .filter(|it| it.name == member.name)
+                .for_each(|it| *it = member.clone());
+        }
+        // It has one member, or is down.
+        verdicts.retain(|(role, _)| *role != Role::Financial || before.furthest(*role).is_some());
         let has_checksum =
             |name: &str| status.processes.iter().any(|it| it.name == name && it.checksum.is_some());
         let asked = before.processes.into_iter().filter(|it| it.ready && it.applied.is_some());
@@ -187,10 +203,22 @@ async fn compared(
             }
         }
         if is_last || verdicts.iter().all(|(_, verdict)| *verdict != Verdict::Moving) {
-            return Ok((status, verdicts.to_vec()));
+            return Ok((status, verdicts));
         }
         ahead = (2 * ahead).min(LOOKAHEAD_MAX);
     }
+}
+
+/// The statuses of the ledger's members that answer with a checksum.
+async fn ledger_checksums(
+    source: &Source<'_>,
+    status: &ClusterStatus,
+    at: u64,
+) -> anyhow::Result<Vec<ProcessStatus>> {
+    let prober = Prober::of(&source.file()?)?;
+    let members = status.of_role(Role::Financial).filter(|member| member.applied.is_some()).cloned();
+    let probes = members.map(async |mut member| prober.probe_at(&mut member, at).await.ok().map(|()| member));
+    Ok(join_all(probes).await.into_iter().flatten().collect())
 }
 
 /// Measures each group's progress during `after`, and extrapolates by the same amount. Also returns the
@@ -198,15 +226,15 @@ async fn compared(
 async fn predict_positions(
     source: &Source<'_>,
     after: Duration,
-) -> anyhow::Result<(Checksums, ClusterStatus)> {
+) -> anyhow::Result<([u64; 3], ClusterStatus)> {
     let before = fetch(source, Checksums::Skip).await?;
     tokio::time::sleep(after).await;
     let now = fetch(source, Checksums::Skip).await?;
-    let [customer, product] = [Role::Customer, Role::Product].map(|role| {
+    let positions = Role::GROUPS.map(|role| {
         let [before, now] = [&before, &now].map(|status| status.furthest(role).and_then(|node| node.applied));
         now.map_or(0, |now| now.saturating_add(now.saturating_sub(before.unwrap_or(now))))
     });
-    Ok((Checksums::At { customer, product }, now))
+    Ok((positions, now))
 }
 
 fn describe(verdict: &Verdict) -> String {
@@ -249,24 +277,24 @@ fn groups(status: &ClusterStatus, checkup: &Checkup) -> Vec<String> {
             node.epoch_or_term()
         )
     });
-    let product = match status.acting_leader() {
+    let raft = |role| match status.acting_leader_of(role) {
         Some(leader) => {
             let (name, term) = (&leader.name, leader.epoch_or_term());
             let era = checkup.era(name, term).filter(|era| !era.reason.is_empty());
             let because = era.map(|era| format!(", because {}", era.reason)).unwrap_or_default();
-            Some(format!("product group: term {term}, led by {name}{because}"))
+            Some(format!("{role} group: term {term}, led by {name}{because}"))
         }
-        None => latest(Role::Product).map(|node| {
+        None => latest(role).map(|node| {
             // The leader may be out of reach from here only.
             let is_silent =
                 |name: &&String| status.processes.iter().all(|it| it.name != **name || it.term.is_none());
             let named = node.leader.as_ref().filter(|_| node.ready).filter(is_silent);
             let leader =
                 named.map_or("no leader".into(), |name| format!("led by {name}, which did not answer"));
-            format!("product group: term {}, {leader}", node.epoch_or_term())
+            format!("{role} group: term {}, {leader}", node.epoch_or_term())
         }),
     };
-    customer.into_iter().chain(product).collect()
+    customer.into_iter().chain([Role::Product, Role::Financial].into_iter().filter_map(raft)).collect()
 }
 
 /// A database's cluster version and the fill of its deduplication table.

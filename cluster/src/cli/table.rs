@@ -85,7 +85,7 @@ fn role(status: &ClusterStatus, process: &ProcessStatus) -> String {
         }
         (Some(_), _) if process.next_owner.as_ref() == Some(&process.name) => "sequencer",
         (Some(_), _) => "in roster",
-        (None, Some("leader")) if status.acting_leader() == Some(process) => "LEADER",
+        (None, Some("leader")) if status.acting_leader_of(process.role) == Some(process) => "LEADER",
         (None, Some("leader")) => "deposed",
         (None, Some(role)) => role,
         (None, None) => return process.role.to_string(),

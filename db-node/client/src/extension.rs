@@ -58,6 +58,15 @@ impl Database<Customer> {
         date(self.execute_extension(command::Body::RecordBackup(Empty::default()), deadline).await?)
     }
 
+    /// The id of some completed purchase, if there is one.
+    pub async fn any_purchase(&self, deadline: Instant) -> Outcome<Option<[u8; 16]>> {
+        let response = self.query_extension(query::Body::GetAnyPurchase(Empty::default()), deadline).await?;
+        match &response.body {
+            Some(Body::PurchaseId(id)) => Ok(Ok(id[..].try_into().ok())),
+            _ => refused(&response),
+        }
+    }
+
     async fn query_extension(&self, body: query::Body, deadline: Instant) -> Result<Response, CallError> {
         let mut query = Query::default();
         query.body = Some(body);

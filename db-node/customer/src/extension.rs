@@ -16,6 +16,10 @@ pub(crate) fn parse(command: &[u8]) -> Option<Change> {
     if command.len() > COMMAND_BYTES { None } else { Command::decode(command).ok()?.body }
 }
 
+pub(crate) fn reads_history(query: &[u8]) -> bool {
+    matches!(Query::decode(query).ok().and_then(|query| query.body), Some(Question::GetAnyPurchase(_)))
+}
+
 impl CustomerDb {
     pub(crate) fn apply_extension(&mut self, now: Timestamp, change: Change) -> Bytes {
         respond(self.system.require_operations().and_then(|()| match change {
@@ -38,6 +42,10 @@ impl CustomerDb {
                 Ok(Body::SigningKeys(self.signing_keys(self.clock.now().max(local_now))))
             }
             Question::GetLastBackup(_) => self.system.require_operations().map(|()| self.last_backup()),
+            Question::GetAnyPurchase(_) => {
+                let id = self.purchases.any_completed();
+                Ok(Body::PurchaseId(id.map(|id| Bytes::copy_from_slice(&id.0)).unwrap_or_default()))
+            }
             _ => return None,
         }))
     }

@@ -11,15 +11,16 @@ use crate::response::respond;
 use crate::state::CustomerDb;
 
 pub(crate) fn reads_history(query: &[u8]) -> bool {
+    let Some(question) = Query::decode(query).ok().and_then(|query| query.body) else {
+        return crate::extension::reads_history(query);
+    };
     matches!(
-        Query::decode(query).ok().and_then(|query| query.body),
-        Some(
-            Question::ListPurchases(_)
-                | Question::GetPurchase(_)
-                | Question::GetOver(_)
-                | Question::ListSales(_)
-                | Question::MatchKey(_)
-        )
+        question,
+        Question::ListPurchases(_)
+            | Question::GetPurchase(_)
+            | Question::GetOver(_)
+            | Question::ListSales(_)
+            | Question::MatchKey(_)
     )
 }
 

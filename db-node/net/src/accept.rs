@@ -21,6 +21,8 @@ use crate::{CertRole, Credentials, HANDSHAKE_TIMEOUT, HostPort, READ_BUFFER_BYTE
 
 /// Reads bypass a buffer this small. HTTP/1.1 has many connections and small requests.
 const UNBUFFERED: usize = 1;
+const GRPC: &[u8] = b"h2";
+const HTTP: &[u8] = b"http/1.1";
 const LINGER: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(1);
@@ -99,17 +101,51 @@ pub enum Acceptor {
     },
 }
 
+/// A connection whose protocol is known.
+#[non_exhaustive]
+pub struct Accepted {
+    /// Its plaintext.
+    pub stream: Stream,
+    /// Its client.
+    pub caller: Caller,
+    /// Whether it speaks HTTP/2 instead of HTTP/1.1.
+    pub is_grpc: bool,
+}
+
 impl Acceptor {
     /// Does the handshake. `None`: it failed or timed out; a refusal is logged and counted.
     pub async fn accept(&self, tcp: TcpStream) -> Option<(Stream, Caller)> {
-        let (clients, protocol, buffer_bytes): (_, &[u8], _) = match self {
-            Acceptor::Plain => return Some((Box::new(tcp), Caller::Unauthenticated)),
-            Acceptor::Grpc(own) => (Some(own), b"h2", READ_BUFFER_BYTES),
-            Acceptor::MutualHttps(own) => (Some(own), b"http/1.1", UNBUFFERED),
-            Acceptor::Https { .. } => (None, b"http/1.1", UNBUFFERED),
+        let protocol = if matches!(self, Acceptor::Grpc(_)) { GRPC } else { HTTP };
+        self.handshake(tcp, &[protocol]).await.map(|accepted| (accepted.stream, accepted.caller))
+    }
+
+    /// The same for a port that serves both HTTP/1.1 and gRPC. A client that offers both gets HTTP/1.1. Without TLS,
+    /// it waits for the client's first bytes with no timeout.
+    pub async fn accept_either(&self, tcp: TcpStream) -> Option<Accepted> {
+        if !matches!(self, Acceptor::Plain) {
+            return self.handshake(tcp, &[HTTP, GRPC]).await;
+        }
+        // No method of HTTP/1.1 starts like the preface, which clients write in one piece.
+        let mut start = [0; 3];
+        let is_grpc = tcp.peek(&mut start).await.ok()? == start.len() && start == *b"PRI";
+        Some(Accepted { is_grpc, ..self.handshake(tcp, &[]).await? })
+    }
+
+    async fn handshake(&self, tcp: TcpStream, protocols: &[&[u8]]) -> Option<Accepted> {
+        let (clients, buffer_bytes) = match self {
+            Acceptor::Plain => {
+                return Some(Accepted {
+                    stream: Box::new(tcp),
+                    caller: Caller::Unauthenticated,
+                    is_grpc: false,
+                });
+            }
+            Acceptor::Grpc(own) => (Some(own), READ_BUFFER_BYTES),
+            Acceptor::MutualHttps(own) => (Some(own), UNBUFFERED),
+            Acceptor::Https { .. } => (None, UNBUFFERED),
         };
         let client = clients.map(|own| Peer::expect(Side::Client, own));
-        let (peer, config) = (tcp.peer_addr().ok()?, self.config(clients, protocol).ok()?);
+        let (peer, config) = (tcp.peer_addr().ok()?, self.config(clients, protocols).ok()?);
         let start = |tcp| {
             Box::pin(
                 TlsAcceptor::from(config).accept(BufReader::with_capacity(buffer_bytes, tcp)).into_fallible(),
@@ -123,10 +159,12 @@ impl Acceptor {
             Ok(tls) => {
                 let leaf = tls.get_ref().1.peer_certificates().and_then(<[_]>::first);
                 let caller = Caller::Tls(leaf.and_then(|leaf| CertRole::of(leaf)));
-                match client {
-                    Some(client) => Some((client.identified_by(tls.get_ref().1).guard(tls), caller)),
-                    None => Some((Box::new(tls), caller)),
-                }
+                let is_grpc = tls.get_ref().1.alpn_protocol() == Some(GRPC);
+                let stream = match client {
+                    Some(client) => client.identified_by(tls.get_ref().1).guard(tls),
+                    None => Box::new(tls),
+                };
+                Some(Accepted { stream, caller, is_grpc })
             }
             Err((error, mut tcp)) => {
                 report(peer, &error);
@@ -141,7 +179,7 @@ impl Acceptor {
     fn config(
         &self,
         clients: Option<&Credentials>,
-        protocol: &[u8],
+        protocols: &[&[u8]],
     ) -> Result<Arc<ServerConfig>, rustls::Error> {
         let builder =
             ServerConfig::builder_with_provider(PROVIDER.clone()).with_safe_default_protocol_versions()?;
@@ -150,7 +188,7 @@ impl Acceptor {
             None => builder.with_no_client_auth(),
         };
         let mut config = builder.with_cert_resolver(Arc::new(self.clone()));
-        config.alpn_protocols = vec![protocol.to_vec()];
+        config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(config.into())

@@ -105,7 +105,7 @@ impl Loaded {
         if usage.needs_client_auth() {
             self.trust.verify(Side::Client, chain, UnixTime::now())?;
         }
-        if let Usage::Process(..) = usage {
+        if let Usage::Process(..) | Usage::Server(..) = usage {
             self.trust.verify(Side::Server, chain, UnixTime::now())?;
         }
         Ok(())

@@ -26,7 +26,9 @@ impl Credentials {
         match TlsConnector::from(Arc::new(config)).connect(name, tcp).await {
             Ok(tls) => {
                 let chain = tls.get_ref().1.peer_certificates().unwrap_or_default();
-                Ok(self.current().validate(chain, &Usage::Process(server, address)))
+                // It may have no peers.
+                let usage = if server == CertRole::Financial { Usage::Server } else { Usage::Process };
+                Ok(self.current().validate(chain, &usage(server, address)))
             }
             Err(error) => match error.get_ref().and_then(|cause| cause.downcast_ref()) {
                 Some(cause @ rustls::Error::InvalidCertificate(_)) => Ok(Validity::Invalid(explain(cause))),

@@ -21,7 +21,7 @@ mod verifier;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
-pub use accept::{Acceptor, Caller};
+pub use accept::{Accepted, Acceptor, Caller};
 pub use certificate::CertRole;
 pub use compat::{Address, endpoint, listen, serde_address};
 pub use credentials::{Credentials, PemFiles, TlsError};

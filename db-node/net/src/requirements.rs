@@ -24,6 +24,8 @@ pub enum Usage {
     Client,
     /// Running a process with this role, which others reach at this address.
     Process(CertRole, HostPort),
+    /// The same for a process that calls no other.
+    Server(CertRole, HostPort),
     /// A frontend's public name. The issuer need not be the cluster's CA.
     Public,
 }
@@ -55,12 +57,12 @@ impl Validity {
 
 impl Usage {
     pub(crate) fn needs_client_auth(&self) -> bool {
-        !matches!(self, Usage::Public | Usage::Process(CertRole::Financial, _))
+        !matches!(self, Usage::Public | Usage::Server(..))
     }
 
     /// Checks what depends on neither the time nor the CAs: role, host and extended key usage.
     pub(crate) fn check(&self, leaf: &CertificateDer<'_>) -> Result<(), String> {
-        if let Usage::Process(role, address) = self {
+        if let Usage::Process(role, address) | Usage::Server(role, address) = self {
             certificate::require(CertRole::of(leaf), &[*role]).map_err(|why| format!("the {why}"))?;
             if !address.is_unspecified() && !names_host(leaf, &address.host()) {
                 return Err(wrong_host(leaf, &address.host()));

@@ -37,8 +37,7 @@ impl Server {
         refuse_unfinished_restore(&file.data)
             .with_context(|| format!("can't use {}", file.data.display()))?;
         let database = role.to_string();
-        let is_node = matches!(role, Role::Customer | Role::Product);
-        agora_telemetry::install(is_node.then_some(("database", database.as_str())).as_slice())?;
+        agora_telemetry::install(role.is_group().then_some(("database", database.as_str())).as_slice())?;
         let exporter = Exporter::from_env(format!("agora-{role}"), name.to_owned()).unwrap_or_else(|error| {
             tracing::warn!("traces are not exported: {error:#}");
             None
@@ -46,7 +45,7 @@ impl Server {
         if let Some(warning) = file.plaintext_warning() {
             tracing::warn!("{warning}");
         }
-        if is_node || role == Role::Financial {
+        if role.is_group() {
             tokio::spawn(sample_free_space(file.data_of(name)));
         }
         let mut loaded =

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use agora_net::{Acceptor, Caller, Io, Stream};
+use agora_net::{Accepted, Acceptor, Caller, Io, Stream};
 use agora_process::Network;
 use axum::body::Body;
 use axum::extract::Request;
@@ -31,7 +31,7 @@ use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, Sleep, sleep};
+use tokio::time::{Instant, Sleep, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
@@ -49,6 +49,9 @@ const HEAD_BYTES_MAX: usize = 16 << 10;
 /// Boxed, so that hyper is compiled once for all servers.
 pub type HttpService = BoxCloneService<Request, Response, Infallible>;
 
+/// Takes over a gRPC connection, with the permits that count it towards the limits.
+pub type Divert = Arc<dyn Fn(Accepted, Box<dyn Send>) + Send + Sync>;
+
 /// A listener with connection limits.
 pub struct Connections {
     listener: TcpListener,
@@ -57,6 +60,7 @@ pub struct Connections {
     timeouts: Timeouts,
     acceptor: Acceptor,
     proxies: Arc<[Network]>,
+    grpc: Option<Divert>,
 }
 
 /// Timeouts that close a connection.
@@ -79,6 +83,7 @@ impl Connections {
             timeouts,
             acceptor: Acceptor::Plain,
             proxies: Arc::default(),
+            grpc: None,
         }
     }
 
@@ -86,7 +91,7 @@ impl Connections {
     pub fn also_on(&self, listener: TcpListener) -> Self {
         let (permits, shares) = (Arc::clone(&self.permits), Arc::clone(&self.shares));
         let (timeouts, acceptor) = (self.timeouts, self.acceptor.clone());
-        Connections { listener, permits, shares, timeouts, acceptor, proxies: Arc::default() }
+        Connections { listener, permits, shares, timeouts, acceptor, proxies: Arc::default(), grpc: None }
     }
 
     /// With TLS, if the acceptor has it.
@@ -97,6 +102,11 @@ impl Connections {
     /// Takes the client's address from these proxies.
     pub fn behind(self, proxies: &[Network]) -> Self {
         Connections { proxies: proxies.into(), ..self }
+    }
+
+    /// Shares the port with a gRPC server.
+    pub fn diverting_grpc(self, divert: Divert) -> Self {
+        Connections { grpc: Some(divert), ..self }
     }
 
     /// Serves HTTP until `stop` is cancelled, then finishes the requests in flight.
@@ -134,9 +144,10 @@ impl Connections {
         let open = TaskTracker::new();
         while let Some((connection, address)) = stop.run_until_cancelled(self.accept()).await {
             let (handle, acceptor, stop) = (handle.clone(), self.acceptor.clone(), stop.clone());
+            let grpc = self.grpc.clone();
             open.spawn(
                 async move {
-                    let secured = stop.run_until_cancelled(connection.secure(&acceptor)).await;
+                    let secured = stop.run_until_cancelled(connection.secure(&acceptor, grpc)).await;
                     if let Some((connection, caller)) = secured.flatten() {
                         handle(connection, Peer(address), caller).await;
                     }
@@ -209,9 +220,20 @@ pub struct Connection<S = TcpStream> {
 }
 
 impl Connection {
-    async fn secure(self, acceptor: &Acceptor) -> Option<(Connection<Stream>, Caller)> {
+    /// `None`: the handshake failed, or the connection was diverted.
+    async fn secure(self, acceptor: &Acceptor, grpc: Option<Divert>) -> Option<(Connection<Stream>, Caller)> {
         let Connection { stream, timeouts, timer, in_request, replacement, _permits } = self;
-        let (stream, caller) = acceptor.accept(stream).await?;
+        let (stream, caller) = match grpc {
+            None => acceptor.accept(stream).await?,
+            Some(divert) => {
+                let accepted = timeout(timeouts.idle, acceptor.accept_either(stream)).await.ok()??;
+                if accepted.is_grpc {
+                    divert(accepted, Box::new(_permits));
+                    return None;
+                }
+                (accepted.stream, accepted.caller)
+            }
+        };
         Some((Connection { stream, timeouts, timer, in_request, replacement, _permits }, caller))
     }
 }

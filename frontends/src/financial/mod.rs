@@ -1,47 +1,51 @@
 //! The financial service, which authorizes and voids payments over SOAP 1.1.
 //!
-//! It simulates an external bank: it knows transactions and cards, but not buyers or carts.
+//! It simulates an external bank: it knows transactions and cards, but not buyers or carts. Each member decides on the
+//! payments that reach it, and records the decision in the replicated ledger.
 
 mod decision;
-pub(crate) mod ledger;
 mod operations;
+mod probes;
 mod service;
-mod snapshots;
 pub(crate) mod soap;
-mod writer;
 mod wsdl;
 pub(crate) mod xml;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
+use agora_db_node::ledger::LedgerNode;
 use agora_net::Acceptor;
-use agora_process::{ClusterFile, Role, Server, connections_possible, run_program, shutdown_signal};
+use agora_process::{
+    ClusterFile, Role, Server, connections_possible, run_program, shutdown_signal, standard_cluster,
+};
 use anyhow::Context;
 use clap::Parser;
 use futures::FutureExt;
 use tokio::net::TcpListener;
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 pub use decision::Decisions;
 pub(crate) use operations::last_four;
-
-use writer::Writer;
+use probes::Probes;
+pub(crate) use service::{MEMBERS_PATH, Member};
 
 use crate::connections::{Connections, HttpService, Timeouts};
 
 /// Further connections wait in the listen backlog.
 const CONNECTIONS_MAX: usize = 1024;
 const TIMEOUTS: Timeouts = Timeouts { idle: Duration::from_secs(120), request: Duration::from_secs(30) };
-/// How long graceful shutdown waits for requests in flight.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// Blocking tasks must not keep a stopped service alive.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The financial service of an Agora cluster: authorizes and voids payments over SOAP 1.1.
 ///
 /// It serves its WSDL at /?wsdl, the ledger's totals at /ledger, and its health at /healthz. Decisions are
-/// stored in the data directory, so a transaction id gets the same answer after a restart.
+/// replicated among its members, so a transaction id gets the same answer from each, also after a restart.
 #[derive(Debug, Parser)]
 #[command(name = "financial-service", version)]
 struct Arguments {
@@ -77,17 +81,18 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
         seed: arguments.seed.unwrap_or(file.financial.seed),
     };
     let runtime = agora_process::runtime().context("can't start a runtime")?;
-    runtime.block_on(async {
+    let served = runtime.block_on(async {
         let stop = shutdown_signal().context("can't listen for signals")?;
         let bound = stop.run_until_cancelled(Server::bind(&file, Role::Financial, &arguments.name)).await;
         let Some(server) = bound.transpose()? else { return Ok(()) };
-        let (address, approval_rate) = (file.financial.host_port(), decisions.approval_rate);
-        tracing::info!(name = arguments.name, %address, approval_rate, "financial service");
-        serve_on(server, file.data_of(&arguments.name), decisions, stop).await
-    })
+        tracing::info!(name = arguments.name, approval_rate = decisions.approval_rate, "financial service");
+        serve_on(server, &file, &arguments.name, file.data_of(&arguments.name), decisions, stop).await
+    });
+    runtime.shutdown_timeout(CLOSE_TIMEOUT);
+    served
 }
 
-/// Serves the ledger in `data` until `stop` is cancelled, then shuts down gracefully.
+/// Serves the ledger in `data` as a group of one until `stop` is cancelled, then shuts down gracefully.
 ///
 /// # Errors
 /// The ledger can't be opened or written.
@@ -97,35 +102,45 @@ pub async fn serve(
     decisions: Decisions,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
-    let server =
-        Server { listener, acceptor: Acceptor::Plain, credentials: None, metrics: None, exporter: None };
-    serve_on(server, data, decisions, stop).await
+    let (address, listener, stop) = (listener.local_addr()?, listener.into_std()?, stop.child_token());
+    let _stops_if_dropped = stop.clone().drop_guard();
+    // In a runtime of its own: dropping that ends the node's background tasks, which keep the directory locked.
+    let run = move || {
+        agora_process::runtime()?.block_on(async {
+            let (file, listener) =
+                (standard_cluster(PathBuf::new(), || address), TcpListener::from_std(listener)?);
+            let server = Server {
+                listener,
+                acceptor: Acceptor::Plain,
+                credentials: None,
+                metrics: None,
+                exporter: None,
+            };
+            serve_on(server, &file, &file.financial.name, data, decisions, stop).await
+        })
+    };
+    tokio::task::spawn_blocking(run).await?
 }
 
 async fn serve_on(
     server: Server,
+    file: &ClusterFile,
+    name: &str,
     data: PathBuf,
     decisions: Decisions,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
-    let (writer, thread) = tokio::task::spawn_blocking(move || Writer::start(&data, decisions)).await??;
-    let connections = Connections::new(server.listener, connections_possible(CONNECTIONS_MAX), TIMEOUTS)
-        .secured(server.acceptor);
+    let probes = Probes::new(stop.clone());
     if let Some(listener) = server.metrics {
-        tokio::spawn(agora_telemetry::serve(listener, service::probes().with_state(writer.clone())).boxed());
+        tokio::spawn(agora_telemetry::serve(listener, probes.router()).boxed());
     }
-    let drain_timeout = async {
-        stop.cancelled().await;
-        tokio::time::sleep(DRAIN_TIMEOUT).await;
-    };
-    tokio::select! {
-        () = connections.serve(HttpService::new(service::router(writer.clone())), &stop) => {}
-        () = drain_timeout => tracing::warn!("requests took too long to finish: stopping without them"),
-        // The disk failed. Exit, so that a supervisor or an operator restarts the service.
-        () = writer.ended() => {}
-    }
-    writer.stop().await;
-    let ended = tokio::task::spawn_blocking(move || thread.join()).await?;
-    ended.map_err(|_| anyhow::anyhow!("the ledger's thread panicked"))??;
-    Ok(())
+    let node = LedgerNode::start(file, name, data, server.credentials.as_ref(), stop.clone()).await?;
+    probes.report_on(node.ledger());
+    // The connection limit bounds this queue.
+    let (grpc, diverted) = mpsc::unbounded_channel();
+    let connections = Connections::new(server.listener, connections_possible(CONNECTIONS_MAX), TIMEOUTS)
+        .secured(server.acceptor)
+        .diverting_grpc(Arc::new(move |accepted, permit| drop(grpc.send((accepted, permit)))));
+    let service = HttpService::new(service::router(node.ledger(), decisions, probes.router()));
+    node.serve(diverted, async move { connections.serve(service, &stop).await }.boxed()).await
 }

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use agora_proto::key_hash;
+
 use super::soap::{FINANCIAL_NAMESPACE, Fault, read_parameters};
 use super::xml::Element;
 use crate::month::Month;
@@ -27,6 +29,16 @@ pub(crate) struct AuthorizePayment {
     pub card_number: String,
     pub expired: bool,
     pub amount_cents: u64,
+}
+
+impl AuthorizePayment {
+    /// Detects the reuse of a transaction id with another card.
+    pub(super) fn card_fingerprint(&self) -> [u8; 4] {
+        let AuthorizePayment { transaction_id, card_name, card_number, .. } = self;
+        let [a, b, c, d, ..] =
+            key_hash(&[transaction_id.as_bytes(), card_name.as_bytes(), last_four(card_number)]);
+        [a, b, c, d]
+    }
 }
 
 /// Omits the card, to keep it out of logs.

@@ -1,10 +1,15 @@
-//! The HTTP routes: SOAP at `POST /`, the WSDL, the ledger, health and metrics.
+//! The HTTP routes: SOAP at `POST /`, the WSDL, the members and the ledger.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use agora_db_node::ledger::{LedgerError, LedgerHandle};
 use agora_net::{Caller, CertRole};
+use agora_proto::WITNESS_HEADER;
+use agora_proto::common::Code;
 use agora_telemetry::{Span, TRACEPARENT};
-use axum::body::Bytes;
+use axum::body::{Body, Bytes};
 use axum::extract::rejection::BytesRejection;
 use axum::extract::{DefaultBodyLimit, RawQuery, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
@@ -12,18 +17,20 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
+use serde::{Deserialize, Serialize};
 use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::timeout::TimeoutLayer;
 
-use super::ledger::{LedgerError, TRANSACTIONS_MAX, dump};
-use super::operations::Operation;
-use super::snapshots;
+use super::decision::Decisions;
+use super::operations::{AuthorizePayment, Operation};
 use super::soap::{self, CONTENT_TYPE, Fault, MESSAGE_BYTES_MAX};
-use super::writer::{Writer, WriterError};
 use super::wsdl::wsdl;
-use crate::crash;
 use crate::handler::erase;
 use crate::month::Month;
+use crate::{crash, ledger_dump};
+
+/// Answers with a JSON array of [`Member`]s, or 503 if this member is not ready.
+pub(crate) const MEMBERS_PATH: &str = "/members";
 
 /// Includes the time to receive the body.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
@@ -32,13 +39,32 @@ const HOST_BYTES_MAX: usize = 255;
 /// The response to a wrong method, such as a browser's GET.
 const HINT: &str = "This is a SOAP 1.1 service: POST envelopes to /. Its description is at /?wsdl\n";
 
-pub(crate) fn router(writer: Writer) -> Router {
+/// A voter or learner of the ledger's group.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Member {
+    pub id: usize,
+    pub name: String,
+    pub address: String,
+}
+
+struct Service {
+    ledger: LedgerHandle,
+    decisions: Decisions,
+    /// A ledger forgets nothing, so one verified witness settles whose it is.
+    is_verified: AtomicBool,
+    has_logged_refusal: AtomicBool,
+}
+
+pub(super) fn router(ledger: LedgerHandle, decisions: Decisions, probes: Router) -> Router {
+    let service = Service { ledger, decisions, is_verified: false.into(), has_logged_refusal: false.into() };
     Router::new()
         .route("/", get(erase(describe)).post(erase(call)))
+        .route(MEMBERS_PATH, get(erase(members)))
         .route("/ledger", get(erase(totals)))
-        .route(dump::PATH, snapshots::route())
+        .route(ledger_dump::PATH, get(erase(snapshot)))
         .route_layer(from_fn(authorize))
-        .merge(probes())
+        .with_state(Arc::new(service))
+        .merge(probes)
         .fallback(erase(async || {
             (StatusCode::NOT_FOUND, "There is nothing here. SOAP 1.1 envelopes go to /\n")
         }))
@@ -48,21 +74,15 @@ pub(crate) fn router(writer: Writer) -> Router {
             TimeoutLayer::with_status_code(StatusCode::REQUEST_TIMEOUT, REQUEST_TIME_MAX),
             DefaultBodyLimit::max(MESSAGE_BYTES_MAX),
         ))
-        .with_state(writer)
-}
-
-/// Routes that need no role.
-pub(crate) fn probes() -> Router<Writer> {
-    Router::new()
-        .route("/healthz", get(erase(health)))
-        .route("/readyz", get(erase(health)))
-        .route("/metrics", get(erase(metrics)))
 }
 
 /// Frontends pay; only operators read the ledger.
 async fn authorize(Extension(caller): Extension<Caller>, request: Request, next: Next) -> Response {
-    let allowed: &[_] =
-        if request.uri().path() == "/" { &[CertRole::Frontend, CertRole::Admin] } else { &[CertRole::Admin] };
+    let allowed: &[_] = if matches!(request.uri().path(), "/" | MEMBERS_PATH) {
+        &[CertRole::Frontend, CertRole::Admin]
+    } else {
+        &[CertRole::Admin]
+    };
     match caller.require(allowed) {
         Ok(()) => next.run(request).await,
         Err(why) => (StatusCode::FORBIDDEN, why).into_response(),
@@ -84,27 +104,13 @@ async fn describe(
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], description).into_response()
 }
 
-/// In Prometheus' text format.
-async fn metrics(State(writer): State<Writer>) -> String {
-    format!(
-        "# HELP agora_financial_syncs_total Group commits of the ledger\n\
-         # TYPE agora_financial_syncs_total counter\nagora_financial_syncs_total {}\n\
-         # HELP agora_financial_transactions Transactions in the ledger\n\
-         # TYPE agora_financial_transactions gauge\nagora_financial_transactions {}\n\
-         # HELP agora_financial_transactions_limit Capacity of the ledger\n\
-         # TYPE agora_financial_transactions_limit gauge\nagora_financial_transactions_limit {TRANSACTIONS_MAX}\n",
-        writer.syncs(),
-        writer.totals().transactions()
-    ) + &agora_telemetry::render()
-}
-
 fn is_host(host: &str) -> bool {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte);
     !host.is_empty() && host.len() <= HOST_BYTES_MAX && host.bytes().all(plain)
 }
 
 async fn call(
-    State(writer): State<Writer>,
+    State(service): State<Arc<Service>>,
     headers: HeaderMap,
     message: Result<Bytes, BytesRejection>,
 ) -> Response {
@@ -119,40 +125,54 @@ async fn call(
         }
     };
     match soap::read_body(&message).and_then(|body| Operation::read(&body, Month::now())) {
-        Ok(operation) => serve(&writer, operation).await,
+        Ok(operation) => service.serve(operation, &headers).await.unwrap_or_else(|error| failed(&error)),
         Err(wrong) => fault(&wrong),
     }
 }
 
-async fn serve(writer: &Writer, operation: Operation) -> Response {
-    match operation {
-        Operation::Authorize(payment) => {
-            let (transaction_id, amount_cents) = (payment.transaction_id.clone(), payment.amount_cents);
-            crash::point("asked", &transaction_id).await;
-            let decided = writer.authorize(payment).await;
-            crash::point("decided", &transaction_id).await;
-            match decided {
-                Ok(decision) => {
-                    let approved = decision.approved;
-                    tracing::debug!(transaction_id, amount_cents, approved, "authorization");
-                    let approved = if approved { "true" } else { "false" };
-                    let id = decision.authorization_id.as_str();
-                    reply("AuthorizePaymentResponse", &[("approved", approved), ("authorization_id", id)])
-                }
-                Err(error) => failed(&error),
+impl Service {
+    async fn serve(&self, operation: Operation, headers: &HeaderMap) -> Result<Response, LedgerError> {
+        match operation {
+            Operation::Authorize(payment) => {
+                self.verify_witness(headers).await?;
+                self.authorize(&payment).await
+            }
+            Operation::Void { transaction_id } => {
+                let voided = self.ledger.void(transaction_id.clone()).await;
+                crash::point("made-void", &transaction_id).await;
+                voided?;
+                tracing::debug!(transaction_id, "void");
+                Ok(reply("VoidPaymentResponse", &[("voided", "true")]))
             }
         }
-        Operation::Void { transaction_id } => {
-            let voided = writer.void(transaction_id.clone()).await;
-            crash::point("made-void", &transaction_id).await;
-            match voided {
-                Ok(()) => {
-                    tracing::debug!(transaction_id, "void");
-                    reply("VoidPaymentResponse", &[("voided", "true")])
-                }
-                Err(error) => failed(&error),
+    }
+
+    async fn authorize(&self, payment: &AuthorizePayment) -> Result<Response, LedgerError> {
+        let AuthorizePayment { transaction_id, amount_cents, .. } = payment;
+        crash::point("asked", transaction_id).await;
+        let decided = self.ledger.authorize(self.decisions.decide(payment), payment.card_fingerprint()).await;
+        crash::point("decided", transaction_id).await;
+        let id = decided?;
+        tracing::debug!(transaction_id, amount_cents, approved = !id.is_empty(), "authorization");
+        let approved = if id.is_empty() { "false" } else { "true" };
+        Ok(reply("AuthorizePaymentResponse", &[("approved", approved), ("authorization_id", &id)]))
+    }
+
+    /// Refuses a shop whose earlier payments the ledger lacks, as after the loss of its disks.
+    async fn verify_witness(&self, headers: &HeaderMap) -> Result<(), LedgerError> {
+        let witness = headers.get(WITNESS_HEADER).and_then(|witness| witness.to_str().ok());
+        let Some(witness) = witness.filter(|_| !self.is_verified.load(Ordering::Relaxed)) else {
+            return Ok(());
+        };
+        let verified = self.ledger.verify_witness(witness.to_owned()).await;
+        match &verified {
+            Ok(()) => self.is_verified.store(true, Ordering::Relaxed),
+            Err(LedgerError::Refused(refusal)) if !self.has_logged_refusal.swap(true, Ordering::Relaxed) => {
+                tracing::error!(witness, "{}", refusal.detail);
             }
+            Err(_) => {}
         }
+        verified
     }
 }
 
@@ -166,30 +186,50 @@ fn fault(fault: &Fault) -> Response {
     (status, [(header::CONTENT_TYPE, CONTENT_TYPE)], soap::write_fault(fault)).into_response()
 }
 
-fn failed(error: &WriterError) -> Response {
+fn failed(error: &LedgerError) -> Response {
     match error {
-        WriterError::Ledger(LedgerError::OtherPayment) => fault(&Fault::client(error.to_string())),
+        LedgerError::Refused(refusal) if refusal.code() == Code::IdempotencyKeyReused => {
+            fault(&Fault::client(error.to_string()))
+        }
         // Unlike a plain fault, 503 tells the client that nothing happened and that a retry may succeed.
-        WriterError::Overloaded | WriterError::Ledger(LedgerError::Full) => {
+        LedgerError::Refused(_) | LedgerError::NotDone(_) => {
             let headers = [(header::CONTENT_TYPE, CONTENT_TYPE), (header::RETRY_AFTER, "1")];
             let message = soap::write_fault(&Fault::server(error.to_string()));
             (StatusCode::SERVICE_UNAVAILABLE, headers, message).into_response()
         }
-        // Don't reveal the ledger's path.
-        WriterError::Closed | WriterError::Ledger(LedgerError::Storage { .. }) => {
-            fault(&Fault::server("the ledger can't be written"))
+        // The cause may reveal the ledger's path.
+        _ => {
+            tracing::debug!(%error, "a call has an unknown outcome");
+            fault(&Fault::server("the outcome is unknown: repeat the call"))
         }
     }
 }
 
-async fn health(State(writer): State<Writer>) -> Response {
-    if writer.is_working() {
-        "ok\n".into_response()
-    } else {
-        (StatusCode::SERVICE_UNAVAILABLE, "the ledger can't be written\n").into_response()
+/// The failure of a route other than SOAP's.
+fn unavailable(error: LedgerError) -> Response {
+    match error {
+        LedgerError::Refused(_) => (StatusCode::CONFLICT, format!("{error}\n")).into_response(),
+        _ => (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, "1")], format!("{error}\n"))
+            .into_response(),
     }
 }
 
-async fn totals(State(writer): State<Writer>) -> Response {
-    Json(writer.totals()).into_response()
+async fn members(State(service): State<Arc<Service>>) -> Response {
+    if let Some(why) = service.ledger.not_ready_because() {
+        return unavailable(LedgerError::NotDone(why));
+    }
+    let members = service.ledger.members().into_iter();
+    Json(members.map(|it| Member { id: it.seat, name: it.name, address: it.address }).collect::<Vec<_>>())
+        .into_response()
+}
+
+async fn totals(State(service): State<Arc<Service>>, headers: HeaderMap) -> Result<Response, Response> {
+    service.verify_witness(&headers).await.map_err(unavailable)?;
+    Ok(Json(service.ledger.totals().await.map_err(unavailable)?).into_response())
+}
+
+async fn snapshot(State(service): State<Arc<Service>>) -> Result<Response, Response> {
+    let mut chunks = service.ledger.snapshot().await.map_err(unavailable)?;
+    let body = Body::from_stream(futures::stream::poll_fn(move |context| chunks.poll_recv(context)));
+    Ok(([(header::CONTENT_TYPE, "application/octet-stream")], body).into_response())
 }

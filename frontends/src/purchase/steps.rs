@@ -95,11 +95,22 @@ impl Steps {
         let payment = Payment { transaction_id: &transaction_id, card, amount };
         let mut backoff = Backoff::until(deadline);
         let authorized = loop {
+            let witness = match self.app.witness.get(&self.databases.customer, deadline).await {
+                Ok(witness) => witness,
+                Err(error) => {
+                    tracing::warn!(%error, purchase = transaction_id, "can't look up the shop's witness");
+                    break Authorized::Unknown;
+                }
+            };
             if Instant::now() >= deadline {
                 tracing::warn!(purchase = transaction_id, "the payment deadline has passed");
                 break Authorized::Unknown;
             }
-            match self.app.payments.authorize(&payment).await {
+            let answer = self.app.payments.authorize_for_shop(&payment, witness.as_deref()).await;
+            if matches!(answer, Err(PaymentError::NotDone(_))) {
+                self.app.witness.forget();
+            }
+            match answer {
                 Ok(answer) if answer.approved => break Authorized::Approved(answer.authorization_id),
                 Ok(_) => break Authorized::Declined,
                 Err(PaymentError::Refused(why)) => {
@@ -267,6 +278,7 @@ mod tests {
         let financial = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = financial.local_addr().unwrap();
         let app = App::new(Role::Buyer, &standard_cluster("unused".into(), || address), None).unwrap();
+        app.witness.set("paid");
         let steps = Steps::new(&app, &Bytes::from_static(&[7; 16]));
         let card = Card {
             name: "Ada".into(),

@@ -98,6 +98,7 @@ async fn serve(
     purchase::counters::register();
     tokio::spawn(purchase::finisher::run(app.clone(), stop.clone()).boxed());
     tokio::spawn(backup_metric::run(app.databases.customer.clone()).boxed());
+    tokio::spawn(app.payments.clone().follow_members().boxed());
     if role == Role::Seller {
         tokio::spawn(withdrawals::run(app.databases.clone()).boxed());
     }

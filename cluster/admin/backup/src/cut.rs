@@ -21,7 +21,7 @@ use agora_proto::admin::{Drained, HoldRequest, SnapshotPart, Transfer};
 use agora_proto::snapshot::Records;
 use anyhow::{Context, anyhow, bail, ensure};
 use futures::channel::mpsc;
-use futures::future::join_all;
+use futures::future::{join_all, select_ok};
 use tokio::time::timeout;
 use tonic::Streaming;
 
@@ -48,18 +48,16 @@ pub(crate) struct Coordinator {
 impl Coordinator {
     pub(crate) async fn attempt(&mut self, cluster: &ClusterFile, access: &Access) -> anyhow::Result<Cut> {
         // Connect first: no client should wait for a handshake, or for a store that is down.
-        let (http, financial) = (access.http(Role::Financial), cluster.url(cluster.financial.address));
+        let http = access.http(Role::Financial);
         let [customer, product] = [Role::Customer, Role::Product].map(|role| access.dialer(role));
-        let (customer, product, health) = tokio::join!(
+        let (customer, product, financial) = tokio::join!(
             Nodes::find(&customer, &cluster.cluster, &cluster.customer),
             Nodes::find(&product, &cluster.cluster, &cluster.product),
-            ask_ledger(http.get(format!("{financial}/healthz")).timeout(PROBE_TIMEOUT)),
+            find_ledger(&http, cluster),
         );
         let customer = customer.context("the customer database is unavailable")?;
         let product = product.context("the product database is unavailable")?;
-        // Reading the body returns the connection to the pool.
-        health?.bytes().await.context("the financial service is unavailable")?;
-        let ledger = http.get(format!("{financial}{}", ledger_dump::PATH));
+        let ledger = http.get(financial? + ledger_dump::PATH);
 
         let (started, duration) = (Instant::now(), self.hold_duration());
         let holds = join_all(product.all().map(|node| hold(node, duration))).await;
@@ -97,6 +95,19 @@ async fn pin(
     let (_, customer) = Pinned::at(customer).await?;
     let ledger = ask_ledger(ledger).await?;
     Ok((product.barrier().await? == pinned_at).then_some(Cut { ledger, customer, product: product_state }))
+}
+
+/// The URL of the first member that answers a linearizable read.
+async fn find_ledger(http: &reqwest::Client, cluster: &ClusterFile) -> anyhow::Result<String> {
+    let probes = cluster.endpoints(Role::Financial).into_iter().map(|member| {
+        let url = cluster.url(member.address);
+        Box::pin(async move {
+            let totals = ask_ledger(http.get(format!("{url}/ledger")).timeout(PROBE_TIMEOUT)).await?;
+            // Reading the body returns the connection to the pool.
+            totals.bytes().await.context("the financial service is unavailable").map(|_| url)
+        })
+    });
+    Ok(select_ok(probes).await?.0)
 }
 
 async fn ask_ledger(request: reqwest::RequestBuilder) -> anyhow::Result<reqwest::Response> {

@@ -5,7 +5,8 @@
 //! - `transfer`, `create`, `partial`: stream a cut into an archive;
 //! - `archive`: the file format;
 //! - `restore`: turns an archive into a data directory;
-//! - `books`, `audit`, `export`: read, check and print an archive's contents.
+//! - `books`, `audit`, `export`: read, check and print an archive's contents;
+//! - `rebuild`: adds the charges that the books show to a ledger that lacks them.
 
 mod archive;
 mod audit;
@@ -17,6 +18,7 @@ mod cut;
 mod export;
 mod nodes;
 mod partial;
+mod rebuild;
 mod restore;
 mod transfer;
 
@@ -25,5 +27,6 @@ pub use audit::{Audit, Mismatch, MismatchKind};
 pub use books::Books;
 pub use create::{backup, backup_to_stream, snapshot};
 pub use export::{Format, Table, export};
+pub use rebuild::{LedgerSchema, Rebuilt};
 pub use restore::{check_target, restore};
 pub use transfer::Progress;

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_admin::{Checksums, ClusterError, ClusterStatus, Condition, ProcessStatus};
-use agora_process::Role;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Semaphore;
@@ -163,13 +162,14 @@ fn why_never_ready(name: &str, status: &ClusterStatus) -> Option<String> {
     let runs = |node: &&ProcessStatus| matches!(node.condition, Condition::Up | Condition::Elsewhere);
     let (all, running) = (group().count(), group().filter(runs).count());
     let quorum = all / 2 + 1;
-    let is_node = matches!(role, Role::Customer | Role::Product);
-    (is_node && running < quorum)
+    (role.is_group() && running < quorum)
         .then(|| format!("{running} of its database's {all} nodes are running; a quorum needs {quorum}"))
 }
 
 #[cfg(test)]
 mod tests {
+    use agora_process::Role;
+
     use super::*;
 
     #[test]

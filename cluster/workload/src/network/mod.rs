@@ -12,7 +12,7 @@ mod proxy;
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use agora_process::{ClusterFile, Endpoint, Role};
@@ -93,9 +93,9 @@ impl Network {
         Self::for_callers(file, |role| role.is_some()).await
     }
 
-    /// The same for the links within each database group only.
+    /// The same for the links within each group only.
     pub async fn within_groups(file: &ClusterFile) -> io::Result<(Network, BTreeMap<String, ClusterFile>)> {
-        Self::for_callers(file, |role| matches!(role, Some(Role::Customer | Role::Product))).await
+        Self::for_callers(file, |role| role.is_some_and(Role::is_group)).await
     }
 
     /// [`Network::start`] with proxies for clients too. The last file has the addresses that they call.
@@ -121,14 +121,19 @@ impl Network {
         let callers = file.processes().map(|(role, name, _)| (Some(role), name)).chain([(None, CLIENTS)]);
         for (role, from) in callers.filter(|(role, _)| is_proxied(*role)) {
             let mut view = file.clone();
-            for (to, address) in callees(&mut view, role, from) {
-                let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-                listener.set_nonblocking(true)?;
-                let target = std::mem::replace(address, listener.local_addr()?).into();
-                let path = Path { from: from.to_owned(), to: to.clone(), holes: Arc::clone(&holes) };
-                let proxy = Proxy { target, there: seen(from, &to), back: seen(&to, from), path };
-                calls.push((from.to_owned(), to));
-                runtime.spawn(proxy.run(TcpListener::from_std(listener)?));
+            for &callee in callees(role) {
+                let mut servers = view.endpoints(callee);
+                for Endpoint { name: to, address } in servers.iter_mut().filter(|server| server.name != from)
+                {
+                    let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+                    listener.set_nonblocking(true)?;
+                    let target = std::mem::replace(address, listener.local_addr()?).into();
+                    let path = Path { from: from.to_owned(), to: to.clone(), holes: Arc::clone(&holes) };
+                    let proxy = Proxy { target, there: seen(from, to), back: seen(to, from), path };
+                    calls.push((from.to_owned(), to.clone()));
+                    runtime.spawn(proxy.run(TcpListener::from_std(listener)?));
+                }
+                view.set_endpoints(callee, servers);
             }
             views.insert(from.to_owned(), view);
         }
@@ -168,24 +173,15 @@ impl Network {
     }
 }
 
-/// The name and the address field of each server that a process calls.
-fn callees<'a>(file: &'a mut ClusterFile, role: Option<Role>, me: &str) -> Vec<(String, &'a mut SocketAddr)> {
-    let named = |endpoint: &'a mut Endpoint| (endpoint.name.clone(), &mut endpoint.address);
-    let others = |(name, _): &(String, &mut SocketAddr)| name != me;
-    let financial = (file.financial.name.clone(), &mut file.financial.address);
-    let (customer, product) = (file.customer.iter_mut().map(named), file.product.iter_mut().map(named));
-    let Some(role) = role else {
-        return customer
-            .chain(product)
-            .chain(file.buyer.iter_mut().chain(&mut file.seller).map(named))
-            .collect();
-    };
+/// The roles of the servers that a process calls through proxies.
+fn callees(role: Option<Role>) -> &'static [Role] {
     match role {
-        Role::Customer => customer.filter(others).collect(),
-        Role::Product => product.filter(others).collect(),
-        Role::Seller => customer.chain(product).collect(),
-        Role::Buyer => customer.chain(product).chain([financial]).collect(),
-        Role::Financial => Vec::new(),
+        None => &[Role::Customer, Role::Product, Role::Buyer, Role::Seller],
+        Some(Role::Customer) => &[Role::Customer],
+        Some(Role::Product) => &[Role::Product],
+        Some(Role::Financial) => &[Role::Financial],
+        Some(Role::Seller) => &[Role::Customer, Role::Product],
+        Some(Role::Buyer) => &Role::GROUPS,
     }
 }
 
@@ -207,6 +203,7 @@ async fn own_runtime() -> io::Result<(Handle, DropGuard)> {
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
     use std::time::Duration;
 
     use agora_process::standard_cluster;

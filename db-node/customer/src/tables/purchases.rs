@@ -168,6 +168,11 @@ impl Purchases {
         newest_first.map(|((_, number), id)| (number, self.indexed(id)))
     }
 
+    /// The latest purchase of the newest buyer who has one.
+    pub(crate) fn any_completed(&self) -> Option<PurchaseKey> {
+        self.by_buyer.range(.., Order::Descending).next().map(|(_, id)| id)
+    }
+
     pub(crate) fn any_in_flight(&self, token: TokenHash) -> bool {
         let of_session = (token, PurchaseKey([0; 16]))..=(token, PurchaseKey([u8::MAX; 16]));
         self.by_session.range(of_session).next().is_some()

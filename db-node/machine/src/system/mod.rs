@@ -282,10 +282,15 @@ impl System {
 
     /// For [`StateMachine::system`](crate::StateMachine::system).
     pub fn summary(&self, answers: &Answers) -> Summary {
+        Summary { dedup_bytes: self.dedup_bytes(answers), ..self.summary_without_answers() }
+    }
+
+    /// The same for a state machine whose commands are idempotent, and which has no deduplication table.
+    pub fn summary_without_answers(&self) -> Summary {
         Summary {
             cluster: Arc::clone(&self.cluster),
             time: Timestamp(self.time.get(&()).copied().unwrap_or(0)),
-            dedup_bytes: self.dedup_bytes(answers),
+            dedup_bytes: 0,
             client_sessions: (self.sessions.rows.len() + self.sessions.user_rows.len()) as u64,
         }
     }

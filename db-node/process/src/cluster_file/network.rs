@@ -138,7 +138,9 @@ impl ClusterFile {
         let Some((role, _, address)) = self.host_ports().find(|(_, other, _)| *other == name) else {
             return vec![(tls.files(name), Usage::Client)];
         };
-        let own = (tls.files(name), Usage::Process(role.into(), address));
+        let is_lone_ledger = role == Role::Financial && self.further_ledger_members().next().is_none();
+        let usage = if is_lone_ledger { Usage::Server } else { Usage::Process };
+        let own = (tls.files(name), usage(role.into(), address));
         let public = tls.public_files(name).filter(|_| matches!(role, Role::Buyer | Role::Seller));
         std::iter::once(own).chain(public.map(|files| (files, Usage::Public))).collect()
     }

@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::ops::RangeBounds;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use agora_sabotage::Promise;
@@ -62,6 +63,7 @@ struct Inner {
     segments: Mutex<Segments>,
     /// Serializes the deletion of segments.
     removing: Mutex<()>,
+    vouches_always: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -105,8 +107,8 @@ impl Log {
     }
 
     fn new(directory: PathBuf, lock: Arc<DirectoryLock>, segments: Segments, medium: Medium) -> Log {
-        let (segments, removing) = (Mutex::new(segments), Mutex::default());
-        Log { inner: Arc::new(Inner { directory, lock, medium, segments, removing }) }
+        let (segments, removing, vouches_always) = (Mutex::new(segments), Mutex::default(), false.into());
+        Log { inner: Arc::new(Inner { directory, lock, medium, segments, removing, vouches_always }) }
     }
 
     /// Writes a batch atomically. It is durable after the next [`Log::sync`].
@@ -259,7 +261,16 @@ impl Log {
         drop(segments);
         let is_faked = agora_sabotage::fakes_fsync() && active.medium() == Medium::Files;
         let outcome = if is_faked { Ok(()) } else { active.sync(end) };
-        self.synced(&mut self.segments(), active.number(), end, outcome)
+        self.synced(&mut self.segments(), active.number(), end, outcome)?;
+        if self.inner.vouches_always.load(Ordering::Relaxed) {
+            self.vouch();
+        }
+        Ok(())
+    }
+
+    /// Makes each [`Log::sync`] call [`Log::vouch`], for a log that may have no replica.
+    pub fn vouch_after_each_sync(&self) {
+        self.inner.vouches_always.store(true, Ordering::Relaxed);
     }
 
     /// Writes a sync marker: an empty frame with the durable offset, which the next frame overwrites. Call it

@@ -12,12 +12,11 @@ use std::io::{self, Read};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
+use agora_group::catch_history_failure;
+use agora_ledger::{Entry, Loader, State};
 use serde::Deserialize;
 
-use super::entry::{Entry, State, decode_versioned};
-use super::error::LedgerError;
-use super::files::{lock, shred};
-use super::store::Store;
+use super::files::{corrupt, lock, shred, unusable};
 
 const FORMAT: &[u8] = b"agora-financial-ledger-1";
 const CACHE_BYTES: u64 = 32 << 20;
@@ -49,24 +48,26 @@ pub(super) struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    pub(super) fn lock(path: &'a Path) -> Result<Self, LedgerError> {
+    pub(super) fn lock(path: &'a Path) -> anyhow::Result<Self> {
         let file = File::open(path.join("db")).map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => LedgerError::corrupt(path, "the file db is missing"),
-            _ => LedgerError::unusable(path, error),
+            io::ErrorKind::NotFound => corrupt(path, "the file db is missing"),
+            _ => unusable(path, error),
         })?;
         lock(&file, path)?;
         Ok(Source { path, file })
     }
 
     /// Copies all transactions, and leaves the source unchanged.
-    pub(super) fn copy_to(&self, store: &mut Store) -> Result<(), LedgerError> {
-        let failed = |error| LedgerError::unusable(self.path, error);
+    pub(super) fn copy_to(&self, loader: &mut Loader) -> anyhow::Result<()> {
+        let failed = |error| unusable(self.path, error);
         let mut missing = scan_approvals(&self.file).map_err(failed)?;
         let copy = self.path.join(COPY);
         let recovered = copy_database(self.path, &copy).map_err(failed).and_then(|()| {
             // sled panics on some kinds of corruption.
-            catch_unwind(AssertUnwindSafe(|| self.recover(&copy, store, &mut missing)))
-                .unwrap_or_else(|_| Err(LedgerError::corrupt(self.path, "the file db can't be read")))
+            catch_unwind(AssertUnwindSafe(|| {
+                catch_history_failure(|| self.recover(&copy, loader, &mut missing))?
+            }))
+            .unwrap_or_else(|_| Err(corrupt(self.path, "the file db can't be read")))
         });
         recovered.and(shred(&copy).map_err(failed))?;
         if missing.is_empty() || self.path.join(ACCEPT_LOSS).exists() {
@@ -77,30 +78,29 @@ impl<'a> Source<'a> {
             missing.len(),
             self.path.join(ACCEPT_LOSS).display()
         );
-        Err(LedgerError::corrupt(self.path, what))
+        Err(corrupt(self.path, what))
     }
 
     fn recover(
         &self,
         copy: &Path,
-        store: &mut Store,
+        loader: &mut Loader,
         missing: &mut HashSet<Approval>,
-    ) -> Result<(), LedgerError> {
+    ) -> anyhow::Result<()> {
         let failed = |error| match error {
-            sled::Error::Io(error) => LedgerError::unusable(self.path, error),
-            error => LedgerError::corrupt(self.path, format!("the file db can't be read ({error})")),
+            sled::Error::Io(error) => unusable(self.path, error),
+            error => corrupt(self.path, format!("the file db can't be read ({error})")),
         };
         let config = sled::Config::new().path(copy).cache_capacity(CACHE_BYTES).flush_every_ms(None);
         let database = config.open().map_err(failed)?;
         if database.get("format").map_err(failed)?.is_none_or(|format| format != FORMAT) {
-            return Err(LedgerError::corrupt(self.path, "the file db has no format record"));
+            return Err(corrupt(self.path, "the file db has no format record"));
         }
         for pair in &database.open_tree("entries").map_err(failed)? {
             let (id, record) = pair.map_err(failed)?;
             let id = String::from_utf8_lossy(&id);
-            let entry = convert(&id, &record)
-                .map_err(|why| LedgerError::corrupt(self.path, format!("{id}: {why}")))?;
-            store.put(&entry)?;
+            let added = convert(&id, &record).and_then(|entry| loader.add(entry));
+            added.map_err(|why| corrupt(self.path, format!("{id}: {why}")))?;
             if let Some(mut approval) = record.last_chunk().copied() {
                 missing.remove::<Approval>(&approval);
                 // A void also accounts for the approval that it replaced.
@@ -114,7 +114,7 @@ impl<'a> Source<'a> {
 }
 
 fn convert(id: &str, record: &[u8]) -> Result<Entry, String> {
-    let Record::Decided { amount_cents, authorization_id, voided, .. } = decode_versioned(1, record)? else {
+    let Record::Decided { amount_cents, authorization_id, voided, .. } = decode(record)? else {
         return Ok(Entry::voided_unseen(id.into()));
     };
     let state = match authorization_id {
@@ -122,7 +122,16 @@ fn convert(id: &str, record: &[u8]) -> Result<Entry, String> {
         Some(_) if voided => State::Voided,
         Some(_) => State::Approved,
     };
-    Ok(Entry { transaction_id: id.into(), amount_cents, state, authorization_id, card: None })
+    Ok(Entry::new(id.into(), amount_cents, state, authorization_id))
+}
+
+fn decode(record: &[u8]) -> Result<Record, String> {
+    let body = record.strip_prefix(&[1]).ok_or("unknown record version")?;
+    match bincode::serde::decode_from_slice(body, bincode::config::standard().with_limit::<4096>()) {
+        Ok((record, read)) if read == body.len() => Ok(record),
+        Ok(_) => Err("trailing bytes after the record".into()),
+        Err(error) => Err(error.to_string()),
+    }
 }
 
 fn scan_approvals(file: &File) -> io::Result<HashSet<Approval>> {

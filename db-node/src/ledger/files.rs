@@ -1,17 +1,27 @@
-//! File-system helpers.
+//! File-system helpers and errors of the migration.
 
+use std::fmt::Display;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use super::error::LedgerError;
+use anyhow::anyhow;
+
+pub(super) fn unusable(path: &Path, why: impl Display) -> anyhow::Error {
+    anyhow!("the ledger in {} can't be used: {why}", path.display())
+}
+
+pub(super) fn corrupt(path: &Path, what: impl Display) -> anyhow::Error {
+    let remedy = "Start it on an empty directory and run `agora recover financial`, or restore a backup";
+    unusable(path, format!("it is corrupt: {what}. {remedy}"))
+}
 
 /// Takes an exclusive lock on a file of the ledger in `path`.
-pub(super) fn lock(file: &File, path: &Path) -> Result<(), LedgerError> {
+pub(super) fn lock(file: &File, path: &Path) -> anyhow::Result<()> {
     file.try_lock().map_err(|error| match error {
-        TryLockError::WouldBlock => LedgerError::unusable(path, "it is in use by another process"),
-        TryLockError::Error(error) => LedgerError::unusable(path, error),
+        TryLockError::WouldBlock => unusable(path, "it is in use by another process"),
+        TryLockError::Error(error) => unusable(path, error),
     })
 }
 

@@ -1,22 +1,30 @@
 //! Counts and sums of the transactions, by outcome.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::entry::{Entry, State};
+use crate::entry::{Entry, State};
 
 /// A count of transactions, and their sum.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct Total {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Total {
+    /// How many.
     pub count: u64,
+    /// Their sum.
     pub cents: u128,
 }
 
-/// Invariant: `approved` = `charged` + `voided`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct Totals {
+/// Invariant: `approved` = `charged` + `voided`. The order of the fields is part of the stored format.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Totals {
+    /// Payments that were approved.
     pub approved: Total,
+    /// Payments that were declined.
     pub declined: Total,
+    /// Approved payments that were voided since.
     pub voided: Total,
+    /// The other approved payments.
     pub charged: Total,
     /// Voids that came before any authorization.
     pub voided_unseen: u64,
@@ -30,12 +38,13 @@ impl Total {
 }
 
 impl Totals {
-    pub(crate) fn transactions(&self) -> u64 {
+    /// The number of transactions.
+    pub fn transactions(&self) -> u64 {
         self.approved.count + self.declined.count + self.voided_unseen
     }
 
     /// Counts a new transaction.
-    pub(super) fn add(&mut self, entry: &Entry) {
+    pub(crate) fn add(&mut self, entry: &Entry) {
         let cents = entry.amount_cents;
         match entry.state {
             State::Declined => self.declined.add(cents),
@@ -52,7 +61,7 @@ impl Totals {
     }
 
     /// Reverses a charge that was counted earlier.
-    pub(super) fn void(&mut self, cents: u64) {
+    pub(crate) fn void(&mut self, cents: u64) {
         self.charged.count -= 1;
         self.charged.cents -= u128::from(cents);
         self.voided.add(cents);

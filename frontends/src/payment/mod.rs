@@ -3,19 +3,26 @@
 //! [`PaymentError`] classifies failures by whether the call may have taken effect. Both calls are idempotent
 //! by transaction id, so they can be retried until the outcome is known.
 
+mod members;
+
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use agora_net::Dialer;
-use agora_proto::{Cents, key_hash};
+use agora_proto::{Cents, WITNESS_HEADER, key_hash};
 use agora_telemetry::{Span, TRACEPARENT};
 use parking_lot::Mutex;
 use reqwest::StatusCode;
 use reqwest::header::CONTENT_TYPE;
 
 use crate::financial::xml::Element;
-use crate::financial::{last_four, soap};
+use crate::financial::{MEMBERS_PATH, last_four, soap};
+use members::Members;
+
+/// How often a frontend asks the service for its members.
+const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A payment card. `Debug` redacts it, to keep it out of logs.
 #[derive(Clone, PartialEq, Eq)]
@@ -111,7 +118,7 @@ pub struct PaymentClient {
     timeouts: PaymentTimeouts,
     /// With the dialer's generation at which it was built.
     pool: Arc<Mutex<Option<(u64, reqwest::Client)>>>,
-    url: String,
+    members: Arc<Members>,
 }
 
 impl PaymentClient {
@@ -132,9 +139,35 @@ impl PaymentClient {
         timeouts: PaymentTimeouts,
         dialer: &Dialer,
     ) -> Result<Self, PaymentError> {
-        let client =
-            PaymentClient { dialer: dialer.clone(), timeouts, pool: Arc::default(), url: base_url.into() };
+        Self::for_members([(0, base_url.into())].into(), timeouts, dialer)
+    }
+
+    /// A client that fails over between these members, given as base URLs by member id.
+    pub(crate) fn for_members(
+        urls: BTreeMap<usize, String>,
+        timeouts: PaymentTimeouts,
+        dialer: &Dialer,
+    ) -> Result<Self, PaymentError> {
+        let members = Arc::new(Members::new(urls));
+        let client = PaymentClient { dialer: dialer.clone(), timeouts, pool: Arc::default(), members };
         client.http().map(|_| client)
+    }
+
+    /// Follows the service's membership changes, forever.
+    pub(crate) async fn follow_members(self) {
+        let ask = async |url: String| {
+            let request = self.http()?.get(format!("{}{MEMBERS_PATH}", url.trim_end_matches('/')));
+            let response = request.send().await.map_err(|error| not_sent_or_unknown(&error))?;
+            let members = serde_json::from_slice(&read_bounded(response).await?);
+            members.map_err(|error| PaymentError::NotDone(error.to_string()))
+        };
+        loop {
+            match self.members.race(&ask).await {
+                Ok(members) => self.members.learn(members),
+                Err(error) => tracing::debug!(%error, "can't list the financial service's members"),
+            }
+            tokio::time::sleep(MEMBERS_INTERVAL).await;
+        }
     }
 
     /// Drops the pooled connections after a TLS reload, so that no card goes to a revoked server.
@@ -160,6 +193,15 @@ impl PaymentClient {
     /// # Errors
     /// There is no decision; the error tells what may have happened.
     pub async fn authorize(&self, payment: &Payment<'_>) -> Result<Authorization, PaymentError> {
+        self.authorize_for_shop(payment, None).await
+    }
+
+    /// The same, unless the ledger lacks `witness`, an earlier payment of the shop.
+    pub(crate) async fn authorize_for_shop(
+        &self,
+        payment: &Payment<'_>,
+        witness: Option<&str>,
+    ) -> Result<Authorization, PaymentError> {
         let Card { name, number, expiry, security_code } = payment.card;
         let amount_cents = payment.amount.0.to_string();
         let parameters = [
@@ -170,7 +212,7 @@ impl PaymentClient {
             ("security_code", security_code),
             ("amount_cents", &amount_cents),
         ];
-        let reply = self.call("AuthorizePayment", &parameters).await?;
+        let reply = self.call("AuthorizePayment", &parameters, witness).await?;
         let parameters = read_reply(&reply, "AuthorizePaymentResponse", &["approved", "authorization_id"])?;
         let [approved, authorization_id] = parameters;
         let approved = boolean(&approved)?;
@@ -186,22 +228,43 @@ impl PaymentClient {
     /// # Errors
     /// The void is unconfirmed; the error tells what may have happened.
     pub async fn void(&self, transaction_id: &str) -> Result<bool, PaymentError> {
-        let reply = self.call("VoidPayment", &[("transaction_id", transaction_id)]).await?;
+        let reply = self.call("VoidPayment", &[("transaction_id", transaction_id)], None).await?;
         let [voided] = read_reply(&reply, "VoidPaymentResponse", &["voided"])?;
         boolean(&voided)
     }
 
     /// Sends an operation and returns the reply's body. A fault becomes an error.
-    async fn call(&self, operation: &str, parameters: &[(&str, &str)]) -> Result<Element, PaymentError> {
+    async fn call(
+        &self,
+        operation: &str,
+        parameters: &[(&str, &str)],
+        witness: Option<&str>,
+    ) -> Result<Element, PaymentError> {
+        let began = Instant::now();
+        let reply = self.members.race(|url| self.call_member(url, operation, parameters, witness)).await?;
+        self.members.record_latency(began.elapsed());
+        Ok(reply)
+    }
+
+    async fn call_member(
+        &self,
+        url: String,
+        operation: &str,
+        parameters: &[(&str, &str)],
+        witness: Option<&str>,
+    ) -> Result<Element, PaymentError> {
         let span = Span::client(|| operation.to_owned());
         let mut request = self
             .http()?
-            .post(&self.url)
+            .post(url)
             .header(CONTENT_TYPE, soap::CONTENT_TYPE)
             .header("SOAPAction", format!("\"{}:{operation}\"", soap::FINANCIAL_NAMESPACE))
             .body(soap::write_message(operation, parameters));
         if let Some(parent) = span.traceparent() {
             request = request.header(TRACEPARENT, parent);
+        }
+        if let Some(witness) = witness {
+            request = request.header(WITNESS_HEADER, witness);
         }
         let response = request
             .send()
@@ -210,7 +273,9 @@ impl PaymentClient {
             .map_err(|error| not_sent_or_unknown(&error))?;
         let status = response.status();
         if status == StatusCode::SERVICE_UNAVAILABLE {
-            return Err(PaymentError::NotDone("it is overloaded".into()));
+            let fault =
+                read_bounded(response).await.ok().and_then(|it| soap::as_fault(&soap::read_body(&it).ok()?));
+            return Err(PaymentError::NotDone(fault.map_or("it is overloaded".into(), |(_, text)| text)));
         }
         let message = read_bounded(response).await?;
         if status == StatusCode::FORBIDDEN {

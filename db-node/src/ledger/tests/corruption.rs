@@ -1,8 +1,5 @@
-//! Whatever happens to a file, the ledger serves everything or refuses to open.
+//! Whatever happens to a file, a format 2 ledger is migrated whole or refused.
 
-use std::fs;
-
-use super::support::*;
 use super::*;
 
 const SEGMENT: &str = "ledger/log/0000000000000001.log";
@@ -20,9 +17,9 @@ fn assert_whole_or_refused(path: &Path, expected: &[Entry], case: &str) {
     }
 }
 
-fn corrupt_every_file(image: &Image, expected: &[Entry]) {
+fn corrupt_every_file(image: &Image) {
+    let expected = &reopen(materialize(image).path()).unwrap();
     assert_eq!(expected.len(), 201);
-    assert_eq!(reopen(materialize(image).path()).unwrap(), expected);
     for (name, bytes) in image {
         let check = |case: &str, altered: &[u8]| {
             let directory = materialize(image);
@@ -50,24 +47,21 @@ fn corrupt_every_file(image: &Image, expected: &[Entry]) {
 #[test]
 fn nothing_is_lost_silently_after_a_graceful_shutdown() {
     let directory = tempfile::tempdir().unwrap();
-    let ledger = filled(directory.path(), 200);
-    let expected = entries(ledger.snapshot());
-    ledger.close().unwrap();
-    corrupt_every_file(&files(directory.path()), &expected);
+    drop(format2_ledger(directory.path(), 200));
+    corrupt_every_file(&files(directory.path()));
 }
 
 #[test]
 fn nothing_is_lost_silently_after_a_crash() {
     let directory = tempfile::tempdir().unwrap();
-    // The files of an open ledger are what kill -9 would leave.
-    let ledger = filled(directory.path(), 200);
-    corrupt_every_file(&files(directory.path()), &entries(ledger.snapshot()));
+    let _open = format2_ledger(directory.path(), 200);
+    corrupt_every_file(&files(directory.path()));
 }
 
 #[test]
 fn a_zeroed_tail_is_detected_even_after_a_crash() {
     let directory = tempfile::tempdir().unwrap();
-    let _open = filled(directory.path(), 200);
+    let _open = format2_ledger(directory.path(), 200);
     let mut image = files(directory.path());
     image.get_mut(Path::new(SEGMENT)).unwrap()[4096..].fill(0);
     assert!(reopen(materialize(&image).path()).unwrap_err().contains("has lost the records after"));
@@ -76,22 +70,19 @@ fn a_zeroed_tail_is_detected_even_after_a_crash() {
 #[test]
 fn a_torn_unacknowledged_write_is_dropped() {
     let directory = tempfile::tempdir().unwrap();
-    let mut ledger = filled(directory.path(), 3);
-    let acknowledged = entries(ledger.snapshot());
-    ledger.authorize(&payment("torn", 5)).unwrap();
+    let open = format2_ledger(directory.path(), 3);
+    let acknowledged = reopen(materialize(&files(directory.path())).path());
+    append(&open, &Entry::voided_unseen("a torn write".into()));
     let mut image = files(directory.path());
     let segment = image.get_mut(Path::new(SEGMENT)).unwrap();
     let end = used(segment);
     segment[end - 10..].fill(0);
-    assert_eq!(reopen(materialize(&image).path()), Ok(acknowledged));
+    assert_eq!(reopen(materialize(&image).path()), acknowledged);
 }
 
 #[test]
-fn corruption_while_open_fails_lookups_and_snapshots() {
+fn an_inconsistent_entry_is_named() {
     let directory = tempfile::tempdir().unwrap();
-    let mut ledger = filled(directory.path(), 3);
-    fs::write(directory.path().join(SEGMENT), [0; 4096]).unwrap();
-    assert!(ledger.authorize(&payment("t-1", 1)).unwrap_err().to_string().contains("checksum"));
-    let sent: Vec<u8> = dump::chunks(ledger.snapshot()).flatten().flatten().collect();
-    assert!(dump::read(&sent[..]).last().unwrap().is_err());
+    append(&format2_ledger(directory.path(), 1), &Entry::new("t".into(), 5, State::Approved, None));
+    assert!(reopen(directory.path()).unwrap_err().contains("log position 4: "));
 }

@@ -12,18 +12,13 @@
 use std::io::{self, BufRead, BufReader, Read};
 use std::iter::once;
 
-use agora_process::ClusterFile;
+use agora_machine::Record;
 use crc32fast::Hasher;
 
-use super::entry::RECORD_BYTES_MAX;
-pub use super::entry::{Entry, State};
-use super::error::LedgerError;
-use super::layout::DataDirectory;
-use super::store::Snapshot;
+use crate::entry::{Entry, RECORD_BYTES_MAX};
+use crate::state::Ledger;
 
-/// The route. It answers 503 with `Retry-After` while too many snapshots are in flight.
-pub const PATH: &str = "/ledger/snapshot";
-
+const CHUNK_BYTES: usize = 64 << 10;
 const MAGIC: &[u8; 24] = b"agora-ledger-snapshot-1\n";
 
 /// Streams the entries of a snapshot. If it is corrupt or truncated, the last item is an error.
@@ -38,32 +33,24 @@ pub fn read(body: impl Read) -> impl Iterator<Item = io::Result<Entry>> {
     })
 }
 
-/// Creates the financial service's data directory from a snapshot, durably. Blocks.
-///
-/// # Errors
-/// The snapshot is corrupt or truncated, or the directory holds data: the directory stays as it was. Or the disk failed.
-pub fn restore(cluster: &ClusterFile, body: impl Read) -> io::Result<()> {
-    let path = cluster.data_of(&cluster.financial.name);
-    let existed = path.exists();
-    let restored = DataDirectory::lock(&path).and_then(|directory| directory.restore(read(body)));
-    if restored.is_err() && !existed {
-        drop(std::fs::remove_dir(&path));
-    }
-    restored.map_err(io::Error::other)
-}
-
-/// Encodes a snapshot in chunks. Each step blocks on the disk.
-pub(crate) fn chunks(snapshot: Snapshot) -> impl Iterator<Item = Result<Vec<u8>, LedgerError>> + Send {
-    let end = vec![(0, Vec::new())];
-    let frames = snapshot.pages().chain(once(Ok(end))).scan(Some(Hasher::new()), |state, page| {
-        // Not put back after an error, so that the empty frame never follows one.
-        let mut checksum = state.take()?;
-        Some(page.map(|page| {
-            let mut chunk = Vec::new();
-            page.iter().for_each(|(_, record)| put_frame(&mut chunk, &mut checksum, record));
-            *state = Some(checksum);
-            chunk
-        }))
+/// Encodes the transactions among a ledger's records, in chunks. An error is the last item.
+pub fn chunks(records: impl Iterator<Item = Record>) -> impl Iterator<Item = io::Result<Vec<u8>>> {
+    let (mut entries, mut state) = (Ledger::entries(records), Some(Hasher::new()));
+    let frames = std::iter::from_fn(move || {
+        // Not put back at the end or after an error, so that the empty frame never follows one.
+        let (mut checksum, mut chunk) = (state.take()?, Vec::new());
+        while chunk.len() < CHUNK_BYTES {
+            match entries.next() {
+                Some(Ok(entry)) => put_frame(&mut chunk, &mut checksum, &entry.encode()),
+                Some(Err(corrupt)) => return Some(Err(io::Error::other(corrupt))),
+                None => {
+                    put_frame(&mut chunk, &mut checksum, &[]);
+                    return Some(Ok(chunk));
+                }
+            }
+        }
+        state = Some(checksum);
+        Some(Ok(chunk))
     });
     once(Ok(MAGIC.to_vec())).chain(frames)
 }

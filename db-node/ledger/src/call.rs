@@ -1,0 +1,84 @@
+//! Builds the ledger's commands and queries, and validates them.
+
+use agora_machine::Malformed;
+use agora_proto::ledger::{Authorize, Charge, Command, Empty, Import, Query, command, query};
+use prost::Message;
+
+/// The most charges in one import.
+pub const IMPORTED_MAX: usize = 256;
+/// 128 characters, of a transaction id or an authorization id.
+const ID_BYTES_MAX: usize = 512;
+
+/// An approved payment, or a declined one if `authorization_id` is empty.
+pub fn charge(transaction_id: String, amount_cents: u64, authorization_id: String) -> Charge {
+    let mut charge = Charge::default();
+    (charge.transaction_id, charge.amount_cents) = (transaction_id, amount_cents);
+    charge.authorization_id = authorization_id;
+    charge
+}
+
+/// Records a decision, unless the transaction has one.
+pub fn authorize(charge: Charge, card_fingerprint: [u8; 4]) -> Command {
+    let mut authorize = Authorize::default();
+    (authorize.charge, authorize.card_fingerprint) = (Some(charge), u32::from_be_bytes(card_fingerprint));
+    command_of(command::Body::Authorize(authorize))
+}
+
+/// Ensures that nothing is charged for a transaction, now or later.
+pub fn void(transaction_id: String) -> Command {
+    command_of(command::Body::Void(transaction_id))
+}
+
+/// Adds the charges whose transactions the ledger lacks.
+pub fn import(charges: Vec<Charge>) -> Command {
+    let mut import = Import::default();
+    import.charges = charges;
+    command_of(command::Body::Import(import))
+}
+
+/// Asks for the [`Totals`](crate::Totals).
+pub fn get_totals() -> Query {
+    query_of(query::Body::GetTotals(Empty::default()))
+}
+
+/// Asks whether this is the ledger of a shop that has this transaction on record as paid.
+pub fn verify_witness(transaction_id: String) -> Query {
+    query_of(query::Body::VerifyWitness(transaction_id))
+}
+
+fn command_of(body: command::Body) -> Command {
+    let mut command = Command::default();
+    command.body = Some(body);
+    command
+}
+
+fn query_of(body: query::Body) -> Query {
+    let mut query = Query::default();
+    query.body = Some(body);
+    query
+}
+
+pub(crate) fn parse_command(bytes: &[u8]) -> Result<command::Body, Malformed> {
+    let command = Command::decode(bytes).map_err(|error| Malformed(format!("no command: {error}")))?;
+    let is_approved = |charge: &Charge| is_valid(charge) && !charge.authorization_id.is_empty();
+    let is_within_bounds = match &command.body {
+        Some(command::Body::Authorize(authorize)) => authorize.charge.as_ref().is_some_and(is_valid),
+        Some(command::Body::Void(id)) => is_id(id),
+        Some(command::Body::Import(import)) => {
+            import.charges.len() <= IMPORTED_MAX && import.charges.iter().all(is_approved)
+        }
+        _ => return Err(Malformed("a command without a body, or of a later version".into())),
+    };
+    let invalid = || {
+        Malformed(format!("ids have 1 to {ID_BYTES_MAX} bytes, and an import at most {IMPORTED_MAX} charges"))
+    };
+    command.body.filter(|_| is_within_bounds).ok_or_else(invalid)
+}
+
+fn is_valid(charge: &Charge) -> bool {
+    is_id(&charge.transaction_id) && charge.authorization_id.len() <= ID_BYTES_MAX
+}
+
+fn is_id(text: &str) -> bool {
+    (1..=ID_BYTES_MAX).contains(&text.len())
+}

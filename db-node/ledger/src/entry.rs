@@ -1,0 +1,80 @@
+//! A transaction's record, as snapshots and ledger format 2 store it.
+
+use serde::{Deserialize, Serialize};
+
+const VERSION: u8 = 2;
+/// Well above the longest record: a transaction id has at most 128 characters.
+pub(crate) const RECORD_BYTES_MAX: usize = 4096;
+
+/// A transaction. The order of the fields is part of the stored format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    /// The caller's id. For a purchase, it is the purchase id.
+    pub transaction_id: String,
+    /// Zero if the transaction was voided before any authorization.
+    pub amount_cents: u64,
+    /// The outcome.
+    pub state: State,
+    /// Present if the payment was approved, even if it was voided later.
+    pub authorization_id: Option<String>,
+    /// The card's fingerprint. Entries that were imported, or migrated from format 1, have none.
+    pub(crate) card: Option<[u8; 4]>,
+}
+
+/// The outcome of a transaction. The order of the variants is part of the stored format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum State {
+    /// The amount is charged.
+    Approved,
+    /// Nothing was charged.
+    Declined,
+    /// Cancelled, either after its approval or before any authorization.
+    Voided,
+}
+
+impl Entry {
+    /// An entry without a card fingerprint.
+    pub fn new(
+        transaction_id: String,
+        amount_cents: u64,
+        state: State,
+        authorization_id: Option<String>,
+    ) -> Entry {
+        Entry { transaction_id, amount_cents, state, authorization_id, card: None }
+    }
+
+    /// The tombstone for a void that arrived before any authorization.
+    pub fn voided_unseen(transaction_id: String) -> Entry {
+        Entry::new(transaction_id, 0, State::Voided, None)
+    }
+
+    /// Its record.
+    pub fn encode(&self) -> Vec<u8> {
+        // Strings and integers can't fail to encode.
+        bincode::serde::encode_to_vec((VERSION, self), bincode::config::standard()).unwrap_or_default()
+    }
+
+    /// The inverse of [`Entry::encode`].
+    ///
+    /// # Errors
+    /// The record is malformed.
+    pub fn decode(record: &[u8]) -> Result<Entry, String> {
+        let body = record.strip_prefix(&[VERSION]).ok_or("unknown record version")?;
+        let config = bincode::config::standard().with_limit::<RECORD_BYTES_MAX>();
+        match bincode::serde::decode_from_slice::<Entry, _>(body, config) {
+            Ok((entry, read)) if read == body.len() => entry.validated(),
+            Ok(_) => Err("trailing bytes after the record".into()),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    pub(crate) fn validated(self) -> Result<Entry, String> {
+        match (self.state, &self.authorization_id) {
+            (State::Approved, None) | (State::Declined, Some(_)) => {
+                Err("the record's state contradicts its authorization id".into())
+            }
+            _ => Ok(self),
+        }
+    }
+}

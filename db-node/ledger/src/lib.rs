@@ -1,0 +1,20 @@
+//! The financial service's ledger: the decision on each transaction, as a pure state machine.
+//!
+//! Invariants:
+//! - a transaction id is decided by its first authorization, and the decision travels in that command;
+//! - after a void, every authorization of that id is declined, even if the void came first;
+//! - nothing here depends on more of a card number than its last four digits;
+//! - nothing expires, so clock changes can't affect a stored decision.
+
+pub mod call;
+mod entry;
+mod machine;
+pub mod snapshot;
+mod state;
+#[cfg(test)]
+mod tests;
+mod totals;
+
+pub use entry::{Entry, State};
+pub use state::{Ledger, Loader};
+pub use totals::{Total, Totals};

@@ -1,0 +1,208 @@
+//! The ledger's tables and its rules.
+
+use agora_machine::{
+    CorruptRecord, History, HistoryTable, Record, System, Table, TableId, Timestamp, report_command,
+};
+use agora_proto::common::{Code, Refusal};
+use agora_proto::ledger::{Charge, Imported};
+use agora_proto::system::Report;
+use serde::{Deserialize, Serialize};
+
+use crate::entry::{Entry, State};
+use crate::totals::Totals;
+
+/// Table ids are part of the format on disk.
+pub(crate) const BOOKS: TableId = TableId(1);
+pub(crate) const TRANSACTIONS: TableId = TableId(2);
+
+/// The first cluster version with a replicated ledger.
+const FIRST_VERSION: u32 = 7;
+
+/// An [`Entry`] without its id.
+type Row = (u64, State, Option<String>, Option<[u8; 4]>);
+
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Books {
+    pub totals: Totals,
+    /// It was migrated or restored, and so is the shop's own even if it lacks one of the shop's purchases.
+    is_inherited: bool,
+}
+
+/// The ledger. It clones in constant time.
+#[derive(Clone, Debug)]
+pub struct Ledger {
+    /// One row.
+    pub(crate) books: Table<(), Books>,
+    pub(crate) transactions: HistoryTable<String, Row>,
+    pub(crate) system: System,
+}
+
+impl Default for Ledger {
+    fn default() -> Self {
+        Ledger::new(&History::default())
+    }
+}
+
+impl Ledger {
+    pub(crate) fn new(history: &History) -> Ledger {
+        let transactions = HistoryTable::new(TRANSACTIONS, history);
+        Ledger { books: Table::new(BOOKS), transactions, system: System::default() }
+    }
+
+    /// The transactions among a ledger's records.
+    pub(crate) fn entries(
+        records: impl Iterator<Item = Record>,
+    ) -> impl Iterator<Item = Result<Entry, CorruptRecord>> {
+        records.filter(|record| record.table() == Ok(TRANSACTIONS)).map(|record| decode(&record))
+    }
+
+    pub(crate) fn load_transaction(&mut self, record: &Record) -> Result<(), CorruptRecord> {
+        let (id, row) = split(decode(record)?);
+        self.transactions.load(&id, Some(&row));
+        Ok(())
+    }
+
+    pub(crate) fn books(&self) -> Books {
+        self.books.get(&()).copied().unwrap_or_default()
+    }
+
+    /// Returns the authorization id, which is empty if the payment is declined.
+    pub(crate) fn authorize(&mut self, charge: Charge, card: [u8; 4]) -> Result<String, Refusal> {
+        let Some(first) = self.get(&charge.transaction_id) else {
+            self.system.check_disk_space()?;
+            let (entry, authorization_id) = (decided(&charge), charge.authorization_id);
+            self.put(Entry { card: (entry.state == State::Approved).then_some(card), ..entry }, None);
+            return Ok(authorization_id);
+        };
+        // Final for any amount and card: the cart may have changed since.
+        if first.state != State::Approved {
+            return Ok(String::new());
+        }
+        if first.amount_cents != charge.amount_cents || first.card.is_some_and(|first| first != card) {
+            let detail = "the transaction id belongs to a payment with another amount or card";
+            return Err(Refusal::new(Code::IdempotencyKeyReused, detail));
+        }
+        Ok(first.authorization_id.unwrap_or_default())
+    }
+
+    pub(crate) fn void(&mut self, id: String) {
+        match self.get(&id) {
+            Some(first) if first.state == State::Approved => {
+                self.put(Entry { state: State::Voided, ..first.clone() }, Some(&first));
+            }
+            Some(_) => {}
+            None => self.put(Entry::voided_unseen(id), None),
+        }
+    }
+
+    pub(crate) fn import(&mut self, charges: &[Charge]) -> Result<Imported, Refusal> {
+        self.system.check_disk_space()?;
+        let mut imported = Imported::default();
+        for entry in charges.iter().map(decided) {
+            match self.get(&entry.transaction_id) {
+                Some(first) => imported.conflicting += u32::from(Entry { card: None, ..first } != entry),
+                None => {
+                    imported.added += 1;
+                    self.put(entry, None);
+                }
+            }
+        }
+        Ok(imported)
+    }
+
+    pub(crate) fn verify_witness(&self, id: &String) -> Result<(), Refusal> {
+        if self.books().is_inherited || self.get(id).is_some_and(|entry| entry.authorization_id.is_some()) {
+            return Ok(());
+        }
+        let detail = "the ledger lacks payments that the shop has on record, and takes no more: start it on its own \
+                      data directory, or rebuild the charges with `agora recover financial`";
+        Err(Refusal::new(Code::PurchaseNotFound, detail))
+    }
+
+    fn get(&self, id: &String) -> Option<Entry> {
+        self.transactions.get(id).map(|row| join(id.clone(), row))
+    }
+
+    fn put(&mut self, entry: Entry, replaced: Option<&Entry>) {
+        self.count(&entry, replaced);
+        let (id, row) = split(entry);
+        self.transactions.insert(&id, &row);
+    }
+
+    fn count(&mut self, entry: &Entry, replaced: Option<&Entry>) {
+        let mut books = self.books();
+        match replaced {
+            Some(approval) => {
+                assert!(voids(entry, approval), "transaction {:?} is decided twice", entry.transaction_id);
+                books.totals.void(entry.amount_cents);
+            }
+            None => books.totals.add(entry),
+        }
+        self.books.insert((), books);
+    }
+}
+
+/// Builds a ledger from the entries of a snapshot or of an earlier format.
+#[derive(Debug)]
+pub struct Loader(Ledger);
+
+impl Loader {
+    /// An empty ledger with its transactions in `history`.
+    pub fn new(history: &History) -> Loader {
+        let mut ledger = Ledger::new(history);
+        ledger.books.insert((), Books { is_inherited: true, ..Books::default() });
+        // At an earlier version, each member would also copy all transactions to its state store.
+        let report = Report {
+            max_version: FIRST_VERSION,
+            members: vec![0],
+            dedup_budget_bytes: 1,
+            ..Report::default()
+        };
+        ledger.system.apply(Timestamp::default(), &report_command(report), || 0);
+        Loader(ledger)
+    }
+
+    /// Adds a transaction, or the void of an approved one.
+    ///
+    /// # Errors
+    /// The entry is inconsistent, or contradicts an earlier one.
+    pub fn add(&mut self, entry: Entry) -> Result<(), String> {
+        let (entry, ledger) = (entry.validated()?, &mut self.0);
+        let earlier = ledger.get(&entry.transaction_id);
+        if earlier.as_ref().is_some_and(|earlier| !voids(&entry, earlier)) {
+            return Err(format!("transaction {:?} is decided twice", entry.transaction_id));
+        }
+        ledger.count(&entry, earlier.as_ref());
+        let (id, row) = split(entry);
+        ledger.transactions.load(&id, Some(&row));
+        Ok(())
+    }
+
+    /// The ledger.
+    pub fn finish(self) -> Ledger {
+        self.0
+    }
+}
+
+fn voids(entry: &Entry, approval: &Entry) -> bool {
+    approval.state == State::Approved && *entry == Entry { state: State::Voided, ..approval.clone() }
+}
+
+fn decided(charge: &Charge) -> Entry {
+    let authorization_id = Some(charge.authorization_id.clone()).filter(|id| !id.is_empty());
+    let state = if authorization_id.is_some() { State::Approved } else { State::Declined };
+    Entry::new(charge.transaction_id.clone(), charge.amount_cents, state, authorization_id)
+}
+
+fn decode(record: &Record) -> Result<Entry, CorruptRecord> {
+    let (id, row) = HistoryTable::decode(record)?;
+    join(id, row).validated().map_err(|why| record.corrupt(why))
+}
+
+fn split(Entry { transaction_id, amount_cents, state, authorization_id, card }: Entry) -> (String, Row) {
+    (transaction_id, (amount_cents, state, authorization_id, card))
+}
+
+fn join(transaction_id: String, (amount_cents, state, authorization_id, card): Row) -> Entry {
+    Entry { transaction_id, amount_cents, state, authorization_id, card }
+}

@@ -1,0 +1,152 @@
+//! Typed calls to the ledger's group.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agora_group::{Failure, GroupHandle, Protocol, RaftMember, catch_history_failure};
+use agora_ledger::{Totals, call, snapshot};
+use agora_proto::common::Refusal;
+use agora_proto::ledger::response::Body;
+use agora_proto::ledger::{Charge, Command, Query, Response};
+use bytes::Bytes;
+use prost::Message;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::{Instant, sleep};
+
+/// For how long a command with an unknown outcome is sent again: longer than an election.
+const RETRY_FOR: Duration = Duration::from_secs(4);
+const RETRY_DELAY: Duration = Duration::from_millis(5);
+/// Snapshots in flight. Each has a thread.
+const SNAPSHOTS_MAX: usize = 4;
+
+/// Why a call to the ledger has no result.
+#[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum LedgerError {
+    /// The state machine refused it.
+    #[error("{}", .0.detail)]
+    Refused(Refusal),
+    /// It had no effect, and may succeed later or at another member.
+    #[error("{0}")]
+    NotDone(String),
+    /// It may have taken effect, or still may.
+    #[error("{0}")]
+    Unknown(String),
+}
+
+impl From<Failure> for LedgerError {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::OutcomeUnknown(_) => LedgerError::Unknown(failure.to_string()),
+            failure => LedgerError::NotDone(failure.to_string()),
+        }
+    }
+}
+
+/// The ledger at one member. All calls are linearizable. Cheap to clone.
+#[derive(Clone)]
+pub struct LedgerHandle {
+    group: GroupHandle,
+    snapshots: Arc<Semaphore>,
+}
+
+impl LedgerHandle {
+    pub(super) fn new(group: GroupHandle) -> Self {
+        LedgerHandle { group, snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)) }
+    }
+
+    /// Records a decision, unless the transaction has one. Returns the authorization id, which is empty if the payment
+    /// is declined.
+    pub async fn authorize(
+        &self,
+        decision: Charge,
+        card_fingerprint: [u8; 4],
+    ) -> Result<String, LedgerError> {
+        match self.execute(call::authorize(decision, card_fingerprint)).await? {
+            Body::AuthorizationId(id) => Ok(id),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Ensures that nothing is charged for a transaction, now or later.
+    pub async fn void(&self, transaction_id: String) -> Result<(), LedgerError> {
+        self.execute(call::void(transaction_id)).await.map(drop)
+    }
+
+    /// Checks that this is the ledger of a shop that has this transaction on record as paid.
+    pub async fn verify_witness(&self, transaction_id: String) -> Result<(), LedgerError> {
+        self.query(call::verify_witness(transaction_id)).await.map(drop)
+    }
+
+    /// The counts and sums of all transactions.
+    pub async fn totals(&self) -> Result<Totals, LedgerError> {
+        match self.query(call::get_totals()).await? {
+            Body::Totals(totals) => agora_machine::decode(&totals).map_err(LedgerError::Unknown),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Pins the ledger, and streams its [snapshot] with backpressure.
+    pub async fn snapshot(&self) -> Result<mpsc::Receiver<io::Result<Vec<u8>>>, LedgerError> {
+        let busy = |_| LedgerError::NotDone("too many snapshots are in flight: try again in a moment".into());
+        let permit = Arc::clone(&self.snapshots).try_acquire_owned().map_err(busy)?;
+        self.totals().await?;
+        let group = self.group.clone();
+        let pinned = tokio::task::spawn_blocking(move || group.snapshot()).await.ok().flatten();
+        let (_, state) = pinned.ok_or_else(|| LedgerError::NotDone("this member is stopping".into()))?;
+        let (chunks, stream) = mpsc::channel(1);
+        tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            let send = || snapshot::chunks(state.records()).try_for_each(|chunk| chunks.blocking_send(chunk));
+            if let Err(error) = catch_history_failure(send) {
+                drop(chunks.blocking_send(Err(io::Error::other(error))));
+            }
+        });
+        Ok(stream)
+    }
+
+    /// Why this member can't serve now.
+    pub fn not_ready_because(&self) -> Option<String> {
+        self.group.status().not_ready_because
+    }
+
+    /// The voters and learners, as this member knows them.
+    pub fn members(&self) -> Vec<RaftMember> {
+        match self.group.status().protocol {
+            Some(Protocol::Raft { members, .. }) => members,
+            _ => Vec::new(),
+        }
+    }
+
+    /// Retries across a change of leader, since all commands are idempotent.
+    async fn execute(&self, command: Command) -> Result<Body, LedgerError> {
+        let (command, began) = (Bytes::from(command.encode_to_vec()), Instant::now());
+        let mut unknown = None;
+        loop {
+            match self.group.execute(command.clone()).await {
+                Ok(response) => return parse(response),
+                Err(failure @ Failure::OutcomeUnknown(_)) if began.elapsed() < RETRY_FOR => {
+                    unknown = Some(failure)
+                }
+                Err(failure) => return Err(unknown.unwrap_or(failure).into()),
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    async fn query(&self, query: Query) -> Result<Body, LedgerError> {
+        parse(self.group.query(query.encode_to_vec().into()).await?)
+    }
+}
+
+fn parse(response: Bytes) -> Result<Body, LedgerError> {
+    match Response::decode(response).ok().and_then(|response| response.body).ok_or_else(unexpected)? {
+        Body::Refusal(refusal) => Err(LedgerError::Refused(refusal)),
+        body => Ok(body),
+    }
+}
+
+fn unexpected() -> LedgerError {
+    LedgerError::Unknown("an unexpected response from the ledger".into())
+}

@@ -1,0 +1,73 @@
+//! Liveness, readiness and metrics, which need no role. They are served while a large ledger loads or migrates.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use agora_db_node::ledger::LedgerHandle;
+use axum::Router;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use crate::handler::erase;
+
+/// Without a quorum, a scrape gets the other metrics.
+const COUNT_TIMEOUT: Duration = Duration::from_millis(250);
+
+#[derive(Clone)]
+pub(super) struct Probes {
+    ledger: Arc<OnceLock<LedgerHandle>>,
+    stop: CancellationToken,
+}
+
+impl Probes {
+    pub(super) fn new(stop: CancellationToken) -> Self {
+        Probes { ledger: Arc::default(), stop }
+    }
+
+    pub(super) fn report_on(&self, ledger: LedgerHandle) {
+        self.ledger.get_or_init(|| ledger);
+    }
+
+    pub(super) fn router(&self) -> Router {
+        Router::new()
+            .route("/healthz", get(erase(async || "ok\n")))
+            .route("/readyz", get(erase(ready)))
+            .route("/metrics", get(erase(metrics)))
+            .with_state(self.clone())
+    }
+}
+
+async fn ready(State(probes): State<Probes>) -> Response {
+    let not_ready_because = match probes.ledger.get() {
+        _ if probes.stop.is_cancelled() => Some("stopping".into()),
+        Some(ledger) => ledger.not_ready_because(),
+        None => Some("loading its data".into()),
+    };
+    match not_ready_because {
+        Some(why) => (StatusCode::SERVICE_UNAVAILABLE, why + "\n").into_response(),
+        None => "ok\n".into_response(),
+    }
+}
+
+/// In Prometheus' text format. The service's own two metrics have no labels.
+async fn metrics(State(probes): State<Probes>) -> String {
+    let mut text = format!(
+        "# HELP agora_financial_syncs_total Calls of fsync and fdatasync\n\
+         # TYPE agora_financial_syncs_total counter\nagora_financial_syncs_total {}\n",
+        agora_storage::syncs()
+    );
+    if let Some(ledger) = probes.ledger.get()
+        && let Ok(Ok(totals)) = timeout(COUNT_TIMEOUT, ledger.totals()).await
+    {
+        text += &format!(
+            "# HELP agora_financial_transactions Transactions in the ledger\n\
+             # TYPE agora_financial_transactions gauge\nagora_financial_transactions {}\n",
+            totals.transactions()
+        );
+    }
+    text + &agora_telemetry::render()
+}
