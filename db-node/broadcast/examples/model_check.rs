@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use agora_broadcast::Rule;
 use clap::Parser;
-use model::{Bounds, Group, Targets};
+use model::{Bounds, Group, Setup, Start, Targets};
 use stateright::{Checker, HasDiscoveries, Model};
 
 /// Explores every interleaving of messages, disk writes, crashes, suspicions and competing epochs in a group
@@ -41,7 +41,13 @@ struct Arguments {
     /// Times that a member's timers fire.
     #[arg(long, default_value_t = 0)]
     waits: u8,
-    /// Members that may propose.
+    /// Requests to retire a member.
+    #[arg(long, default_value_t = 0)]
+    retirements: u8,
+    /// Start with two voters and a learner whose promotion is due.
+    #[arg(long)]
+    learner: bool,
+    /// Members that may propose, or be asked to retire a member.
     #[arg(long, value_delimiter = ',', default_value = "0,1,2", value_parser = clap::value_parser!(u8).range(0..3))]
     proposing: Vec<u8>,
     /// Members that may crash.
@@ -66,15 +72,18 @@ fn rule(name: &str) -> Result<Rule, String> {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let Arguments { proposals, reads, crashes, suspicions, epochs, waits, broken, .. } = arguments;
-    let bounds = Bounds { proposals, reads, crashes, suspicions, epochs, waits };
+    let Arguments { proposals, reads, crashes, suspicions, epochs, waits, retirements, broken, .. } =
+        arguments;
+    let bounds = Bounds { proposals, reads, crashes, suspicions, epochs, waits, retirements };
     let bits = |members: &[u8]| members.iter().fold(0, |bits, member| bits | 1 << member);
     let targets = Targets {
         proposing: bits(&arguments.proposing),
         crashing: bits(&arguments.crashing),
         suspected: bits(&arguments.suspected),
+        ..model::EVERYONE
     };
-    let group = Group::new(bounds, targets, broken);
+    let start = if arguments.learner { Start::TwoVotersAndALearner } else { Start::ThreeVoters };
+    let group = Group::new(bounds, targets, Setup { start, broken, broken_resize: None });
     let checker =
         group.checker().threads(arguments.threads).finish_when(HasDiscoveries::AnyFailures).spawn_bfs();
     let start = Instant::now();

@@ -40,9 +40,18 @@ struct Arguments {
     /// A safety rule to disable, by its name in `rules.rs`.
     #[arg(long, value_parser = rule)]
     broken: Option<Rule>,
+    /// Run schedules in which the group grows and shrinks.
+    #[arg(long)]
+    resizing: bool,
     /// Also print message deliveries and disk operations.
     #[arg(long)]
     everything: bool,
+}
+
+impl Arguments {
+    fn plan(&self, seed: u64) -> Plan {
+        if self.resizing { Plan::resizing(seed) } else { Plan::of(seed) }
+    }
 }
 
 fn rule(name: &str) -> Result<Rule, String> {
@@ -63,7 +72,7 @@ fn main() -> ExitCode {
     eprintln!("schedules of the seeds {first} to {}", first.saturating_add(seeds.saturating_sub(1)));
     let Some(failing) = find_failing(&arguments, first, seeds) else { return ExitCode::SUCCESS };
     println!("seed {failing} fails; shrinking its schedule");
-    let plan = Plan::of(failing);
+    let plan = arguments.plan(failing);
     let Some(shrunk) = shrink(&plan, arguments.broken) else {
         println!("it does not fail when it is run again: the simulator is not deterministic");
         return ExitCode::FAILURE;
@@ -95,7 +104,7 @@ fn find_failing(arguments: &Arguments, first: u64, seeds: u64) -> Option<u64> {
                 break;
             }
             let seed = first.wrapping_add(index);
-            if try_plan(&Plan::of(seed), arguments.broken).0.is_some() {
+            if try_plan(&arguments.plan(seed), arguments.broken).0.is_some() {
                 failing.fetch_min(seed, Ordering::Relaxed);
             }
             done.fetch_add(1, Ordering::Relaxed);

@@ -10,7 +10,8 @@ use crate::rules::{Rule, RuleSet};
 pub struct Config {
     /// This member's id.
     pub me: MemberId,
-    /// The group size, at most [`Config::MOST_MEMBERS`]. Member ids start at 0.
+    /// The number of member ids, at most [`Config::MOST_MEMBERS`]. They start at 0. A group bootstraps with all of
+    /// them, unless it is [resizable](crate::Member::resizable).
     pub members: u16,
     /// Seeds the jitter that prevents duelling coordinators.
     pub seed: u64,
@@ -165,7 +166,7 @@ impl Config {
         }
     }
 
-    /// The quorum size.
+    /// The quorum size of a group that uses all member ids.
     #[must_use]
     pub fn majority(&self) -> usize {
         usize::from(self.members) / 2 + 1
@@ -175,7 +176,7 @@ impl Config {
     pub(crate) fn rules(&self) -> RuleSet {
         RuleSet {
             #[cfg(feature = "breakable")]
-            disabled: self.broken,
+            disabled: self.broken.map(Into::into),
         }
     }
 

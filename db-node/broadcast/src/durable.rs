@@ -7,7 +7,7 @@ use crate::entry::{Base, Entry};
 use crate::ids::{DiskId, Epoch, Incarnation, MemberId, RosterEntry, Slot};
 use crate::log::Tip;
 use crate::rules::RuleSet;
-use crate::voters::MemberList;
+use crate::voters::{MemberList, MemberState};
 
 /// The persistent state that a member starts from: the result of every durable [`Write`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -100,15 +100,26 @@ impl Durable {
     /// # Errors
     /// The first inconsistency found.
     pub fn check(&self, members: u16) -> Result<(), BrokenLog> {
+        self.check_resizable(members)?;
+        match self.base.members.seats.len() {
+            found if found == 0 || found == usize::from(members) => Ok(()),
+            found => Err(BrokenLog::Members { found, members }),
+        }
+    }
+
+    /// Validates this state for a group of any size, whose member ids are below `members`.
+    ///
+    /// # Errors
+    /// The first inconsistency found.
+    pub fn check_resizable(&self, members: u16) -> Result<(), BrokenLog> {
         let mut tip = Tip::new(members, RuleSet::default(), &self.base);
         for entry in &self.entries {
             let (slot, after) = (entry.sequence.slot, tip.slot);
             tip.follow(entry).map_err(|_| BrokenLog::DoesNotFollow { slot, after })?;
         }
-        let seats = self.base.members.seats.len();
-        let is_empty = self.accepted.counter == 0;
-        if seats != if is_empty { 0 } else { usize::from(members) } {
-            return Err(BrokenLog::Members { found: seats, members });
+        let (list, is_empty) = (&self.base.members, self.accepted.counter == 0);
+        if !(if is_empty { list.is_none() } else { list.is_valid(members) }) {
+            return Err(BrokenLog::Members { found: list.seats.len(), members });
         }
         if tip.epoch > self.accepted {
             return Err(BrokenLog::BeyondAccepted { last: tip.epoch, accepted: self.accepted });
@@ -118,8 +129,8 @@ impl Durable {
         if ids_are_valid { Ok(()) } else { Err(BrokenLog::Roster { members }) }
     }
 
-    /// Purges the applied entries if the log matches the state, which must be durable. `members` is the group
-    /// size.
+    /// Purges the applied entries if the log matches the state, which must be durable. Member ids are below
+    /// `members`.
     pub fn purge_applied(&mut self, members: u16) {
         let mut tip = Tip::new(members, RuleSet::default(), &self.base);
         let upto = self.applied;
@@ -155,12 +166,19 @@ impl Durable {
     pub fn founded(me: MemberId, disks: &[DiskId]) -> Self {
         let (group, disk) = (disks.first(), disks.get(usize::from(me.0)));
         let (group, disk) = (group.copied().unwrap_or_default(), disk.copied().unwrap_or_default());
-        let entry = |(member, _)| RosterEntry { member: MemberId(member), incarnation: Incarnation(1) };
-        let base = Base::founded(MemberList::founded(group, disks));
+        Durable::of_list(disk, MemberList::founded(group, disks))
+    }
+
+    /// The state of `disk` right after the bootstrap of `list`, with all voters in incarnation 1.
+    #[must_use]
+    pub fn of_list(disk: DiskId, list: MemberList) -> Self {
+        let entry = |member| RosterEntry { member, incarnation: Incarnation(1) };
+        let roster = list.ids_in(MemberState::Active).map(entry).collect();
+        let base = Base::founded(list);
         Durable {
             promised: base.epoch,
             accepted: base.epoch,
-            roster: (0..).zip(disks).map(entry).collect(),
+            roster,
             applied_epoch: base.epoch,
             base,
             ..Durable::empty(disk, Incarnation(1))

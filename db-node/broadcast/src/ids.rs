@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// A member of the group: its index in the cluster file, from 0.
+/// A member of the group. The id never changes, and a resized group's ids may have gaps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberId(pub u16);
 
@@ -50,6 +50,52 @@ pub struct RosterEntry {
 /// The member's bit in a bitmask of members.
 pub(crate) fn bit(member: MemberId) -> u64 {
     1 << member.0
+}
+
+/// A set of member ids, all below [`Config::MOST_MEMBERS`](crate::Config::MOST_MEMBERS).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct MemberSet(u64);
+
+impl MemberSet {
+    pub(crate) fn contains(self, member: MemberId) -> bool {
+        self.0 & bit(member) != 0
+    }
+
+    pub(crate) fn with(self, member: MemberId) -> MemberSet {
+        MemberSet(self.0 | bit(member))
+    }
+
+    pub(crate) fn without(self, member: MemberId) -> MemberSet {
+        MemberSet(self.0 & !bit(member))
+    }
+
+    pub(crate) fn union(self, other: MemberSet) -> MemberSet {
+        MemberSet(self.0 | other.0)
+    }
+
+    pub(crate) fn minus(self, other: MemberSet) -> MemberSet {
+        MemberSet(self.0 & !other.0)
+    }
+
+    pub(crate) fn len(self) -> usize {
+        self.0.count_ones() as usize
+    }
+
+    /// In ascending order.
+    pub(crate) fn iter(self) -> impl Iterator<Item = MemberId> + Clone + use<> {
+        let mut left = self.0;
+        std::iter::from_fn(move || {
+            let lowest = u16::try_from(left.trailing_zeros()).ok().filter(|_| left != 0)?;
+            left &= left - 1;
+            Some(MemberId(lowest))
+        })
+    }
+}
+
+impl FromIterator<MemberId> for MemberSet {
+    fn from_iter<I: IntoIterator<Item = MemberId>>(members: I) -> Self {
+        members.into_iter().fold(MemberSet::default(), MemberSet::with)
+    }
 }
 
 impl Epoch {

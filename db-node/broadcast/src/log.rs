@@ -21,6 +21,7 @@ pub(crate) struct Tip {
     pub(crate) epoch: Epoch,
     pub(crate) time_ms: u64,
     pub(crate) sequenced: Sequenced,
+    id_limit: u16,
     rules: RuleSet,
     /// The voter list in force after this slot.
     pub(crate) members: Arc<MemberList>,
@@ -30,6 +31,7 @@ impl Tip {
     pub(crate) fn new(members: u16, rules: RuleSet, base: &Base) -> Self {
         let sequenced = Sequenced::new(members, rules, &base.sequenced);
         Tip {
+            id_limit: members,
             rules,
             slot: base.slot,
             epoch: base.epoch,
@@ -56,7 +58,8 @@ impl Tip {
             return Err(DoesNotFollow);
         }
         if let Some(change) = sequence.change {
-            self.members = Arc::new(self.members.after(change, sequence.slot).ok_or(DoesNotFollow)?);
+            let next = self.members.after(change, sequence.slot, self.id_limit, self.rules);
+            self.members = Arc::new(next.ok_or(DoesNotFollow)?);
         }
         (self.slot, self.epoch, self.time_ms) = (sequence.slot, sequence.epoch, sequence.time_ms);
         Ok(())

@@ -212,7 +212,7 @@ pub enum Reason {
         /// Its new incarnation.
         incarnation: Incarnation,
     },
-    /// A roster member lost its voting disk and runs on another.
+    /// A roster member lost its voting disk and runs on another, or was retired.
     DiskLost {
         /// The member.
         member: MemberId,

@@ -93,22 +93,64 @@ impl Rule {
     ];
 }
 
+/// A rule for changing the group's size.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum ResizeRule {
+    /// A commit needs a majority of the list at its slot, not of the cluster file.
+    CommitByListInForce,
+    /// Promises are counted under the best log's list, not the coordinator's own.
+    PromisesByBestList,
+    /// A read needs a majority of the reader's list, not of the cluster file.
+    ReadByListInForce,
+    /// The size changes only after the previous change is committed.
+    OneResizeAtATime,
+    /// The size changes only in an epoch that a quorum has accepted.
+    ResizeInEstablishedEpoch,
+    /// A member id that is added again continues its generations.
+    GenerationOutlivesRetirement,
+    /// A retirement leaves a live, up-to-date quorum.
+    RetirementLeavesQuorum,
+    /// An empty member that hears of a group takes no part in a bootstrap.
+    NoBootstrapBesideAGroup,
+}
+
+/// A rule of either kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(not(feature = "breakable"), allow(dead_code, reason = "no rule can be disabled"))]
+pub(crate) enum AnyRule {
+    Core(Rule),
+    Resize(ResizeRule),
+}
+
+impl From<Rule> for AnyRule {
+    fn from(rule: Rule) -> Self {
+        AnyRule::Core(rule)
+    }
+}
+
+impl From<ResizeRule> for AnyRule {
+    fn from(rule: ResizeRule) -> Self {
+        AnyRule::Resize(rule)
+    }
+}
+
 /// The enforced rules: all of them, except in mutation tests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct RuleSet {
     #[cfg(feature = "breakable")]
-    pub(crate) disabled: Option<Rule>,
+    pub(crate) disabled: Option<AnyRule>,
 }
 
 impl RuleSet {
     #[cfg(feature = "breakable")]
-    pub(crate) fn enforces(self, rule: Rule) -> bool {
-        self.disabled != Some(rule)
+    pub(crate) fn enforces(self, rule: impl Into<AnyRule>) -> bool {
+        self.disabled != Some(rule.into())
     }
 
     #[cfg(not(feature = "breakable"))]
     #[inline(always)]
-    pub(crate) const fn enforces(self, _rule: Rule) -> bool {
+    pub(crate) fn enforces(self, _rule: impl Into<AnyRule>) -> bool {
         true
     }
 }

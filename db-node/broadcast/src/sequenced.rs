@@ -9,25 +9,36 @@ use crate::rules::{Rule, RuleSet};
 /// superseded: their remaining requests are never sequenced.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Sequenced {
+    /// By member id, up to the highest sender. It is cloned for each slot, so unused ids must cost nothing.
     last: Vec<Option<(Incarnation, u64)>>,
+    id_limit: u16,
     rules: RuleSet,
 }
 
 impl Sequenced {
     pub(crate) fn new(members: u16, rules: RuleSet, base: &BTreeMap<(MemberId, Incarnation), u64>) -> Self {
-        let mut sequenced = Sequenced { last: vec![None; usize::from(members)], rules };
+        let mut sequenced = Sequenced { last: Vec::new(), id_limit: members, rules };
         // In ascending order, so the latest incarnation wins.
         for (&(member, incarnation), &local_seq) in base {
-            if let Some(last) = sequenced.last.get_mut(usize::from(member.0)) {
-                *last = Some((incarnation, local_seq));
+            if member.0 < members {
+                sequenced.set(member, (incarnation, local_seq));
             }
         }
         sequenced
     }
 
+    fn set(&mut self, member: MemberId, last: (Incarnation, u64)) {
+        let index = usize::from(member.0);
+        self.last.resize(self.last.len().max(index + 1), None);
+        self.last[index] = Some(last);
+    }
+
     /// The next expected `local_seq`; `None` if the incarnation is superseded.
     pub(crate) fn next(&self, member: MemberId, incarnation: Incarnation) -> Option<u64> {
-        match self.last.get(usize::from(member.0))? {
+        if member.0 >= self.id_limit {
+            return None;
+        }
+        match self.last.get(usize::from(member.0)).unwrap_or(&None) {
             Some((last, local_seq)) if *last == incarnation => Some(local_seq + 1),
             Some((last, _)) if *last > incarnation && self.rules.enforces(Rule::SupersededNeverSequenced) => {
                 None
@@ -44,7 +55,7 @@ impl Sequenced {
         if id.local_seq < next || leaves_gap {
             return false;
         }
-        self.last[usize::from(id.sender.0)] = Some((id.incarnation, id.local_seq));
+        self.set(id.sender, (id.incarnation, id.local_seq));
         true
     }
 

@@ -6,11 +6,12 @@
 
 mod model;
 
-use agora_broadcast::Rule;
-use model::{Bounds, EVERYONE, Group, Targets};
+use agora_broadcast::{ResizeRule, Rule};
+use model::{Bounds, EVERYONE, Group, Setup, Start, Targets};
 use stateright::{Checker, HasDiscoveries, Model};
 
-const NONE: Bounds = Bounds { proposals: 0, reads: 0, crashes: 0, suspicions: 0, epochs: 0, waits: 0 };
+const NONE: Bounds =
+    Bounds { proposals: 0, reads: 0, crashes: 0, suspicions: 0, epochs: 0, waits: 0, retirements: 0 };
 
 /// Asserts that all invariants hold, and that all coverage properties are reached.
 fn holds(bounds: Bounds, targets: Targets) {
@@ -19,7 +20,11 @@ fn holds(bounds: Bounds, targets: Targets) {
 
 /// Like `holds`, with a depth limit.
 fn holds_within(steps: usize, bounds: Bounds, targets: Targets) {
-    let checker = Group::new(bounds, targets, None).checker();
+    holds_from(Start::ThreeVoters, steps, bounds, targets);
+}
+
+fn holds_from(start: Start, steps: usize, bounds: Bounds, targets: Targets) {
+    let checker = Group::new(bounds, targets, Setup { start, ..Setup::default() }).checker();
     let checker = checker.threads(2).target_max_depth(steps).spawn_bfs().join();
     println!(
         "{bounds:?}: {} unique states, {} transitions, depth {}",
@@ -35,14 +40,18 @@ fn holds_within(steps: usize, bounds: Bounds, targets: Targets) {
 
 /// Asserts that disabling `rule` violates an invariant.
 fn detects(rule: Rule, bounds: Bounds) {
-    let group = Group::new(bounds, EVERYONE, Some(rule));
+    detects_in(Setup { broken: Some(rule), ..Setup::default() }, bounds, EVERYONE);
+}
+
+fn detects_in(setup: Setup, bounds: Bounds, targets: Targets) {
+    let group = Group::new(bounds, targets, setup);
     let checker = group.checker().threads(2).finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
     let states = checker.unique_state_count();
     let counterexamples = model::counterexamples(&checker);
     let Some(path) = counterexamples.first() else {
-        panic!("{rule:?} is disabled, but no violation is detected in {states} states");
+        panic!("{setup:?}: no violation is detected in {states} states");
     };
-    println!("{rule:?} is disabled, and detected after {states} states: {path}");
+    println!("{setup:?}: detected after {states} states: {path}");
 }
 
 #[test]
@@ -123,4 +132,38 @@ fn broken_rules_of_promises_are_detected() {
 fn broken_rules_of_new_epochs_are_detected() {
     detects(Rule::NeverClaimWithLess, ONE_CHANGE);
     detects(Rule::DurableBeforeClaimed, ONE_CHANGE);
+}
+
+/// m1 owns the first slot, so only it can assign a change at once.
+const AT_THE_OWNER: Targets = Targets { proposing: 0b010, ..EVERYONE };
+const CRASH_AND_EPOCH: Bounds = Bounds { crashes: 1, epochs: 1, ..NONE };
+
+#[test]
+fn a_retirement_beside_a_read() {
+    holds(Bounds { retirements: 1, reads: 1, ..NONE }, AT_THE_OWNER);
+}
+
+#[test]
+fn two_retirements_in_any_order() {
+    holds(Bounds { retirements: 2, waits: 1, ..NONE }, EVERYONE);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_retirement_races_with_a_crash_and_an_epoch_change() {
+    holds(Bounds { retirements: 1, ..CRASH_AND_EPOCH }, AT_THE_OWNER);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_promotion_races_with_a_crash_and_an_epoch_change() {
+    holds_from(Start::TwoVotersAndALearner, usize::MAX, CRASH_AND_EPOCH, EVERYONE);
+}
+
+/// m1 retires m0, and m2 at once retires m1 and commits alone. Meanwhile the other two start an epoch.
+#[test]
+fn overlapping_resizes_are_detected() {
+    let targets = Targets { proposing: 0b110, crashing: 0b010, retired: 0b011, ..EVERYONE };
+    let setup = Setup { broken_resize: Some(ResizeRule::OneResizeAtATime), ..Setup::default() };
+    detects_in(setup, Bounds { retirements: 2, ..CRASH_AND_EPOCH }, targets);
 }

@@ -14,8 +14,8 @@ use crate::entry::{Entry, entry_bytes};
 use crate::ids::{Epoch, Slot, bit};
 use crate::message::Body;
 use crate::port::{Delivery, Output};
-use crate::rules::Rule;
-use crate::voters::MemberList;
+use crate::rules::{ResizeRule, Rule};
+use crate::voters::{MemberList, MemberState};
 
 /// Limits on one purge, which bound a step's latency. Dropping excess slots may exceed the byte limit.
 const PURGE_BYTES: usize = 16 << 20;
@@ -141,13 +141,13 @@ impl Member {
         let acknowledged = self.acknowledged();
         let is_due = self.acks.due.is_some_and(|due| self.now.monotonic >= due);
         let immediate = std::mem::take(&mut self.acks.immediate);
-        if !self.peers.any_ack_due(self.me, acknowledged) {
+        if self.peer_ids().all(|peer| self.peers.get(peer).last_ack_sent >= acknowledged) {
             self.acks.due = None;
             return;
         }
         let unacked = self.peer_ids().filter(|peer| self.peers.get(*peer).last_ack_sent < acknowledged);
         let (now, later): (Vec<_>, Vec<_>) = unacked.partition(|peer| is_due || immediate & bit(*peer) != 0);
-        if now.len() == usize::from(self.config.members) - 1 {
+        if now.len() == self.contacts.len() - 1 {
             self.send_all(Body::Ack);
         } else {
             now.iter().for_each(|peer| self.send(*peer, Body::Ack));
@@ -162,8 +162,8 @@ impl Member {
     /// The highest slot that a quorum of `list` has acknowledged in the accepted epoch.
     pub(super) fn quorum_acknowledged(&self, list: &MemberList) -> Slot {
         let mut acknowledged = [Slot(0); Config::MOST_MEMBERS as usize];
-        let members = usize::from(self.config.members);
-        for (slot, member) in acknowledged.iter_mut().zip(self.member_ids()) {
+        let members = list.size().max(self.founders.len());
+        for (slot, member) in acknowledged.iter_mut().zip(list.ids_in(MemberState::Active)) {
             let peer = self.peers.get(member);
             *slot = match member {
                 _ if !self.is_voter_in(list, member) => Slot(0),
@@ -175,7 +175,8 @@ impl Member {
         }
         let acknowledged = &mut acknowledged[..members];
         acknowledged.sort_unstable();
-        let majority = self.config.majority() - usize::from(!self.config.enforces(Rule::CommitByMajority));
+        let majority = self.majority_of(list, ResizeRule::CommitByListInForce)
+            - usize::from(!self.config.enforces(Rule::CommitByMajority));
         acknowledged[(members - majority).min(members - 1)]
     }
 

@@ -1,6 +1,7 @@
 //! Bootstrap: forms exactly one group from empty members.
 //!
-//! Member 0, the initiator, creates the group after every member has confirmed in two consecutive rounds,
+//! The member with the lowest id in the cluster file is the initiator, and is called member 0 here.
+//! It creates the group after every member in the file has confirmed in two consecutive rounds,
 //! from the same disk, that it is empty. All were then empty at one instant, so an initiator that lost its
 //! disk cannot create a second group while any member remembers the first. One round is not enough: a member
 //! could answer and then join a group, while another loses its disk and then answers.
@@ -15,6 +16,10 @@
 //!   empty only if a majority lost their disks at once, which the fault model excludes. Requiring a quorum
 //!   without member 0 would deadlock after one more failure, as the group may need the bound member.
 //!
+//! A stale file may list only empty members although the group lives on in others. A member therefore neither
+//! confirms nor initiates while it hears a member of any group, and never again once it has heard one that its
+//! file does not list.
+//!
 //! The initiator's disk id becomes the group id, which a member puts in its messages once its membership is
 //! durable. The others join through `StartEpoch`, like any lagging member. A disk in the initial voter list
 //! votes immediately: it has forgotten nothing, or it would have a new id. Any other disk is a learner.
@@ -28,10 +33,8 @@ use crate::entry::Base;
 use crate::ids::{DiskId, Epoch, Incarnation, MemberId, RosterEntry, Slot};
 use crate::log::Log;
 use crate::message::{Body, Envelope};
-use crate::rules::Rule;
+use crate::rules::{ResizeRule, Rule};
 use crate::voters::MemberList;
-
-const INITIATOR: MemberId = MemberId(0);
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Bootstrap {
@@ -41,6 +44,8 @@ pub(super) struct Bootstrap {
     /// The disks that replied in the previous round; empty in the first.
     answered_before: Vec<DiskId>,
     ask_due: Duration,
+    /// This member takes no part in a bootstrap before this time.
+    deferred_until: Duration,
     /// The initiator that this member is bound to. The write may still be in flight.
     bound: Option<DiskId>,
     durable_binding: Option<DiskId>,
@@ -58,6 +63,7 @@ impl Bootstrap {
             round: 1,
             answered_before: Vec::new(),
             ask_due: now,
+            deferred_until: Duration::ZERO,
             bound,
             durable_binding: bound,
             asked_in: (Incarnation(0), 0),
@@ -67,13 +73,43 @@ impl Bootstrap {
 }
 
 impl Member {
+    /// Keeps this member out of any bootstrap until a monotonic time. A driver calls it at startup, so that the
+    /// members of an existing group can connect first, and when it learns of a group by other means.
+    pub fn defer_bootstrap(&mut self, until: Duration) {
+        self.bootstrap.deferred_until = self.bootstrap.deferred_until.max(until);
+    }
+
+    /// A member of a group that the cluster file does not list proves the file stale.
+    pub(super) fn notice_group(&mut self, from: MemberId, group: DiskId) {
+        let is_stale = self.is_empty() && group != DiskId(0) && !self.founders.contains(from);
+        if is_stale && self.rules.enforces(ResizeRule::NoBootstrapBesideAGroup) {
+            self.defer_bootstrap(Duration::MAX);
+        }
+    }
+
+    fn is_bootstrap_deferred(&self) -> bool {
+        self.now.monotonic < self.bootstrap.deferred_until
+    }
+
+    fn hears_group(&self) -> bool {
+        let is_in_group = |peer| self.peers.get(peer).group != DiskId(0) && !self.is_silent(peer);
+        self.peer_ids().any(is_in_group) && self.rules.enforces(ResizeRule::NoBootstrapBesideAGroup)
+    }
+
+    fn initiator(&self) -> MemberId {
+        self.founders.iter().next().unwrap_or(self.me)
+    }
+
     /// State without a log also implies a group: this member crashed while installing a snapshot.
     fn knows_no_group(&self) -> bool {
         self.is_empty() && self.acks.delivered == Slot(0)
     }
 
     fn may_bootstrap(&self) -> bool {
-        self.knows_no_group() && self.me == INITIATOR && !self.is_in_transition()
+        self.knows_no_group()
+            && self.me == self.initiator()
+            && !self.is_in_transition()
+            && !self.is_bootstrap_deferred()
     }
 
     pub(super) fn bootstrap_due(&self) -> Option<Duration> {
@@ -85,7 +121,7 @@ impl Member {
             return;
         }
         self.bootstrap.ask_due = self.now.monotonic + self.config.timing.change_retry;
-        for peer in self.peer_ids() {
+        for peer in self.founders.without(self.me).iter() {
             if self.bootstrap.answers[usize::from(peer.0)].is_none() {
                 self.send(peer, Body::AskEmpty { round: self.bootstrap.round });
             }
@@ -95,9 +131,9 @@ impl Member {
 
     pub(super) fn on_ask_empty(&mut self, from: MemberId, envelope: &Envelope, round: u64) {
         let initiator = envelope.disk;
-        if from != INITIATOR {
+        if from != self.initiator() {
             self.counters.malformed += 1;
-        } else if !self.knows_no_group() || self.is_in_transition() {
+        } else if !self.knows_no_group() || self.is_in_transition() || self.is_bootstrap_deferred() {
             // No reply is needed: heartbeats reveal the group.
             self.counters.stale += 1;
         } else {
@@ -112,8 +148,10 @@ impl Member {
     }
 
     fn send_empty(&mut self, initiator: DiskId) {
-        let (asker, round) = self.bootstrap.asked_in;
-        self.send(INITIATOR, Body::Empty { founder: initiator, asker, round });
+        if !self.is_bootstrap_deferred() && !self.hears_group() {
+            let (asker, round) = self.bootstrap.asked_in;
+            self.send(self.initiator(), Body::Empty { founder: initiator, asker, round });
+        }
     }
 
     pub(super) fn binding_is_durable(&mut self, initiator: DiskId) {
@@ -130,7 +168,9 @@ impl Member {
         envelope: &Envelope,
         asked: (DiskId, Incarnation, u64),
     ) {
-        if self.may_bootstrap() && asked == (self.disk_id, self.incarnation, self.bootstrap.round) {
+        let was_asked =
+            self.founders.contains(from) && asked == (self.disk_id, self.incarnation, self.bootstrap.round);
+        if self.may_bootstrap() && was_asked {
             self.bootstrap.answers[usize::from(from.0)] = Some((envelope.disk, envelope.incarnation));
             self.bootstrap_if_all_empty();
         } else {
@@ -143,7 +183,7 @@ impl Member {
         self.bootstrap.answers[usize::from(self.me.0)] = Some(mine);
         let disks: Vec<DiskId> = self.bootstrap.answers.iter().flatten().map(|(disk, _)| *disk).collect();
         let by_all = self.config.enforces(Rule::FoundedByAll);
-        if by_all && disks.len() < usize::from(self.config.members) {
+        if by_all && disks.len() < self.founders.len() {
             return;
         }
         if by_all && disks != self.bootstrap.answered_before {
@@ -157,15 +197,13 @@ impl Member {
     }
 
     fn create_group(&mut self) {
-        let disks = self.bootstrap.answers.iter().map(|answer| answer.map_or(DiskId(0), |answer| answer.0));
-        let list = MemberList::founded(self.disk_id, &disks.collect::<Vec<_>>());
-        let answers = self.member_ids().zip(&self.bootstrap.answers);
-        let entry = |(member, answer): (MemberId, &Option<(DiskId, Incarnation)>)| {
-            answer.map(|(_, incarnation)| RosterEntry { member, incarnation })
-        };
-        let roster: Vec<RosterEntry> = answers.filter_map(entry).collect();
+        let answer = |member: MemberId| self.bootstrap.answers[usize::from(member.0)];
+        let voter = |member| (member, answer(member).map_or(DiskId(0), |(disk, _)| disk));
+        let list = MemberList::of_voters(self.disk_id, self.founders.iter().map(voter));
+        let entry = |member| answer(member).map(|(_, incarnation)| RosterEntry { member, incarnation });
+        let roster: Vec<RosterEntry> = self.founders.iter().filter_map(entry).collect();
         let base = Base::founded(list);
-        self.log = Log::new(self.config.members, self.config.rules(), base.clone());
+        self.log = Log::new(self.config.members, self.rules, base.clone());
         (self.promised, self.accepted, self.roster) = (Epoch::FOUNDING, Epoch::FOUNDING, roster.clone());
         let accept = Write::Accept { epoch: Epoch::FOUNDING, roster };
         let then = OnDurable::Accepted { epoch: Epoch::FOUNDING, slot: Slot(0) };
@@ -182,9 +220,12 @@ impl Member {
         let is_in = |peer: &MemberId| self.peers.get(*peer).group == list.group;
         // If a later disk of member 0 is in the group, the disk that this member is bound to creates no
         // other.
-        let initiator_is_in = self.disk_of(INITIATOR) != Some(list.group) && is_in(&INITIATOR);
-        let others_in = self.peer_ids().filter(|peer| *peer != INITIATOR && is_in(peer)).count();
-        initiator == list.group || initiator_is_in || others_in + 1 >= self.config.majority()
+        let first = self.initiator();
+        let initiator_is_in = self.disk_of(first) != Some(list.group) && is_in(&first);
+        let others_in = self.peer_ids().filter(|peer| *peer != first && is_in(peer)).count();
+        // Other members than the file's show that this is no rival bootstrap, but a group that was resized.
+        let is_resized = list.ids() != self.founders || self.bootstrap.deferred_until == Duration::MAX;
+        initiator == list.group || initiator_is_in || others_in + 1 >= list.majority() || is_resized
     }
 
     /// Once this voter's addition is committed, raises its incarnation above those of all its earlier disks.

@@ -144,7 +144,7 @@ impl Member {
     /// Whether this member is in the quorum that writes `slot` without delay: its owner, which has it first,
     /// and the following owners. The senders of its requests also write immediately.
     fn is_in_eager_quorum(&self, slot: Slot) -> bool {
-        let majority = self.config.majority();
+        let majority = self.majority();
         self.roster.len() < majority
             || (0..majority as u64).any(|turn| self.owner(Slot(slot.0 + turn)).member == self.me)
     }

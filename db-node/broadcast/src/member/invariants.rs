@@ -20,6 +20,7 @@ impl Member {
             self.is_empty(),
             "a member has a voter list exactly if it has a group"
         );
+        assert!(self.is_empty() || self.voters().size() > 0, "a group has no members");
         assert!(base <= self.acks.settled, "an uncommitted slot was purged");
         assert!(self.acks.settled <= last, "a committed slot was truncated");
         assert!(self.stored_slot() <= last, "an acknowledged slot is not in the log");

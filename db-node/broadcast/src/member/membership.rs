@@ -1,16 +1,40 @@
-//! Replaces lost disks in the voter list. [`crate::voters`] explains why this is safe.
+//! Quorum sizes, and the changes that any owner makes: it replaces lost disks and promotes learners.
+//! [`crate::voters`] explains why this is safe.
 
 use std::sync::Arc;
 
 use super::Member;
-use crate::ids::{DiskId, MemberId, Slot};
-use crate::rules::Rule;
-use crate::voters::{ListChange, MemberList};
+use crate::ids::{DiskId, Epoch, MemberId, MemberSet, Slot};
+use crate::rules::{ResizeRule, Rule};
+use crate::voters::{ListChange, MemberList, MemberState};
 
 impl Member {
     /// The voter list in force at the end of the log.
     pub(super) fn voters(&self) -> &Arc<MemberList> {
         &self.log.tip().members
+    }
+
+    /// The latest member list that this member knows to be committed. A change is assigned only after the previous
+    /// one is committed, so that is at worst the list before the last.
+    #[must_use]
+    pub fn committed_members(&self) -> &Arc<MemberList> {
+        let is_committed = self.voters().changed <= self.acks.settled;
+        self.log.lists().nth(usize::from(!is_committed)).map_or(self.voters(), |(_, list)| list)
+    }
+
+    /// The ids that count in the group's size.
+    pub(super) fn active_ids(&self) -> MemberSet {
+        if self.is_empty() { self.founders } else { self.voters().ids_in(MemberState::Active).collect() }
+    }
+
+    /// The quorum size at the end of the log.
+    pub(super) fn majority(&self) -> usize {
+        self.active_ids().len() / 2 + 1
+    }
+
+    /// The quorum size of `list`. Without `rule`, it is that of the cluster file.
+    pub(super) fn majority_of(&self, list: &MemberList, rule: ResizeRule) -> usize {
+        if self.rules.enforces(rule) { list.majority() } else { self.founders.len() / 2 + 1 }
     }
 
     /// A member's current disk, if known.
@@ -48,7 +72,7 @@ impl Member {
             && self.incarnation.generation() == self.voters().seat(self.me).generation
     }
 
-    /// Whether a peer runs on a disk that is not its voter, which implies that it lost the voting disk.
+    /// Whether a peer runs on a disk that is not its voter: it lost the voting disk, or is not active.
     pub(super) fn has_unlisted_disk(&self, member: MemberId) -> bool {
         member != self.me
             && self.peers.get(member).disk.is_some_and(|disk| !self.voters().names(member, disk))
@@ -60,18 +84,34 @@ impl Member {
             return None;
         }
         let due = self.peer_ids().find_map(|peer| self.change_for(peer))?;
-        let may = self.may_change_list(due) || !self.config.enforces(Rule::OneListChangeAtATime);
+        let may = match self.voters().state(due.member()) {
+            MemberState::Joining => self.may_resize(),
+            _ => self.may_change_list(due) || !self.config.enforces(Rule::OneListChangeAtATime),
+        };
         may.then_some(due)
     }
 
     fn change_for(&self, member: MemberId) -> Option<ListChange> {
         let peer = self.peers.get(member);
         let disk = peer.disk.filter(|_| self.has_unlisted_disk(member) && !self.is_silent(member))?;
-        match self.voters().seat(member).disk {
-            Some(lost) => self.may_remove(member).then_some(ListChange::Remove { member, disk: lost }),
-            None => (peer.epoch == self.accepted && !self.lags(peer.acknowledged, self.log.last()))
-                .then_some(ListChange::Add { member, disk }),
+        let add = ListChange::Add { member, disk };
+        match (self.voters().state(member), self.voters().seat(member).disk) {
+            (MemberState::Absent, _) => None,
+            // This raises the quorum size, so stale news could cost the group its quorum.
+            (MemberState::Joining, _) => {
+                (self.is_heard_live(member) && self.is_caught_up(member)).then_some(add)
+            }
+            (MemberState::Active, None) => self.is_caught_up(member).then_some(add),
+            (MemberState::Active, Some(lost)) => {
+                self.may_remove(member).then_some(ListChange::Remove { member, disk: lost })
+            }
         }
+    }
+
+    /// Whether a member is in the accepted epoch, and near the end of the log.
+    pub(super) fn is_caught_up(&self, member: MemberId) -> bool {
+        let peer = self.peers.get(member);
+        member == self.me || (peer.epoch == self.accepted && !self.lags(peer.acknowledged, self.log.last()))
     }
 
     /// A removal takes effect when stored, so the remaining voters must be a live quorum. On stale news it
@@ -79,9 +119,9 @@ impl Member {
     fn may_remove(&self, member: MemberId) -> bool {
         let remains =
             |other: &MemberId| *other != member && self.is_voter(*other) && self.is_heard_live(*other);
-        self.voters().filled() > self.config.majority()
+        self.voters().filled() > self.majority()
             && self.is_heard_live(member)
-            && self.member_ids().filter(remains).count() >= self.config.majority()
+            && self.member_ids().filter(remains).count() >= self.majority()
     }
 
     /// Whether too few voters still have their disks for a quorum. A member that is behind can't tell.
@@ -94,7 +134,7 @@ impl Member {
                 self.disk_of(*member).is_some() && !self.is_voter(*member) && !self.is_silent(*member);
             self.voters().seat(*member).disk.is_some() && !is_wiped
         };
-        !self.is_empty() && !is_behind && self.member_ids().filter(may_vote).count() < self.config.majority()
+        !self.is_empty() && !is_behind && self.active_ids().iter().filter(may_vote).count() < self.majority()
     }
 
     /// Checks the two preconditions explained in [`crate::voters`].
@@ -107,9 +147,21 @@ impl Member {
         self.quorum_acknowledged(self.voters()) >= since
     }
 
+    /// The same preconditions, for a change of the group's size.
+    pub(super) fn may_resize(&self) -> bool {
+        let acknowledged = self.quorum_acknowledged(self.voters());
+        // An acknowledgement of slot 0 does not show that the epoch is durable.
+        let is_established =
+            self.accepted == Epoch::FOUNDING || acknowledged >= self.acks.epoch_floor.max(Slot(1));
+        let previous = self.voters().changed;
+        let is_previous_committed = previous <= self.acks.settled || previous <= acknowledged;
+        (is_established || !self.rules.enforces(ResizeRule::ResizeInEstablishedEpoch))
+            && (is_previous_committed || !self.rules.enforces(ResizeRule::OneResizeAtATime))
+    }
+
     /// Handles an appended membership change, which invalidates read rounds counted under the old list.
     pub(super) fn on_membership_change(&mut self, change: ListChange) {
-        if let ListChange::Add { member, disk } = change {
+        if let (None, ListChange::Add { member, disk }) = (change.resize(), change) {
             self.on_voter_added(member, disk);
         }
         self.restart_reads();

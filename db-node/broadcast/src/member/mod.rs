@@ -11,6 +11,7 @@ mod peers;
 mod proposals;
 mod reads;
 mod report;
+mod resize;
 mod retention;
 mod sequencing;
 mod slow_owner;
@@ -26,18 +27,21 @@ use self::nacks::Nacks;
 use self::peers::Peers;
 use self::proposals::Proposals;
 use self::reads::Reads;
+use self::resize::Requested;
+pub use self::resize::ResizeRefused;
 use self::retention::Retention;
 use self::sequencing::Sequencing;
 use self::slow_owner::TurnLatencies;
 use crate::config::{Config, Timing};
 use crate::durable::Durable;
 use crate::entry::Base;
-use crate::ids::{DiskId, Epoch, Incarnation, MemberId, RosterEntry, Slot};
+use crate::ids::{DiskId, Epoch, Incarnation, MemberId, MemberSet, RosterEntry, Slot};
 use crate::log::Log;
 use crate::message::{Body, Envelope, Message, Reason};
 use crate::pending::Pending;
 use crate::port::{Input, Now, Output};
 use crate::random::Random;
+use crate::rules::RuleSet;
 use crate::status::{Counters, LeftOut};
 use crate::time_base::TimeBase;
 
@@ -45,7 +49,12 @@ use crate::time_base::TimeBase;
 #[derive(Clone, Debug)]
 pub struct Member {
     config: Config,
+    rules: RuleSet,
     me: MemberId,
+    /// The members in the cluster file. They stand in for the member list until this member has a group.
+    founders: MemberSet,
+    /// The listed members, this one, and any other that is heard: a lagging log may not list it yet.
+    contacts: MemberSet,
     disk_id: DiskId,
     incarnation: Incarnation,
     /// A write of a higher incarnation is in flight.
@@ -79,6 +88,7 @@ pub struct Member {
     peers: Peers,
     change: Change,
     bootstrap: Bootstrap,
+    resize: Option<Requested>,
     heartbeat_due: Duration,
 }
 
@@ -89,22 +99,55 @@ impl Member {
     /// If [`Config::check`] fails, or the log is invalid. Call [`Durable::check`] first.
     #[must_use]
     pub fn new(config: Config, durable: Durable, now: Now) -> Self {
+        let founders: Vec<MemberId> = (0..config.members).map(MemberId).collect();
+        Member::resizable(config, &founders, durable, now)
+    }
+
+    /// Like [`Member::new`], for a group that leaves member ids unused so that it can [grow](Member::enroll). If
+    /// no group exists, `founders` bootstrap one. Otherwise the log decides who the members are.
+    ///
+    /// # Panics
+    /// If [`Config::check`] fails, `founders` lack this member or have an id out of range, or the log is invalid.
+    /// Call [`Durable::check_resizable`] first.
+    #[must_use]
+    pub fn resizable(config: Config, founders: &[MemberId], durable: Durable, now: Now) -> Self {
+        Member::with_rules(config.rules(), config, founders, durable, now)
+    }
+
+    /// Like [`Member::resizable`], with one rule disabled, for mutation tests.
+    #[cfg(feature = "breakable")]
+    #[must_use]
+    pub fn breaking(
+        rule: crate::ResizeRule,
+        config: Config,
+        founders: &[MemberId],
+        durable: Durable,
+        now: Now,
+    ) -> Self {
+        Member::with_rules(RuleSet { disabled: Some(rule.into()) }, config, founders, durable, now)
+    }
+
+    fn with_rules(rules: RuleSet, config: Config, founders: &[MemberId], durable: Durable, now: Now) -> Self {
         assert!(config.check().is_ok(), "see Config::check");
         let members = config.members;
+        assert!(founders.contains(&config.me), "the founders lack this member");
+        assert!(founders.iter().all(|founder| founder.0 < members), "a founder's id is out of range");
         let bootstrap = Bootstrap::new(&durable, members, now.monotonic);
-        let mut log = Log::new(members, config.rules(), durable.base);
+        let mut log = Log::new(members, rules, durable.base);
         for entry in durable.entries {
             assert!(log.append(entry).is_ok(), "the log on disk is broken: see Durable::check");
         }
-        let mut pending =
-            Pending::new(members, config.rules(), &log.tip().sequenced, config.bounds.request_window());
+        let mut pending = Pending::new(members, rules, &log.tip().sequenced, config.bounds.request_window());
         pending.announce(config.me, durable.incarnation, 0, &log.tip().sequenced);
         let epoch_floor = log.floor_of(durable.accepted);
         // By the prefix property, a match at the applied slot implies a match at all earlier slots.
         let agrees = log.history().epoch_at(durable.applied) == Some(durable.applied_epoch);
         let settled = if agrees { durable.applied } else { log.base().slot };
-        Member {
+        let mut member = Member {
+            rules,
             me: config.me,
+            founders: founders.iter().copied().collect(),
+            contacts: MemberSet::default(),
             disk_id: durable.disk,
             incarnation: durable.incarnation,
             is_raising: false,
@@ -130,11 +173,14 @@ impl Member {
             peers: Peers::new(members, now.monotonic),
             change: Change::new(durable.promised.max(durable.accepted), now.monotonic),
             bootstrap,
+            resize: None,
             heartbeat_due: now.monotonic,
             log,
             pending,
             config,
-        }
+        };
+        member.update_contacts();
+        member
     }
 
     /// Sets how the following steps turn wall time into the time of a slot.
@@ -272,6 +318,8 @@ impl Member {
             return false;
         }
         self.peers.heard(from, envelope, self.now.monotonic, &self.config.timing);
+        self.contacts = self.contacts.with(from);
+        self.notice_group(from, envelope.group);
         if envelope.incarnation > known {
             self.change.schedule_check(self.now.monotonic);
         }
@@ -321,6 +369,7 @@ impl Member {
     /// Stores, assigns, commits, delivers and acknowledges as far as the new state allows.
     fn make_progress(&mut self) {
         self.advance();
+        self.update_contacts();
         self.send_unsent();
         self.flush_entries();
         self.commit();
@@ -332,12 +381,11 @@ impl Member {
     }
 
     fn member_ids(&self) -> impl Iterator<Item = MemberId> + use<> {
-        (0..self.config.members).map(MemberId)
+        self.contacts.iter()
     }
 
     fn peer_ids(&self) -> impl Iterator<Item = MemberId> + use<> {
-        let me = self.me;
-        self.member_ids().filter(move |member| *member != me)
+        self.contacts.without(self.me).iter()
     }
 
     fn owner(&self, slot: Slot) -> RosterEntry {
@@ -379,10 +427,10 @@ impl Member {
 
     fn send_all(&mut self, body: Body) {
         let envelope = self.envelope();
-        for peer in self.peers.iter_mut() {
-            peer.last_ack_sent = envelope.acknowledged;
+        for peer in self.peer_ids() {
+            self.peers.get_mut(peer).last_ack_sent = envelope.acknowledged;
         }
-        if self.config.members > 1 {
+        if self.contacts.len() > 1 {
             let first = self.first_recipient(&body);
             self.out.push(Output::SendAll { message: Message { envelope, body }, first });
         }

@@ -66,6 +66,11 @@ impl Nacks {
         Nacks { entries: None, requests: vec![None; usize::from(members)], donor: None }
     }
 
+    /// Stops asking for a sender's requests.
+    pub(super) fn forget(&mut self, sender: MemberId) {
+        self.requests[usize::from(sender.0)] = None;
+    }
+
     pub(super) fn set_donor(&mut self, donor: MemberId) {
         self.donor = Some(Donor { member: donor, unanswered: 0 });
     }

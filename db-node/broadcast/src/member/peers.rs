@@ -127,12 +127,6 @@ impl Peers {
         self.peers.iter_mut()
     }
 
-    /// Whether any peer has yet to be sent this acknowledgement.
-    pub(super) fn any_ack_due(&self, me: MemberId, acknowledged: Slot) -> bool {
-        let others = self.peers.iter().enumerate().filter(|(index, _)| *index != usize::from(me.0));
-        others.map(|(_, peer)| peer).any(|peer| peer.last_ack_sent < acknowledged)
-    }
-
     /// Records a peer's new disk, and discards the state of its old one.
     pub(super) fn set_disk(&mut self, member: MemberId, disk: DiskId) {
         let peer = self.get_mut(member);
@@ -192,6 +186,18 @@ impl Peers {
 }
 
 impl Member {
+    /// Follows the member list, and drops unlisted peers that have gone silent.
+    pub(super) fn update_contacts(&mut self) {
+        let listed = if self.is_empty() { self.founders } else { self.voters().ids() }.with(self.me);
+        for stranger in self.contacts.minus(listed).iter() {
+            if self.is_silent(stranger) {
+                self.contacts = self.contacts.without(stranger);
+                self.nacks.forget(stranger);
+            }
+        }
+        self.contacts = self.contacts.union(listed);
+    }
+
     pub(super) fn peer_lost(&mut self, peer: MemberId) {
         if peer == self.me || peer.0 >= self.config.members {
             self.counters.malformed += 1;
@@ -214,7 +220,7 @@ impl Member {
         // A peer not yet heard from is presumed to be a live voter until `first_contact`.
         let may_count = |member: MemberId| self.disk_of(member).is_none() || self.is_voter(member);
         let heard = |member: &MemberId| may_count(*member) && !self.is_silent(*member);
-        self.member_ids().filter(heard).count() >= self.config.majority()
+        self.active_ids().iter().filter(heard).count() >= self.majority()
     }
 
     /// Called before each message: a member that was cut off or paused first reads a backlog.
@@ -290,7 +296,7 @@ impl Member {
     /// Whether the local clock has been compared with a peer's. Until then the member must not assign slots,
     /// because a timestamp far in the future cannot be undone.
     pub(super) fn is_clock_checked(&self) -> bool {
-        self.config.members == 1
+        self.active_ids().len() == 1
             || self.config.timing.clock_skew == Duration::MAX
             || !self.config.enforces(Rule::TimeNearTheMedian)
             || self.clock_offset_of_median().is_some()

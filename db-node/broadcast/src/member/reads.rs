@@ -16,7 +16,7 @@ use super::acks::Acks;
 use crate::ids::{Incarnation, MemberId, Slot, bit};
 use crate::message::{Body, Envelope};
 use crate::port::{Output, ReadId, Refused};
-use crate::rules::Rule;
+use crate::rules::{ResizeRule, Rule};
 
 /// The bitmask of all members.
 const ALL: u64 = u64::MAX;
@@ -100,7 +100,7 @@ impl Member {
         self.reads.last_round += 1;
         let number = self.reads.last_round;
         let answered = if self.is_learner() { 0 } else { bit(self.me) };
-        let asked = self.pick_read_quorum(self.config.majority() - answered.count_ones() as usize);
+        let asked = self.pick_read_quorum(self.majority() - answered.count_ones() as usize);
         let timing = &self.config.timing;
         self.reads.rounds.push_back(Round {
             number,
@@ -131,10 +131,7 @@ impl Member {
         let last = self.log.last();
         let rotation = (0..self.roster.len() as u64).map(|turn| self.owner(Slot(last.0 + turn)).member);
         let responsive: Vec<MemberId> = rotation.filter(is_responsive).collect();
-        if responsive.is_empty()
-            || responsive.len() < needed
-            || needed + 1 >= usize::from(self.config.members)
-        {
+        if responsive.is_empty() || responsive.len() < needed || needed + 1 >= self.voters().size() {
             return ALL;
         }
         responsive.iter().take(needed).fold(0, |asked, peer| asked | bit(*peer))
@@ -175,7 +172,8 @@ impl Member {
     }
 
     fn complete_read_rounds(&mut self) {
-        let majority = self.config.majority() - usize::from(!self.config.enforces(Rule::ReadByMajority));
+        let majority = self.majority_of(self.voters(), ResizeRule::ReadByListInForce)
+            - usize::from(!self.config.enforces(Rule::ReadByMajority));
         let is_complete = |round: &Round| round.answered.count_ones() as usize >= majority;
         while let Some(index) = self.reads.rounds.iter().position(is_complete)
             && let Some(round) = self.reads.rounds.remove(index)

@@ -52,7 +52,8 @@ impl Member {
             self.retention = Retention::new(self.config.members);
             return None;
         }
-        let acknowledged: Vec<Slot> = self.member_ids().map(|peer| self.acknowledged_by(peer)).collect();
+        let acknowledged: Vec<Slot> =
+            (0..self.config.members).map(|peer| self.acknowledged_by(MemberId(peer))).collect();
         for (hold, acknowledged) in self.retention.peers.iter_mut().zip(acknowledged) {
             if let Some(known) = hold
                 && acknowledged > known.after

@@ -248,11 +248,13 @@ impl Member {
         {
             return false;
         }
-        let change = self.list_change_due();
-        if self.pending.ready() == 0 && change.is_none() {
-            return false;
-        }
-        let bodies = self.choose(slot);
+        let (change, bodies) = match self.take_resize() {
+            Some((change, bodies)) => (Some(change), bodies),
+            None => match self.list_change_due() {
+                None if self.pending.ready() == 0 => return false,
+                change => (change, self.choose(slot)),
+            },
+        };
         let relayed: Vec<_> = bodies.iter().filter(|body| self.is_relayed(body)).cloned().collect();
         let requests = bodies.iter().map(|body| body.id).collect();
         let not_before =
@@ -280,9 +282,9 @@ impl Member {
     /// Fills a slot with ready requests. The first sender rotates, for fairness.
     fn choose(&self, slot: Slot) -> Vec<Arc<Request>> {
         let bounds = &self.config.bounds;
-        let members = self.config.members;
-        let first = u16::try_from(slot.0 % u64::from(members)).unwrap_or(0);
-        let senders = (first..members).chain(0..first).map(MemberId);
+        let turn = usize::try_from(slot.0 % self.contacts.len() as u64).unwrap_or(0);
+        let first = self.member_ids().nth(turn).map_or(0, |member| member.0);
+        let senders = (first..self.config.members).chain(0..first).map(MemberId);
         let mut chosen = Vec::with_capacity(self.pending.ready().min(bounds.max_slot_requests));
         let mut bytes = 0;
         for request in senders.flat_map(|sender| self.pending.ready_requests(sender)) {

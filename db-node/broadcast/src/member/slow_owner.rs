@@ -85,7 +85,7 @@ impl Member {
 
     /// A slow owner, if the roster still holds a quorum without it. A member cannot measure itself.
     pub(super) fn slow_owner(&self, threshold: Threshold) -> Option<MemberId> {
-        if self.roster.len() <= self.config.majority() {
+        if self.roster.len() <= self.majority() {
             return None;
         }
         let others = self.roster.iter().map(|entry| entry.member).filter(|member| *member != self.me);

@@ -10,6 +10,10 @@ impl Hash for Member {
         // Exhaustive, so that a new field causes a compile error.
         let Member {
             config: _,
+            rules: _,
+            founders: _,
+            contacts,
+            resize,
             counters: _,
             prepared: _,
             why: _,
@@ -41,7 +45,7 @@ impl Hash for Member {
             heartbeat_due,
         } = self;
         (me, disk_id, incarnation, is_raising, now, out, random, promised, accepted, roster).hash(state);
-        (log, disk, proposals, pending, sequencing, turns, acks).hash(state);
+        (log, disk, proposals, pending, sequencing, turns, acks, contacts, resize).hash(state);
         (nacks, retention, reads, peers, change, bootstrap, heartbeat_due, time_base).hash(state);
     }
 }

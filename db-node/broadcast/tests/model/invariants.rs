@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use agora_broadcast::{Body, Delivery, Entry, Epoch, Message, RequestId, Slot};
+use agora_broadcast::{Body, Delivery, Entry, Epoch, MemberId, Message, RequestId, Slot};
 
+use super::disk::Disk;
 use super::node::{Node, command_of};
+use super::voters::Voters;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Invariant {
@@ -61,16 +63,29 @@ pub fn check_next(before: &[Arc<Delivery>], next: &Delivery, nodes: &[Arc<Node>]
     Ok(())
 }
 
-/// A delivered slot stays on a majority of disks.
+/// A delivered slot stays on a quorum of the last delivered list, or of a later list together with its change.
 pub fn check_durable(delivered: &[Arc<Delivery>], nodes: &[Arc<Node>]) -> Result<(), Invariant> {
+    // The model never purges, so every base has the first list.
+    let first = Voters::of(&nodes[0].disk.durable.base.members);
+    let mut changes = delivered.iter().filter_map(|delivery| delivery.change);
+    let list = changes.try_fold(first, |list, change| list.after(change)).ok_or(Invariant::Validity)?;
+    let disk = |member: MemberId| &nodes[usize::from(member.0)].disk;
     let is_held = |delivery: &Arc<Delivery>| {
-        let is_same =
-            |entry: &Entry| entry.bodies == delivery.requests && entry.sequence.time_ms == delivery.time_ms;
-        let holders = nodes.iter().filter(|node| {
-            node.disk.durable.base.slot >= delivery.slot
-                || node.disk.entry(delivery.slot).is_some_and(is_same)
-        });
-        holders.count() > nodes.len() / 2
+        let is_same = |entry: &Entry| {
+            entry.bodies == delivery.requests
+                && (entry.sequence.time_ms, entry.sequence.change) == (delivery.time_ms, delivery.change)
+        };
+        let has = |disk: &Disk| disk.entry(delivery.slot).is_some_and(is_same);
+        let is_under_later_list = |node: &Arc<Node>| {
+            list.successors(node.disk.durable.entries.iter().skip(delivered.len())).iter().any(
+                |(change, list)| {
+                    let has_change =
+                        |disk: &Disk| disk.entry(change.slot).is_some_and(|it| it.sequence == **change);
+                    list.is_quorum(|member, _| has(disk(member)) && has_change(disk(member)))
+                },
+            )
+        };
+        list.is_quorum(|member, _| has(disk(member))) || nodes.iter().any(is_under_later_list)
     };
     if delivered.iter().all(is_held) { Ok(()) } else { Err(Invariant::Durability) }
 }

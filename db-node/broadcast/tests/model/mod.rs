@@ -15,12 +15,15 @@ pub mod node;
 #[allow(dead_code, reason = "shared with the simulator")]
 #[path = "../world/trace.rs"]
 mod trace;
+#[allow(dead_code, reason = "shared with the simulator")]
+#[path = "../world/voters.rs"]
+mod voters;
 
 use std::hash::Hash;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use agora_broadcast::{Delivery, Epoch, Incarnation, MemberId, Rule};
+use agora_broadcast::{Delivery, Epoch, Incarnation, MemberId};
 use foldhash::HashMap;
 use parking_lot::RwLock;
 use stateright::{Checker, Model, Property};
@@ -28,6 +31,7 @@ use stateright::{Checker, Model, Property};
 use interner::Interner;
 use invariants::Invariant;
 use node::{Event, MEMBERS, Node, Outcome, Sent, StateAfter};
+pub use node::{Setup, Start};
 
 /// The maximum count of each spontaneous event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -39,6 +43,8 @@ pub struct Bounds {
     /// Granted pre-votes, each of which prepares an epoch.
     pub epochs: u8,
     pub waits: u8,
+    /// Requests to retire a member.
+    pub retirements: u8,
 }
 
 /// Bitmasks of the members that each spontaneous event may affect.
@@ -47,14 +53,15 @@ pub struct Targets {
     pub proposing: u8,
     pub crashing: u8,
     pub suspected: u8,
+    pub retired: u8,
 }
 
-pub const EVERYONE: Targets = Targets { proposing: 7, crashing: 7, suspected: 7 };
+pub const EVERYONE: Targets = Targets { proposing: 7, crashing: 7, suspected: 7, retired: 7 };
 
 pub struct Group {
     pub bounds: Bounds,
     pub targets: Targets,
-    pub broken: Option<Rule>,
+    pub setup: Setup,
     nodes: Interner<Node>,
     messages: Interner<Sent>,
     /// Sorted sets of sent messages.
@@ -111,6 +118,10 @@ const REJOINED: u8 = 8;
 const READ: u8 = 16;
 /// It has delivered something.
 const DELIVERED: u8 = 32;
+/// It has delivered a change of the group's size.
+const RESIZED: u8 = 64;
+/// It has done so in a later epoch than the one that assigned the change.
+const RESIZED_LATER: u8 = 128;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Action {
@@ -119,11 +130,11 @@ pub struct Action {
 }
 
 impl Group {
-    pub fn new(bounds: Bounds, targets: Targets, broken: Option<Rule>) -> Self {
+    pub fn new(bounds: Bounds, targets: Targets, setup: Setup) -> Self {
         Group {
             bounds,
             targets,
-            broken,
+            setup,
             nodes: Interner::default(),
             messages: Interner::default(),
             networks: Interner::default(),
@@ -141,6 +152,8 @@ impl Group {
         };
         let is_earlier = |epoch: &Epoch| *epoch < durable.accepted;
         let applied = node.disk.applied;
+        let mut sequences = durable.entries.iter().map(|entry| &entry.sequence);
+        let resize = sequences.find(|sequence| sequence.slot <= applied && sequence.change.is_some());
         let marks = [
             (CHANGED, durable.accepted.counter > 1),
             (INHERITED, applied.0 > 0 && is_earlier(&node.disk.applied_epochs[&applied])),
@@ -148,6 +161,8 @@ impl Group {
             (REJOINED, durable.incarnation.0 > 1 && is_in_roster(durable.incarnation)),
             (READ, node.reads_answered > 0),
             (DELIVERED, applied.0 > 0),
+            (RESIZED, resize.is_some()),
+            (RESIZED_LATER, resize.is_some_and(|resize| is_earlier(&resize.epoch))),
         ];
         let marks = marks.iter().filter(|(_, is_set)| *is_set).fold(0, |marks, (mark, _)| marks | mark);
         NodeRef { waiting: node.waiting(), marks, id: self.nodes.id(node) }
@@ -177,7 +192,7 @@ impl Group {
         let node = self.nodes.get(before.id);
         let message = |id| self.messages.get(id).message.clone();
         let from = |id| self.messages.get(id).from;
-        let happens = AssertUnwindSafe(|| node.handle(me, event, message, from, self.broken));
+        let happens = AssertUnwindSafe(|| node.handle(me, event, message, from, self.setup));
         let step = match catch_unwind(happens) {
             Ok((node, outcome)) => {
                 let has_written = matches!(event, Event::Synced { .. } | Event::Crash { .. });
@@ -256,27 +271,34 @@ impl Group {
         Ok(())
     }
 
-    /// The quiescent state after all members have started and exchanged heartbeats.
+    /// The quiescent state after all members have started and exchanged heartbeats. A learner's are still in
+    /// flight, because they lead to its promotion.
     fn initial(&self) -> State {
         let members = || (0..MEMBERS).map(MemberId);
         let mut sent = Vec::new();
         let nodes: Vec<NodeRef> = members()
             .map(|me| {
-                let (node, outcome) = Node::bootstrapped(me, self.broken);
+                let (node, outcome) = Node::bootstrapped(me, self.setup);
                 sent.extend(outcome.sent.into_iter().map(|sent| self.packet(sent)));
                 self.node_ref(me, node)
             })
             .collect();
         let mut nodes: [NodeRef; MEMBERS as usize] = nodes.try_into().unwrap();
+        let mut network = Vec::new();
         while let Some((to, message)) = sent.pop() {
+            if Some(self.messages.get(message).from) == self.setup.start.learner() {
+                network.push((to, message));
+                continue;
+            }
             let node = &mut nodes[usize::from(to)];
             let step = self.step(*node, MemberId(u16::from(to)), Event::Receive { message });
             *node = step.node;
             sent.extend(&step.sent);
         }
+        network.sort_unstable();
         State {
             nodes,
-            network: self.networks.id(Vec::new()),
+            network: self.networks.id(network),
             history: self.histories.id(Vec::new()),
             spent: Bounds::default(),
             violation: None,
@@ -310,6 +332,7 @@ impl Group {
             }
             Event::Propose => format!("{target} proposes"),
             Event::Read { .. } => format!("{target} begins a read"),
+            Event::Retire { member } => format!("{target} is asked to retire {member}"),
             Event::Wait => format!("time passes at {target}"),
         }
     }
@@ -347,6 +370,11 @@ impl Group {
                 may(Event::Suspect { peer });
             }
         }
+        if spent.retirements < bounds.retirements && is_in(targets.proposing, target) {
+            for member in (0..MEMBERS).map(MemberId).filter(|member| is_in(targets.retired, *member)) {
+                may(Event::Retire { member });
+            }
+        }
         if spent.waits < bounds.waits {
             may(Event::Wait);
         }
@@ -362,6 +390,7 @@ impl Bounds {
             Event::Suspect { .. } => &mut self.suspicions,
             Event::Agreed { .. } => &mut self.epochs,
             Event::Wait => &mut self.waits,
+            Event::Retire { .. } => &mut self.retirements,
             Event::Receive { .. } | Event::Synced { .. } => return,
         };
         *count += 1;
@@ -453,6 +482,11 @@ impl Model for Group {
             "a member takes turns after a crash",
             |_, state| state.has(REJOINED),
         );
+        let resizes = bounds.retirements > 0 || self.setup.start.learner().is_some();
+        sometimes(resizes, "the size changes", |_, state| state.has(RESIZED));
+        sometimes(resizes && has_epochs, "a change of size is committed by a later epoch", |_, state| {
+            state.has(RESIZED_LATER)
+        });
         properties
     }
 }

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use agora_broadcast::{
-    Body, Config, Delivery, DiskId, Envelope, Epoch, Incarnation, Input, Member, MemberId, Message, Now,
-    Opinion, Output, PersistId, ProposalId, ReadId, Reason, Rule, Slot, Timing, Write,
+    Body, Config, Delivery, DiskId, Durable, Envelope, Epoch, Incarnation, Input, Member, MemberId,
+    MemberList, Message, Now, Opinion, Output, PersistId, ProposalId, ReadId, Reason, ResizeRule, Rule, Slot,
+    Timing, Write,
 };
 use bytes::Bytes;
 
@@ -17,6 +18,46 @@ pub const MEMBERS: u16 = 3;
 /// One clock advance: long enough for every retry timer, but shorter than `change_timeout`.
 const TICK: Duration = Duration::from_secs(1);
 const NEVER: Duration = Duration::from_secs(1 << 30);
+
+/// How the group begins, and the rule that its members break.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Setup {
+    pub start: Start,
+    pub broken: Option<Rule>,
+    pub broken_resize: Option<ResizeRule>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Start {
+    #[default]
+    ThreeVoters,
+    /// m2 is enrolled and has caught up, so its promotion is due.
+    TwoVotersAndALearner,
+}
+
+impl Start {
+    pub fn learner(self) -> Option<MemberId> {
+        (self != Start::ThreeVoters).then_some(MemberId(2))
+    }
+
+    /// The members in the cluster file of `me`. Only the learner's lists the learner.
+    fn file(self, me: MemberId) -> Vec<MemberId> {
+        (0..MEMBERS).map(MemberId).filter(|id| *id == me || Some(*id) != self.learner()).collect()
+    }
+
+    fn list(self) -> MemberList {
+        let voters = (0..MEMBERS).map(MemberId).filter(|id| Some(*id) != self.learner());
+        let list = MemberList::of_voters(disk_of(MemberId(0)), voters.map(|id| (id, disk_of(id))));
+        let Some(learner) = self.learner() else { return list };
+        // Only a member can enroll another, so the owner of the first slot does.
+        let me = MemberId(1);
+        let durable = Durable::of_list(disk_of(me), list);
+        let mut owner = Member::resizable(config(me, None), &[me], durable, now(me, Duration::ZERO));
+        owner.enroll(learner, None).unwrap();
+        owner.step(now(me, Duration::ZERO), Input::Tick, &mut Vec::new());
+        MemberList { changed: Slot(0), ..MemberList::clone(&owner.status().members) }
+    }
+}
 
 /// An event at one member. Messages are interned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -42,6 +83,10 @@ pub enum Event {
     /// The connection to a peer breaks.
     Suspect {
         peer: MemberId,
+    },
+    /// A request to retire a member.
+    Retire {
+        member: MemberId,
     },
     /// The clock advances by one `TICK`.
     Wait,
@@ -127,9 +172,9 @@ fn config(me: MemberId, broken: Option<Rule>) -> Config {
 
 impl Node {
     /// A member of a newly bootstrapped group.
-    pub fn bootstrapped(me: MemberId, broken: Option<Rule>) -> (Node, Outcome) {
-        let disks: Vec<DiskId> = (0..MEMBERS).map(|member| disk_of(MemberId(member))).collect();
-        Node::start(me, Disk::bootstrapped(me, &disks), Duration::ZERO, BTreeMap::new(), broken)
+    pub fn bootstrapped(me: MemberId, setup: Setup) -> (Node, Outcome) {
+        let disk = Disk::with(Durable::of_list(disk_of(me), setup.start.list()));
+        Node::start(me, disk, Duration::ZERO, BTreeMap::new(), setup)
     }
 
     fn start(
@@ -137,12 +182,16 @@ impl Node {
         disk: Disk,
         clock: Duration,
         proposed: BTreeMap<Incarnation, u64>,
-        broken: Option<Rule>,
+        setup: Setup,
     ) -> (Node, Outcome) {
         let durable = disk.load();
         assert_eq!(durable.check(MEMBERS), Ok(()));
         let now = now(me, clock);
-        let member = Member::new(config(me, broken), durable, now);
+        let (config, file) = (config(me, setup.broken), setup.start.file(me));
+        let member = match setup.broken_resize {
+            Some(rule) => Member::breaking(rule, config, &file, durable, now),
+            None => Member::resizable(config, &file, durable, now),
+        };
         let (reads, reads_answered, has_truncated) = (Vec::new(), 0, false);
         let mut node = Node { member, disk, clock, proposed, reads, reads_answered, has_truncated };
         let mut outcome = Outcome { sent: Vec::new(), delivered: Vec::new(), violation: None };
@@ -157,10 +206,10 @@ impl Node {
         event: Event,
         message: impl Fn(u32) -> Message,
         from: impl Fn(u32) -> MemberId,
-        broken: Option<Rule>,
+        setup: Setup,
     ) -> (Node, Outcome) {
         if let Event::Crash { kept, state } = event {
-            return self.crash(me, usize::from(kept), state, broken);
+            return self.crash(me, usize::from(kept), state, setup);
         }
         let mut node = self.clone();
         let mut outcome = Outcome { sent: Vec::new(), delivered: Vec::new(), violation: None };
@@ -174,6 +223,11 @@ impl Node {
             }
             Event::Synced { batches } => Input::Persisted { upto: node.sync(usize::from(batches)) },
             Event::Suspect { peer } => Input::PeerLost { peer },
+            Event::Retire { member } => {
+                // A refusal changes nothing.
+                let _ = node.member.retire(member);
+                Input::Tick
+            }
             Event::Wait => {
                 node.clock += TICK;
                 Input::Tick
@@ -196,17 +250,17 @@ impl Node {
         (node, outcome)
     }
 
-    fn crash(&self, me: MemberId, kept: usize, state: StateAfter, broken: Option<Rule>) -> (Node, Outcome) {
+    fn crash(&self, me: MemberId, kept: usize, state: StateAfter, setup: Setup) -> (Node, Outcome) {
         let mut disk = self.disk.clone();
         let applied = match state {
             StateAfter::Kept => disk.applied,
             StateAfter::Lost => disk.state_durable,
         };
         disk.crash(kept, applied);
-        if broken != Some(Rule::RaisedAtEachStart) {
+        if setup.broken != Some(Rule::RaisedAtEachStart) {
             disk.raise_incarnation();
         }
-        Node::start(me, disk, self.clock, self.proposed.clone(), broken)
+        Node::start(me, disk, self.clock, self.proposed.clone(), setup)
     }
 
     /// The command is derived from the request id, so the state need not record it.
@@ -286,8 +340,9 @@ impl Node {
             Output::ProposalRefused { .. } => {
                 *self.proposed.entry(self.disk.durable.incarnation).or_default() -= 1;
             }
-            // The model loses no disks, so no voter is ever added.
-            Output::Incarnation(_) => violates(true, Invariant::Validity),
+            Output::Incarnation(incarnation) => {
+                violates(incarnation != self.disk.durable.incarnation, Invariant::DurableBeforeSent);
+            }
             // The model never purges logs.
             Output::NeedSnapshot { .. } => violates(true, Invariant::NoHoles),
         }
@@ -349,6 +404,7 @@ pub fn answerer(asker: MemberId, question: &Message) -> MemberId {
             reason:
                 Reason::Silent { member }
                 | Reason::HoldsUpSlot { member, .. }
+                | Reason::DiskLost { member }
                 | Reason::Slow { member }
                 | Reason::Unhealthy { member }
                 | Reason::IncarnationGone { member, .. },

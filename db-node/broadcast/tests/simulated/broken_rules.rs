@@ -73,7 +73,7 @@ fn taking_a_snapshot_of_a_later_epoch() {
     schedules_detect_from(191_604_292_835_277, Rule::SnapshotOfNoLaterEpoch);
 }
 
-fn ms(time: u64) -> Duration {
+pub fn ms(time: u64) -> Duration {
     Duration::from_millis(time)
 }
 
@@ -85,17 +85,17 @@ fn group(members: u16, broken: Option<Rule>) -> World {
     world
 }
 
-fn cut(world: &mut World, one: MemberId, other: MemberId) {
+pub fn cut(world: &mut World, one: MemberId, other: MemberId) {
     world.network.cut(one, other);
     world.network.cut(other, one);
 }
 
-fn propose(world: &mut World, at: MemberId, command: &'static str) {
+pub fn propose(world: &mut World, at: MemberId, command: &'static str) {
     world.propose(at, vec![Bytes::from_static(command.as_bytes())]);
 }
 
 /// Asserts that no member was asked to truncate a committed slot, even if it refused.
-fn assert_nothing_impossible(world: &World) {
+pub fn assert_nothing_impossible(world: &World) {
     for member in world.nodes.iter().filter_map(|node| node.member.as_ref()) {
         assert_eq!(member.status().counters.impossible, 0, "an initial log lacked a committed slot");
     }

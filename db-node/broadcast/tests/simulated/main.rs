@@ -7,6 +7,7 @@ mod clock;
 mod half_connected;
 mod lost_disks;
 mod partial_partitions;
+mod resizing;
 mod scenarios;
 mod shrink;
 mod simulate;

@@ -8,17 +8,21 @@ use std::fmt::Write as _;
 use std::str::FromStr;
 use std::time::Duration;
 
-use agora_broadcast::{Body, Config, MemberId};
+use agora_broadcast::{Body, Config, MemberId, Resize};
 use bytes::Bytes;
 
 use crate::world::World;
 use crate::world::trace::Detail;
+use crate::world::voters::Voters;
 
 #[derive(goldenscript::Command)]
 enum Command {
     /// Starts a group. A message takes `delay`, a sync `sync`.
     Group {
         members: u16,
+        /// The number of member ids, if some are unused.
+        #[arg(key)]
+        ids: Option<u16>,
         #[arg(key)]
         delay: Option<Time>,
         #[arg(key)]
@@ -83,6 +87,12 @@ enum Command {
     Clock(Id, i64),
     /// All members make their state durable, so that logs may be purged.
     SyncState,
+    /// Asks the first member to enroll the second.
+    Enroll(Id, Id),
+    /// Asks the first member to retire the second.
+    Retire(Id, Id),
+    /// Prints each running member's list, at the end of its log.
+    Members,
     /// Prints each member's status.
     Status,
 }
@@ -146,8 +156,8 @@ impl Loss {
 }
 
 impl Script {
-    fn group(&mut self, members: u16, configure: impl Fn(&mut Config) + 'static) -> &mut World {
-        let mut world = World::new(members, 1, configure);
+    fn group(&mut self, members: u16, ids: u16, configure: impl Fn(&mut Config) + 'static) -> &mut World {
+        let mut world = World::resizable(members, ids, 1, configure, None);
         world.sync_takes_all = true;
         world.network.are_buffers_kept = true;
         world.network.delay = Duration::from_millis(1)..Duration::from_millis(1);
@@ -166,6 +176,7 @@ impl goldenscript::Runner for Script {
         match command {
             Command::Group {
                 members,
+                ids,
                 delay,
                 sync,
                 max_unsequenced,
@@ -176,7 +187,7 @@ impl goldenscript::Runner for Script {
             } => {
                 let (max_unsequenced, max_uncommitted) = (*max_unsequenced, *max_uncommitted);
                 let (max_reads, keep_slots, max_resend) = (*max_reads, *keep_slots, *max_resend);
-                let world = self.group(*members, move |config| {
+                let world = self.group(*members, ids.unwrap_or(*members), move |config| {
                     let bounds = &mut config.bounds;
                     bounds.max_unsequenced_requests =
                         max_unsequenced.unwrap_or(bounds.max_unsequenced_requests);
@@ -270,6 +281,10 @@ impl goldenscript::Runner for Script {
                 let world = self.world()?;
                 world.members().for_each(|id| world.sync_state(id));
             }
+            // The trace shows a refusal.
+            Command::Enroll(at, id) => _ = self.world()?.resize(at.0, Resize::Enroll(id.0)),
+            Command::Retire(at, id) => _ = self.world()?.resize(at.0, Resize::Retire(id.0)),
+            Command::Members => return Ok(members(self.world()?)),
             Command::Status => return status(self.world()?),
         }
         Ok(self.world()?.trace.take().into_iter().map(|line| line + "\n").collect())
@@ -299,6 +314,21 @@ fn write_for(world: &mut World, time: Duration) -> String {
     }
     world.trace.take();
     epochs
+}
+
+fn members(world: &World) -> String {
+    let describe = |status: agora_broadcast::Status| {
+        let list = Voters::of(&status.members);
+        let active = list.active.keys().map(|member| format!(" {member}"));
+        let joining = list.joining.iter().map(|member| format!(" ({member})"));
+        format!(
+            "{}:{}, since slot {}\n",
+            status.me,
+            active.chain(joining).collect::<String>(),
+            status.members.changed
+        )
+    };
+    world.nodes.iter().filter_map(|node| Some(describe(node.member.as_ref()?.status()))).collect()
 }
 
 fn status(world: &World) -> Result<String, Box<dyn Error>> {
@@ -392,6 +422,12 @@ scenarios![
     read_sees_every_acknowledged_write,
     reads_share_a_round,
     requests_are_sequenced_in_rotation,
+    resize_adds_a_learner_and_promotes_it,
+    resize_adds_a_retired_id_again,
+    resize_is_dropped_with_its_crashed_owner,
+    resize_is_refused_without_a_remaining_quorum,
+    resize_retires_a_sequencer,
+    resize_survives_a_crash_and_an_epoch_change,
     restart_of_all_members_keeps_committed_slots,
     restarted_owner_assigns_nothing_until_readmitted,
     roster_excludes_a_disconnected_owner_immediately,

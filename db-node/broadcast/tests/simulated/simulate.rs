@@ -20,7 +20,7 @@ const DEFAULT_SEEDS: u64 = 300;
 /// Maximum duration of a snapshot transfer, during which logs are purged many times.
 const SNAPSHOT_MS: u64 = 1000;
 
-fn number(name: &str) -> Option<u64> {
+pub fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().unwrap_or_else(|_| panic!("{name} is a number")))
 }
 
@@ -36,7 +36,7 @@ fn replay(seed: u64) {
 }
 
 /// Bypasses the harness's output capture, so that passing runs show their seeds too.
-fn print_seeds(first: u64, count: u64) {
+pub fn print_seeds(first: u64, count: u64) {
     let mut terminal = std::io::stderr();
     writeln!(terminal, "seeds {first} to {}", first + count - 1).unwrap();
 }

@@ -9,6 +9,7 @@ use agora_broadcast::{
 };
 
 use super::disk::Disk;
+use super::voters::Voters;
 
 /// The global history, collected from all members.
 #[derive(Default)]
@@ -28,9 +29,11 @@ pub struct Checker {
     rosters: BTreeMap<(DiskId, Epoch), Vec<RosterEntry>>,
     reasons: BTreeMap<(DiskId, Epoch), Reason>,
     /// The voter list as of the last delivered slot.
-    pub members: Option<MemberList>,
+    pub members: Option<Voters>,
     /// The number of learners promoted to voter.
     pub promotions: u64,
+    /// The number of changes to the group's size.
+    pub resizes: u64,
 }
 
 impl Checker {
@@ -55,7 +58,7 @@ impl Checker {
             // Any earlier group was lost with its initiator.
             known => {
                 assert!(self.delivered.is_empty(), "a second group is bootstrapped");
-                *known = Some(members.clone());
+                *known = Some(Voters::of(members));
             }
         }
     }
@@ -116,15 +119,15 @@ impl Checker {
     /// Applies a committed membership change, which must be valid for the current list.
     fn list_changes(&mut self, change: ListChange) {
         let members = self.members.as_mut().expect("a group was bootstrapped");
-        let (ListChange::Remove { member, .. } | ListChange::Add { member, .. }) = change;
-        let voter = &mut members.seats[usize::from(member.0)].disk;
-        match change {
-            ListChange::Remove { disk, .. } => assert_eq!(voter.take(), Some(disk), "a non-voter is removed"),
-            ListChange::Add { disk, .. } => {
-                assert_eq!(voter.replace(disk), None, "a member id gets two voters");
-                self.promotions += 1;
-            }
-        }
+        let next = members.after(change).expect("a committed change does not apply to the member list");
+        self.promotions += u64::from(change.resize().is_none() && matches!(change, ListChange::Add { .. }));
+        self.resizes += u64::from(next.active.len() != members.active.len());
+        *members = next;
+    }
+
+    /// Whether a member id is active or joining.
+    pub fn has(&self, member: MemberId) -> bool {
+        self.members.as_ref().is_some_and(|members| members.has(member))
     }
 
     /// Whether `disk` is the voter for `member`.
@@ -157,43 +160,29 @@ impl Checker {
             };
             disk.durable.base.slot >= slot || disk.entry(slot).is_some_and(is_same)
         };
-        let holds = |node: &Disks<'_>| {
-            node.disks().filter(|disk| has(disk)).any(|disk| {
-                self.names(node.member, disk.durable.disk)
-                    || self.is_being_promoted(node.member, disk, nodes.clone())
+        let members = self.members.as_ref().expect("a group was bootstrapped");
+        let disks = || nodes.clone().flat_map(|node| node.disks());
+        let is_on_quorum = |list: &Voters, holds: &dyn Fn(&Disk) -> bool| {
+            list.is_quorum(|_, voter| disks().any(|disk| disk.durable.disk == voter && holds(disk)))
+        };
+        // The quorum of a later change also commits the preceding slots, which are delivered first.
+        let is_under_later_list = |disk: &Disk| {
+            let later =
+                disk.durable.entries.iter().filter(|entry| entry.sequence.slot > self.last_delivered());
+            members.successors(later).iter().any(|(change, list)| {
+                let has_change =
+                    |disk: &Disk| disk.entry(change.slot).is_some_and(|it| it.sequence == **change);
+                is_on_quorum(list, &|disk| has(disk) && has_change(disk))
             })
         };
-        let holders = nodes.clone().filter(holds).count();
-        let members = nodes.count();
-        assert!(holders > members / 2, "durability: slot {slot} is on {holders} of {members} disks");
-    }
-
-    /// Whether the next membership change adds this disk, and a quorum including it has stored that change.
-    /// This quorum also commits the preceding slots, which are delivered first.
-    fn is_being_promoted<'a>(
-        &self,
-        member: MemberId,
-        disk: &Disk,
-        nodes: impl Iterator<Item = Disks<'a>> + Clone,
-    ) -> bool {
-        let is_vacant = self.members.as_ref().is_some_and(|members| members.seat(member).disk.is_none());
-        let mut sequences = disk.durable.entries.iter().map(|entry| &entry.sequence);
-        let next = sequences.find(|next| next.slot > self.last_delivered() && next.change.is_some());
-        let change = Some(ListChange::Add { member, disk: disk.durable.disk });
-        let Some(add) = next.filter(|next| is_vacant && next.change == change) else { return false };
-        let has = |disk: &Disk| disk.entry(add.slot).is_some_and(|entry| entry.sequence == *add);
-        let holds = |node: &Disks<'_>| {
-            node.member == member
-                || node.disks().any(|disk| self.names(node.member, disk.durable.disk) && has(disk))
-        };
-        nodes.clone().filter(holds).count() > nodes.count() / 2
+        let is_durable = is_on_quorum(members, &has) || disks().any(is_under_later_list);
+        assert!(is_durable, "durability: slot {slot} is on no quorum of {:?}", members.active);
     }
 }
 
 /// A member's disk, and those that it lost.
 #[derive(Clone, Copy)]
 pub struct Disks<'a> {
-    pub member: MemberId,
     pub disk: &'a Disk,
     pub lost: &'a [Disk],
 }

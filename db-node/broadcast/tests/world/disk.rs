@@ -37,7 +37,7 @@ impl Disk {
         Disk::with(Durable::empty(disk, Incarnation(1)))
     }
 
-    fn with(durable: Durable) -> Self {
+    pub fn with(durable: Durable) -> Self {
         let applied_epochs = BTreeMap::from([(Slot(0), durable.accepted)]);
         Disk { durable, waiting: VecDeque::new(), applied: Slot(0), state_durable: Slot(0), applied_epochs }
     }

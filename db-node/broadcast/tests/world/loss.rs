@@ -10,6 +10,10 @@ impl World {
     /// Restarts a member with an empty disk.
     pub fn lose_disk(&mut self, id: MemberId) {
         self.disks += 1;
+        // A sole founder would bootstrap at once. A real driver listens for a group first.
+        if self.is_resizing && self.node(id).file.len() == 1 {
+            self.node_mut(id).file = self.members().collect();
+        }
         self.change_disk(id, Disk::empty(DiskId(self.disks)), Replica::default());
         self.trace.note(self.now, || format!("{id} loses its disk, and starts with an empty one"));
         self.start(id);
@@ -63,11 +67,18 @@ impl World {
     /// The fault model: a quorum of voters always survives. Before the first delivery, only a minority loses
     /// disks.
     pub fn may_lose_disk(&self, target: MemberId) -> bool {
-        self.leaves_majority(&[target])
+        if self.is_resizing {
+            self.may_lose_disk_while_resizing(target)
+        } else {
+            self.leaves_majority(&[target])
+        }
     }
 
     /// Whether the group can progress without these members. Bootstrap needs all of them.
     pub fn may_be_absent(&self, absent: &[MemberId]) -> bool {
+        if self.is_resizing {
+            return self.may_be_absent_while_resizing(absent);
+        }
         self.checker.last_delivered() > Slot(0) && self.leaves_majority(absent)
     }
 
@@ -86,7 +97,7 @@ impl World {
         let group = self.checker.members.as_ref().map(|members| members.group);
         let last = self.node(target).lost.last();
         let is_of_group = last.is_some_and(|disk| Some(disk.durable.base.members.group) == group);
-        let may_go = !self.is_voter(target) || self.may_lose_disk(target);
+        let may_go = (!self.is_voter(target) && !self.is_resizing) || self.may_lose_disk(target);
         self.checker.last_delivered() > Slot(0) && is_of_group && may_go
     }
 }

@@ -13,11 +13,13 @@ pub mod network;
 mod outputs;
 #[allow(dead_code, reason = "scenarios make their own schedules")]
 pub mod plan;
+mod resize;
 #[allow(dead_code, reason = "scenarios make their own schedules")]
 pub mod schedule;
 #[allow(dead_code, reason = "only what fails is shrunk")]
 pub mod shrink;
 pub mod trace;
+pub mod voters;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, HashSet};
@@ -25,7 +27,7 @@ use std::time::Duration;
 
 use agora_broadcast::{
     Base, Config, DiskId, Epoch, Input, Member, MemberId, Now, PersistId, ProposalId, ReadId, RequestId,
-    Rule, Slot, Write,
+    ResizeRule, Rule, Slot, Write,
 };
 use bytes::Bytes;
 use rand::Rng;
@@ -68,12 +70,18 @@ pub struct World {
     /// The probability of a crash around the write of a promise or an acceptance.
     pub targeted_crash_permille: u32,
     pub highest_epoch: Epoch,
+    /// A rule for resizing that the members started from now on break.
+    pub broken_resize: Option<ResizeRule>,
+    /// Whether the schedule changes the group's size, which narrows the fault model.
+    pub is_resizing: bool,
     /// Adjusts the configuration of each member.
     pub configure: Box<dyn Fn(&mut Config)>,
 }
 
 pub struct Node {
     pub id: MemberId,
+    /// The members in its cluster file.
+    pub file: Vec<MemberId>,
     /// `None` while it is down.
     pub member: Option<Member>,
     pub disk: Disk,
@@ -103,36 +111,43 @@ pub struct Node {
 
 impl Node {
     pub fn disks(&self) -> Disks<'_> {
-        Disks { member: self.id, disk: &self.disk, lost: &self.lost }
+        Disks { disk: &self.disk, lost: &self.lost }
     }
 }
 
 impl World {
     /// A running group that is already bootstrapped.
     pub fn new(members: u16, seed: u64, configure: impl Fn(&mut Config) + 'static) -> Self {
+        World::resizable(members, members, seed, configure, None)
+    }
+
+    /// The same, with further ids up to `ids`. Their members are empty and not started, and their files list all.
+    pub fn resizable(
+        members: u16,
+        ids: u16,
+        seed: u64,
+        configure: impl Fn(&mut Config) + 'static,
+        broken_resize: Option<ResizeRule>,
+    ) -> Self {
         let disks: Vec<DiskId> = (1..=u128::from(members)).map(DiskId).collect();
-        let mut world = World::of(members, seed, configure, |id| Disk::bootstrapped(id, &disks));
-        let first = Disk::bootstrapped(MemberId(0), &disks);
-        world.checker.bootstrapped(&first.durable.base.members);
-        world.members().for_each(|id| world.start(id));
+        let founders: Vec<MemberId> = (0..members).map(MemberId).collect();
+        let mut world = World { broken_resize, ..World::empty(ids, seed, configure) };
+        world.checker.bootstrapped(&Disk::bootstrapped(MemberId(0), &disks).durable.base.members);
+        for id in &founders {
+            let node = world.node_mut(*id);
+            (node.disk, node.file) = (Disk::bootstrapped(*id, &disks), founders.clone());
+        }
+        founders.into_iter().for_each(|id| world.start(id));
         world
     }
 
     /// Members with empty disks, none of which is started.
     pub fn empty(members: u16, seed: u64, configure: impl Fn(&mut Config) + 'static) -> Self {
-        World::of(members, seed, configure, |id| Disk::empty(DiskId(u128::from(id.0) + 1)))
-    }
-
-    fn of(
-        members: u16,
-        seed: u64,
-        configure: impl Fn(&mut Config) + 'static,
-        disk: impl Fn(MemberId) -> Disk,
-    ) -> Self {
         let node = |index| Node {
             id: MemberId(index),
             member: None,
-            disk: disk(MemberId(index)),
+            file: (0..members).map(MemberId).collect(),
+            disk: Disk::empty(DiskId(u128::from(index) + 1)),
             replica: Replica::default(),
             lost: Vec::new(),
             lost_replicas: Vec::new(),
@@ -168,6 +183,8 @@ impl World {
             snapshot_ms: 50,
             targeted_crash_permille: 0,
             highest_epoch: Epoch { counter: 1, coordinator: MemberId(0) },
+            broken_resize: None,
+            is_resizing: false,
             configure: Box::new(configure),
         }
     }
@@ -200,12 +217,15 @@ impl World {
         let mut config = Config::new(id, u16::try_from(self.nodes.len()).unwrap());
         config.seed = self.rng(id).random();
         (self.configure)(&mut config);
-        let now = self.clock(id);
+        let (now, broken) = (self.clock(id), self.broken_resize);
         let node = self.node_mut(id);
         let durable = node.disk.load();
-        assert_eq!(durable.check(config.members), Ok(()));
+        assert_eq!(durable.check_resizable(config.members), Ok(()));
         node.start += 1;
-        node.member = Some(Member::new(config, durable, now));
+        node.member = Some(match broken {
+            Some(rule) => Member::breaking(rule, config, &node.file, durable, now),
+            None => Member::resizable(config, &node.file, durable, now),
+        });
         node.wakeup = None;
         self.step(id, Input::Tick);
     }

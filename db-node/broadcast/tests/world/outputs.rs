@@ -9,6 +9,7 @@ use rand::Rng;
 
 use super::events::Event;
 use super::faults::{Fault, Site};
+use super::resize::{NOTE, NOTE_PROPOSAL, check_note};
 use super::{Node, World};
 
 impl World {
@@ -34,8 +35,9 @@ impl World {
                 self.sync_if_needed(id);
             }
             Output::Deliver(delivery) => self.delivered(id, &delivery),
-            Output::Proposed { request, .. } => {
-                let body = Request { id: request, commands: proposed.to_vec() };
+            Output::Proposed { proposal, request } => {
+                let commands = if proposal == NOTE_PROPOSAL { vec![NOTE] } else { proposed.to_vec() };
+                let body = Request { id: request, commands };
                 let member = self.node(id).member.as_ref();
                 let group = member.map(|member| member.status().members.group).unwrap_or_default();
                 self.checker.sent(group, Arc::new(body));
@@ -70,6 +72,7 @@ impl World {
         let responses = node.replica.apply(delivery);
         let disks = self.nodes.iter().map(Node::disks);
         self.checker.delivered(delivery, disks);
+        check_note(delivery);
         self.responses.check(delivery, responses);
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use agora_broadcast::{Config, MemberId};
+use agora_broadcast::{Config, MemberId, ResizeRule};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -21,8 +21,11 @@ pub fn ms(millis: u64) -> Duration {
 pub struct Plan {
     /// Seeds all decisions that the plan leaves open.
     pub seed: u64,
+    /// The number of member ids.
     pub members: u16,
     pub start: Start,
+    /// A rule for resizing to disable.
+    pub broken_resize: Option<ResizeRule>,
     pub profile: Profile,
     /// Sorted by time since the start.
     pub actions: Vec<(Duration, Action)>,
@@ -70,6 +73,8 @@ pub enum Start {
     Bootstrapped,
     /// With empty disks.
     Empty,
+    /// With an existing group of this size, which leaves ids unused and is resized.
+    Resizing(u16),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -125,6 +130,16 @@ pub enum Action {
         target: MemberId,
         from: MemberId,
     },
+    /// Starts `target`, and asks a member to enroll it.
+    Enroll {
+        at: MemberId,
+        target: MemberId,
+    },
+    /// Asks a member to retire `target`, if three members remain.
+    Retire {
+        at: MemberId,
+        target: MemberId,
+    },
 }
 
 impl Plan {
@@ -153,7 +168,37 @@ impl Plan {
         }
         actions.sort_by_key(|(at, _)| *at);
         let absent = generator.absent();
-        Plan { seed, members, start, profile, actions, faults: None, end: at, absent }
+        Plan { seed, members, start, broken_resize: None, profile, actions, faults: None, end: at, absent }
+    }
+
+    /// A schedule in which the group grows and shrinks. Many requests are followed at once by a fault, so that
+    /// the change races with crashes and epoch changes.
+    pub fn resizing(seed: u64) -> Self {
+        let mut random = StdRng::seed_from_u64(seed);
+        let (size, members) =
+            *[(1, 4), (2, 5), (3, 5), (3, 7), (4, 5), (4, 6), (5, 7), (7, 9)].choose(&mut random).unwrap();
+        let faults_percent: u32 = *[0, 2, 5, 15].choose(&mut random).unwrap();
+        let profile = Profile::draw(&mut random);
+        let end = ms(random.random_range(1000..5000));
+        let mut generator = Generator { random, members };
+        let (mut actions, mut at) = (Vec::new(), Duration::ZERO);
+        while at < end {
+            at += Duration::from_micros(generator.random.random_range(0..20_000));
+            actions.push((at, generator.client_action()));
+            let resizes = generator.random.random_ratio(1, 3);
+            if resizes {
+                actions.push((at, generator.resize()));
+            }
+            if generator.random.random_ratio(faults_percent * if resizes { 4 } else { 1 }, 100) {
+                let after = Duration::from_micros(generator.random.random_range(0..3000));
+                let repair = at + ms(generator.random.random_range(0..400));
+                actions.extend(generator.fault().into_iter().map(|action| (at + after, action)));
+                actions.extend(generator.repair().into_iter().map(|action| (repair, action)));
+            }
+        }
+        actions.sort_by_key(|(at, _)| *at);
+        let (start, absent) = (Start::Resizing(size), generator.absent());
+        Plan { seed, members, start, broken_resize: None, profile, actions, faults: None, end: at, absent }
     }
 }
 
@@ -247,6 +292,20 @@ impl Generator {
         }
     }
 
+    fn resize(&mut self) -> Action {
+        let (at, target) = (self.any(), self.any());
+        if self.random.random() { Action::Enroll { at, target } } else { Action::Retire { at, target } }
+    }
+
+    /// Ends faults, because a group that is down most of the time is never resized.
+    fn repair(&mut self) -> Vec<Action> {
+        match self.random.random_range(0..3) {
+            0 => vec![Action::Heal],
+            1 => self.all().map(|target| Action::Restart { target }).collect(),
+            _ => self.all().map(|target| Action::SlowDisk { target, sync: ms(1) }).collect(),
+        }
+    }
+
     fn fault(&mut self) -> Vec<Action> {
         let target = self.any();
         let action = match self.random.random_range(0..18) {
@@ -334,6 +393,8 @@ impl fmt::Display for Action {
             Action::SlowDisk { target, sync } => write!(f, "{target}'s disk takes {sync:?}"),
             Action::WrongClock { target, ahead_ms } => write!(f, "{target}'s clock is {ahead_ms} ms ahead"),
             Action::Disconnect { target, from } => write!(f, "{target} loses its connection to {from}"),
+            Action::Enroll { at, target } => write!(f, "{target} starts, and {at} is asked to enroll it"),
+            Action::Retire { at, target } => write!(f, "{at} is asked to retire {target}, if three remain"),
         }
     }
 }

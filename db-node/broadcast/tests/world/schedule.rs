@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use agora_broadcast::{Config, Member, MemberId, Rule, Slot, Standing};
+use agora_broadcast::{Config, Member, MemberId, Resize, Rule, Slot, Standing, Timing};
 use bytes::Bytes;
 
 use super::faults::Faults;
@@ -32,6 +32,11 @@ pub fn prepare(plan: &Plan, detail: Detail, broken: Option<Rule>) -> World {
     let mut world = match plan.start {
         Start::Bootstrapped => World::new(plan.members, plan.seed, configure),
         Start::Empty => World::empty(plan.members, plan.seed, configure),
+        Start::Resizing(size) => {
+            let mut world = World::resizable(size, plan.members, plan.seed, configure, plan.broken_resize);
+            world.is_resizing = true;
+            world
+        }
     };
     if let Some(faults) = &plan.faults {
         world.faults = Faults::given(plan.seed, faults.clone());
@@ -79,6 +84,15 @@ fn act(world: &mut World, action: &Action) {
         Action::Pause { target, time } => world.node_mut(*target).paused_until = world.now + *time,
         Action::SlowDisk { target, sync } => world.node_mut(*target).sync_time = *sync,
         Action::WrongClock { target, ahead_ms } => world.node_mut(*target).clock_offset_ms = *ahead_ms,
+        // A refusal is a valid outcome.
+        Action::Enroll { at, target } => {
+            world.restart(*target);
+            let _ = world.resize(*at, Resize::Enroll(*target));
+        }
+        Action::Retire { at, target } if world.may_retire(*at, *target) => {
+            let _ = world.resize(*at, Resize::Retire(*target));
+        }
+        Action::Retire { .. } => {}
         Action::Disconnect { target, from } => {
             if target != from {
                 world.lose_peer(*target, *from, ms(0));
@@ -103,6 +117,12 @@ fn settle(world: &mut World, absent: &[MemberId]) {
         node.wakeup = None;
         world.schedule_wakeup(member);
     }
+    if world.is_resizing {
+        // Requests for a change lapse, so that the absence is judged by the changes that were assigned.
+        world.network.loses = Some(Box::new(|_, _, _| true));
+        world.run_for(Timing::default().read_timeout);
+        world.network.loses = None;
+    }
     if world.may_be_absent(absent) {
         absent.iter().for_each(|member| world.crash(*member));
         let present: Vec<_> = world.members().filter(|member| !absent.contains(member)).collect();
@@ -114,12 +134,14 @@ fn settle(world: &mut World, absent: &[MemberId]) {
     for slot in 1..=world.checker.last_delivered().0 {
         world.checker.check_durable(Slot(slot), disks.clone());
     }
-    let mut states = world.nodes.iter().map(|node| node.replica.records());
+    let mut states =
+        world.nodes.iter().filter(|node| world.checker.has(node.id)).map(|node| node.replica.records());
     let first = states.next();
     assert!(states.all(|state| Some(&state) == first.as_ref()), "replicas diverge");
 }
 
-/// Waits until these members are idle and in the roster, then again after a write and a read at each.
+/// Waits until these members are idle and in the roster, then again after a write and a read at each. Those that
+/// are not in the member list keep running, but nothing is required of them.
 fn converge(world: &mut World, present: &[MemberId]) {
     present.iter().for_each(|member| world.restart(*member));
     let deadline = world.now + SETTLE;
@@ -136,23 +158,28 @@ fn converge(world: &mut World, present: &[MemberId]) {
             break;
         }
         (proposed, refused_before) = (true, refused(world));
-        for member in present {
-            world.propose(*member, vec![Bytes::from_static(b"last")]);
-            world.read(*member);
+        for member in listed(world, present) {
+            world.propose(member, vec![Bytes::from_static(b"last")]);
+            world.read(member);
         }
     }
     assert_eq!(refused(world), refused_before, "liveness: a group that has settled refuses writes or reads");
 }
 
+fn listed(world: &World, members: &[MemberId]) -> Vec<MemberId> {
+    members.iter().copied().filter(|member| !world.is_resizing || world.checker.has(*member)).collect()
+}
+
 fn is_settled(world: &World, present: &[MemberId]) -> bool {
     let last = world.checker.last_delivered();
-    present.iter().map(|member| world.node(*member)).all(|node| {
+    listed(world, present).into_iter().map(|member| world.node(member)).all(|node| {
         let Some(member) = &node.member else { return false };
         let status = member.status();
         assert_eq!(status.counters.impossible, 0, "an initial log lacked a committed slot");
         let is_in_roster = status.roster.iter().any(|entry| entry.member == node.id);
         let has_all = node.unanswered.is_empty() && status.delivered == last && world.reads.is_empty();
-        has_all && is_in_roster && status.standing == Standing::Serving
+        let is_list_committed = status.members.changed <= last;
+        has_all && is_in_roster && is_list_committed && status.standing == Standing::Serving
     })
 }
 

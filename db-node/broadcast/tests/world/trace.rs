@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use agora_broadcast::{
-    Body, Delivery, Entry, ListChange, MemberId, Message, Reason, Request, Sequence, Write,
+    Body, Delivery, Entry, ListChange, MemberId, Message, Reason, Request, Resize, Sequence, Write,
 };
 use bytes::Bytes;
 
@@ -111,15 +111,18 @@ fn sequence(sequence: &Sequence) -> String {
     let ids: Vec<String> = sequence.requests.iter().map(ToString::to_string).collect();
     let mut line = format!("slot {} of epoch {}: {}", sequence.slot, sequence.epoch, ids.join(", "));
     if let Some(change) = sequence.change {
+        line += if ids.is_empty() || change.resize().is_none() { "" } else { ", " };
         line += &list_change(change);
     }
     line
 }
 
 fn list_change(change: ListChange) -> String {
-    match change {
-        ListChange::Remove { member, disk } => format!("{member} is removed as voter with disk {disk}"),
-        ListChange::Add { member, disk } => format!("{member} is added as voter with disk {disk}"),
+    match (change.resize(), change) {
+        (Some(Resize::Enroll(member)), _) => format!("{member} is enrolled"),
+        (Some(Resize::Retire(member)), _) => format!("{member} is retired"),
+        (_, ListChange::Remove { member, disk }) => format!("{member} is removed as voter with disk {disk}"),
+        (_, ListChange::Add { member, disk }) => format!("{member} is added as voter with disk {disk}"),
     }
 }
 

@@ -176,8 +176,9 @@ impl Member {
 
     /// The position in the stagger: the number of live members with lower ids. Unhealthy members go last.
     fn rank(&self) -> u32 {
-        let before = (0..self.me.0).map(MemberId).filter(|member| !self.is_silent(*member)).count();
-        let handicap = if self.health() == Health::Healthy { 0 } else { usize::from(self.config.members) };
+        let before =
+            self.active_ids().iter().filter(|member| *member < self.me && !self.is_silent(*member)).count();
+        let handicap = if self.health() == Health::Healthy { 0 } else { self.voters().size() };
         u32::try_from(before + handicap).unwrap_or(u32::MAX)
     }
 

@@ -135,12 +135,14 @@ impl Member {
 
     /// Prepares an epoch once a quorum agrees, or backs off once a quorum is impossible.
     fn tally_pre_vote(&mut self) {
-        let (members, majority) = (usize::from(self.config.members), self.config.majority());
+        let (members, majority) = (self.voters().size(), self.majority());
         let Some(pre_vote) = self.change.pre_vote else { return };
         if pre_vote.agree.count_ones() as usize >= majority {
             self.change.pre_vote = None;
             self.begin_preparation(pre_vote.reason);
-        } else if (members - (pre_vote.disagree & !pre_vote.agree).count_ones() as usize) < majority {
+        } else if members.saturating_sub((pre_vote.disagree & !pre_vote.agree).count_ones() as usize)
+            < majority
+        {
             self.change.pre_vote = None;
             self.back_off();
         }

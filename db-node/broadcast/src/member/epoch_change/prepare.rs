@@ -9,7 +9,7 @@ use crate::ids::{DiskId, Epoch, Incarnation, MemberId, RosterEntry, bit};
 use crate::member::Member;
 use crate::member::disk::OnDurable;
 use crate::message::{Body, Health, Reason};
-use crate::rules::Rule;
+use crate::rules::{ResizeRule, Rule};
 use crate::status::LeftOut;
 use crate::voters::MemberList;
 
@@ -156,7 +156,7 @@ impl Member {
     }
 
     pub(crate) fn on_promise(&mut self, from: MemberId, epoch: Epoch, promised: Promised) {
-        if promised.accepted >= epoch {
+        if promised.accepted >= epoch || !promised.members.is_valid(self.config.members) {
             self.counters.malformed += 1;
             return;
         }
@@ -201,8 +201,7 @@ impl Member {
         let now = self.now.monotonic;
         let Some(preparation) = &self.change.preparation else { return };
         let answered = preparation.answered();
-        let majority = self.config.majority() - usize::from(!self.config.enforces(Rule::PromisesOfMajority));
-        if self.voter_promises(preparation) < majority || !self.has_roster(preparation) {
+        if !self.has_quorum(preparation) || !self.has_roster(preparation) {
             return;
         }
         let is_expected = |member: &MemberId| {
@@ -245,12 +244,14 @@ impl Member {
     }
 
     /// Counts promises under the voter list of the best log.
-    fn voter_promises(&self, preparation: &Preparation) -> usize {
-        let Some(best) = self.best(preparation) else { return 0 };
-        let is_voter = |(member, promised): &(MemberId, &Promised)| {
-            self.is_voting_disk(&best.members, *member, promised.disk)
-        };
-        preparation.given().filter(is_voter).count()
+    fn has_quorum(&self, preparation: &Preparation) -> bool {
+        let Some(best) = self.best(preparation) else { return false };
+        let list =
+            if self.rules.enforces(ResizeRule::PromisesByBestList) { &best.members } else { self.voters() };
+        let is_voter =
+            |(member, promised): &(MemberId, &Promised)| self.is_voting_disk(list, *member, promised.disk);
+        let majority = list.majority() - usize::from(!self.config.enforces(Rule::PromisesOfMajority));
+        preparation.given().filter(is_voter).count() >= majority
     }
 
     /// Chooses the initial log and the roster, and starts the coordinator's transition.

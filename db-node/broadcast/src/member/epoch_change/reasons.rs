@@ -18,7 +18,7 @@ impl Member {
         let gone = || roster().find_map(|entry| self.incarnation_gone(entry));
         let silent = || roster().find(|entry| self.is_silent(entry.member));
         let unhealthy = || roster().find(|entry| self.should_leave_for_health(entry.member));
-        let lost = || roster().find(|entry| self.has_unlisted_disk(entry.member));
+        let lost = || roster().find(|entry| self.has_lost_its_vote(entry.member));
         // In a partial partition each member may miss a different peer, but all see the stall. Attempts
         // alternate between the stall and the other reasons, which a lagging member can agree to.
         let stalled = || self.stalled_since().filter(|_| self.change.failures.is_multiple_of(2));
@@ -32,6 +32,11 @@ impl Member {
             .or_else(|| self.wants_in())
             // Last, because peers may keep rejecting it, which must not starve `WantsIn`.
             .or_else(|| self.slow_owner(Threshold::Propose).map(|member| Reason::Slow { member }))
+    }
+
+    /// Whether a member runs on a new disk, or was retired.
+    fn has_lost_its_vote(&self, member: MemberId) -> bool {
+        self.has_unlisted_disk(member) || !self.voters().has(member)
     }
 
     fn unfulfilled_promise(&self) -> Option<Reason> {
@@ -76,7 +81,8 @@ impl Member {
             peer.promised > self.promised
                 && peer.stuck_since.is_some_and(|since| self.now.monotonic >= since + limit)
         };
-        let stuck = self.peer_ids().filter(|peer| !self.is_silent(*peer)).map(|peer| self.peers.get(peer));
+        let is_needed = |peer: &MemberId| self.voters().has(*peer) && !self.is_silent(*peer);
+        let stuck = self.peer_ids().filter(is_needed).map(|peer| self.peers.get(peer));
         stuck
             .into_iter()
             .find(|peer| is_stuck(peer))
@@ -137,7 +143,8 @@ impl Member {
             || (envelope.epoch == self.accepted && self.lags(last, self.log.last()));
         // A longer log may contain the slot that made the asker a voter.
         let may_ask = self.is_voter(from) || last > self.log.last();
-        if lags || !may_ask || (self.is_changing_epoch() && !is_stuck) {
+        // A member that has stored its own retirement can't coordinate, so it must let the others.
+        if (lags && self.voters().has(self.me)) || !may_ask || (self.is_changing_epoch() && !is_stuck) {
             return Opinion::Disagree;
         }
         let agrees = match reason {
@@ -148,7 +155,7 @@ impl Member {
                 self.roster.iter().any(|entry| entry.member == member && entry.incarnation < incarnation)
             }
             Reason::DiskLost { member } => {
-                self.has_unlisted_disk(member) || self.is_silent_for(member, timing.silence / 2)
+                self.has_lost_its_vote(member) || self.is_silent_for(member, timing.silence / 2)
             }
             Reason::Silent { member } => self.is_silent_for(member, timing.silence / 2),
             Reason::Unhealthy { member } => self.should_leave_for_health(member),

@@ -35,7 +35,7 @@ impl Member {
     /// adopt and acknowledge them there.
     pub(crate) fn snapshot_installed(&mut self, from: MemberId, epoch: Epoch, base: Base) {
         let is_known = from.0 < self.config.members;
-        if !is_known || base.members.seats.len() != usize::from(self.config.members) {
+        if !is_known || !base.members.is_valid(self.config.members) {
             self.counters.malformed += 1;
             return;
         }
@@ -52,7 +52,7 @@ impl Member {
         } else if !self.is_changing_epoch() && is_part(self.accepted) && base.slot > self.log.last() {
             self.flush_entries();
             let slot = base.slot;
-            self.log = Log::new(self.config.members, self.config.rules(), base.clone());
+            self.log = Log::new(self.config.members, self.rules, base.clone());
             self.pending.skip_to(&self.log.tip().sequenced);
             self.acks.settled = slot;
             self.sequencing.enter_epoch(self.accepted, slot);

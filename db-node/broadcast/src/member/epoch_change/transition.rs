@@ -103,7 +103,7 @@ impl Member {
     ) {
         let is_sorted = roster.windows(2).all(|pair| pair[0].member < pair[1].member);
         let ids_are_valid = roster.last().is_some_and(|entry| entry.member.0 < self.config.members)
-            && first.seats.len() == usize::from(self.config.members);
+            && first.is_valid(self.config.members);
         // The coordinator must exist, because it receives the promise. The initial log can neither predate
         // the group nor contain slots of a later epoch.
         let is_possible = epoch.coordinator.0 < self.config.members
@@ -179,7 +179,7 @@ impl Member {
         }
         let own = PartialLog {
             tip: match &whole {
-                Some(base) => Some(Tip::new(self.config.members, self.config.rules(), base)),
+                Some(base) => Some(Tip::new(self.config.members, self.rules, base)),
                 None => from.map(|slot| self.log.tip_at(slot)),
             },
             from: match whole {
@@ -240,7 +240,7 @@ impl Member {
         if slot < end {
             part.fetched.retain(|entry| entry.sequence.slot <= slot);
             let mut tip = match &part.from {
-                Prefix::Snapshot(base) => Tip::new(self.config.members, self.config.rules(), base),
+                Prefix::Snapshot(base) => Tip::new(self.config.members, self.rules, base),
                 Prefix::Log(slot) => self.log.tip_at(*slot),
             };
             for entry in &part.fetched {
@@ -358,7 +358,7 @@ impl Member {
     /// Continues the transition from a snapshot, unless the donor's `epoch` is later than the one being
     /// accepted.
     pub(super) fn continue_from_snapshot(&mut self, epoch: Epoch, base: &Base) {
-        let (members, rules) = (self.config.members, self.config.rules());
+        let (members, rules) = (self.config.members, self.rules);
         let Some(transition) = &mut self.change.transition else { return };
         let is_ahead = transition.part.tip.as_ref().is_none_or(|tip| base.slot > tip.slot);
         let is_part = epoch <= transition.epoch() || !rules.enforces(Rule::SnapshotOfNoLaterEpoch);
@@ -416,7 +416,7 @@ impl Member {
             self.pending.requeue(&dropped, &self.log.tip().sequenced);
         }
         if let Prefix::Snapshot(base) = from {
-            self.log = Log::new(self.config.members, self.config.rules(), base.clone());
+            self.log = Log::new(self.config.members, self.rules, base.clone());
             self.pending.skip_to(&self.log.tip().sequenced);
             self.acks.settled = base.slot;
             writes.push(Write::Purge(base));
