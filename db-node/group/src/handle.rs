@@ -7,13 +7,15 @@ use std::time::Duration;
 
 use agora_machine::{Malformed, Summary};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tokio::sync::{Mutex, Semaphore, mpsc, oneshot, watch};
 
 use crate::diagnostics::Diagnostics;
 use crate::log_clock::LogClock;
 use crate::machine::FrozenState;
+use crate::raft::{Changed, SeatChange};
 use crate::runtime;
-use crate::status::GroupStatus;
+use crate::status::{GroupStatus, Members, Protocol};
 
 /// Pending checksum requests. They run one at a time, because each scans the whole state on a blocking thread
 /// that applying may need.
@@ -104,6 +106,12 @@ impl Future for Answer {
     }
 }
 
+/// A broadcast group's member list, and the way to change it. Raft has its status and its `Roster` instead.
+pub(crate) trait Resize: Send + Sync {
+    fn members(&self) -> Members;
+    fn submit(&self, change: SeatChange) -> BoxFuture<'_, Changed>;
+}
+
 type TakeSnapshot = Arc<dyn Fn() -> (u64, Arc<dyn FrozenState>) + Send + Sync>;
 
 /// A group, as its service sees it. Cheap to clone.
@@ -120,6 +128,7 @@ pub struct GroupHandle {
     diagnostics: watch::Receiver<Diagnostics>,
     clock: LogClock,
     snapshot: Option<TakeSnapshot>,
+    resize: Option<Arc<dyn Resize>>,
 }
 
 impl GroupHandle {
@@ -144,6 +153,7 @@ impl GroupHandle {
             diagnostics: watch::Sender::default().subscribe(),
             clock: LogClock::default(),
             snapshot: None,
+            resize: None,
         }
     }
 
@@ -153,6 +163,30 @@ impl GroupHandle {
 
     pub(crate) fn with_diagnostics(self, diagnostics: watch::Receiver<Diagnostics>) -> Self {
         GroupHandle { diagnostics, ..self }
+    }
+
+    pub(crate) fn with_resize(self, resize: Arc<dyn Resize>) -> Self {
+        GroupHandle { resize: Some(resize), ..self }
+    }
+
+    /// The latest member list that this node knows to be committed.
+    pub fn members(&self) -> Members {
+        match (&self.resize, &self.status.borrow().protocol) {
+            (Some(resize), _) => resize.members(),
+            (None, Some(Protocol::Raft { members, members_since, group, .. })) => {
+                Members { group: *group, since: *members_since, members: members.clone() }
+            }
+            (None, _) => Members::default(),
+        }
+    }
+
+    /// Adds or removes a member of a broadcast group, and retries transient failures for about ten seconds. Any
+    /// other group refuses: see [`Roster`](crate::raft::Roster).
+    pub async fn resize(&self, change: SeatChange) -> Changed {
+        match &self.resize {
+            Some(resize) => resize.submit(change).await,
+            None => Changed::Refused("the members of this group are fixed".into()),
+        }
     }
 
     /// The latest epochs or terms, and the links that are down.

@@ -38,4 +38,4 @@ pub use replica::history::{catch_history_failure, temporary_history};
 pub use replica::{Replica, ReplicaError};
 pub use reporter::Reporter;
 pub use runtime::wall_clock_ms;
-pub use status::{GroupStatus, MovedMember, Protocol, RaftMember};
+pub use status::{GroupStatus, Members, MovedMember, Protocol, RaftMember};

@@ -11,7 +11,6 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::handle::GroupHandle;
 use crate::log_clock::LogClock;
 use crate::runtime;
-use crate::status::{GroupStatus, Protocol};
 
 /// How often the recorded report is checked for staleness.
 const PERIOD: Duration = Duration::from_millis(500);
@@ -50,7 +49,7 @@ impl Reporter {
             let is_on_disk = system.cluster.has_history_store();
             let dedup_budget_bytes = if is_on_disk { *disk_budget.borrow() } else { self.dedup_budget_bytes };
             let Some(report) =
-                (Reporter { dedup_budget_bytes, ..self }).report(&group.status(), &system.cluster, &clock)
+                (Reporter { dedup_budget_bytes, ..self }).report(&group, &system.cluster, &clock)
             else {
                 sleep(POLL).await;
                 continue;
@@ -67,21 +66,16 @@ impl Reporter {
     }
 
     /// `None` while this node is not a ready member.
-    fn report(self, status: &GroupStatus, cluster: &ClusterState, clock: &LogClock) -> Option<Report> {
+    fn report(self, group: &GroupHandle, cluster: &ClusterState, clock: &LogClock) -> Option<Report> {
         let Reporter { member, max_version, dedup_budget_bytes } = self;
-        let (members, members_since): (Vec<u64>, _) = match status.protocol.as_ref()? {
-            Protocol::Broadcast { seats, .. } => ((0..seats.len() as u64).collect(), 0),
-            // The membership is not committed yet.
-            Protocol::Raft { members_since: 0, .. } => return None,
-            Protocol::Raft { members, members_since, .. } => {
-                (members.iter().map(|member| member.seat as u64).collect(), *members_since)
-            }
-        };
+        let list = Some(group.members()).filter(|list| list.since > 0)?;
+        let members: Vec<u64> = list.members.iter().map(|member| member.seat as u64).collect();
+        let members_since = list.since;
         let reported = cluster.report_of(member).map_or(cluster.clock_offset_ms, |own| own.clock_offset_ms);
         let wall_ms = runtime::wall_clock_ms();
         let measured = wall_ms.wrapping_sub(clock.time_base().log_time_ms(wall_ms)).cast_signed();
         let clock_offset_ms = if measured.abs_diff(reported) > OFFSET_STEP_MS { measured } else { reported };
-        (status.not_ready_because.is_none() && members.contains(&member)).then(|| Report {
+        (group.status().not_ready_because.is_none() && members.contains(&member)).then(|| Report {
             member,
             nonce: rand::random(),
             max_version,

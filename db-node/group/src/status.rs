@@ -44,7 +44,7 @@ pub enum Protocol {
         outside_because: Option<String>,
         /// This node's disk id.
         disk: String,
-        /// Each member's voting disk. `None` for a vacancy.
+        /// Each active member's voting disk, in id order. `None` for a vacancy.
         seats: Vec<Option<String>>,
         /// Members known to run on a disk that is not a voter.
         learners: Vec<usize>,
@@ -83,7 +83,7 @@ pub struct MovedMember {
     pub moves: u32,
 }
 
-/// A member of a Raft group.
+/// A member of a group, under either protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftMember {
     /// The member id.
@@ -94,6 +94,18 @@ pub struct RaftMember {
     pub address: String,
     /// Whether it is a voter rather than a learner.
     pub votes: bool,
+}
+
+/// A group's committed member list, under either protocol.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Members {
+    /// The group id, unique to each bootstrap. 0 if unknown.
+    pub group: u64,
+    /// The list's log position plus one, or 0 while this node knows none.
+    pub since: u64,
+    /// All voters and learners.
+    pub members: Vec<RaftMember>,
 }
 
 /// Whether a node lacks a quorum, and why.

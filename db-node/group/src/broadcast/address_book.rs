@@ -1,4 +1,4 @@
-//! The members' addresses: taken from the cluster file, and updated by gossip.
+//! The members' addresses: taken from the member view, and updated by gossip when a member moves.
 //!
 //! A move increments the member's move count in the cluster file that it starts with. The higher count wins,
 //! so neither a stale file nor an old instance can revert an address. A tie keeps the local address, so each
@@ -8,7 +8,7 @@
 //! file relearns it from the moved member or any other peer. Safety does not depend on it, because peers
 //! identify themselves and only the voter list decides which disks count.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use agora_broadcast::MemberId;
@@ -16,6 +16,7 @@ use agora_net::HostPort;
 use agora_proto::broadcast as pb;
 use tokio::sync::watch;
 
+use super::membership::{SharedView, View};
 use crate::peer::Links;
 
 const ADDRESS_BYTES: usize = HostPort::TEXT_BYTES_MAX;
@@ -30,13 +31,15 @@ pub(super) struct Location {
 /// Members with a nonzero move count.
 pub(super) type Moved = Vec<(MemberId, Location)>;
 
+pub(super) type Locations = BTreeMap<MemberId, Location>;
+
 /// Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) struct AddressBook {
-    me: usize,
+    me: MemberId,
     /// This member's move count in its own cluster file.
     own_moves: u32,
-    locations: Arc<watch::Sender<Vec<Location>>>,
+    locations: Arc<watch::Sender<Locations>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -58,9 +61,9 @@ pub(super) enum InvalidEntry {
 }
 
 impl AddressBook {
-    /// `None` if `me` is out of range.
-    pub(super) fn new(me: usize, locations: Vec<Location>) -> Option<Self> {
-        let own_moves = locations.get(me)?.moves;
+    /// `None` if `me` has no location.
+    pub(super) fn new(me: MemberId, locations: Locations) -> Option<Self> {
+        let own_moves = locations.get(&me)?.moves;
         Some(AddressBook { me, own_moves, locations: Arc::new(watch::Sender::new(locations)) })
     }
 
@@ -69,17 +72,17 @@ impl AddressBook {
     }
 
     pub(super) fn of(&self, member: MemberId) -> Option<Location> {
-        self.locations.borrow().get(usize::from(member.0)).cloned()
+        self.locations.borrow().get(&member).cloned()
     }
 
     /// This member's new location, if this process is its superseded instance.
     pub(super) fn moved_away(&self) -> Option<Location> {
-        self.locations.borrow().get(self.me).filter(|location| location.moves > self.own_moves).cloned()
+        self.locations.borrow().get(&self.me).filter(|location| location.moves > self.own_moves).cloned()
     }
 
     pub(super) fn moved(&self) -> Moved {
         let locations = self.locations.borrow();
-        let all = (0..).map(MemberId).zip(locations.iter().cloned());
+        let all = locations.iter().map(|(member, location)| (*member, location.clone()));
         all.filter(|(_, location)| location.moves > 0).collect()
     }
 
@@ -88,7 +91,7 @@ impl AddressBook {
         let mut updates = Vec::new();
         self.locations.send_if_modified(|locations| {
             for (member, location) in entries {
-                if let Some(known) = locations.get_mut(usize::from(member.0))
+                if let Some(known) = locations.get_mut(member)
                     && location.moves > known.moves
                 {
                     *known = location.clone();
@@ -100,18 +103,37 @@ impl AddressBook {
         updates
     }
 
-    pub(super) fn changes(&self) -> watch::Receiver<Vec<Location>> {
+    pub(super) fn changes(&self) -> watch::Receiver<Locations> {
         self.locations.subscribe()
     }
 
-    /// Keeps the links pointed at the current addresses.
-    pub(super) async fn update_links(self, links: Links) {
-        let mut changes = self.changes();
-        changes.mark_changed();
-        while changes.changed().await.is_ok() {
-            let addresses =
-                changes.borrow().iter().map(|location| location.address.clone()).enumerate().collect();
+    /// Lists exactly the view's members and this one. A member that has moved keeps its location.
+    pub(super) fn follow(&self, view: &View) {
+        self.locations.send_if_modified(|locations| {
+            let locate = |member| {
+                let kept = locations.get(&member).filter(|known| known.moves > 0 || member == self.me);
+                let routed = || Some(Location { address: view.route(member)?.clone(), moves: 0 });
+                Some((member, kept.cloned().or_else(routed)?))
+            };
+            let next = view.ids().into_iter().chain([self.me]).filter_map(locate).collect();
+            std::mem::replace(locations, next) != *locations
+        });
+    }
+
+    /// Keeps the links pointed at the current members and addresses.
+    pub(super) async fn update_links(self, view: SharedView, links: Links) {
+        let (mut moves, mut members) = (self.changes(), view.changes());
+        loop {
+            self.follow(&members.borrow_and_update());
+            let address =
+                |(member, location): (&MemberId, &Location)| (member.0.into(), location.address.clone());
+            let addresses = moves.borrow_and_update().iter().map(address).collect();
             links.keep(&addresses);
+            // Neither fails, because this task holds both senders.
+            tokio::select! {
+                _ = moves.changed() => {}
+                _ = members.changed() => {}
+            }
         }
     }
 }
@@ -162,7 +184,8 @@ mod tests {
     }
 
     fn address_book() -> AddressBook {
-        AddressBook::new(0, vec![at(1, 0), at(2, 0), at(3, 1)]).unwrap()
+        AddressBook::new(MemberId(0), (0..).map(MemberId).zip([at(1, 0), at(2, 0), at(3, 1)]).collect())
+            .unwrap()
     }
 
     const ONE: MemberId = MemberId(1);

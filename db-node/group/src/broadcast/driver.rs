@@ -20,12 +20,13 @@ use super::clock::Clock;
 use super::event::Event;
 use super::inline::{Inline, Poisoned};
 use super::intake::{Commands, Queries};
+use super::membership::Tracker;
 use super::outbox::Outbox;
 use super::pacer::Pacer;
 use super::pending::{Pending, fail_all};
 use super::persist::{Persist, Wal, WriteBuffer};
 use super::reader::ReadJob;
-use super::status_report::StatusReport;
+use super::status_report::{REMOVED, StatusReport};
 use crate::handle::{Failure, Query};
 use crate::peer::Pacing;
 
@@ -33,6 +34,9 @@ use crate::peer::Pacing;
 const EVENTS_PER_ITERATION: usize = 512;
 /// How often the timers are adjusted to the measured round-trip time.
 const RETIME_EVERY: Duration = Duration::from_millis(100);
+
+/// How long a handshake that reveals a group defers a bootstrap. Keepalives and redials renew it well before.
+const GROUP_EVIDENCE: Duration = Duration::from_secs(2);
 
 pub(super) struct Inputs {
     pub(super) events: mpsc::Receiver<Event>,
@@ -51,6 +55,7 @@ pub(super) struct Sinks {
     /// The donor from which to fetch a snapshot.
     pub(super) snapshots: mpsc::Sender<MemberId>,
     pub(super) status: StatusReport,
+    pub(super) tracker: Tracker,
 }
 
 pub(super) struct Driver {
@@ -70,6 +75,7 @@ pub(super) struct Driver {
     read_pacer: Pacer,
     last_proposal: u64,
     last_read: u64,
+    is_removed: bool,
     /// This iteration's outputs that have not been executed yet.
     outputs: Vec<Output>,
 }
@@ -103,6 +109,7 @@ impl Driver {
             write_buffer: WriteBuffer::default(),
             last_proposal: 0,
             last_read: 0,
+            is_removed: false,
             outputs,
         }
     }
@@ -112,12 +119,27 @@ impl Driver {
         while let Some(Ok(first)) = stop.run_until_cancelled(self.next()).await {
             self.retime();
             self.feed_inputs(first);
+            self.follow_members().await;
             if self.execute_outputs().await.is_err() {
                 break;
+            }
+            if self.is_removed {
+                // No further slot will arrive.
+                self.pending.abandon(REMOVED);
             }
             self.sinks.status.update(&self.member, self.applied.slot(), self.sinks.outbox.dropped());
         }
         self.abandon();
+    }
+
+    /// Runs before the outputs, so that a response never precedes the member list that its slot follows.
+    async fn follow_members(&mut self) {
+        let Some(update) = self.sinks.tracker.update(&self.member) else { return };
+        self.sinks.outbox.members = update.members;
+        self.is_removed = update.is_removed;
+        if let Some(view) = update.to_store {
+            self.sinks.log.store_view(view).await;
+        }
     }
 
     fn retime(&mut self) {
@@ -219,11 +241,23 @@ impl Driver {
                 // The donor may have given up.
                 let _ = answer.send(base);
             }
+            Event::Resize { request, answer } => {
+                // The caller may have given up.
+                let _ = answer.send(Tracker::request(&mut self.member, request));
+                self.step(Input::Tick);
+            }
+            Event::GroupExists { is_file_stale: true } => self.member.defer_bootstrap(Duration::MAX),
+            Event::GroupExists { is_file_stale: false } => {
+                self.member.defer_bootstrap(self.clock.now().monotonic + GROUP_EVIDENCE);
+            }
         }
     }
 
     /// Proposes the queued commands as one request, if the window allows.
     fn propose(&mut self) {
+        if self.is_removed {
+            return fail_all(self.inputs.commands.take().1, &Failure::Unavailable(REMOVED.into()));
+        }
         if !self.may_propose() {
             // Fail fast: the requests in flight may be stuck for as long as the network or disk is.
             if self.member.is_cut_off() {
@@ -254,6 +288,10 @@ impl Driver {
         if queries.is_empty() {
             return;
         }
+        if self.is_removed {
+            let responders = queries.into_iter().map(|query| query.answer).collect();
+            return fail_all(responders, &Failure::Unavailable(REMOVED.into()));
+        }
         self.read_pacer.started(self.pacing.gap);
         self.last_read += 1;
         let read = ReadId(self.last_read);
@@ -278,6 +316,7 @@ impl Driver {
                     self.write(true).await;
                 }
                 Output::Deliver(delivery) => {
+                    self.sinks.tracker.delivered(&delivery);
                     let responders = self.pending.delivered(&delivery);
                     let left = match &self.sinks.inline {
                         Some(inline) => {
@@ -350,7 +389,7 @@ impl Driver {
         for queries in self.reads.into_values() {
             fail_all(queries.into_iter().map(|query| query.answer).collect(), &stopping);
         }
-        self.pending.abandon();
+        self.pending.abandon("this node is stopping");
     }
 }
 

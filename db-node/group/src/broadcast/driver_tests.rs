@@ -12,6 +12,7 @@ use super::super::address_book::{AddressBook, Location};
 use super::super::fatal::Fatal;
 use super::super::faults::LinkFaults;
 use super::super::handshake::Members;
+use super::super::membership::{SharedView, View};
 use super::*;
 use crate::handle::Command;
 use crate::peer::{self, Handshake, Links, NodeId, Tcp};
@@ -34,10 +35,10 @@ impl Harness {
     fn start(first_contact: Duration) -> Harness {
         let nowhere = agora_net::HostPort::from(([127, 0, 0, 1], 9));
         let location = Location { address: nowhere, moves: 0 };
-        let address_book = AddressBook::new(ME.0.into(), vec![location; 3]).unwrap();
+        let address_book = AddressBook::new(ME, [(ME, location)].into()).unwrap();
+        let view = SharedView::new(View::new(ME, BTreeMap::new()));
         let hooks = Box::new(Members {
-            me: 1,
-            names: Vec::new(),
+            view: view.clone(),
             address_book: address_book.clone(),
             events: mpsc::channel(1).0,
         });
@@ -62,15 +63,16 @@ impl Harness {
         let (snapshots, wanted) = mpsc::channel(1);
         let (state_report, state_durable) = watch::channel(Slot(0));
         let (publisher, status_out) = Publisher::new(links.clone(), String::new(), Default::default());
-        let status = StatusReport::new(Vec::new(), address_book, publisher);
-        let outbox = Outbox::new(links, 1, 3, &LinkFaults::default());
+        let status = StatusReport::new(view.clone(), address_book, publisher);
+        let outbox = Outbox::new(links, 1, &LinkFaults::default());
         let clock = Clock::start();
         let durable = bootstrapped();
         let member = Member::new(Config::new(ME, 3), durable, clock.now());
         let (commands, queries) = (Commands::new(commands), Queries::new(queries));
         let inputs = Inputs { events, commands, queries, state_durable };
         let log = Wal::new(Arc::new(writer), Fatal::new().0);
-        let sinks = Sinks { log, applier, readers, inline: None, outbox, snapshots, status };
+        let tracker = Tracker::new(view, None, &member);
+        let sinks = Sinks { log, applier, readers, inline: None, outbox, snapshots, status, tracker };
         let pending = Pending::new(ME, INCARNATION);
         let driver = Driver::new(member, pending, clock, Applied::new(Slot(0)), inputs, sinks);
         tokio::spawn(driver.run(stop.clone()));

@@ -1,8 +1,9 @@
 //! Events that the network tasks send to the driver.
 
-use agora_broadcast::{Base, Epoch, MemberId, Message, Slot};
+use agora_broadcast::{Base, Epoch, MemberId, Message, ResizeRefused, Slot};
 use tokio::sync::oneshot;
 
+use super::membership::Request;
 use crate::peer::NodeId;
 
 pub(super) enum Event {
@@ -16,6 +17,10 @@ pub(super) enum Event {
     GivesSnapshot { to: MemberId, slot: Slot },
     /// A peer's snapshot is installed.
     SnapshotInstalled { from: MemberId, epoch: Epoch, base: Base },
+    /// An operator wants a member added or removed.
+    Resize { request: Request, answer: oneshot::Sender<Result<(), ResizeRefused>> },
+    /// A handshake has revealed a group, through a peer that the cluster file may or may not list.
+    GroupExists { is_file_stale: bool },
 }
 
 pub(super) fn member_id(node: NodeId) -> MemberId {

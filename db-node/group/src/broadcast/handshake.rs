@@ -1,6 +1,4 @@
 //! The broadcast's part of the handshake: member names, and gossip of the address book.
-//!
-//! The old instance of a member that was moved is refused, and learns where it went.
 
 use agora_broadcast::MemberId;
 use agora_proto::broadcast as pb;
@@ -10,47 +8,85 @@ use tokio::sync::mpsc;
 
 use super::address_book::{AddressBook, Location, from_pb, to_pb};
 use super::event::{Event, member_id};
+use super::membership::{SharedView, encoding};
 use crate::peer::{Hooks, NodeId};
 
 pub(super) struct Members {
-    pub(super) me: usize,
-    pub(super) names: Vec<String>,
+    pub(super) view: SharedView,
     pub(super) address_book: AddressBook,
     pub(super) events: mpsc::Sender<Event>,
 }
 
 impl Members {
-    fn name(&self, member: usize) -> &str {
-        self.names.get(member).map_or("", String::as_str)
+    fn name(&self, member: MemberId) -> String {
+        self.view.get().name(member).unwrap_or_default().into()
+    }
+
+    fn own_name(&self) -> String {
+        self.view.get().own_name().into()
+    }
+
+    /// Learns from the peer's view, and then checks that the peer is a member or is about to be added. Returns the
+    /// highest member id that either side knows.
+    fn admit_member(
+        &self,
+        peer: MemberId,
+        name: &str,
+        extension: pb::HandshakeExtension,
+    ) -> Result<MemberId, String> {
+        let theirs = extension.view.map(encoding::view).transpose().map_err(|error| error.to_string())?;
+        let is_foreign = theirs.as_ref().is_some_and(|(list, _)| self.view.get().is_foreign(list));
+        let highest = theirs.iter().flat_map(|(list, _)| list.ids()).fold(peer, MemberId::max);
+        if let Some((list, identities)) = theirs {
+            self.view.update(|view| view.merge(Some(peer), list, identities));
+            let view = self.view.get();
+            self.address_book.follow(&view);
+            if !view.has_joined() {
+                // If the queue is full, the next keepalive or dial repeats it.
+                let _ = self.events.try_send(Event::GroupExists { is_file_stale: !view.is_in_file(peer) });
+            }
+        }
+        let view = self.view.get();
+        let highest = view.ids().into_iter().fold(highest, MemberId::max);
+        let problem = match (view.is_candidate(peer, name), view.ids().contains(&peer)) {
+            (true, _) if !extension.resizable => "it runs an older release",
+            (true, _) if is_foreign => "its data belongs to another group",
+            (true, _) => return Ok(highest),
+            (false, true) if view.name(peer) == Some(name) => return Ok(highest),
+            (false, true) => "the cluster files differ",
+            (false, false) => "it was removed, or has to be added first",
+        };
+        Err(format!("{name:?} is not member {} of this group: {problem}", peer.0))
     }
 }
 
 impl Hooks for Members {
     fn extension(&self) -> Bytes {
-        let address_book = Some(to_pb(&self.address_book.moved()));
-        pb::Handshake { name: self.name(self.me).into(), moves: self.address_book.own_moves(), address_book }
-            .encode_to_vec()
-            .into()
+        // A stale file may have moves of removed members, which peers would reject.
+        let mut moved = self.address_book.moved();
+        moved.retain(|(member, _)| self.view.get().may_be_member(*member));
+        let address_book = Some(to_pb(&moved));
+        let handshake =
+            pb::Handshake { name: self.own_name(), moves: self.address_book.own_moves(), address_book };
+        let extension = pb::HandshakeExtension { resizable: true, view: encoding::view_to(&self.view.get()) };
+        [handshake.encode_to_vec(), extension.encode_to_vec()].concat().into()
     }
 
     fn admit(&self, peer: NodeId, extension: Bytes) -> Result<(), String> {
         let pb::Handshake { name, moves, address_book } =
-            pb::Handshake::decode(extension).map_err(|error| error.to_string())?;
-        if self.names.get(peer.member()) != Some(&name) {
-            return Err(format!(
-                "{name:?} is not member {} of this group: the cluster files differ",
-                peer.member()
-            ));
-        }
-        let gossip =
-            from_pb(address_book.unwrap_or_default(), self.names.len()).map_err(|error| error.to_string())?;
-        for (member, Location { address, moves }) in self.address_book.merge(&gossip) {
-            tracing::info!(member = self.name(member.0.into()), %address, moves, from = name, "a member has moved");
+            pb::Handshake::decode(extension.clone()).map_err(|error| error.to_string())?;
+        let extension = pb::HandshakeExtension::decode(extension).map_err(|error| error.to_string())?;
+        let highest = self.admit_member(member_id(peer), &name, extension)?;
+        let gossip = from_pb(address_book.unwrap_or_default(), usize::from(highest.0) + 1);
+        for (member, Location { address, moves }) in
+            self.address_book.merge(&gossip.map_err(|error| error.to_string())?)
+        {
+            tracing::info!(member = self.name(member), %address, moves, from = name, "a member has moved");
         }
         let peer_moved = self.address_book.of(member_id(peer)).filter(|location| location.moves > moves);
         let (name, location) = match (peer_moved, self.address_book.moved_away()) {
-            (Some(location), _) => (name.as_str(), location),
-            (None, Some(location)) => (self.name(self.me), location),
+            (Some(location), _) => (name, location),
+            (None, Some(location)) => (self.own_name(), location),
             (None, None) => return Ok(()),
         };
         Err(format!("{name} was moved to {}; its old instance is no longer a member", location.address))
@@ -66,20 +102,29 @@ impl Hooks for Members {
 
 #[cfg(test)]
 mod tests {
+    use agora_broadcast::Slot;
+
+    use super::super::membership::{Identity, View};
     use super::*;
 
     /// A member whose cluster file gives member 0 this move count.
-    fn member(me: usize, moves: u16) -> Members {
+    fn member(me: u16, moves: u16) -> Members {
         let location = |port, moves: u16| Location {
             address: ([127, 0, 0, 1], port + 10 * moves).into(),
             moves: moves.into(),
         };
-        let address_book = AddressBook::new(me, vec![location(1, moves), location(2, 0)]).unwrap();
-        Members { me, names: vec!["one".into(), "two".into()], address_book, events: mpsc::channel(1).0 }
+        let file = [(MemberId(0), "one", location(1, moves)), (MemberId(1), "two", location(2, 0))];
+        let identities = file.clone().map(|(id, name, Location { address, .. })| {
+            (id, Identity { name: name.into(), address, enrolled: Slot(0) })
+        });
+        let address_book = AddressBook::new(MemberId(me), file.map(|(id, _, at)| (id, at)).into()).unwrap();
+        let view = SharedView::new(View::new(MemberId(me), identities.into()));
+        Members { view, address_book, events: mpsc::channel(1).0 }
     }
 
     fn admit(host: &Members, guest: &Members) -> Result<(), String> {
-        host.admit(NodeId::new(guest.me, 7), guest.extension())
+        let id = guest.view.get().me;
+        host.admit(NodeId::new(id.0.into(), 7), guest.extension())
     }
 
     #[test]
@@ -102,5 +147,12 @@ mod tests {
                     .contains("is not member")
             );
         }
+    }
+
+    #[test]
+    fn a_release_without_the_extension_is_a_peer_in_both_directions() {
+        let old = pb::Handshake { name: "one".into(), moves: 0, address_book: Some(to_pb(&[])) };
+        assert_eq!(member(1, 0).admit(NodeId::new(0, 7), old.encode_to_vec().into()), Ok(()));
+        assert_eq!(pb::Handshake::decode(member(0, 0).extension()), Ok(old));
     }
 }

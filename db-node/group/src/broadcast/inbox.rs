@@ -1,4 +1,4 @@
-//! Decodes what peers send, and hands it to the driver or the snapshot donor.
+//! Decodes what peers send, and hands it to the driver, the snapshot donor or the resizer.
 
 use std::sync::Arc;
 
@@ -11,12 +11,14 @@ use tokio::sync::mpsc;
 
 use super::donor::Donor;
 use super::event::{Event, member_id};
+use super::membership::Resizer;
 use super::wire;
 use crate::peer::{Handler, NodeId};
 
 pub(super) struct Inbox {
     pub(super) events: mpsc::Sender<Event>,
     pub(super) donor: Arc<Donor>,
+    pub(super) resizer: Arc<Resizer>,
 }
 
 impl Handler for Inbox {
@@ -33,8 +35,15 @@ impl Handler for Inbox {
 
     fn request(&self, from: NodeId, payload: Bytes) -> BoxFuture<'_, Result<Bytes, String>> {
         Box::pin(async move {
-            let call = pb::Call::decode(payload).map_err(|error| error.to_string())?;
-            match call.body.ok_or("a request without a body")? {
+            let call = pb::Call::decode(payload.clone()).map_err(|error| error.to_string())?;
+            let Some(body) = call.body else {
+                let forwarded = pb::ForwardedChange::decode(payload).map_err(|error| error.to_string())?;
+                return self
+                    .resizer
+                    .handle_forwarded(forwarded.change.ok_or("a request without a body")?)
+                    .await;
+            };
+            match body {
                 Body::Retransmission(frame) => self.message(from, frame).await.map(|()| Bytes::new()),
                 Body::FetchChunk(fetch) => {
                     Ok(crate::snapshot::encode_reply(&self.donor.chunk(member_id(from), fetch).await?))

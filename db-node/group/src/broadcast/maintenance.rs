@@ -1,6 +1,6 @@
 //! Proposes the state machine's maintenance commands when they are due.
 //!
-//! Any member may propose them. To avoid duplicates, members wait in proportion to their id: the first acts
+//! Any member may propose them. To avoid duplicates, members wait in proportion to their rank: the first acts
 //! at once, and the others then find nothing to do.
 
 use std::time::Duration;
@@ -16,11 +16,10 @@ use crate::runtime::wall_clock_ms;
 const PERIOD: Duration = Duration::from_secs(1);
 /// The polling period while there is a backlog.
 const PERIOD_BUSY: Duration = Duration::from_millis(100);
-/// Additional delay per member id.
+/// Additional delay per member with a lower id.
 const STAGGER: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(replica: Replica, group: GroupHandle, me: usize, stop: CancellationToken) {
-    let delay = STAGGER * u32::try_from(me).unwrap_or(u32::MAX);
     let mut due_since: Option<Instant> = None;
     let mut period = PERIOD;
     while stop.run_until_cancelled(tokio::time::sleep(period)).await.is_some() {
@@ -32,6 +31,9 @@ pub(super) async fn run(replica: Replica, group: GroupHandle, me: usize, stop: C
             due_since = None;
             continue;
         };
+        // Ids have gaps after a removal.
+        let rank = group.members().members.iter().position(|member| member.seat == me).unwrap_or(me);
+        let delay = STAGGER * u32::try_from(rank).unwrap_or(u32::MAX);
         if due_since.get_or_insert_with(Instant::now).elapsed() < delay {
             continue;
         }

@@ -10,6 +10,7 @@
 //! | `state_sync`, `maintenance` | periodic fsync of the state; maintenance commands |
 //! | `inbox`, `outbox`, `wire`, `faults` | messages, their encoding, and fault injection |
 //! | `handshake`, `address_book` | peer admission; addresses of moved members |
+//! | `membership` | adding and removing members; their names and addresses |
 //! | `donor`, `fetcher` | snapshots for a member that is behind the log |
 //! | `recovery` | a new group from one surviving member |
 //!
@@ -34,6 +35,7 @@ mod inbox;
 mod inline;
 mod intake;
 mod maintenance;
+mod membership;
 mod outbox;
 mod pacer;
 mod pending;
@@ -51,8 +53,10 @@ mod wire;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
-use agora_broadcast::{Config, DiskId, Member, MemberId};
+use agora_broadcast::{Config, DiskId, Member, MemberId, Slot};
+use agora_net::HostPort;
 use agora_storage::{Directory, StorageError};
 use futures::FutureExt;
 use tokio::sync::mpsc;
@@ -62,7 +66,7 @@ pub use crate::peer::PeerService as BroadcastPeerService;
 pub use crate::restore_error::{BadRecord, RestoreError};
 pub use agora_broadcast::Bounds;
 pub use faults::LinkFaults;
-pub use recovery::{bootstrap, recover};
+pub use recovery::{bootstrap, bootstrap_with_ids, recover, recover_with_ids};
 pub use running::Running;
 
 use address_book::{AddressBook, Location};
@@ -77,6 +81,7 @@ use handshake::Members;
 use inbox::Inbox;
 use inline::Inline;
 use intake::{Commands, Queries};
+use membership::{Identity, Resizer, STORED_VIEW, SharedView, Tracker, View};
 use outbox::Outbox;
 use pending::Pending;
 use persist::Wal;
@@ -94,6 +99,12 @@ use crate::wal::Writer;
 
 /// Capacity of the driver's event queue. A full queue applies backpressure to peers.
 const EVENTS: usize = 1024;
+
+/// How long an empty node listens before it takes part in a bootstrap. The members of an existing group redial it
+/// at least every 300 ms, and reveal that its cluster file is stale.
+const LISTEN_ON_LOOPBACK: Duration = Duration::from_millis(400);
+/// Across machines, their attempt may be waiting for one that was down.
+const LISTEN: Duration = Duration::from_secs(3);
 
 /// Configuration of a broadcast member.
 #[derive(Clone, Debug)]
@@ -119,8 +130,8 @@ pub struct BroadcastOptions {
 /// Why a member can't start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The member list is empty, too long, or lacks this member.
-    #[error("a group must have 1 to {max} members, including this node", max = Config::MOST_MEMBERS)]
+    /// The member list is empty, lacks this member, or has an id out of range.
+    #[error("a group must have 1 to {max} members, including this node, with member ids below {max}", max = Config::MOST_MEMBERS)]
     Members,
     /// The log can't be restored.
     #[error("the log in {directory} can't be used: {why}{}", StorageError::ways_out(&why.to_string()))]
@@ -170,8 +181,24 @@ pub fn start_with(
     options: BroadcastOptions,
     peers: PeerOptions,
 ) -> Result<(GroupHandle, BroadcastPeerService, Running), StartError> {
-    let address_book = address_book(&options)?;
-    let (me, members) = (MemberId(number(options.me)?), number(options.members.len())?);
+    let ids = Vec::from_iter(0..options.members.len());
+    start_with_ids(kind, options, &ids, peers)
+}
+
+/// As [`start_with`], where `ids` are the ascending member ids of `options.members`, which may have gaps.
+///
+/// # Errors
+/// As [`start`].
+pub fn start_with_ids(
+    kind: MachineKind,
+    options: BroadcastOptions,
+    ids: &[usize],
+    peers: PeerOptions,
+) -> Result<(GroupHandle, BroadcastPeerService, Running), StartError> {
+    let ids = member_ids(ids, options.members.len()).ok_or(StartError::Members)?;
+    let me = *ids.get(options.me).ok_or(StartError::Members)?;
+    let (view, address_book) = read_file(me, &ids, &options)?;
+    let (own_id, members) = (usize::from(me.0), Config::MOST_MEMBERS);
     let path = options.directory.path().display().to_string();
     let log_failed = |why| StartError::Log { directory: path.clone(), why };
     let state_failed = |why| StartError::State { directory: path.clone(), why };
@@ -190,7 +217,8 @@ pub fn start_with(
         RestoreError::Unapplied => Unapplied { directory: path.clone() }.into(),
         why => log_failed(why),
     })?;
-    AnotherPlace::check(&path, restore::member_of_disk(&durable), options.me)?;
+    AnotherPlace::check(&path, restore::member_of_disk(&durable), own_id)?;
+    let stored_view = log.meta(STORED_VIEW);
     tracing::info!(
         incarnation = durable.incarnation.0,
         %disk,
@@ -216,30 +244,22 @@ pub fn start_with(
     let (events_in, events) = mpsc::channel(EVENTS);
     let (commands_in, commands) = mpsc::channel(options.calls_max.max(1));
     let (queries_in, queries) = mpsc::channel(options.calls_max.max(1));
-    let names: Vec<_> = options.members.iter().map(|(name, _)| name.clone()).collect();
-    let hooks = Members {
-        me: options.me,
-        names: names.clone(),
-        address_book: address_book.clone(),
-        events: events_in.clone(),
-    };
+    let hooks = Members { view: view.clone(), address_book: address_book.clone(), events: events_in.clone() };
     let handshake = Handshake {
         cluster: options.cluster,
         protocol: "broadcast",
         version: kind.version.own,
-        me: NodeId::new(options.me, disk.0),
+        me: NodeId::new(own_id, disk.0),
         hooks: Box::new(hooks),
     };
     let links = Links::new(handshake, Arc::new(Tcp(peers.dialer)), peers.timing, stop.clone());
-    let outbox = Outbox::new(links.clone(), options.me, members.into(), &options.faults);
+    let outbox = Outbox::new(links.clone(), own_id, &options.faults);
     let (publisher, status_out) = Publisher::new(links.clone(), path, sink.progress());
     let diagnostics = publisher.diagnostics();
-    let status = StatusReport::new(names, address_book.clone(), publisher);
+    let status = StatusReport::new(view.clone(), address_book.clone(), publisher);
     let (snapshots, wanted) = mpsc::channel(1);
     let fetcher = Fetcher { links: links.clone(), sink, applier: applier.clone(), events: events_in.clone() };
     let donor = Donor::new(replica.clone(), events_in.clone(), members.into());
-    let service =
-        BroadcastPeerService::new(links.clone(), Inbox { events: events_in, donor: Arc::clone(&donor) });
     let clock = Clock::start();
     let pending = Pending::new(me, durable.incarnation);
     // The driver paces the read rounds.
@@ -247,24 +267,32 @@ pub fn start_with(
     let config = Config { seed: rand::random(), bounds, ..Config::new(me, members) };
     #[cfg(feature = "breakable")]
     let config = Config { broken: broken_rule(), ..config };
-    let member = Member::new(config, durable, clock.now());
+    let mut member = Member::resizable(config, &ids, durable, clock.now());
+    let is_loopback = options.members.iter().all(|(_, address)| HostPort::from(*address).is_loopback());
+    member.defer_bootstrap(clock.now().monotonic + if is_loopback { LISTEN_ON_LOOPBACK } else { LISTEN });
+    let tracker = Tracker::new(view.clone(), stored_view, &member);
     let (queries, commands) = (Queries::new(queries), Commands::new(commands));
     let inputs = Inputs { events, commands, queries, state_durable: state_sync.durable.clone() };
     let inline =
         Inline { replica: replica.clone(), applied: applied.clone(), apply_lock, fatal: fatal.clone() };
-    let sinks = Sinks { log, applier, readers, inline: Some(inline), outbox, snapshots, status };
+    let sinks = Sinks { log, applier, readers, inline: Some(inline), outbox, snapshots, status, tracker };
     let driver = Driver::new(member, pending, clock, applied, inputs, sinks);
 
     let group = GroupHandle::new(kind.check, commands_in, queries_in, status_out, checksum(&replica));
     let group = replica.attach(group.with_diagnostics(diagnostics), |position| position::slot(position).0);
+    let resizer =
+        Resizer::new(group.clone(), view.clone(), address_book.clone(), links.clone(), events_in.clone());
+    let inbox = Inbox { events: events_in, donor: Arc::clone(&donor), resizer: Arc::new(resizer) };
+    let group = group.with_resize(Arc::<Resizer>::clone(&inbox.resizer));
+    let service = BroadcastPeerService::new(links.clone(), inbox);
     let (alarm, on_alarm) = (replica.alarm(), fatal.clone());
-    let maintenance = maintenance::run(replica, group.clone(), options.me, stop.clone());
+    let maintenance = maintenance::run(replica, group.clone(), own_id, stop.clone());
     let tasks = vec![
         alarm.raised().map(move |why| on_alarm.raise(why)).boxed(),
         maintenance.boxed(),
         fetcher.run(wanted).boxed(),
         donor.expire().boxed(),
-        address_book.update_links(links).boxed(),
+        address_book.update_links(view, links).boxed(),
     ];
     let running = Running::start(driver, tasks, writer, state_sync, threads, (fatal, errors), stop);
     Ok((group, service, running))
@@ -278,22 +306,28 @@ fn broken_rule() -> Option<agora_broadcast::Rule> {
     agora_sabotage::breaks(Promise::WholeEpochs).then_some(Rule::NeverClaimWithLess)
 }
 
-fn address_book(options: &BroadcastOptions) -> Result<AddressBook, StartError> {
-    let count = number(options.members.len())?;
-    if options.me >= options.members.len() || count > Config::MOST_MEMBERS {
-        return Err(StartError::Members);
-    }
-    let moves = |index: &usize| options.moves.get(index).copied().unwrap_or_default();
-    let location = |(index, (_, address)): (usize, &(String, SocketAddr))| Location {
-        address: (*address).into(),
-        moves: moves(&index),
-    };
-    let locations = options.members.iter().enumerate().map(location).collect();
-    AddressBook::new(options.me, locations).ok_or(StartError::Members)
+/// `None` unless there are `count` ids, ascending and in range.
+fn member_ids(ids: &[usize], count: usize) -> Option<Vec<MemberId>> {
+    let in_range = |id: &usize| u16::try_from(*id).ok().filter(|id| *id < Config::MOST_MEMBERS).map(MemberId);
+    let is_valid = ids.len() == count && ids.is_sorted_by(|one, next| one < next);
+    ids.iter().map(in_range).collect::<Option<_>>().filter(|_| is_valid)
 }
 
-fn number(index: usize) -> Result<u16, StartError> {
-    u16::try_from(index).map_err(|_| StartError::Members)
+/// The members as the cluster file has them.
+fn read_file(
+    me: MemberId,
+    ids: &[MemberId],
+    options: &BroadcastOptions,
+) -> Result<(SharedView, AddressBook), StartError> {
+    let (mut identities, mut locations) = (BTreeMap::new(), BTreeMap::new());
+    for (id, (name, address)) in ids.iter().zip(&options.members) {
+        let moves = options.moves.get(&id.0.into()).copied().unwrap_or_default();
+        identities
+            .insert(*id, Identity { name: name.clone(), address: (*address).into(), enrolled: Slot(0) });
+        locations.insert(*id, Location { address: (*address).into(), moves });
+    }
+    let address_book = AddressBook::new(me, locations).ok_or(StartError::Members)?;
+    Ok((SharedView::new(View::new(me, identities)), address_book))
 }
 
 fn checksum(replica: &Replica) -> Arc<dyn Fn(u64) -> (u64, u32) + Send + Sync> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use agora_broadcast::{Body, MemberId, Message};
+use agora_broadcast::{Body, Config, MemberId, Message};
 use agora_proto::broadcast as pb;
 use bytes::Bytes;
 use prost::Message as _;
@@ -28,7 +28,10 @@ enum Route {
 
 pub(super) struct Outbox {
     pub(super) links: Links,
+    /// By member id, for all ids.
     peers: Vec<(Arc<Peer>, Injector)>,
+    /// The recipients of a multicast, ascending.
+    pub(super) members: Vec<MemberId>,
     delayed: Arc<Semaphore>,
 }
 
@@ -40,14 +43,15 @@ struct Peer {
 }
 
 impl Outbox {
-    pub(super) fn new(links: Links, me: usize, members: usize, faults: &LinkFaults) -> Outbox {
+    pub(super) fn new(links: Links, me: usize, faults: &LinkFaults) -> Outbox {
         let peer = |member| {
             let window = Arc::new(Semaphore::new(RETRANSMIT_WINDOW_BYTES as usize));
             let peer = Peer { links: links.clone(), member, window, dropped: AtomicU64::new(0) };
             (Arc::new(peer), Injector::new(faults.clone(), me, member))
         };
         Outbox {
-            peers: (0..members).map(peer).collect(),
+            peers: (0..usize::from(Config::MOST_MEMBERS)).map(peer).collect(),
+            members: Vec::new(),
             links,
             delayed: Arc::new(Semaphore::new(DELAYED_MAX)),
         }
@@ -62,9 +66,9 @@ impl Outbox {
 
     /// Sends to all peers, starting with `first`.
     pub(super) fn send_all(&mut self, message: &Message, first: MemberId) {
-        let (frame, first) = (frame(message), usize::from(first.0));
-        for member in (first..self.peers.len()).chain(0..first) {
-            self.send_frame(member, Route::Once(lane(message)), &frame);
+        let (frame, first) = (frame(message), self.members.partition_point(|member| *member < first));
+        for index in (first..self.members.len()).chain(0..first) {
+            self.send_frame(self.members[index].0.into(), Route::Once(lane(message)), &frame);
         }
     }
 

@@ -104,9 +104,9 @@ impl Pending {
         responders
     }
 
-    /// Fails all requests at shutdown. They may still commit.
-    pub(super) fn abandon(&mut self) {
-        let unknown = Failure::OutcomeUnknown("this node is stopping".into());
+    /// Fails all requests. They may still commit.
+    pub(super) fn abandon(&mut self, why: &str) {
+        let unknown = Failure::OutcomeUnknown(why.into());
         let proposals = std::mem::take(&mut self.proposals).into_values();
         let requests = std::mem::take(&mut self.requests).into_values().map(|sent| sent.responders);
         proposals.chain(requests).for_each(|responders| fail_all(responders, &unknown));

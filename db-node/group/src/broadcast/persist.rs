@@ -8,6 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
 
 use super::fatal::Fatal;
+use super::membership::STORED_VIEW;
 use super::records;
 use crate::wal::{self, Batch, Outcome, Writer};
 
@@ -68,6 +69,11 @@ impl Wal {
         Wal { writer, in_flight: Arc::new(Semaphore::new(IN_FLIGHT)), fatal, report, persisted }
     }
 
+    pub(super) async fn store_view(&self, view: Vec<u8>) {
+        let _permit = Arc::clone(&self.in_flight).acquire_owned().await.ok();
+        self.writer.submit(ViewWrite { view, fatal: self.fatal.clone(), _permit });
+    }
+
     pub(super) async fn submit(&self, persist: Persist) {
         let _permit = Arc::clone(&self.in_flight).acquire_owned().await.ok();
         self.writer.submit(Submitted {
@@ -76,6 +82,25 @@ impl Wal {
             fatal: self.fatal.clone(),
             _permit,
         });
+    }
+}
+
+/// The member view. Nothing waits for it, because peers restore one that is lost.
+struct ViewWrite {
+    view: Vec<u8>,
+    fatal: Fatal,
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
+impl wal::Write for ViewWrite {
+    fn encode(&self, batch: &mut Batch) {
+        batch.set(STORED_VIEW, self.view.clone());
+    }
+
+    fn complete(self: Box<Self>, outcome: Outcome) {
+        if let Err(error) = outcome {
+            self.fatal.raise(format!("the log can't be written: {error}"));
+        }
     }
 }
 

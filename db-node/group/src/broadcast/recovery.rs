@@ -1,29 +1,42 @@
 //! Bootstraps a broadcast group from a surviving member or a backup. See [`crate::recovery`].
 
-use agora_broadcast::{Base, DiskId, Durable, Entry, Epoch, Incarnation, MemberId, Slot};
+use agora_broadcast::{Base, Config, DiskId, Durable, Entry, Epoch, Incarnation, MemberList, Slot};
 use agora_machine::Timestamp;
 use agora_storage::{Directory, LogBatch};
 
 use super::persist::{ACCEPTED, BASE, INCARNATION, PROMISED};
-use super::{position, records, restore};
+use super::{StartError, member_ids, position, records, restore};
 use crate::machine::MachineKind;
 use crate::machine_version::{self, Unapplied};
 use crate::recovery::{RecoveryError, Seed, open_copy};
 
-/// Bootstraps a group of the same size from a survivor's data, and returns its initial slot. `members` are
+/// Bootstraps a group from a survivor's data, and returns its initial slot. `members` are
 /// empty data directories, in member id order. Blocks.
 ///
 /// # Errors
 /// The survivor's data is unusable, or a disk fails. The new directories must then be discarded.
 pub fn recover(kind: MachineKind, survivor: &Directory, members: &[Directory]) -> Result<u64, RecoveryError> {
+    recover_with_ids(kind, survivor, &Vec::from_iter(0..members.len()), members)
+}
+
+/// As [`recover`], where `ids` are the ascending member ids of `members`.
+///
+/// # Errors
+/// As [`recover`], or the ids are invalid.
+pub fn recover_with_ids(
+    kind: MachineKind,
+    survivor: &Directory,
+    ids: &[usize],
+    members: &[Directory],
+) -> Result<u64, RecoveryError> {
     let nothing = || RecoveryError::Nothing(survivor.path().to_owned());
-    let (first, count) = (members.first().ok_or_else(nothing)?, u16::try_from(members.len()));
+    let first = members.first().ok_or_else(nothing)?;
     let (log, disk) = (survivor.log(), DiskId(survivor.disk().as_u128()));
     if log.meta(INCARNATION).is_none() {
         return Err(nothing());
     }
     let applied = survivor.state().position().as_deref().and_then(position::read);
-    let durable = restore::read_all(&log, disk, Incarnation(0), count.map_err(|_| nothing())?, applied)?;
+    let durable = restore::read_all(&log, disk, Incarnation(0), Config::MOST_MEMBERS, applied)?;
     // A learner that crashed right after installing a snapshot has a state, but no epoch yet.
     if durable.accepted.counter == 0 && durable.applied == Slot(0) {
         return Err(nothing());
@@ -48,7 +61,7 @@ pub fn recover(kind: MachineKind, survivor: &Directory, members: &[Directory]) -
         }
     }
     let seed = Seed::recovered(replica, slot.max(durable.applied).0, Timestamp(time_ms))?;
-    bootstrap(&seed, members)?;
+    bootstrap_with_ids(&seed, ids, members)?;
     Ok(seed.index)
 }
 
@@ -57,11 +70,23 @@ pub fn recover(kind: MachineKind, survivor: &Directory, members: &[Directory]) -
 /// # Errors
 /// A disk fails. The directories must then be discarded.
 pub fn bootstrap(seed: &Seed, members: &[Directory]) -> Result<(), RecoveryError> {
+    bootstrap_with_ids(seed, &Vec::from_iter(0..members.len()), members)
+}
+
+/// As [`bootstrap`], where `ids` are the ascending member ids of `members`.
+///
+/// # Errors
+/// As [`bootstrap`], or the ids are invalid.
+pub fn bootstrap_with_ids(seed: &Seed, ids: &[usize], members: &[Directory]) -> Result<(), RecoveryError> {
+    let ids =
+        member_ids(ids, members.len()).ok_or_else(|| RecoveryError::Log(StartError::Members.to_string()))?;
     let (slot, time_ms) = (Slot(seed.index), seed.time.0);
     let disks: Vec<DiskId> = members.iter().map(|member| DiskId(member.disk().as_u128())).collect();
-    for (me, member) in (0..).map(MemberId).zip(members) {
+    let group = disks.first().copied().unwrap_or_default();
+    let list = MemberList::of_voters(group, ids.into_iter().zip(disks.iter().copied()));
+    for (disk, member) in disks.into_iter().zip(members) {
         seed.install(member, &position::of(slot, Epoch::FOUNDING))?;
-        let initial = Durable::founded(me, &disks);
+        let initial = Durable::of_list(disk, list.clone());
         let base = Base { slot, time_ms, ..initial.base };
         let meta = vec![
             (INCARNATION, Some(records::incarnation(initial.incarnation))),

@@ -12,7 +12,7 @@ use crate::restore_error::{BadRecord, RestoreError};
 const READ_BYTES: usize = 8 << 20;
 
 /// Loads the durable state and persists a new incarnation. If the [`machine_version`] has changed, it also
-/// purges the applied entries. `applied` is the replica's position. Blocks.
+/// purges the applied entries. Member ids are below `members`, and `applied` is the replica's position. Blocks.
 pub(super) fn restore(
     log: &Log,
     version: MachineVersion,
@@ -89,7 +89,7 @@ pub(super) fn read_all(
         applied,
         applied_epoch,
     };
-    durable.check(members)?;
+    durable.check_resizable(members)?;
     Ok(durable)
 }
 
@@ -101,9 +101,9 @@ pub(super) fn member_of_disk(durable: &Durable) -> Option<usize> {
             ListChange::Remove { member, .. } => (member, None),
             ListChange::Add { member, disk } => (member, Some(disk)),
         };
-        if let Some(voter) = voters.get_mut(usize::from(member.0)) {
-            *voter = disk;
-        }
+        let index = usize::from(member.0);
+        voters.resize(voters.len().max(index + 1), None);
+        voters[index] = disk;
     }
     voters.iter().position(|disk| *disk == Some(durable.disk))
 }

@@ -7,20 +7,23 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agora_broadcast::{
-    CatchUp, Epoch, Health, LeftOut, Means, Member, MemberId, MemberList, Outside, Reason, Slot, Standing,
-    Status,
+    CatchUp, DiskId, Epoch, Health, LeftOut, Means, Member, MemberId, MemberList, MemberState, Outside,
+    Reason, Slot, Standing, Status,
 };
 
 use super::address_book::{AddressBook, Location};
+use super::membership::{self, SharedView};
 use crate::diagnostics::Era;
 use crate::status::{GroupStatus, MovedMember, Protocol, Publisher, Quorum};
 
 /// A status is at most this old while the group works.
 const PERIOD: Duration = Duration::from_millis(20);
 
+pub(super) const REMOVED: &str = "this node was removed from the group";
+const UNKNOWN: &str = "the group does not know this node: it was removed, or has to be added first";
+
 pub(super) struct StatusReport {
-    /// The members' names, by their ids.
-    names: Vec<String>,
+    view: SharedView,
     address_book: AddressBook,
     publisher: Publisher,
     published_at: Option<Instant>,
@@ -33,9 +36,9 @@ pub(super) struct StatusReport {
 }
 
 impl StatusReport {
-    pub(super) fn new(names: Vec<String>, address_book: AddressBook, publisher: Publisher) -> Self {
+    pub(super) fn new(view: SharedView, address_book: AddressBook, publisher: Publisher) -> Self {
         StatusReport {
-            names,
+            view,
             address_book,
             publisher,
             published_at: None,
@@ -64,7 +67,7 @@ impl StatusReport {
         self.log_epoch(&status);
         self.log_changes(&status, dropped);
         let quorum = match status.standing {
-            _ if self.address_book.moved_away().is_some() => Quorum::NotMissing,
+            _ if self.no_member_because().is_some() => Quorum::NotMissing,
             Standing::CutOff if member.has_lost_quorum() => Quorum::Lost,
             Standing::CutOff | Standing::Empty => Quorum::Unreachable,
             _ => Quorum::NotMissing,
@@ -74,7 +77,8 @@ impl StatusReport {
 
     fn era(&self, member: &Member, status: &Status) -> Era {
         let roster: Vec<usize> = status.roster.iter().map(|entry| entry.member.0.into()).collect();
-        let absent = (0..).take(self.names.len()).filter(|id: &u16| !roster.contains(&usize::from(*id)));
+        let active = status.members.ids_in(MemberState::Active).map(|member| member.0);
+        let absent = active.filter(|id| !roster.contains(&usize::from(*id)));
         let cause = |id| member.left_out(MemberId(id)).map_or("", |cause| left_out(cause, status.why));
         Era {
             number: status.epoch.counter,
@@ -101,7 +105,7 @@ impl StatusReport {
         if let Some((epoch, reason)) = member.prepared()
             && self.prepared.replace(epoch) != Some(epoch)
         {
-            tracing::info!(%epoch, reason = self.reason(&reason), "preparing an epoch");
+            tracing::info!(%epoch, reason = self.reason(&reason, &member.status()), "preparing an epoch");
         }
     }
 
@@ -126,12 +130,20 @@ impl StatusReport {
 
     fn log_changes(&mut self, status: &Status, dropped: u64) {
         if self.members.as_ref() != Some(&status.members) {
-            let seats: Vec<_> = status.members.seats.iter().map(|voter| voter.disk).collect();
-            tracing::info!(?seats, changed = status.members.changed.0, "current membership");
+            let list = |state| self.list(&status.members.ids_in(state).collect::<Vec<_>>());
+            let (members, joining) = (list(MemberState::Active), list(MemberState::Joining));
+            let seats: Vec<_> = voting_disks(&status.members).collect();
+            tracing::info!(
+                ?seats,
+                members,
+                joining,
+                changed = status.members.changed.0,
+                "current membership"
+            );
             self.members = Some(Arc::clone(&status.members));
         }
         if self.standing.replace(status.standing) != Some(status.standing) {
-            let wants = status.wants_change.map(|reason| self.reason(&reason));
+            let wants = status.wants_change.map(|reason| self.reason(&reason, status));
             let (standing, silent) = (status.standing, self.list(&status.silent));
             let outside = status.outside.map(describe_outside);
             tracing::info!(
@@ -149,8 +161,8 @@ impl StatusReport {
         }
     }
 
-    fn name(&self, member: MemberId) -> &str {
-        self.names.get(usize::from(member.0)).map_or("nobody", String::as_str)
+    fn name(&self, member: MemberId) -> String {
+        self.view.get().name(member).map_or_else(|| format!("member {}", member.0), str::to_owned)
     }
 
     fn list(&self, members: &[MemberId]) -> String {
@@ -158,13 +170,16 @@ impl StatusReport {
     }
 
     fn epoch_reason(&self, status: &Status) -> Option<String> {
-        status.why.map(|why| self.reason(&why))
+        status.why.map(|why| self.reason(&why, status))
     }
 
     /// Describes the reason for an epoch change to operators.
-    fn reason(&self, reason: &Reason) -> String {
+    fn reason(&self, reason: &Reason, status: &Status) -> String {
         match reason {
             Reason::IncarnationGone { member, .. } => format!("{} restarted", self.name(*member)),
+            Reason::DiskLost { member } if status.members.state(*member) == MemberState::Absent => {
+                format!("{} was removed", self.name(*member))
+            }
             Reason::DiskLost { member, .. } => {
                 format!("{} came back with a new disk", self.name(*member))
             }
@@ -185,13 +200,22 @@ impl StatusReport {
         self.address_book.moved().into_iter().filter_map(report).collect()
     }
 
+    fn no_member_because(&self) -> Option<String> {
+        match self.view.get().standing() {
+            membership::Standing::Removed => Some(REMOVED.into()),
+            membership::Standing::Unknown => Some(UNKNOWN.into()),
+            membership::Standing::Member => self.address_book.moved_away().map(|location| {
+                format!("it was moved to {}: this old instance is no longer a member", location.address)
+            }),
+        }
+    }
+
     fn group_status(&self, status: &Status, applied: Slot) -> GroupStatus {
         let outside_because = status.outside.map(describe_outside);
-        let moved_away = self.address_book.moved_away().map(|location| {
-            format!("it was moved to {}: this old instance is no longer a member", location.address)
-        });
+        let no_member_because = self.no_member_because();
+        let is_learner = |member: &&MemberId| status.members.state(**member) != MemberState::Absent;
         let not_ready_because = match (status.standing, &outside_because) {
-            _ if moved_away.is_some() => moved_away,
+            _ if no_member_because.is_some() => no_member_because,
             (Standing::Serving, _) => None,
             (_, Some(why)) => Some(why.clone()),
             (_, None) => Some("it is out of sync with its group".into()),
@@ -210,17 +234,17 @@ impl StatusReport {
                 epoch_reason: self.epoch_reason(status),
                 outside_because,
                 disk: status.disk.to_string(),
-                seats: status
-                    .members
-                    .seats
-                    .iter()
-                    .map(|voter| voter.disk.map(|disk| disk.to_string()))
-                    .collect(),
-                learners: status.learners.iter().map(|learner| learner.0.into()).collect(),
+                seats: voting_disks(&status.members).map(|disk| disk.map(|disk| disk.to_string())).collect(),
+                learners: status.learners.iter().filter(is_learner).map(|learner| learner.0.into()).collect(),
                 moved: self.moved(),
             }),
         }
     }
+}
+
+/// Of the active members, in id order.
+fn voting_disks(list: &MemberList) -> impl Iterator<Item = Option<DiskId>> {
+    list.ids_in(MemberState::Active).map(|member| list.seat(member).disk)
 }
 
 fn left_out(cause: LeftOut, epoch_reason: Option<Reason>) -> &'static str {

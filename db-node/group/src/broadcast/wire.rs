@@ -202,7 +202,7 @@ fn number(value: u64, what: &'static str) -> Result<u64> {
     if value < NUMBER_LIMIT { Ok(value) } else { Err(Malformed::OutOfRange(what)) }
 }
 
-fn slot(value: u64) -> Result<Slot> {
+pub(super) fn slot(value: u64) -> Result<Slot> {
     number(value, "a slot").map(Slot)
 }
 
@@ -233,12 +233,12 @@ fn whole(high: u64, low: u64) -> DiskId {
     DiskId(u128::from(high) << 64 | u128::from(low))
 }
 
-fn disk_to(disk: DiskId) -> pb::Disk {
+pub(super) fn disk_to(disk: DiskId) -> pb::Disk {
     let (high, low) = halves(disk);
     pb::Disk { high, low }
 }
 
-fn disk(disk: Option<pb::Disk>) -> Result<DiskId> {
+pub(super) fn disk(disk: Option<pb::Disk>) -> Result<DiskId> {
     let disk = disk.ok_or(Malformed::Missing("a disk"))?;
     Ok(whole(disk.high, disk.low))
 }

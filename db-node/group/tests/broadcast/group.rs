@@ -1,13 +1,13 @@
 //! A broadcast group within a test: real members with real disks and real connections, in one process.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use agora_broadcast::Bounds;
 use agora_group::broadcast::{self, BroadcastOptions, LinkFaults, Running};
-use agora_group::{Failure, GroupHandle, MachineKind};
+use agora_group::{Failure, GroupHandle, MachineKind, PeerOptions};
 use agora_process::FreePorts;
 use agora_storage::{Directory, Identity};
 use bytes::Bytes;
@@ -30,6 +30,8 @@ const PORTS: u16 = 20;
 pub struct Group {
     pub members: Vec<(String, SocketAddr)>,
     pub moves: BTreeMap<usize, u32>,
+    /// The ids that the cluster file of members started from now on leaves out.
+    pub unlisted: BTreeSet<usize>,
     pub faults: LinkFaults,
     pub bounds: Bounds,
     /// Members that start from now on connect through these relays.
@@ -118,6 +120,7 @@ impl Group {
         let mut group = Group {
             members: names,
             moves,
+            unlisted: BTreeSet::new(),
             faults,
             bounds,
             network: Network::default(),
@@ -153,25 +156,30 @@ impl Group {
         self.root.path().join(&self.members[me].0)
     }
 
+    fn identity(&self, me: usize) -> Identity {
+        Identity { cluster: "test".into(), node: self.members[me].0.clone(), database: "customer".into() }
+    }
+
     async fn node(&self, me: usize, listener: TcpListener, directory: PathBuf) -> Node {
-        let name = &self.members[me].0;
-        let identity = Identity { cluster: "test".into(), node: name.clone(), database: "customer".into() };
         let mut members = self.members.clone();
         for relay in self.network.relays.iter().filter(|relay| relay.from == me) {
             members[relay.to].1 = relay.address;
         }
+        let listed = members.into_iter().enumerate().filter(|(id, _)| !self.unlisted.contains(id));
+        let (ids, members): (Vec<_>, _) = listed.unzip();
         let options = BroadcastOptions {
             // A unique name, because another test's members may still be dialing these ports.
             cluster: self.root.path().display().to_string(),
-            me,
+            me: ids.binary_search(&me).unwrap(),
             members,
             moves: self.moves.clone(),
-            directory: open(directory, &identity).await,
+            directory: open(directory, &self.identity(me)).await,
             calls_max: 10_000,
             faults: self.faults.clone(),
             bounds: self.bounds.clone(),
         };
-        let (handle, service, running) = broadcast::start(self.kind, options).unwrap();
+        let (handle, service, running) =
+            broadcast::start_with_ids(self.kind, options, &ids, PeerOptions::default()).unwrap();
         let mut routes = Routes::builder();
         service.add_to(&mut routes);
         let close = CancellationToken::new();
@@ -179,6 +187,35 @@ impl Group {
             .add_routes(routes.routes())
             .serve_with_incoming_shutdown(TcpIncoming::from(listener), close.clone().cancelled_owned());
         Node { handle, running, server: tokio::spawn(server), close }
+    }
+
+    /// Starts an empty node with the next member id, and returns that.
+    pub async fn start_new(&mut self) -> usize {
+        let id = self.members.len();
+        self.members.push((format!("customer-{}", id + 1), self.ports.next().unwrap()));
+        self.nodes.push(None);
+        self.restart(id).await;
+        id
+    }
+
+    /// Replaces the data of these stopped members by a new group, recovered from `survivor`.
+    pub async fn recover(&self, survivor: usize, ids: &[usize]) {
+        let aside = self.root.path().join("survivor");
+        std::fs::rename(self.directory(survivor), &aside).unwrap();
+        let source = open(aside, &self.identity(survivor)).await;
+        let mut directories = Vec::new();
+        for id in ids {
+            if *id != survivor {
+                self.delete(*id);
+            }
+            directories.push(open(self.directory(*id), &self.identity(*id)).await);
+        }
+        broadcast::recover_with_ids(self.kind, &source, ids, &directories).unwrap();
+    }
+
+    /// Whether the WAL of a stopped member has a value under this key.
+    pub async fn has_stored(&self, index: usize, key: &str) -> bool {
+        open(self.directory(index), &self.identity(index)).await.log().meta(key).is_some()
     }
 
     /// Shuts a member down gracefully.

@@ -3,6 +3,7 @@
 mod group;
 mod guarantees;
 mod lost_disk;
+mod membership;
 mod moved;
 mod slow_link;
 mod versions;
