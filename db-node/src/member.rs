@@ -10,7 +10,7 @@ use agora_group::{GroupHandle, MachineKind, PeerOptions, Reporter, Timing};
 use agora_ledger::Ledger;
 use agora_machine::CLUSTER_VERSION;
 use agora_net::Dialer;
-use agora_process::{ClusterFile, Endpoint};
+use agora_process::ClusterFile;
 use agora_product::ProductDb;
 use agora_storage::Directory;
 use anyhow::Context;
@@ -45,11 +45,12 @@ pub(crate) async fn start(
     let peers = PeerOptions { timing: timing(file), dialer };
     let (group, running) = match kind {
         Kind::Customer => {
-            let (faults, bounds, members) = (faults(file), bounds(file), members.into_values().collect());
-            let moves = moves(file);
+            let (faults, bounds, moves) = (faults(file), bounds(file), moves(file));
+            let (ids, members): (Vec<usize>, _) = members.into_iter().unzip();
+            let me = ids.partition_point(|id| *id < me);
             let options =
                 BroadcastOptions { cluster, me, members, moves, directory, calls_max, faults, bounds };
-            let start = move || broadcast::start_with(machine(kind), options, peers);
+            let start = move || broadcast::start_with_ids(machine(kind), options, &ids, peers);
             let (group, service, running) = tokio::task::spawn_blocking(start).await??;
             service.add_to(routes);
             (group, Running::Broadcast(running))
@@ -96,8 +97,8 @@ pub(crate) fn id_of(kind: Kind, file: &ClusterFile, name: &str) -> anyhow::Resul
 
 /// The number of address changes of each customer node, by member id.
 fn moves(file: &ClusterFile) -> BTreeMap<usize, u32> {
-    let moves = |(index, node): (usize, &Endpoint)| Some((index, *file.moves.get(&node.name)?));
-    file.customer.iter().enumerate().filter_map(moves).collect()
+    let members = members(Kind::Customer, file).into_iter();
+    members.filter_map(|(id, (name, _))| Some((id, *file.moves.get(&name)?))).collect()
 }
 
 fn timing(file: &ClusterFile) -> Timing {
@@ -135,7 +136,7 @@ impl Running {
         }
     }
 
-    /// The handle for membership changes, if the protocol has them.
+    /// The handle for membership changes of a Raft group. A broadcast group takes them through its `GroupHandle`.
     pub(crate) fn roster(&self) -> Option<Roster> {
         match self {
             Running::Broadcast(_) => None,

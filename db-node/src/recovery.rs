@@ -97,7 +97,10 @@ async fn replay(kind: Kind, file: &ClusterFile, name: &str, staging: &ClusterFil
     let (members, directories) = (member::members(kind, file), create_all(kind, staging).await?);
     let (machine, runtime) = (member::machine(kind), tokio::runtime::Handle::current());
     let filled = tokio::task::spawn_blocking(move || match kind {
-        Kind::Customer => broadcast::recover(machine, &survivor, &directories),
+        Kind::Customer => {
+            let ids: Vec<usize> = members.into_keys().collect();
+            broadcast::recover_with_ids(machine, &survivor, &ids, &directories)
+        }
         Kind::Product | Kind::Financial => {
             runtime.block_on(raft::recover(machine, &survivor, &members, &directories))
         }

@@ -16,7 +16,9 @@ use crate::recovery::create_all;
 /// A directory exists, or a disk fails. The caller removes what was created.
 pub async fn restore_customer(file: &ClusterFile, state: CustomerDb) -> anyhow::Result<()> {
     let directories = create_all(Kind::Customer, file).await?;
-    broadcast::bootstrap(&Seed::new(state), &directories).context("can't restore the customer database")
+    let ids: Vec<usize> = member::members(Kind::Customer, file).into_keys().collect();
+    broadcast::bootstrap_with_ids(&Seed::new(state), &ids, &directories)
+        .context("can't restore the customer database")
 }
 
 /// The same for the product nodes.

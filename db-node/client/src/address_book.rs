@@ -1,42 +1,57 @@
-//! Follows the address changes of customer nodes by polling the group's address book.
+//! Follows the customer group's members and their addresses, by polling its nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_proto::admin::diagnostics_client::DiagnosticsClient;
+use agora_proto::admin::{InspectRequest, Inspection};
 use agora_proto::database::status_reply::Group;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use tonic::transport::Channel;
 
 use crate::connector::Connector;
-use crate::leader::group_status;
+use crate::followed::FollowedGroup;
+use crate::leader::{POLL_TIMEOUT, group_status};
 use crate::node::{Health, Node};
 use crate::nodes::Nodes;
 
-/// Poll intervals while all nodes are healthy, and otherwise.
-const SLOW_POLL: Duration = Duration::from_secs(10);
+/// Poll intervals while all nodes are healthy: for the members, and for the costlier status with the moves.
+const MEMBERS_POLL: Duration = Duration::from_secs(1);
+const MOVES_POLL: Duration = Duration::from_secs(10);
+/// The poll interval otherwise.
 const FAST_POLL: Duration = Duration::from_millis(500);
 
-/// Polls the nodes round-robin. Calls `on_moved` for each node at a new address.
+/// Polls the nodes round-robin. Calls `connect` for each new member, and each node at a new address.
 pub(crate) async fn watch(
     nodes: Arc<Nodes>,
     connector: Connector,
-    on_moved: impl Fn(Arc<Node>),
+    connect: impl Fn(Arc<Node>),
     stop: CancellationToken,
 ) {
     let watched = async {
-        let mut polled = Instant::now();
+        let (mut followed, mut moves_polled) = (FollowedGroup::default(), Instant::now());
+        let mut members_polled = moves_polled;
         for turn in 0_usize.. {
-            sleep(FAST_POLL).await;
-            let (all, now) = (nodes.all(), Instant::now());
-            let all_healthy = all.iter().all(|node| node.health(now) == Health::Good);
-            if all_healthy && polled.elapsed() < SLOW_POLL {
-                continue;
+            let is_healthy = loop {
+                sleep(FAST_POLL).await;
+                let is_healthy = all_healthy(&nodes);
+                if !is_healthy || members_polled.elapsed() >= MEMBERS_POLL {
+                    break is_healthy;
+                }
+            };
+            members_polled = Instant::now();
+            let Some((polled, channel)) = next_node(&nodes, turn, &connector) else { continue };
+            if let Some(found) = inspect(channel.clone()).await
+                && followed.accept(found.group, polled, &nodes)
+            {
+                nodes.learn(found.members_since, &found.members).into_iter().for_each(&connect);
             }
-            polled = now;
-            let channel = all.get(turn % all.len().max(1)).map(|node| node.channel(&connector));
-            let Some(Ok(channel)) = channel else { continue };
-            if let Some(Group::Broadcast(group)) = group_status(channel).await {
-                nodes.follow(&group.moved).into_iter().for_each(&on_moved);
+            if !is_healthy || moves_polled.elapsed() >= MOVES_POLL {
+                moves_polled = Instant::now();
+                if let Some(Group::Broadcast(group)) = group_status(channel).await {
+                    nodes.follow(&group.moved).into_iter().for_each(&connect);
+                }
             }
         }
     };
@@ -44,4 +59,22 @@ pub(crate) async fn watch(
         () = watched => {}
         () = stop.cancelled() => {}
     }
+}
+
+fn all_healthy(nodes: &Nodes) -> bool {
+    let now = Instant::now();
+    nodes.all().iter().all(|node| node.is_removed() || node.health(now) == Health::Good)
+}
+
+fn next_node(nodes: &Nodes, turn: usize, connector: &Connector) -> Option<(usize, Channel)> {
+    let all = nodes.all();
+    let present: Vec<_> = all.iter().enumerate().filter(|(_, node)| !node.is_removed()).collect();
+    let (index, node) = present.get(turn.checked_rem(present.len())?)?;
+    Some((*index, node.channel(connector).ok()?))
+}
+
+/// `None` also for an older release, whose group can't have been resized.
+async fn inspect(channel: Channel) -> Option<Inspection> {
+    let mut client = DiagnosticsClient::new(channel);
+    Some(timeout(POLL_TIMEOUT, client.inspect(InspectRequest {})).await.ok()?.ok()?.into_inner())
 }

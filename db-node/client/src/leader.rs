@@ -1,6 +1,5 @@
 //! Discovers a Raft group's leader and members by polling node status, periodically and after a failed call.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -14,13 +13,14 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
 use crate::connector::Connector;
+use crate::followed::FollowedGroup;
 use crate::node::{Health, Node};
 use crate::nodes::Nodes;
 
 /// Poll intervals with and without a responsive leader.
 const SLOW_POLL: Duration = Duration::from_secs(1);
 const FAST_POLL: Duration = Duration::from_millis(50);
-const POLL_TIMEOUT: Duration = Duration::from_millis(500);
+pub(crate) const POLL_TIMEOUT: Duration = Duration::from_millis(500);
 const UNKNOWN: usize = usize::MAX;
 
 /// The leader hint. A wrong one costs a hop, not correctness.
@@ -51,15 +51,11 @@ impl Leader {
     }
 }
 
-/// The group that this client follows. Each bootstrap creates a new group id.
 #[derive(Default)]
 struct GroupView {
-    /// 0 until a node reports one.
-    id: u64,
+    group: FollowedGroup,
     /// The latest term with a known leader. A partitioned node keeps reporting the leader of an earlier one.
     term: u64,
-    /// Nodes whose last status had another group id.
-    foreign: BTreeSet<usize>,
 }
 
 impl GroupView {
@@ -90,21 +86,14 @@ impl GroupView {
         false
     }
 
-    /// Whether a status with this group id counts. Switches to a newly bootstrapped group once a majority has
-    /// left the old one.
+    /// Whether a status with this group id counts. Terms start again in a new group.
     fn accept_group(&mut self, id: u64, polled: usize, nodes: &Nodes) -> bool {
-        if [0, self.id].contains(&id) {
-            self.foreign.remove(&polled);
-            return true;
+        let before = self.group.id();
+        let counts = self.group.accept(id, polled, nodes);
+        if self.group.id() != before {
+            self.term = 0;
         }
-        self.foreign.insert(polled);
-        let present = nodes.all().iter().filter(|node| !node.is_removed()).count();
-        let should_switch = self.id == 0 || 2 * self.foreign.len() > present;
-        if should_switch {
-            *self = GroupView { id, ..GroupView::default() };
-            nodes.reset_version();
-        }
-        should_switch
+        counts
     }
 }
 

@@ -13,7 +13,8 @@
 //! - `pipeline`: calls in flight on one stream, matched by id.
 //! - `detector`, `liveness`: probes that tell a silent node from a slow one, and their verdict.
 //! - `leader`: leader and member discovery in the product group.
-//! - `address_book`: address discovery in the customer group.
+//! - `address_book`: member and address discovery in the customer group.
+//! - `followed`: which group's reports count, after a recovery.
 
 mod accounts;
 mod address_book;
@@ -24,6 +25,7 @@ mod database;
 mod detector;
 mod error;
 mod extension;
+mod followed;
 mod leader;
 mod liveness;
 mod node;

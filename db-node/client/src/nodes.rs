@@ -1,9 +1,9 @@
 //! The client's member list: seeded from the cluster file, then updated from node status.
 //!
-//! Product nodes report a versioned voter list, and the highest version wins. A known node keeps its address
+//! Nodes report a versioned voter list, and the highest version wins. A known node keeps its address
 //! and index. A removed node's index is reused.
 //!
-//! Customer nodes report addresses with a move count, and the highest count wins. A moved node gets a new
+//! Customer nodes also report addresses with a move count, and the highest count wins. A moved node gets a new
 //! [`Node`] at the same index.
 
 use std::collections::BTreeMap;

@@ -11,7 +11,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Request, Response, Status};
 
-use super::status::known_names;
+use super::status::{describe_members, known_names};
 use super::{Service, Shared};
 use crate::disk_space;
 
@@ -42,8 +42,8 @@ impl Service {
 impl Diagnostics for DiagnosticsService {
     async fn inspect(&self, _: Request<InspectRequest>) -> Result<Response<Inspection>, Status> {
         let group = &self.shared.group;
-        let (found, names) =
-            (group.diagnostics(), known_names(&group.status(), &self.shared.options.members));
+        let (found, list) = (group.diagnostics(), group.members());
+        let names = known_names(&list, &self.shared.options.members);
         let name = |id: usize| names.get(&id).cloned().unwrap_or_else(|| format!("member {id}"));
         let absence = |(id, reason)| Absence { member: name(id), reason };
         let eras = found.eras.into_iter().map(|era| Era {
@@ -59,7 +59,15 @@ impl Diagnostics for DiagnosticsService {
         let disk_warning = tokio::task::spawn_blocking(move || disk_space::warning(&directory)).await;
         let disk_warning = disk_warning.ok().flatten().unwrap_or_default();
         let refuses_new_work = group.system().is_some_and(|system| system.cluster.is_disk_full());
-        Ok(Response::new(Inspection { eras, unreachable, disk_warning, refuses_new_work }))
+        Ok(Response::new(Inspection {
+            eras,
+            unreachable,
+            disk_warning,
+            refuses_new_work,
+            members: describe_members(&list.members, &names),
+            members_since: list.since,
+            group: list.group,
+        }))
     }
 
     async fn probe_write(&self, _: Request<ProbeWriteRequest>) -> Result<Response<ProbeWriteReply>, Status> {

@@ -46,7 +46,7 @@ pub struct ServiceOptions {
     pub database: &'static str,
     /// The members' names in the cluster file, by member id.
     pub members: BTreeMap<usize, String>,
-    /// The handle for membership changes, if the group supports them.
+    /// The handle for membership changes of a Raft group.
     pub roster: Option<Roster>,
     /// The limit on calls in flight, over all streams.
     pub calls_max: usize,
@@ -133,7 +133,8 @@ impl Database for Service {
         &self,
         request: Request<ChangeSeatRequest>,
     ) -> Result<Response<ChangeSeatReply>, Status> {
-        let changed = membership::change(self.shared.options.roster.as_ref(), request.into_inner()).await?;
+        let Shared { group, options, .. } = &*self.shared;
+        let changed = membership::change(group, options.roster.as_ref(), request.into_inner()).await?;
         Ok(Response::new(changed))
     }
 }

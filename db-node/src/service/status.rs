@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use agora_group::{Failure, GroupStatus, Protocol};
+use agora_group::{Failure, GroupStatus, Members, Protocol};
 use agora_machine::{CLUSTER_VERSION, Summary};
 use agora_proto::database::{
     BroadcastStatus, MovedMember, RaftMember, RaftStatus, StatusReply, StatusRequest, SystemStatus,
@@ -17,8 +17,9 @@ pub(super) async fn status(shared: &Shared, request: StatusRequest) -> Result<St
     let disk = Arc::clone(&shared.options.disk);
     let disk = tokio::task::spawn_blocking(move || disk());
     let disk = disk.await.map_err(|_| Status::unavailable("this node is stopping"))?;
-    let (status, file) = (shared.group.status(), &shared.options.members);
-    let mut reply = describe(&status, file);
+    let status = shared.group.status();
+    let names = known_names(&shared.group.members(), &shared.options.members);
+    let mut reply = describe(&status, &names);
     reply.node.clone_from(&shared.options.node);
     reply.database = shared.options.database.into();
     (reply.disk_bytes, reply.syncs) = (disk.bytes, disk.syncs);
@@ -32,7 +33,7 @@ pub(super) async fn status(shared: &Shared, request: StatusRequest) -> Result<St
         reply.applied = applied;
         reply.checksum = format!("{checksum:08x}");
     }
-    reply.system = shared.group.system().map(|system| describe_system(&system, &known_names(&status, file)));
+    reply.system = shared.group.system().map(|system| describe_system(&system, &names));
     Ok(reply)
 }
 
@@ -52,18 +53,28 @@ fn describe_system(system: &Summary, names: &BTreeMap<usize, String>) -> SystemS
 }
 
 /// The names in the cluster file, plus the group's names for members added since it was read.
-pub(super) fn known_names(status: &GroupStatus, file: &BTreeMap<usize, String>) -> BTreeMap<usize, String> {
+pub(super) fn known_names(group: &Members, file: &BTreeMap<usize, String>) -> BTreeMap<usize, String> {
     let mut names = file.clone();
-    if let Some(Protocol::Raft { members, .. }) = &status.protocol {
-        let named = members.iter().filter(|member| !member.name.is_empty());
-        names.extend(named.map(|member| (member.seat, member.name.clone())));
-    }
+    let named = group.members.iter().filter(|member| !member.name.is_empty());
+    names.extend(named.map(|member| (member.seat, member.name.clone())));
     names
 }
 
-fn describe(status: &GroupStatus, file: &BTreeMap<usize, String>) -> StatusReply {
-    let names = known_names(status, file);
-    let name = |index: usize| names.get(&index).cloned().unwrap_or_default();
+pub(super) fn describe_members(
+    members: &[agora_group::RaftMember],
+    names: &BTreeMap<usize, String>,
+) -> Vec<RaftMember> {
+    let describe = |member: &agora_group::RaftMember| RaftMember {
+        seat: member.seat as u64,
+        name: names.get(&member.seat).cloned().unwrap_or_default(),
+        address: member.address.clone(),
+        votes: member.votes,
+    };
+    members.iter().map(describe).collect()
+}
+
+fn describe(status: &GroupStatus, known: &BTreeMap<usize, String>) -> StatusReply {
+    let name = |index: usize| known.get(&index).cloned().unwrap_or_default();
     let names = |indexes: &[usize]| indexes.iter().copied().map(name).collect::<Vec<_>>();
     let group = status.protocol.as_ref().map(|protocol| match protocol {
         Protocol::Broadcast {
@@ -102,15 +113,7 @@ fn describe(status: &GroupStatus, file: &BTreeMap<usize, String>) -> StatusReply
             status_reply::Group::Raft(RaftStatus {
                 group: *group,
                 members_since: *members_since,
-                members: members
-                    .iter()
-                    .map(|member| RaftMember {
-                        seat: member.seat as u64,
-                        name: name(member.seat),
-                        address: member.address.clone(),
-                        votes: member.votes,
-                    })
-                    .collect(),
+                members: describe_members(members, known),
                 term: *term,
                 leader: leader.map(name).unwrap_or_default(),
                 role: (*role).into(),
