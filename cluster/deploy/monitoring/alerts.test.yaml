@@ -124,17 +124,6 @@ tests:
             exp_annotations: {summary: "Free disk space, or raise `admission.dedup_mebibytes`, before callers get 429."}
   - interval: 1m
     input_series:
-      - {series: 'agora_financial_transactions', values: '1x30 9x30'}
-      - {series: 'agora_financial_transactions_limit', values: '10x61'}
-    alert_rule_test:
-      - {alertname: AgoraLedgerFilling, eval_time: 30m}
-      - alertname: AgoraLedgerFilling
-        eval_time: 60m
-        exp_alerts:
-          - exp_labels: {severity: warning}
-            exp_annotations: {summary: "Payments stop when the ledger is full."}
-  - interval: 1m
-    input_series:
       - {series: 'agora_purchases_unfinished', values: '9x30 900x30'}
     alert_rule_test:
       - {alertname: AgoraPurchasesStuck, eval_time: 30m}

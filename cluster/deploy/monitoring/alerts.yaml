@@ -60,11 +60,6 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Free disk space, or raise `admission.dedup_mebibytes`, before callers get 429."}
-      - alert: AgoraLedgerFilling
-        expr: agora_financial_transactions / agora_financial_transactions_limit > 0.8
-        for: 5m
-        labels: {severity: warning}
-        annotations: {summary: "Payments stop when the ledger is full."}
       - alert: AgoraPurchasesStuck
         expr: min by (job) (agora_purchases_unfinished) > 500
         for: 10m
