@@ -36,7 +36,7 @@ done
 kube create namespace shop
 kube label namespace shop pod-security.kubernetes.io/warn=restricted
 dry_run() { kube apply --namespace shop --dry-run=server --validate=strict --warnings-as-errors -f -; }
-helm/secrets.sh agora shop "$work/tls" | dry_run
+helm/secrets.sh --new-ca agora shop "$work/tls" | dry_run
 helm template agora helm --namespace shop | dry_run
 helm template agora helm --namespace shop --set antiAffinity.required=false,publicTlsSecret=public \
     --set components.buyer.serviceType=LoadBalancer,env.AGORA_LOG=debug,storageClassName=fast | dry_run
