@@ -5,6 +5,8 @@ COPY . .
 RUN cargo build --locked --profile dist -p agora
 
 FROM debian:bookworm-slim
+# For Compose's health checks and the chart's rollouts.
+RUN apt-get update && apt-get install -y --no-install-recommends curl jq && rm -rf /var/lib/apt/lists/*
 # A new volume inherits the owner of its mount point.
 RUN install -d -o 10001 -g 10001 /var/lib/agora /etc/agora/tls
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/

@@ -32,6 +32,10 @@ components:
     serviceType: ClusterIP
     resources: {requests: {cpu: 250m, memory: 256Mi}}
 
+# A rollout replaces a group's next pod once all the others have been ready for this long. It must exceed the time
+# for which peers may have a replaced pod's old address in their DNS cache.
+minReadySeconds: 30
+
 antiAffinity:
   # False lets a database's replicas share a machine, as in a test cluster.
   required: true

@@ -6,11 +6,20 @@ app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
 app.kubernetes.io/component: {{ last . }}
 {{- end }}
 
-{{- define "agora.pod" -}}
-{{- $root := first . -}}
-automountServiceAccountToken: false
+{{- define "agora.replicas" -}}
+{{ (get (first .).Values.components (last .)).replicas | int }}
+{{- end }}
+
+{{/* The count in the installed cluster file: 0 before the installation, and under `helm template`. */}}
+{{- define "agora.installedReplicas" -}}
+{{- $release := (first .).Release }}
+{{- $file := lookup "v1" "ConfigMap" $release.Namespace $release.Name | dig "data" "cluster.toml" "" }}
+{{- regexFindAll (printf "(?m)^name = \"%s-%s-[0-9]+\"$" $release.Name (last .)) $file -1 | len }}
+{{- end }}
+
+{{- define "agora.podSecurity" -}}
 enableServiceLinks: false
-imagePullSecrets: {{ toJson $root.Values.imagePullSecrets }}
+imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
 securityContext:
   runAsNonRoot: true
   runAsUser: 10001
@@ -18,6 +27,12 @@ securityContext:
   fsGroup: 10001
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
+{{- end }}
+
+{{- define "agora.pod" -}}
+{{- $root := first . -}}
+{{ include "agora.podSecurity" $root }}
+automountServiceAccountToken: false
 volumes:
   - name: config
     configMap: {name: {{ $root.Release.Name }}}
@@ -27,14 +42,18 @@ volumes:
     emptyDir: {}
 {{- end }}
 
-{{- define "agora.container" -}}
-name: agora
+{{- define "agora.image" -}}
 image: {{ .Values.image | quote }}
 workingDir: /etc/agora/config
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
+{{- end }}
+
+{{- define "agora.container" -}}
+name: agora
+{{ include "agora.image" . }}
 env:
   - name: POD_NAME
     valueFrom: {fieldRef: {fieldPath: metadata.name}}

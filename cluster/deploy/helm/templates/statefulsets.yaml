@@ -2,6 +2,19 @@
 {{- $name := printf "%s-%s" $.Release.Name $component }}
 {{- $labels := include "agora.labels" (list $ $component) | fromYaml | toJson }}
 {{- $public := and $values.serviceType $.Values.publicTlsSecret }}
+{{- $strategies := list (dict "type" "RollingUpdate") }}
+{{- if $values.storage }}
+{{- /* See rollout.yaml. The null clears what the API server filled in for a RollingUpdate. */}}
+{{- $strategies = list (dict "type" "OnDelete" "rollingUpdate" nil) }}
+{{- /*
+Server-side apply clears only fields that it has set. So a set from chart 0.1.0 is applied twice, first with a
+partition above all its pods.
+*/}}
+{{- if lookup "apps/v1" "StatefulSet" $.Release.Namespace $name | dig "spec" "updateStrategy" "rollingUpdate" nil }}
+{{- $strategies = prepend $strategies (dict "type" "RollingUpdate" "rollingUpdate" (dict "partition" 9)) }}
+{{- end }}
+{{- end }}
+{{- range $strategy := $strategies }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -10,17 +23,18 @@ metadata:
   labels: {{ $labels }}
 spec:
   serviceName: {{ $name }}
-  replicas: {{ $values.replicas }}
-  # Bootstrap needs all nodes at once. Updates still roll one by one.
+  replicas: {{ include "agora.replicas" (list $ $component) }}
+  # No node is ready without a quorum, so all must start at once.
   podManagementPolicy: Parallel
-  # Peers may have a replaced pod's old address in their DNS cache for this long.
-  minReadySeconds: 30
+  updateStrategy: {{ toJson $strategy }}
+  minReadySeconds: {{ $.Values.minReadySeconds | default 30 }}
   selector: {matchLabels: {{ $labels }}}
   template:
     metadata:
       labels: {{ $labels }}
       annotations:
-        checksum/config: {{ include (print $.Template.BasePath "/config.yaml") $ | sha256sum | quote }}
+        checksum/config: {{ include "agora.checksum" (list $ $component) | quote }}
+        kubectl.kubernetes.io/default-container: agora
         prometheus.io/scrape: "true"
         prometheus.io/port: "9100"
     spec:
@@ -42,6 +56,21 @@ spec:
                 topologyKey: {{ $.Values.antiAffinity.topologyKey }}
                 labelSelector: {matchLabels: {{ $labels }}}
           {{- end }}
+      initContainers:
+        - name: gate
+          command: [sh, gate.sh]
+          {{- include "agora.image" $ | nindent 10 }}
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: RESTORING
+              valueFrom: {configMapKeyRef: {name: {{ $.Release.Name }}-restore, key: restoring, optional: true}}
+          volumeMounts:
+            - {name: config, mountPath: /etc/agora/config, readOnly: true}
+            {{- if $values.storage }}
+            - {name: data, mountPath: /var/lib/agora}
+            {{- end }}
+          resources: {{ toJson $values.resources }}
       containers:
         - command: [agora, serve, $(POD_NAME), --config, cluster.toml]
           {{- include "agora.container" $ | nindent 10 }}
@@ -75,6 +104,7 @@ spec:
     - metadata: {name: data}
       spec: {{- include "agora.claim" (list $ .) | nindent 8 }}
   {{- end }}
+{{- end }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
