@@ -10,8 +10,24 @@ x-process: &process
   security_opt: ["no-new-privileges:true"]
   restart: unless-stopped
   stop_grace_period: 20s
-  configs: [{source: cluster, target: /etc/agora/cluster.toml}]
+  configs:
+    - {source: cluster, target: /etc/agora/cluster.toml}
+    - {source: check-volume, target: /etc/agora/check-volume.sh}
+    - {source: install-data, target: /etc/agora/install-data.sh}
   depends_on: {certificates: {condition: service_completed_successfully}}
+x-server: &server
+  <<: *process
+  healthcheck:
+    test: [CMD, curl, --silent, --show-error, --fail-with-body, --noproxy, "*", "http://127.0.0.1:9100/readyz"]
+    interval: 5s
+    timeout: 3s
+    retries: 3
+    # A large state takes long to load. The first success ends this period.
+    start_period: 10m
+x-member: &member
+  <<: *server
+  # The command is `serve NAME ...`.
+  entrypoint: [sh, -ec, 'sh /etc/agora/check-volume.sh "$$2"; exec agora "$$@"', sh]
 
 services:
   certificates:
@@ -34,67 +50,67 @@ services:
       - {<<: *tls, volume: {subpath: admin}}
       - backups:/var/lib/agora
   customer-1:
-    <<: *process
+    <<: *member
     command: serve customer-1 --config /etc/agora/cluster.toml
     volumes:
       - {<<: *tls, volume: {subpath: customer-1}}
       - customer-1:/var/lib/agora
   customer-2:
-    <<: *process
+    <<: *member
     command: serve customer-2 --config /etc/agora/cluster.toml
     volumes:
       - {<<: *tls, volume: {subpath: customer-2}}
       - customer-2:/var/lib/agora
   customer-3:
-    <<: *process
+    <<: *member
     command: serve customer-3 --config /etc/agora/cluster.toml
     volumes:
       - {<<: *tls, volume: {subpath: customer-3}}
       - customer-3:/var/lib/agora
   product-1:
-    <<: *process
+    <<: *member
     command: serve product-1 --config /etc/agora/cluster.toml
     volumes:
       - {<<: *tls, volume: {subpath: product-1}}
       - product-1:/var/lib/agora
   product-2:
-    <<: *process
+    <<: *member
     command: serve product-2 --config /etc/agora/cluster.toml
     volumes:
       - {<<: *tls, volume: {subpath: product-2}}
       - product-2:/var/lib/agora
   product-3:
-    <<: *process
+    <<: *member
     command: serve product-3 --config /etc/agora/cluster.toml
     volumes:
       - {<<: *tls, volume: {subpath: product-3}}
       - product-3:/var/lib/agora
   seller-1:
-    <<: *process
+    <<: *server
     command: serve seller-1 --config /etc/agora/cluster.toml
     volumes:
       - {<<: *tls, volume: {subpath: seller-1}}
     ports: ["127.0.0.1:8101:8101"]
   seller-2:
-    <<: *process
+    <<: *server
     command: serve seller-2 --config /etc/agora/cluster.toml
     volumes:
       - {<<: *tls, volume: {subpath: seller-2}}
     ports: ["127.0.0.1:8102:8101"]
   buyer-1:
-    <<: *process
+    <<: *server
     command: serve buyer-1 --config /etc/agora/cluster.toml
     volumes:
       - {<<: *tls, volume: {subpath: buyer-1}}
     ports: ["127.0.0.1:8201:8201"]
   buyer-2:
-    <<: *process
+    <<: *server
     command: serve buyer-2 --config /etc/agora/cluster.toml
     volumes:
       - {<<: *tls, volume: {subpath: buyer-2}}
     ports: ["127.0.0.1:8202:8201"]
   financial:
-    <<: *process
+    <<: *member
     command: serve financial --config /etc/agora/cluster.toml
     volumes:
       - {<<: *tls, volume: {subpath: financial}}
@@ -103,6 +119,8 @@ services:
 configs:
   cluster: {file: cluster.toml}
   issue: {file: issue.sh}
+  check-volume: {file: ../helm/files/check-volume.sh}
+  install-data: {file: ../helm/files/install-data.sh}
 
 volumes:
   tls:
