@@ -2,35 +2,24 @@
 """Runs the Helm chart's configuration and commands under load and faults. Needs root and PyYAML."""
 
 import json
-import os
-import shutil
-import signal
-import sys
-import tempfile
-import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
-from pathlib import Path
 
 import yaml
 
 import monitoring
-from pods import Manifest, Network, Pod, run, until
+from harness import DEPLOY, Manifest, isolated, run, until
+from load import Load, check_audit
+from network import Network
+from pods import Pod
 
-CHART = Path(__file__).resolve().parents[1] / "helm"
-TOOLS = ("agora", "grpcurl", "helm", "ip", "nft", "prometheus", "promtool", "unshare")
-BUYERS = 4
-BATCH = 5
-PURCHASE = (
-    "add 1-1\nbuy --card-name Test --card-number 4111111111111111 --expiry 12/2049 --security-code 737\n"
-)
+CHART = DEPLOY / "helm"
 
 
 class Release:
     def __init__(self, network: Network) -> None:
         self.network = network
         self.servers: dict[str, Pod] = {}
+        run(CHART / "secrets.sh", "--new-ca", "agora", "shop", network.work / "ca")
         self.apply()
         self.admin = self.pod("admin", self.objects["Deployment/agora-admin"])
 
@@ -50,7 +39,9 @@ class Release:
                     self.servers[name].start()
 
     def pod(self, host: str, owner: Manifest) -> Pod:
-        return Pod(self.network, host, owner["spec"]["template"]["spec"], self.objects)
+        pod = Pod(self.network, host, owner["spec"]["template"]["spec"])
+        pod.mount(self.objects)
+        return pod
 
     def operate(self, words: str) -> str:
         return self.admin.agora(f"{words} --config cluster.toml")
@@ -60,84 +51,43 @@ class Release:
 
     def leader(self) -> Pod:
         processes = json.loads(self.operate("status --json"))["processes"]
-        return next(self.servers[it["name"]] for it in processes if it["raft_role"] == "leader")
+        leaders = (it for it in processes if it["role"] == "product" and it["raft_role"] == "leader")
+        return self.servers[next(leaders)["name"]]
 
-    def sign_up(self, role: str, user: str) -> str:
-        """Returns the command line of this user's shell."""
-        urls = ",".join(f"https://{pod.host}:8443" for name, pod in self.servers.items() if role in name)
-        shell = (
-            f"{role} shell --server {urls} --ca-cert /etc/agora/tls/ca.crt --session-file /tmp/{user}/session"
-        )
-        self.admin.agora(
-            shell, f"create-account {user} --password testing1\nlogin {user} --password testing1\n"
-        )
-        return shell
-
-
-class Load:
-    """Buyers who purchase through the CLI. Any error fails the run."""
-
-    def __init__(self, release: Release) -> None:
-        self.admin, self.stopping, self.bought = release.admin, threading.Event(), [0] * BUYERS
-        listing = "sell Lamp --category 1 --keyword lamp --price 1.00 --quantity 1000000\n"
-        self.admin.agora(release.sign_up("seller", "seller"), listing)
-        pool = release.network.cleanup.enter_context(ThreadPoolExecutor(BUYERS))
-        release.network.cleanup.callback(self.stopping.set)
-        self.buyers = [
-            pool.submit(self.shop, n, release.sign_up("buyer", f"buyer{n}")) for n in range(BUYERS)
-        ]
-
-    def shop(self, number: int, shell: str) -> None:
-        while not self.stopping.wait(0.1):
-            self.admin.agora(shell, PURCHASE * BATCH)
-            self.bought[number] += BATCH
-
-    def survived(self, what: str) -> None:
-        """Waits until every buyer has made a whole batch of new purchases."""
-        for number, before in enumerate(list(self.bought)):
-            while self.bought[number] <= before + BATCH:
-                if self.buyers[number].done():
-                    self.buyers[number].result()
-                time.sleep(0.1)
-        print(f"ok: {what} ({sum(self.bought)} purchases)", flush=True)
-
-    def finish(self) -> int:
-        self.stopping.set()
-        for buyer in self.buyers:
-            buyer.result()
-        return sum(self.bought)
+    def urls(self, role: str) -> list[str]:
+        return [f"https://{pod.host}:8443" for name, pod in self.servers.items() if role in name]
 
 
 def lose_a_host(release: Release, load: Load) -> None:
     """A host has one pod of each replicated component, the product leader among them."""
     pods = [release.leader(), *(release.servers[f"agora-{it}-0"] for it in ("customer", "buyer", "seller"))]
     for pod in pods:
-        pod.drop_packets()
+        pod.interface.drop_packets()
     time.sleep(10)
     assert json.loads(release.operate("status --json"))["health"] == "degraded"
     load.survived(f"all packets of {', '.join(pod.name for pod in pods)} dropped")
     for pod in pods:
-        pod.heal()
+        pod.interface.heal()
 
 
 def change_addresses(release: Release, load: Load) -> None:
     for pod in (release.leader(), release.servers["agora-customer-1"]):
-        pod.drop_packets()
+        pod.interface.drop_packets()
         pod.kill()
         pod.move()
         pod.start()
         pod.wait_ready()
-        load.survived(f"{pod.name} crashed and returned at {pod.ip}")
+        load.survived(f"{pod.name} crashed and returned at {pod.interface.ip}")
 
 
 def restart_in_turn(release: Release, load: Load) -> None:
     for pod in release.servers.values():
         pod.stop()
-        pod.drop_packets()
+        pod.interface.drop_packets()
         pod.move()
         pod.start()
         pod.wait_ready()
-        load.survived(f"{pod.name} restarted at {pod.ip}")
+        load.survived(f"{pod.name} restarted at {pod.interface.ip}")
 
 
 def scale_up_and_down(release: Release, load: Load) -> None:
@@ -154,7 +104,7 @@ def scale_up_and_down(release: Release, load: Load) -> None:
 
 def back_up(release: Release, load: Load) -> None:
     job = release.pod("backup", release.objects["CronJob/agora-backup"]["spec"]["jobTemplate"])
-    run(*job.inside(job.container["command"]))
+    assert job.start().wait(timeout=300) == 0, job.log.read_text()
     job.agora("restore /backups/backup.bak --data /tmp/restored")
     load.survived("the CronJob's backup restores")
 
@@ -162,7 +112,9 @@ def back_up(release: Release, load: Load) -> None:
 def scenario(network: Network) -> None:
     release = Release(network)
     release.wait_healthy()
-    load, servers = Load(release), list(release.servers.values())
+    urls = {role: release.urls(role) for role in ("buyer", "seller")}
+    load = Load(release.admin.container(), urls, "/etc/agora/tls/ca.crt")
+    servers = list(release.servers.values())
     monitoring.start_prometheus(network, servers)
     monitoring.check_metrics(servers)
     for database in ("customer", "product"):
@@ -171,27 +123,12 @@ def scenario(network: Network) -> None:
     for step in (lose_a_host, change_addresses, scale_up_and_down, restart_in_turn, back_up):
         step(release, load)
         release.wait_healthy()
-    bought, audit = load.finish(), json.loads(release.operate("audit --json"))
-    assert audit["balanced"] and audit["units_sold"] == bought, (bought, audit)
+    bought = load.finish()
+    check_audit(release.operate("audit --json"), bought)
     print(release.operate("status --verify"))
     print(f"passed: {bought} purchases, no client error, and the audit is clean")
 
 
-def main() -> None:
-    if missing := [tool for tool in TOOLS if not shutil.which(tool)]:
-        sys.exit(f"not on the PATH: {', '.join(missing)}")
-    if os.geteuid() != 0:
-        sys.exit("network namespaces need root")
-    if sys.argv[1:] != ["--isolated"]:
-        os.execvp("unshare", ["unshare", "--net", sys.executable, "-B", __file__, "--isolated"])
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    os.umask(0o022)
-    work = Path(tempfile.mkdtemp(prefix="agora-e2e-"))
-    print(f"logs, kept on failure: {work}", flush=True)
-    with ExitStack() as cleanup:
-        scenario(Network(work, Path(shutil.copy(shutil.which("agora") or "", work)), cleanup))
-    shutil.rmtree(work)
-
-
 if __name__ == "__main__":
-    main()
+    with isolated("grpcurl", "helm", "prometheus", "promtool") as (work, cleanup):
+        scenario(Network(work, cleanup))

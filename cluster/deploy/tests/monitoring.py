@@ -3,12 +3,13 @@
 import json
 import subprocess
 from functools import partial
-from pathlib import Path
 from urllib.parse import urlencode
 
-from pods import Network, Pod, get, run, until
+from harness import DEPLOY, get, run, until
+from network import Network
+from pods import Pod
 
-FILES = Path(__file__).resolve().parents[1] / "monitoring"
+FILES = DEPLOY / "monitoring"
 PROMETHEUS = "127.0.0.1:9090"
 
 
@@ -43,7 +44,7 @@ def check_metrics(pods: list[Pod]) -> None:
 
 
 def check_grpc(node: Pod, admin: Pod) -> None:
-    tls = admin.root / "etc/agora/tls"
+    tls = admin.volumes["tls"]
     flags = [
         f"-cacert={tls}/ca.crt",
         f"-cert={tls}/tls.crt",
