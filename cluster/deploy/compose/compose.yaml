@@ -36,7 +36,7 @@ services:
     entrypoint: [sh, /issue.sh, /etc/agora/tls]
     command: >-
       customer-1 customer-2 customer-3 product-1 product-2 product-3
-      seller-1 seller-2 buyer-1 buyer-2 financial admin
+      seller-1 seller-2 buyer-1 buyer-2 financial financial-2 financial-3 admin
     configs: [{source: issue, target: /issue.sh}]
     volumes: ["tls:/etc/agora/tls"]
   admin:
@@ -115,6 +115,18 @@ services:
     volumes:
       - {<<: *tls, volume: {subpath: financial}}
       - financial:/var/lib/agora
+  financial-2:
+    <<: *member
+    command: serve financial-2 --config /etc/agora/cluster.toml
+    volumes:
+      - {<<: *tls, volume: {subpath: financial-2}}
+      - financial-2:/var/lib/agora
+  financial-3:
+    <<: *member
+    command: serve financial-3 --config /etc/agora/cluster.toml
+    volumes:
+      - {<<: *tls, volume: {subpath: financial-3}}
+      - financial-3:/var/lib/agora
 
 configs:
   cluster: {file: cluster.toml}
@@ -132,3 +144,5 @@ volumes:
   product-2:
   product-3:
   financial:
+  financial-2:
+  financial-3:

@@ -20,7 +20,8 @@ components:
     storage: 20Gi
     resources: {requests: {cpu: 500m, memory: 1Gi}}
   financial:
-    replicas: 1
+    # Null means 3, or in an upgrade the number that is installed. It changes like the product group's.
+    replicas: null
     storage: 10Gi
     resources: {requests: {cpu: 100m, memory: 256Mi}}
   seller:

@@ -129,7 +129,7 @@ def scenario(network: Network) -> None:
     os.chdir(shutil.copytree(DEPLOY, network.work / "deploy") / "compose")
     # No payment is declined, so that any error is a failure.
     file = Path("cluster.toml")
-    file.write_text(file.read_text().replace('name = "financial",', 'name = "financial", approval_rate = 1,'))
+    file.write_text(file.read_text().replace("[financial]\n", "[financial]\napproval_rate = 1\n"))
     containers = prepare(network)
     load = start(containers)
     revoke(load)

@@ -60,7 +60,10 @@ class Release:
 
 def lose_a_host(release: Release, load: Load) -> None:
     """A host has one pod of each replicated component, the product leader among them."""
-    pods = [release.leader(), *(release.servers[f"agora-{it}-0"] for it in ("customer", "buyer", "seller"))]
+    pods = [
+        release.leader(),
+        *(release.servers[f"agora-{it}-0"] for it in ("customer", "financial", "buyer", "seller")),
+    ]
     for pod in pods:
         pod.interface.drop_packets()
     time.sleep(10)

@@ -24,7 +24,9 @@ MIN_READY_SECONDS = 5
 SETTLE_SECONDS = MIN_READY_SECONDS + 15
 SMALL = (
     f"--set approvalRate=1,minReadySeconds={MIN_READY_SECONDS},components.customer.replicas=3"
-    ",components.buyer.replicas=2,components.seller.replicas=1"
+    ",components.buyer.replicas=2,components.seller.replicas=2"
+    # All pods share this machine's CPU.
+    " --set extraConfig=$'[timing]\\nheartbeat_ms = 250'"
 )
 INSTALL = "helm install agora helm -n shop --set image=REGISTRY/agora"
 UPGRADE = "helm upgrade agora helm -n shop --reset-then-reuse-values"
@@ -114,6 +116,8 @@ def upgrade_with_two_nodes_unready(shop: Shop, load: Load) -> None:
         worker.pod.interface.drop_packets(except_port=9100)
     until("two nodes are unready", lambda: not any(worker.ready_since for worker in cut))
     before = shop.uids("product")
+    with refused("upgrade with one ledger member first"):
+        shell(f"{UPGRADE} --set image=REGISTRY/agora,components.financial.replicas=3")
     with shop.safe_rollout():
         shell(f"{UPGRADE} --set image=REGISTRY/agora")
         until("the other groups are updated", lambda: shop.is_updated("customer", "financial"), 600)
@@ -126,6 +130,19 @@ def upgrade_with_two_nodes_unready(shop: Shop, load: Load) -> None:
         shop.wait_healthy()
     assert not set(before.values()) & set(shop.uids("product").values())
     load.survived(f"upgraded from the chart of {RELEASED}, one pod at a time")
+    grow_the_ledger(shop, load)
+
+
+def grow_the_ledger(shop: Shop, load: Load) -> None:
+    assert shop.voters("financial") == 1
+    typed(f"{UPGRADE} --set components.financial.replicas=3")
+    shop.wait_listed("agora-financial-2")
+    for ordinal in (1, 2):
+        typed(f"{ADMIN} agora add-node financial --name agora-financial-{ordinal} --config cluster.toml")
+    shop.wait_healthy()
+    assert shop.voters("financial") == 3
+    shop.operate("audit")
+    load.survived("the ledger grew to three members")
 
 
 def scale_the_frontends(shop: Shop, load: Load) -> None:
@@ -142,7 +159,7 @@ def scale_the_databases(shop: Shop, load: Load) -> None:
     for replicas in (2, 5):
         with refused("components.customer.replicas must stay 3"):
             shell(f"{UPGRADE} --set components.customer.replicas={replicas}")
-    before = shop.uids(*GROUPS)
+    before = shop.uids(*GROUPS, "seller", "buyer")
     # Twice, since the second node reuses the first one's name.
     for _ in range(2):
         typed(f"{UPGRADE} --set components.product.replicas=6")
@@ -160,23 +177,27 @@ def scale_the_databases(shop: Shop, load: Load) -> None:
         )
         shop.wait_healthy()
         assert shop.voters("product") == 5
-    assert shop.uids(*GROUPS) == before
-    load.survived("a product node was added and removed twice, and no database restarted")
+    assert shop.uids(*GROUPS, "seller", "buyer") == before
+    load.survived("a product node was added and removed twice, and nothing restarted")
 
 
 def roll_out_a_bad_image(shop: Shop, load: Load) -> None:
-    before = shop.uids("customer", "product")
-    load.finish()
+    before = shop.uids(*GROUPS)
+
+    def replaced() -> set[str]:
+        return {name for name, _ in before.items() - shop.uids(*GROUPS).items()}
+
+    last = {"agora-customer-2", "agora-product-4", "agora-financial-2"}
     with shop.safe_rollout():
-        shell(f"{UPGRADE} --set image=mistyped")
         # The previous rollout pod goes on, since its successor never starts.
-        until("two pods are replaced", lambda: len(before.items() - shop.uids(*GROUPS).items()) >= 2)
+        shell(f"{UPGRADE} --set image=mistyped")
+        until("one pod of each group is replaced", lambda: replaced() == last)
         time.sleep(SETTLE_SECONDS)
-        assert len(before.items() - shop.uids(*GROUPS).items()) == 2
+        load.survived("a bad image stopped at one pod of each group")
         typed("helm rollback agora -n shop")
         shop.wait_healthy()
-    load.resume()
-    load.survived("a bad image stopped at one pod of each group, and was rolled back")
+    assert replaced() == last
+    load.survived("it was rolled back")
 
 
 def use_the_service_names(shop: Shop, load: Load) -> None:
@@ -237,7 +258,7 @@ def misplace_a_directory(shop: Shop) -> None:
 
 def restore_into_a_new_release(shop: Shop, bought: int) -> None:
     shell("helm uninstall agora -n shop; kubectl delete -n shop jobs,pvc --all")
-    shell(f"{documented(INSTALL)} {SMALL},components.product.replicas=3")
+    shell(f"{documented(INSTALL)} {SMALL} --set components.product.replicas=3")
     shop.wait_healthy()
     typed(f"{ADMIN} agora status --config cluster.toml")
     # Interrupted with one volume restored and the others not.
@@ -271,6 +292,7 @@ STEPS = {
 
 
 def scenario(shop: Shop, load: Load, steps: list[str]) -> None:
+    load.survived("installed")
     for name in steps:
         STEPS[name](shop, load)
         shop.wait_healthy()

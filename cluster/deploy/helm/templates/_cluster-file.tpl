@@ -53,7 +53,7 @@ access_log = {{ .Values.accessLog }}
 
 {{/*
 Takes the root context and a component. Covers what that component reads of the cluster file, so that only such
-a change restarts it. No server reads the list of frontends, and a group has its members in its log.
+a change restarts it. No server reads the list of frontends, and all learn a group's members from the group.
 */}}
 {{- define "agora.checksum" -}}
 {{- $root := first . }}
@@ -62,9 +62,6 @@ a change restarts it. No server reads the list of frontends, and a group has its
 {{- $read = append $read (toString $root.Values.approvalRate) }}
 {{- else if has (last .) (list "seller" "buyer") }}
 {{- $read = concat $read (list (include "agora.keys" $root) (include "agora.settings" $root)) }}
-{{- range list "customer" "product" "financial" }}
-{{- $read = append $read (include "agora.replicas" (list $root .)) }}
-{{- end }}
 {{- end }}
 {{- toJson $read | sha256sum }}
 {{- end }}

@@ -7,7 +7,11 @@ app.kubernetes.io/component: {{ last . }}
 {{- end }}
 
 {{- define "agora.replicas" -}}
-{{ (get (first .).Values.components (last .)).replicas | int }}
+{{- $replicas := (get (first .).Values.components (last .)).replicas }}
+{{- if and (eq (last .) "financial") (kindIs "invalid" $replicas) }}
+{{- $replicas = include "agora.installedReplicas" . | int | default 3 }}
+{{- end }}
+{{- int $replicas }}
 {{- end }}
 
 {{/* The count in the installed cluster file: 0 before the installation, and under `helm template`. */}}
@@ -15,6 +19,13 @@ app.kubernetes.io/component: {{ last . }}
 {{- $release := (first .).Release }}
 {{- $file := lookup "v1" "ConfigMap" $release.Namespace $release.Name | dig "data" "cluster.toml" "" }}
 {{- regexFindAll (printf "(?m)^name = \"%s-%s-[0-9]+\"$" $release.Name (last .)) $file -1 | len }}
+{{- end }}
+
+{{/* Not empty if a group's installed StatefulSet is that of chart 0.1.0. */}}
+{{- define "agora.isFromFirstChart" -}}
+{{- $release := (first .).Release }}
+{{- $set := lookup "apps/v1" "StatefulSet" $release.Namespace (printf "%s-%s" $release.Name (last .)) }}
+{{- if dig "spec" "updateStrategy" "rollingUpdate" nil $set }}true{{ end }}
 {{- end }}
 
 {{- define "agora.podSecurity" -}}

@@ -1,7 +1,7 @@
 {{/* Refuses values that are invalid, or that would break the installed release. Renders nothing. */}}
 {{- if gt (len .Release.Name) 40 }}{{ fail "the release name may have 40 characters at most" }}{{ end }}
 {{- range $component, $values := .Values.components }}
-{{- $most := get (dict "customer" 9 "product" 9 "financial" 1 "seller" 99 "buyer" 99) $component }}
+{{- $most := get (dict "customer" 9 "product" 9 "financial" 9 "seller" 99 "buyer" 99) $component }}
 {{- if not $most }}{{ fail (printf "there is no component %s" $component) }}{{ end }}
 {{- $replicas := include "agora.replicas" (list $ $component) | int }}
 {{- if or (lt $replicas 1) (gt $replicas $most) }}
@@ -10,6 +10,9 @@
 {{- $installed := include "agora.installedReplicas" (list $ $component) | int }}
 {{- if and $installed (eq $component "customer") (ne $replicas $installed) }}
 {{- fail (printf "components.customer.replicas must stay %d: the customer group's size is fixed. For another size, restore a backup into a new release" $installed) }}
+{{- end }}
+{{- if and (eq $component "financial") (gt $replicas 1) (include "agora.isFromFirstChart" (list $ $component)) }}
+{{- fail "upgrade with one ledger member first, and raise components.financial.replicas once all pods run the new image" }}
 {{- end }}
 
 {{- /* A removed member is not ready. */}}

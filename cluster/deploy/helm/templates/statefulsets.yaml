@@ -10,7 +10,7 @@
 Server-side apply clears only fields that it has set. So a set from chart 0.1.0 is applied twice, first with a
 partition above all its pods.
 */}}
-{{- if lookup "apps/v1" "StatefulSet" $.Release.Namespace $name | dig "spec" "updateStrategy" "rollingUpdate" nil }}
+{{- if include "agora.isFromFirstChart" (list $ $component) }}
 {{- $strategies = prepend $strategies (dict "type" "RollingUpdate" "rollingUpdate" (dict "partition" 9)) }}
 {{- end }}
 {{- end }}
