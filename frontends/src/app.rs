@@ -18,6 +18,7 @@ use crate::auth::key_cache::KeyCache;
 use crate::auth::passwords::Passwords;
 use crate::auth::session_cache::SessionCache;
 use crate::auth::token::{Token, bearer, credential, invalid_session};
+use crate::bank::Bank;
 use crate::connections::Peer;
 use crate::databases::{Databases, Failure, Keyed, expected};
 use crate::idempotency::Scope;
@@ -26,7 +27,6 @@ use crate::limits::rate::{Client, RateLimiter};
 use crate::payment::{PaymentClient, PaymentTimeouts};
 use crate::problem::Problem;
 use crate::single_flight::SingleFlight;
-use crate::witness::Witness;
 
 /// The deadline of requests that wait for more than the databases, such as purchases.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -50,8 +50,7 @@ pub struct App {
     pub min_password_length: usize,
     pub jwt_keys: KeyCache,
     /// Seller frontends need it too, because they also recover abandoned purchases.
-    pub payments: PaymentClient,
-    pub witness: Witness,
+    pub payments: Bank,
     /// Requests in flight.
     pub request_limit: Arc<ConcurrencyLimit>,
     /// Purchases in flight, including those whose client has disconnected.
@@ -87,27 +86,26 @@ impl App {
             ..agora_db_client::Options::default()
         };
         let dialer = |server| Dialer::new(credentials, server);
-        let bank = cluster.members(agora_process::Role::Financial).into_iter();
-        let bank = bank.map(|(id, member)| (id, format!("{}/", cluster.url(member.address)))).collect();
+        let databases = Databases {
+            customer: agora_db_client::Database::new(
+                nodes(&cluster.customer),
+                options(),
+                dialer(CertRole::Customer),
+            ),
+            product: agora_db_client::Database::new(
+                nodes(&cluster.product),
+                options(),
+                dialer(CertRole::Product),
+            ),
+        };
+        let payments = PaymentClient::for_cluster(cluster, PAYMENT_TIMEOUTS, &dialer(CertRole::Financial))?;
         Ok(Arc::new(App {
             role,
-            databases: Databases {
-                customer: agora_db_client::Database::new(
-                    nodes(&cluster.customer),
-                    options(),
-                    dialer(CertRole::Customer),
-                ),
-                product: agora_db_client::Database::new(
-                    nodes(&cluster.product),
-                    options(),
-                    dialer(CertRole::Product),
-                ),
-            },
+            payments: Bank::new(payments, &databases.customer),
+            databases,
             min_password_length: cluster.accounts.min_password_length,
             jwt_keys: KeyCache::default(),
             passwords: Passwords::new(cluster.admission.password_hashes)?,
-            payments: PaymentClient::for_members(bank, PAYMENT_TIMEOUTS, &dialer(CertRole::Financial))?,
-            witness: Witness::default(),
             request_limit: ConcurrencyLimit::new(cluster.admission.frontend_requests),
             purchase_limit: ConcurrencyLimit::new(
                 cluster.admission.frontend_requests / REQUESTS_PER_PURCHASE,

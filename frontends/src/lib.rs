@@ -10,6 +10,7 @@ use agora_proto::common::Role;
 
 mod app;
 mod auth;
+mod bank;
 mod connections;
 mod crash;
 mod databases;
@@ -28,7 +29,6 @@ mod single_flight;
 mod tcp;
 mod web;
 mod withdrawals;
-mod witness;
 
 pub use financial::financial_main;
 

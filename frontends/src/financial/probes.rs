@@ -53,11 +53,13 @@ async fn ready(State(probes): State<Probes>) -> Response {
     }
 }
 
-/// In Prometheus' text format. The service's own two metrics have no labels.
+/// In Prometheus' text format. The service's own metrics have no labels.
 async fn metrics(State(probes): State<Probes>) -> String {
     let mut text = format!(
         "# HELP agora_financial_syncs_total Calls of fsync and fdatasync\n\
-         # TYPE agora_financial_syncs_total counter\nagora_financial_syncs_total {}\n",
+         # TYPE agora_financial_syncs_total counter\nagora_financial_syncs_total {}\n\
+         # HELP agora_financial_transactions_limit Capacity of the ledger, which only its disks limit\n\
+         # TYPE agora_financial_transactions_limit gauge\nagora_financial_transactions_limit +Inf\n",
         agora_storage::syncs()
     );
     if let Some(ledger) = probes.ledger.get()

@@ -132,11 +132,9 @@ async fn call(
 
 impl Service {
     async fn serve(&self, operation: Operation, headers: &HeaderMap) -> Result<Response, LedgerError> {
+        self.verify_witness(headers).await?;
         match operation {
-            Operation::Authorize(payment) => {
-                self.verify_witness(headers).await?;
-                self.authorize(&payment).await
-            }
+            Operation::Authorize(payment) => self.authorize(&payment).await,
             Operation::Void { transaction_id } => {
                 let voided = self.ledger.void(transaction_id.clone()).await;
                 crash::point("made-void", &transaction_id).await;
@@ -214,9 +212,12 @@ fn unavailable(error: LedgerError) -> Response {
     }
 }
 
-async fn members(State(service): State<Arc<Service>>) -> Response {
+async fn members(State(service): State<Arc<Service>>, headers: HeaderMap) -> Response {
     if let Some(why) = service.ledger.not_ready_because() {
         return unavailable(LedgerError::NotDone(why));
+    }
+    if let Err(error) = service.verify_witness(&headers).await {
+        return unavailable(error);
     }
     let members = service.ledger.members().into_iter();
     Json(members.map(|it| Member { id: it.seat, name: it.name, address: it.address }).collect::<Vec<_>>())

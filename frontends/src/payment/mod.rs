@@ -11,18 +11,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agora_net::Dialer;
+use agora_process::{ClusterFile, Role};
 use agora_proto::{Cents, WITNESS_HEADER, key_hash};
 use agora_telemetry::{Span, TRACEPARENT};
 use parking_lot::Mutex;
-use reqwest::StatusCode;
 use reqwest::header::CONTENT_TYPE;
+use reqwest::{Method, RequestBuilder, StatusCode};
 
 use crate::financial::xml::Element;
 use crate::financial::{MEMBERS_PATH, last_four, soap};
 use members::Members;
-
-/// How often a frontend asks the service for its members.
-const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A payment card. `Debug` redacts it, to keep it out of logs.
 #[derive(Clone, PartialEq, Eq)]
@@ -119,6 +117,7 @@ pub struct PaymentClient {
     /// With the dialer's generation at which it was built.
     pool: Arc<Mutex<Option<(u64, reqwest::Client)>>>,
     members: Arc<Members>,
+    witness: Option<String>,
 }
 
 impl PaymentClient {
@@ -142,32 +141,56 @@ impl PaymentClient {
         Self::for_members([(0, base_url.into())].into(), timeouts, dialer)
     }
 
-    /// A client that fails over between these members, given as base URLs by member id.
-    pub(crate) fn for_members(
+    /// A client that fails over between the members in a cluster file.
+    ///
+    /// # Errors
+    /// The HTTP client can't be set up.
+    pub fn for_cluster(
+        file: &ClusterFile,
+        timeouts: PaymentTimeouts,
+        dialer: &Dialer,
+    ) -> Result<Self, PaymentError> {
+        let members = file.members(Role::Financial).into_iter();
+        Self::for_members(
+            members.map(|(id, it)| (id, file.url(it.address) + "/")).collect(),
+            timeouts,
+            dialer,
+        )
+    }
+
+    /// The members are base URLs by member id.
+    fn for_members(
         urls: BTreeMap<usize, String>,
         timeouts: PaymentTimeouts,
         dialer: &Dialer,
     ) -> Result<Self, PaymentError> {
         let members = Arc::new(Members::new(urls));
-        let client = PaymentClient { dialer: dialer.clone(), timeouts, pool: Arc::default(), members };
+        let client =
+            PaymentClient { dialer: dialer.clone(), timeouts, pool: Arc::default(), members, witness: None };
         client.http().map(|_| client)
     }
 
-    /// Follows the service's membership changes, forever.
-    pub(crate) async fn follow_members(self) {
+    /// A client whose calls fail unless the ledger has `witness`, an earlier payment of the shop.
+    pub(crate) fn with_witness(&self, witness: Option<String>) -> Self {
+        PaymentClient { witness, ..self.clone() }
+    }
+
+    /// Adopts the service's current members.
+    pub(crate) async fn learn_members(&self) -> Result<(), PaymentError> {
         let ask = async |url: String| {
-            let request = self.http()?.get(format!("{}{MEMBERS_PATH}", url.trim_end_matches('/')));
+            let request =
+                self.request(Method::GET, format!("{}{MEMBERS_PATH}", url.trim_end_matches('/')))?;
             let response = request.send().await.map_err(|error| not_sent_or_unknown(&error))?;
-            let members = serde_json::from_slice(&read_bounded(response).await?);
-            members.map_err(|error| PaymentError::NotDone(error.to_string()))
+            let body = read_bounded(response).await?;
+            serde_json::from_slice(&body)
+                .map_err(|_| PaymentError::NotDone(String::from_utf8_lossy(&body).into()))
         };
-        loop {
-            match self.members.race(&ask).await {
-                Ok(members) => self.members.learn(members),
-                Err(error) => tracing::debug!(%error, "can't list the financial service's members"),
-            }
-            tokio::time::sleep(MEMBERS_INTERVAL).await;
-        }
+        self.members.race(&ask).await.map(|members| self.members.learn(members))
+    }
+
+    fn request(&self, method: Method, url: String) -> Result<RequestBuilder, PaymentError> {
+        let request = self.http()?.request(method, url);
+        Ok(self.witness.iter().fold(request, |request, witness| request.header(WITNESS_HEADER, witness)))
     }
 
     /// Drops the pooled connections after a TLS reload, so that no card goes to a revoked server.
@@ -193,15 +216,6 @@ impl PaymentClient {
     /// # Errors
     /// There is no decision; the error tells what may have happened.
     pub async fn authorize(&self, payment: &Payment<'_>) -> Result<Authorization, PaymentError> {
-        self.authorize_for_shop(payment, None).await
-    }
-
-    /// The same, unless the ledger lacks `witness`, an earlier payment of the shop.
-    pub(crate) async fn authorize_for_shop(
-        &self,
-        payment: &Payment<'_>,
-        witness: Option<&str>,
-    ) -> Result<Authorization, PaymentError> {
         let Card { name, number, expiry, security_code } = payment.card;
         let amount_cents = payment.amount.0.to_string();
         let parameters = [
@@ -212,7 +226,7 @@ impl PaymentClient {
             ("security_code", security_code),
             ("amount_cents", &amount_cents),
         ];
-        let reply = self.call("AuthorizePayment", &parameters, witness).await?;
+        let reply = self.call("AuthorizePayment", &parameters).await?;
         let parameters = read_reply(&reply, "AuthorizePaymentResponse", &["approved", "authorization_id"])?;
         let [approved, authorization_id] = parameters;
         let approved = boolean(&approved)?;
@@ -228,20 +242,15 @@ impl PaymentClient {
     /// # Errors
     /// The void is unconfirmed; the error tells what may have happened.
     pub async fn void(&self, transaction_id: &str) -> Result<bool, PaymentError> {
-        let reply = self.call("VoidPayment", &[("transaction_id", transaction_id)], None).await?;
+        let reply = self.call("VoidPayment", &[("transaction_id", transaction_id)]).await?;
         let [voided] = read_reply(&reply, "VoidPaymentResponse", &["voided"])?;
         boolean(&voided)
     }
 
     /// Sends an operation and returns the reply's body. A fault becomes an error.
-    async fn call(
-        &self,
-        operation: &str,
-        parameters: &[(&str, &str)],
-        witness: Option<&str>,
-    ) -> Result<Element, PaymentError> {
+    async fn call(&self, operation: &str, parameters: &[(&str, &str)]) -> Result<Element, PaymentError> {
         let began = Instant::now();
-        let reply = self.members.race(|url| self.call_member(url, operation, parameters, witness)).await?;
+        let reply = self.members.race(|url| self.call_member(url, operation, parameters)).await?;
         self.members.record_latency(began.elapsed());
         Ok(reply)
     }
@@ -251,20 +260,15 @@ impl PaymentClient {
         url: String,
         operation: &str,
         parameters: &[(&str, &str)],
-        witness: Option<&str>,
     ) -> Result<Element, PaymentError> {
         let span = Span::client(|| operation.to_owned());
         let mut request = self
-            .http()?
-            .post(url)
+            .request(Method::POST, url)?
             .header(CONTENT_TYPE, soap::CONTENT_TYPE)
             .header("SOAPAction", format!("\"{}:{operation}\"", soap::FINANCIAL_NAMESPACE))
             .body(soap::write_message(operation, parameters));
         if let Some(parent) = span.traceparent() {
             request = request.header(TRACEPARENT, parent);
-        }
-        if let Some(witness) = witness {
-            request = request.header(WITNESS_HEADER, witness);
         }
         let response = request
             .send()

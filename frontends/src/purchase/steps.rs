@@ -95,22 +95,7 @@ impl Steps {
         let payment = Payment { transaction_id: &transaction_id, card, amount };
         let mut backoff = Backoff::until(deadline);
         let authorized = loop {
-            let witness = match self.app.witness.get(&self.databases.customer, deadline).await {
-                Ok(witness) => witness,
-                Err(error) => {
-                    tracing::warn!(%error, purchase = transaction_id, "can't look up the shop's witness");
-                    break Authorized::Unknown;
-                }
-            };
-            if Instant::now() >= deadline {
-                tracing::warn!(purchase = transaction_id, "the payment deadline has passed");
-                break Authorized::Unknown;
-            }
-            let answer = self.app.payments.authorize_for_shop(&payment, witness.as_deref()).await;
-            if matches!(answer, Err(PaymentError::NotDone(_))) {
-                self.app.witness.forget();
-            }
-            match answer {
+            match self.app.payments.authorize(&payment, deadline).await {
                 Ok(answer) if answer.approved => break Authorized::Approved(answer.authorization_id),
                 Ok(_) => break Authorized::Declined,
                 Err(PaymentError::Refused(why)) => {
@@ -182,7 +167,7 @@ impl Steps {
         let transaction_id = self.id_text();
         let mut backoff = Backoff::until(deadline);
         loop {
-            let error = match self.app.payments.void(&transaction_id).await {
+            let error = match self.app.payments.void(&transaction_id, deadline).await {
                 Ok(true) => break,
                 Ok(false) => PaymentError::Unknown("it says that the payment is not void".into()),
                 Err(error) => error,
@@ -278,7 +263,7 @@ mod tests {
         let financial = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = financial.local_addr().unwrap();
         let app = App::new(Role::Buyer, &standard_cluster("unused".into(), || address), None).unwrap();
-        app.witness.set("paid");
+        app.payments.set_witness("paid");
         let steps = Steps::new(&app, &Bytes::from_static(&[7; 16]));
         let card = Card {
             name: "Ada".into(),

@@ -1,0 +1,87 @@
+//! The financial service, as this shop calls it.
+//!
+//! Each call names a *witness*, a purchase that the shop has on record as paid. So a ledger that has lost its data, or
+//! was bootstrapped from a stale cluster file, neither charges nor confirms a void.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use agora_db_client::{Customer, Database};
+use futures::FutureExt;
+use parking_lot::Mutex;
+use uuid::Uuid;
+
+use crate::payment::{Authorization, Payment, PaymentClient, PaymentError};
+
+const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct Bank {
+    client: PaymentClient,
+    customer: Database<Customer>,
+    witness: Arc<Mutex<Option<String>>>,
+}
+
+impl Bank {
+    pub fn new(client: PaymentClient, customer: &Database<Customer>) -> Self {
+        Bank { client, customer: customer.patient(), witness: Arc::default() }
+    }
+
+    /// Sends nothing after the deadline.
+    pub async fn authorize(
+        &self,
+        payment: &Payment<'_>,
+        deadline: Instant,
+    ) -> Result<Authorization, PaymentError> {
+        let client = self.client(deadline).await?;
+        if Instant::now() >= deadline {
+            return Err(PaymentError::NotDone("the payment deadline has passed".into()));
+        }
+        client.authorize(payment).await.inspect_err(|error| self.reconsider_witness(error))
+    }
+
+    pub async fn void(&self, transaction_id: &str, deadline: Instant) -> Result<bool, PaymentError> {
+        self.client(deadline)
+            .await?
+            .void(transaction_id)
+            .await
+            .inspect_err(|error| self.reconsider_witness(error))
+    }
+
+    /// Follows the service's membership changes, forever.
+    pub async fn follow_members(self) {
+        loop {
+            let learn = async { self.client(Instant::now() + MEMBERS_INTERVAL).await?.learn_members().await };
+            if let Err(error) = learn.await {
+                tracing::debug!(%error, "can't list the financial service's members");
+                self.reconsider_witness(&error);
+            }
+            tokio::time::sleep(MEMBERS_INTERVAL).await;
+        }
+    }
+
+    /// It has no witness if the shop has sold nothing yet, or its nodes predate the query.
+    async fn client(&self, deadline: Instant) -> Result<PaymentClient, PaymentError> {
+        let mut witness = self.witness.lock().clone();
+        if witness.is_none() {
+            let purchase = self.customer.any_purchase(deadline).boxed().await;
+            let purchase = purchase.map_err(|error| PaymentError::NotDone(format!("no witness: {error}")))?;
+            witness = purchase.unwrap_or_default().map(|id| Uuid::from_bytes(id).to_string());
+            self.witness.lock().clone_from(&witness);
+        }
+        Ok(self.client.with_witness(witness))
+    }
+
+    /// The ledger may have refused it because the shop was replaced since.
+    fn reconsider_witness(&self, error: &PaymentError) {
+        if matches!(error, PaymentError::NotDone(_)) {
+            *self.witness.lock() = None;
+        }
+    }
+
+    #[cfg(test)]
+    pub fn set_witness(&self, witness: &str) {
+        *self.witness.lock() = Some(witness.into());
+    }
+}
