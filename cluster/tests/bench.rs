@@ -27,7 +27,7 @@ fn try_bench(args: &[&str]) -> (bool, Value) {
 #[test]
 #[ignore = "slow"]
 fn writes_resume_after_the_sequencer_or_the_leader_is_killed() {
-    for target in ["customer", "product"] {
+    for target in ["customer", "product", "financial"] {
         let report = bench(&["failover", "--target", target, "--kills", "2", "--clients", "2"]);
         let kills = report["kills"].as_array().unwrap();
         assert_eq!((kills.len(), &report["target"]), (2, &target.into()));

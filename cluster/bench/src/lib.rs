@@ -44,7 +44,7 @@ enum Command {
     Scenarios(scenarios::ScenariosArgs),
     /// Compare two results of `scenarios` or `load`: ratios, confidence intervals and verdicts.
     Compare(compare::CompareArgs),
-    /// Measure failover time after a crash or freeze of the customer sequencer or the product leader.
+    /// Measure failover time after a crash or freeze of the customer sequencer or a Raft group's leader.
     Failover(failover::FailoverArgs),
     /// Measure the gap in writes under each gray fault of the sequencer or leader, relative to freezing it.
     Gray(failover::GrayArgs),

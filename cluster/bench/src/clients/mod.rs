@@ -1,8 +1,9 @@
-//! The workloads: clients of each database and of the frontends.
+//! The workloads: clients of each group and of the frontends.
 
 mod customer;
 mod database;
 mod market;
+pub mod payments;
 mod product;
 pub mod rest;
 mod search_reply;

@@ -19,7 +19,6 @@ use tokio::time::{sleep, timeout};
 
 use super::group::{Group, RECOVERY_TIMEOUT, SETTLE_TIME};
 use super::writers::Writers;
-use crate::clients::prepare;
 use crate::report::stats::median_and_max;
 use crate::report::{Output, ms, name};
 use crate::runner::driver::Pace;
@@ -28,7 +27,7 @@ use crate::runner::{Rtt, Runner, other_program};
 
 #[derive(Debug, Args)]
 pub struct FailoverArgs {
-    /// The group to test: the victim is the customer sequencer or the product leader.
+    /// The group to test: the victim is the customer sequencer, or a Raft group's leader.
     #[arg(long)]
     target: Group,
     /// How the victim fails.
@@ -74,6 +73,7 @@ impl FailoverArgs {
         for program in std::iter::once(None).chain(other_program(self.against.as_deref())?.map(Some)) {
             let configure = |options: &mut StartOptions| {
                 options.program.clone_from(&program);
+                options.replicate_ledger();
                 options.file.keep_only(self.target.role());
             };
             clusters.push(runner.start(self.rtt, &configure).await?);
@@ -88,7 +88,7 @@ impl FailoverArgs {
     async fn measure(&self, clusters: Vec<Cluster>) -> Result<[Vec<Kill>; 2]> {
         let mut builds = Vec::new();
         for cluster in clusters {
-            let clients = prepare(&cluster.file(), &self.target.workload(self.clients as usize)).await?;
+            let clients = self.target.writers(&cluster.file(), self.clients as usize).await?;
             let gate = Arc::new(RwLock::new(()));
             let paused = Some(gate.clone().write_owned().await);
             let writers = Writers::start(clients, Pace::Gated(gate.clone()))?;

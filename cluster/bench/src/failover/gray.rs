@@ -10,16 +10,15 @@ use agora_launcher::Cluster;
 use agora_process::ClusterFile;
 use agora_workload::canary::{Canary, connect};
 use agora_workload::network::{Gray, Network};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use async_trait::async_trait;
-use clap::builder::PossibleValuesParser;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
 
 use super::group::{Group, POLL_INTERVAL, RECOVERY_TIMEOUT, SETTLE_TIME};
 use super::writers::Writers;
-use crate::clients::prepare;
 use crate::report::stats::median_and_max;
 use crate::report::{Output, Table, ms, name};
 use crate::runner::Runner;
@@ -41,7 +40,7 @@ const RTT_MEMORY: Duration = Duration::from_secs(5);
 #[derive(Debug, Args)]
 pub struct GrayArgs {
     /// The group to test [default: both]
-    #[arg(long)]
+    #[arg(long, value_parser = PossibleValuesParser::new(["customer", "product"]).try_map(|it| Group::from_str(&it, false)))]
     target: Option<Group>,
     /// A fault to compare with a freeze; may repeat [default: all]
     #[arg(long, value_parser = PossibleValuesParser::new(Gray::ALL.iter().map(|fault| fault.name())))]
@@ -58,7 +57,9 @@ impl GrayArgs {
         let mut faults = Gray::ALL.to_vec();
         faults.retain(|fault| self.fault.is_empty() || self.fault.iter().any(|name| name == fault.name()));
         let mut samples = Vec::new();
-        for &group in self.target.as_ref().map_or(Group::value_variants(), std::slice::from_ref) {
+        for &group in
+            self.target.as_ref().map_or(&[Group::Customer, Group::Product][..], std::slice::from_ref)
+        {
             let (cluster, network, file) = runner.start_proxied(group.role()).await?;
             let writers = runner.interruptible(start_writers(&file, group)).await?;
             for round in 0..self.rounds.into() {
@@ -86,11 +87,12 @@ impl Client for Canary {
 
 /// Writers of small and of large values.
 async fn start_writers(file: &ClusterFile, group: Group) -> Result<[Writers; 2]> {
-    let (small, mut large) = (prepare(file, &group.workload(WRITERS)).await?, Vec::<Box<dyn Client>>::new());
+    let (small, mut large) = (group.writers(file, WRITERS).await?, Vec::<Box<dyn Client>>::new());
     for _ in 0..WRITERS {
         large.push(Box::new(match group {
             Group::Customer => Canary::Customer(connect(file)?),
             Group::Product => Canary::Product(connect(file)?),
+            Group::Financial => bail!("a payment is never large"),
         }));
     }
     let writers = [Writers::start(small, PACE)?, Writers::start(large, PACE)?];
