@@ -59,7 +59,6 @@ impl Observer for Probing {
             Role::Customer | Role::Product => {
                 self.prober.node_status(target.role, &target.host_port()).await.map(Some)
             }
-            Role::Financial => self.prober.ready(target.role, &target.host_port()).await.map(|()| None),
             // `/readyz` would cost both databases a quorum read.
             role => self.prober.http_ready(role, &target.host_port(), "healthz").await.map(|()| None),
         }

@@ -1,11 +1,14 @@
 //! The replicated ledger, with real processes and a buyer who keeps buying.
 
 use std::path::Path;
+use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use agora_clients::{BuyerClient, ItemId, SellerClient};
+use agora_clients::{BuyerClient, Cents, ItemId, SellerClient};
+use agora_frontends::ledger_dump;
+use agora_frontends::payment::{Card, Payment, PaymentClient};
 use agora_process::{ClusterFile, Role};
 use serde_json::Value;
 use tokio::task::JoinHandle;
@@ -157,7 +160,9 @@ async fn an_emptied_ledger_takes_no_payment_until_its_charges_are_rebuilt() {
     let response = purchase.bearer_auth(buyer.token().unwrap()).json(&card).send().await.unwrap();
     assert_eq!(response.status(), 503);
     let totals = reqwest::get(file.url(file.financial.address) + "/ledger").await.unwrap();
-    assert_eq!(totals.json::<Value>().await.unwrap()["approved"]["count"], 0);
+    let totals: Value = totals.json().await.unwrap();
+    // A void is not confirmed either, since the real ledger may hold the charge.
+    assert_eq!((&totals["approved"]["count"], &totals["voided_unseen"]), (&0.into(), &0.into()));
 
     for expected in ["Rebuilt 3 charges", "the ledger had 3 already"] {
         let printed = done(&["recover", "financial"], &data);
@@ -167,6 +172,59 @@ async fn an_emptied_ledger_takes_no_payment_until_its_charges_are_rebuilt() {
     assert_eq!(audited_purchases(&data), 4);
     until("healthy", || cluster(&["health"], &data).status.success());
     assert_eq!(cluster(&["recover", "product-1"], &data).status.code(), Some(2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_voids_the_charge_of_an_aborted_purchase() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut file = shop(&directory.path().join("data"));
+    file.financial.approval_rate = 0.0;
+    let _launcher = Launcher::up(&write(&file, directory.path()));
+    let (buyer, item) = open_shop(&file).await;
+    buyer.add_to_cart(item, 1).await.unwrap();
+    buyer.purchase(&card()).await.unwrap_err();
+    let url = file.url(file.financial.address);
+    let snapshot = reqwest::get(url.clone() + ledger_dump::PATH).await.unwrap().bytes().await.unwrap();
+    let aborted = ledger_dump::read(&snapshot[..]).next().unwrap().unwrap().transaction_id;
+
+    // A ledger in which that purchase is charged, as if its void were lost.
+    done(&["kill", "financial"], &file.data);
+    std::fs::remove_dir_all(file.data_of("financial")).unwrap();
+    file.financial.approval_rate = 1.0;
+    std::fs::write(file.data.join("cluster.toml"), file.to_toml().unwrap()).unwrap();
+    restart("financial", &file.data);
+    let agora_clients::model::Card { name, number, expiry, security_code } = card();
+    let payment = Payment {
+        transaction_id: &aborted,
+        card: &Card { name, number, expiry, security_code },
+        amount: Cents(2490),
+    };
+    assert!(PaymentClient::new(url, Default::default()).unwrap().authorize(&payment).await.unwrap().approved);
+    assert_eq!(cluster(&["audit"], &file.data).status.code(), Some(1));
+    assert!(done(&["recover", "financial"], &file.data).contains("Voided the charges of 1 aborted"));
+    assert_eq!(audited_purchases(&file.data), 0);
+}
+
+#[test]
+fn members_that_the_file_lists_beside_an_existing_ledger_are_added() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut file = shop(&directory.path().join("data"));
+    let mut launcher = Launcher::up(&write(&file, directory.path()));
+    done(&["stop"], &file.data);
+    launcher.ended();
+    agora_admin::addresses::set_ledger_members(&mut file, 3);
+    let config = write(&file, directory.path());
+    let mut up = std::process::Command::new(PROGRAM);
+    let _up = Background(up.arg("up").arg("--config").arg(config).stdout(Stdio::null()).spawn().unwrap());
+    until("the first member serves", || {
+        cluster(&["status"], &file.data).status.success()
+            && status_of("financial", &file.data)["ready"] == true
+    });
+    assert!(
+        done(&["add-node", "financial", "--name", "financial-3"], &file.data).contains("financial-3: added")
+    );
+    assert!(done(&["add-node", "financial"], &file.data).contains("financial-2: added"));
+    until_replicas_agree("financial", 3, &file.data);
 }
 
 #[test]

@@ -80,7 +80,7 @@ impl Testbed {
         shutdown: &Shutdown,
     ) -> anyhow::Result<Testbed> {
         let mut options = StartOptions::standard(&data, Ports::Free)?;
-        options.replicate_ledger()?;
+        options.replicate_ledger();
         options.ready_within = options.ready_within.max(arguments.ready_within());
         options.shutdown = shutdown.clone();
         options.file.links = plan.links.clone();

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use agora_net::{AddressError, HostPort};
+use agora_net::HostPort;
 use agora_process::{ClusterFile, Endpoint, FreePorts, Role, standard_cluster};
 use tokio::time::{Instant, sleep};
 
@@ -52,20 +52,16 @@ pub fn standard(base: u16, data: PathBuf) -> Result<ClusterFile, ClusterError> {
     Ok(file)
 }
 
-/// Gives the financial service this many members: `financial`, `financial-2` and so on, on the ports after the first
-/// member's and on its host.
-///
-/// # Errors
-/// The host name is invalid.
-pub fn set_ledger_members(file: &mut ClusterFile, count: u16) -> Result<(), AddressError> {
-    let first = file.financial.host_port();
-    let further = (1..count).map(|n| {
-        let address = first.with_port(first.port().saturating_add(n)).intern()?;
-        Ok(Endpoint { name: format!("financial-{}", n + 1), address })
+/// Gives the standard cluster's financial service this many members: `financial`, `financial-2` and so on, on the ports after the first
+/// member's.
+pub fn set_ledger_members(file: &mut ClusterFile, count: u16) {
+    let first = file.financial.address;
+    let further = (1..count).map(|n| Endpoint {
+        name: format!("financial-{}", n + 1),
+        address: local(first.port().saturating_add(n)),
     });
-    let members = file.endpoints(Role::Financial).into_iter().take(1).map(Ok).chain(further);
-    file.set_endpoints(Role::Financial, members.collect::<Result<_, AddressError>>()?);
-    Ok(())
+    let members = file.endpoints(Role::Financial).into_iter().take(1).chain(further);
+    file.set_endpoints(Role::Financial, members.collect());
 }
 
 /// Like [`standard`], on free ports. Also returns their reservation, which has room for a ledger of three.

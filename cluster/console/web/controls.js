@@ -18,7 +18,7 @@ const ACTIONS = [
     label: "Wipe disk",
     help: "Make it rebuild from its peers",
     demo: true,
-    fits: (it) => it.role === "product" || it.role === "customer",
+    fits: (it) => ["product", "customer", "financial"].includes(it.role),
   },
 ];
 const CHECKS = [

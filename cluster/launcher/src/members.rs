@@ -68,12 +68,21 @@ impl Cluster {
         let _change_guard = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeUnderWay)?;
         let until = Instant::now() + within;
         let file = self.file();
+        let known = self.known_members(role).await;
+        let is_waiting =
+            |node: &Endpoint| !known.is_empty() && known.iter().all(|member| member.name != node.name);
+        let mut listed =
+            file.members(role).into_iter().filter(|(_, node)| address.is_none() && is_waiting(node));
+        if let Some((member_id, node)) =
+            listed.find(|(_, node)| name.as_ref().is_none_or(|name| *name == node.name))
+        {
+            return self.add_listed(role, member_id, node, within).await;
+        }
         let count = file.endpoints(role).len();
         if count >= DATABASE_NODES_MAX {
             return Err(ClusterError::GroupFull { role, count });
         }
         let address = address.map_or_else(|| next_address(&file, role), Ok)?;
-        let known = self.known_members(role).await;
         let NewNode { name, member_id, file: updated, .. } = new_node(&file, role, &known, name, &address)?;
         updated.validate()?;
         addresses::check_free([(name.as_str(), address.clone())].into_iter()).await?;
@@ -113,6 +122,21 @@ impl Cluster {
             }
             other => other.map(|()| name),
         }
+    }
+
+    /// Adds a node that the cluster file lists already, and that a launcher therefore runs.
+    async fn add_listed(
+        &self,
+        role: Role,
+        id: usize,
+        node: Endpoint,
+        within: Duration,
+    ) -> Result<String, ClusterError> {
+        self.propose(role, membership::addition(id, &node.name, &node.host_port()), PROPOSAL_TIMEOUT).await?;
+        if let Some(process) = self.processes().iter().find(|process| process.spec.name == node.name) {
+            self.wait_caught_up(process, within).await?;
+        }
+        Ok(node.name)
     }
 
     /// Removes a live or dead node from its group. A local node is then stopped, and its data
@@ -259,11 +283,16 @@ impl Cluster {
     }
 }
 
-/// The first free port above the group's last local node.
+/// The first free port above the group's last node on this machine, or else above its last node anywhere.
 fn next_address(file: &ClusterFile, role: Role) -> Result<HostPort, ClusterError> {
     let nodes = file.endpoints(role);
     let local = nodes.iter().map(Endpoint::host_port).filter(addresses::is_local);
-    let last = local.max_by_key(HostPort::port).ok_or(ClusterError::NothingLocal)?;
+    let beside_another_process = || {
+        let (.., host) = file.host_ports().find(|(.., address)| addresses::is_local(address))?;
+        Some(host.with_port(nodes.iter().map(|node| node.host_port().port()).max()?))
+    };
+    let last =
+        local.max_by_key(HostPort::port).or_else(beside_another_process).ok_or(ClusterError::NothingLocal)?;
     let taken = |address: &HostPort| file.host_ports().any(|(_, _, other)| other == *address);
     let candidates = (1..=PORTS_TRIED).filter_map(|more| last.port().checked_add(more));
     candidates
@@ -283,5 +312,8 @@ mod tests {
         let last = file.processes().map(|(_, _, address)| address).max().unwrap();
         let _held = std::net::TcpListener::bind((last.ip(), last.port() + 1));
         assert!(next_address(&file, Role::Product).unwrap().port() >= last.port() + 2);
+        let mut file = file;
+        file.financial.address = ([192, 0, 2, 1], last.port()).into();
+        assert!(next_address(&file, Role::Financial).unwrap().is_loopback());
     }
 }

@@ -51,11 +51,8 @@ impl StartOptions {
     }
 
     /// Gives the standard cluster's financial service three members. Call it before turning TLS on.
-    ///
-    /// # Errors
-    /// The service's host name is invalid.
-    pub fn replicate_ledger(&mut self) -> Result<(), ClusterError> {
-        Ok(addresses::set_ledger_members(&mut self.file, 3)?)
+    pub fn replicate_ledger(&mut self) {
+        addresses::set_ledger_members(&mut self.file, 3);
     }
 
     /// Turns TLS on, with a CA and certificates in this directory. Call it before making `views`.

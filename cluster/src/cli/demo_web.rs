@@ -30,7 +30,7 @@ pub struct WebArgs {
 /// Runs until shutdown.
 pub async fn run(args: &WebArgs, mut options: StartOptions) -> anyhow::Result<()> {
     let stop = options.shutdown.stop.clone();
-    options.replicate_ledger()?;
+    options.replicate_ledger();
     let (network, views) = Network::start(&options.file).await.context("can't start the link proxies")?;
     options.views = views;
     let cluster = Cluster::start(options).await?;

@@ -41,7 +41,7 @@ fn host(text: &str) -> Result<HostPort, AddressError> {
 
 pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
     let mut file = standard(args.base_port, args.data.clone())?;
-    set_ledger_members(&mut file, args.financial.unwrap_or(if args.host.len() >= 3 { 3 } else { 1 }))?;
+    set_ledger_members(&mut file, args.financial.unwrap_or(if args.host.len() >= 3 { 3 } else { 1 }));
     assign_round_robin(&mut file, &args.host)?;
     file.validate()?;
     if let Some(directory) = &args.tls {
@@ -114,7 +114,7 @@ mod tests {
     fn no_machine_has_a_majority_of_a_database_when_there_are_three() {
         let mut file = standard(STANDARD_BASE, "data".into()).unwrap();
         let hosts: Vec<HostPort> = (1..=3).map(|n| host(&format!("db{n}")).unwrap()).collect();
-        set_ledger_members(&mut file, 3).unwrap();
+        set_ledger_members(&mut file, 3);
         assign_round_robin(&mut file, &hosts).unwrap();
         file.validate().unwrap();
         for host in hosts {

@@ -20,10 +20,13 @@ pub async fn rebuild(source: &SourceArgs) -> anyhow::Result<ExitCode> {
         Books::read(archive)?.rebuild_ledger(&ledger, &runtime)
     });
     let context = "can't rebuild the ledger, which must be running, if need be on an empty directory";
-    let Rebuilt { added, known, conflicting, .. } = rebuilt.await.context(context)?;
+    let Rebuilt { added, known, conflicting, voided, .. } = rebuilt.await.context(context)?;
     out::line(&format!(
         "Rebuilt {added} charges from the recorded purchases; the ledger had {known} already."
     ));
+    if voided > 0 {
+        out::line(&format!("Voided the charges of {voided} aborted purchases."));
+    }
     out::line(&out::wrap(UNKNOWN));
     if conflicting > 0 {
         out::error(&format!("the ledger contradicts {conflicting} purchases, which `agora audit` names"));

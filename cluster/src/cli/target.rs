@@ -47,6 +47,7 @@ impl DataArgs {
 /// A remote cluster's file may name the data directory of an unrelated local one.
 async fn launcher_of(file: &ClusterFile) -> Option<PathBuf> {
     let status = fetch_status(&file.data, Checksums::Skip).await.ok()?;
-    let is_same = status.processes.iter().any(|process| process.host_port() == file.financial.host_port());
+    let is_same =
+        status.processes.iter().any(|process| file.host_ports().any(|(.., at)| at == process.host_port()));
     is_same.then(|| file.data.clone())
 }

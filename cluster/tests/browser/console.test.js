@@ -44,7 +44,7 @@ async function post(url, action, headers = {}) {
 
 const sees = (page, selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
 const tile = (name) => `[data-name="${name}"]`;
-const healthy = (page) => sees(page, "#health", "Healthy · 19 of 19");
+const healthy = (page) => sees(page, "#health", "Healthy · 21 of 21");
 
 async function act(page, name, label) {
   await page.click(tile(name));
@@ -64,7 +64,7 @@ test("actions need the token, the console's Host and its Origin, and valid input
     [409, { action: "load", customers: 65 }],
     [409, { action: "scenario", number: 6 }],
     [409, { action: "isolate", process: "nobody" }],
-    [409, { action: "wipe", process: "financial" }],
+    [409, { action: "wipe", process: "seller-1" }],
     [422, { action: "dance" }],
     [413, { action: "kill", process: "x".repeat(2000) }],
   ]) {
@@ -124,7 +124,7 @@ test("the demo survives what its page does to it", async (t) => {
     const whenEnabled = await page.waitForFunction(
       () => !document.querySelector('#checks [aria-disabled="true"]') && document.body.textContent,
     );
-    assert.match(await whenEnabled.jsonValue(), /19 of 19 up.*5 of 5 nodes/s);
+    assert.match(await whenEnabled.jsonValue(), /21 of 21 up.*5 of 5 nodes/s);
     await sees(page, '[aria-label="Scenario 5"]', /Gap [1-9]\d* ms/);
   });
 
@@ -142,7 +142,7 @@ test("the demo survives what its page does to it", async (t) => {
     await act(page, "customer-2", "Resume");
     await sees(page, "#events", "has its quorum back");
     await act(page, "customer-1", "Reconnect");
-    await sees(page, "#health", "18 of 19");
+    await sees(page, "#health", "20 of 21");
   });
 
   await t.test("a wiped node rejoins, and the books balance", async () => {
@@ -186,5 +186,6 @@ test("the console of `up` signals processes, but never wipes or adds data", asyn
   assert.equal(await post(url, { action: "load", customers: 1 }), 409);
   const page = await openPage(t, browser, url);
   await act(page, "financial", "Kill");
-  await sees(page, "#outages", "restart financial");
+  await act(page, "financial-2", "Kill");
+  await sees(page, "#outages", /Purchases are blocked.*restart financial, restart financial-2/);
 });

@@ -210,7 +210,10 @@ async fn bad_client_certificates_are_refused_with_their_cause_and_change_nothing
     let frontend = site.dialer("tls/buyer-1", CertRole::Financial).http().build().unwrap();
     assert_eq!(frontend.get(format!("{bank}/ledger/snapshot")).send().await.unwrap().status(), 403);
     let metrics = frontend.get(format!("{bank}/metrics")).send().await.unwrap().text().await.unwrap();
-    assert!(metrics.contains("agora_tls_refusals_total{stage=\"role\"} 2"), "{metrics}");
+    assert!(
+        metrics.contains("agora_tls_refusals_total{database=\"financial\",stage=\"role\"} 2"),
+        "{metrics}"
+    );
     assert_eq!(metrics.matches("agora_certificate_expiry_timestamp_seconds{").count(), 2);
     for (node, holder, method, required) in [
         (&site.file.product[0], "tls/buyer-1", "peer.Peer/Link", "product"),

@@ -1,4 +1,4 @@
-//! Rebuilds a ledger's lost charges from the purchases. It only adds, so it can be repeated, and can run under load.
+//! Rebuilds a ledger's lost records from the purchases. Their outcomes are final, so it can be repeated, and can run under load.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 
 use crate::books::Books;
 
-const IMPORT_TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The ledger's group, for a [`Database`] client with the admin certificate.
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +34,7 @@ impl Schema for LedgerSchema {
     }
 }
 
-/// How many of the paid purchases fall into each case.
+/// How many purchases fall into each case.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Rebuilt {
@@ -44,39 +44,50 @@ pub struct Rebuilt {
     pub known: u64,
     /// It has another outcome for the transaction, which stays.
     pub conflicting: u64,
+    /// The purchase was aborted, and the ledger still had its charge.
+    pub voided: u64,
 }
 
 impl Books {
-    /// Adds the charge of each paid purchase to the running ledger. Blocks.
+    /// Adds the charge of each paid purchase to the running ledger, and voids that of each aborted one. Blocks.
     ///
     /// # Errors
-    /// The ledger is unavailable, or the temporary files are unreadable. What was added stays.
+    /// The ledger is unavailable, or the temporary files are unreadable. What was done stays.
     pub fn rebuild_ledger(
         &self,
         ledger: &Database<LedgerSchema>,
         runtime: &Handle,
     ) -> anyhow::Result<Rebuilt> {
+        let execute = |command: Command| match runtime
+            .block_on(ledger.execute(&command, Instant::now() + TIMEOUT))?
+            .body
+        {
+            Some(Body::Refusal(refusal)) => bail!(refusal),
+            body => Ok(body),
+        };
         catch_history_failure(|| {
-            let mut charges = self.purchases.scan().filter_map(|(id, purchase)| self.charge_of(id, purchase));
             let mut rebuilt = Rebuilt::default();
-            loop {
+            let mut charges =
+                self.purchases.scan().filter_map(|(id, purchase)| self.charge_of(id, purchase)).peekable();
+            while charges.peek().is_some() {
                 let batch: Vec<Charge> = charges.by_ref().take(IMPORTED_MAX).collect();
-                let (count, deadline) = (batch.len() as u64, Instant::now() + IMPORT_TIMEOUT);
-                if count == 0 {
-                    return Ok(rebuilt);
-                }
-                let (added, conflicting) =
-                    match runtime.block_on(ledger.execute(&call::import(batch), deadline))?.body {
-                        Some(Body::Imported(imported)) => {
-                            (u64::from(imported.added), u64::from(imported.conflicting))
-                        }
-                        Some(Body::Refusal(refusal)) => bail!(refusal),
-                        _ => bail!("an unexpected response from the ledger"),
-                    };
+                let count = batch.len() as u64;
+                let Some(Body::Imported(imported)) = execute(call::import(batch))? else {
+                    bail!("an unexpected response from the ledger");
+                };
+                let (added, conflicting) = (u64::from(imported.added), u64::from(imported.conflicting));
                 rebuilt.added += added;
                 rebuilt.conflicting += conflicting;
                 rebuilt.known += count.saturating_sub(added + conflicting);
             }
+            // A survivor may have missed the void.
+            let is_aborted =
+                |id: &String| self.purchases.get(id).is_some_and(|it| it.state() == PurchaseState::Aborted);
+            for id in self.charges.scan().map(|(id, _)| id).filter(is_aborted) {
+                execute(call::void(id))?;
+                rebuilt.voided += 1;
+            }
+            Ok(rebuilt)
         })?
     }
 
