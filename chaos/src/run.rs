@@ -18,7 +18,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::arguments::RunArguments;
 use crate::collect::Collector;
-use crate::faults::{Bar, Happening, Injector, Kind, Plan, Reach, Schedule, Timeline, bars, observe};
+use crate::faults::{
+    Bar, Happening, Injector, Kind, Plan, PlanName, Reach, Schedule, Timeline, bars, observe,
+};
 use crate::liveness::{self, Writes};
 use crate::report::{Availability, Course, Ending, Program, Report, doubts};
 use crate::say::say;
@@ -203,14 +205,14 @@ async fn record_phases(
     observing.await.ok();
     progress.finish();
 
-    let FaultPhase { workload, processes, failure, until_ns } = phase;
+    let FaultPhase { workload, checks, failure, until_ns } = phase;
     let mut recording = Recording {
         recorder,
         timeline,
         people,
         file: cluster.file(),
         writes: canaries.stop(),
-        checks: vec![processes],
+        checks,
         backups,
         readings: None,
         failure,
@@ -398,7 +400,7 @@ fn answers(operations: usize, call_errors: &BTreeMap<String, u64>) -> Check {
 
 struct FaultPhase {
     workload: AfterFaults,
-    processes: Check,
+    checks: Vec<Check>,
     /// The chaos tool's own failure.
     failure: Option<String>,
     until_ns: u64,
@@ -431,7 +433,11 @@ async fn run_fault_phase(
 
     let time_limit = tokio::time::sleep(arguments.length());
     let faults = injector.carry_out_refined(&schedule.plan, &schedule.gray, recorder.full(), interrupt);
-    let (faults, full_ns) = tokio::join!(faults, async {
+    let resizing = async {
+        (schedule.name == PlanName::Membership).then_some(())?;
+        injector.resize_groups(schedule.plan.seed, arguments.length(), interrupt).await
+    };
+    let (faults, resized, full_ns) = tokio::join!(faults, resizing, async {
         tokio::select! {
             () = time_limit => None,
             // Clients stop here, while the last faults are still being reverted.
@@ -465,7 +471,7 @@ async fn run_fault_phase(
     }
     let guarantee = "no process exits unexpectedly; shutdown is graceful; killed processes recover; clients get responses";
     let processes = Check::told("processes", guarantee, cluster.names().len() as u64, &violations);
-    FaultPhase { workload, processes, failure, until_ns }
+    FaultPhase { workload, checks: [processes].into_iter().chain(resized).collect(), failure, until_ns }
 }
 
 /// Waits for calls in flight. On a timeout or interrupt, abandons them so that the history still records

@@ -5,6 +5,7 @@ mod fault;
 mod injector;
 mod observer;
 mod plan;
+mod resize;
 mod schedule;
 mod timeline;
 

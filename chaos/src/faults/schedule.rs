@@ -1,5 +1,5 @@
-//! All plans of the command line. [`Kind`] and [`Fault`] are public and exhaustive, so `gray` and `power` are
-//! refinements of `partitions` and `disks`, and a gray fault refines the nearest [`Fault`].
+//! All plans of the command line. [`Kind`] and [`Fault`] are public and exhaustive, so `gray`, `power` and
+//! `membership` are refinements of `partitions`, `disks` and `replica-kill`, and a gray fault refines the nearest [`Fault`].
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -22,6 +22,8 @@ const GRAY_LASTS: Duration = Duration::from_secs(13);
 const GRAY_PAUSE_MS: Range<u64> = 1_000..2_000;
 /// Time to recover and to acknowledge writes that the next cut can lose.
 const POWER_PAUSE_MS: Range<u64> = 3_000..7_000;
+const MEMBERSHIP_PAUSE_MS: Range<u64> = 400..1_600;
+const MEMBERSHIP_LASTS_MS: Range<u64> = 300..3_000;
 
 /// A value of `--plan`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,13 +31,14 @@ pub(crate) enum PlanName {
     Basic(Kind),
     Gray,
     Power,
+    Membership,
 }
 
 impl ValueEnum for PlanName {
     fn value_variants<'a>() -> &'a [Self] {
         static ALL: LazyLock<Vec<PlanName>> = LazyLock::new(|| {
             let basic = Kind::value_variants().iter().copied().map(PlanName::Basic);
-            basic.chain([PlanName::Gray, PlanName::Power]).collect()
+            basic.chain([PlanName::Gray, PlanName::Power, PlanName::Membership]).collect()
         });
         &ALL
     }
@@ -50,6 +53,9 @@ impl ValueEnum for PlanName {
             PlanName::Power => Some(PossibleValue::new("power").help(
                 "Cut the power of nodes, groups and the whole cluster, losing unsynced data; needs root and \
                  loop devices",
+            )),
+            PlanName::Membership => Some(PossibleValue::new("membership").help(
+                "Add and remove members of all three groups, while other members are killed, stopped and paused",
             )),
         }
     }
@@ -78,6 +84,7 @@ impl Schedule {
         let (plan, gray) = match name {
             PlanName::Basic(kind) => (Plan::draw(kind, seed, length, customer, reach), Vec::new()),
             PlanName::Power => (plan(Kind::Disks, power_steps(length, rng)), Vec::new()),
+            PlanName::Membership => (plan(Kind::ReplicaKill, membership_steps(length, rng)), Vec::new()),
             PlanName::Gray => {
                 let (steps, gray) = gray_steps(length, rng).into_iter().unzip();
                 (plan(Kind::Partitions, steps), gray)
@@ -139,6 +146,23 @@ fn nearest(gray: Gray) -> Fault {
         Gray::StarvedCpu => Fault::Slow,
         _ => Fault::BadLinks,
     }
+}
+
+/// The faults that race with the changes.
+fn membership_steps(length: Duration, rng: &mut StdRng) -> Vec<Step> {
+    use Target::{CustomerNode, CustomerSequencer, Financial, ProductFollower, ProductLeader};
+    let targets = [CustomerSequencer, ProductLeader, Financial, CustomerNode, ProductFollower];
+    let (mut at, mut steps) = (Duration::ZERO, Vec::new());
+    for target in targets.into_iter().cycle() {
+        let fault = [Fault::Kill, Fault::Kill, Fault::Terminate, Fault::Pause][rng.random_range(0..4)];
+        let lasts = Duration::from_millis(rng.random_range(MEMBERSHIP_LASTS_MS));
+        steps.push(Step { at, fault, target, pick: rng.random(), patient: false, lasts });
+        at += Duration::from_millis(rng.random_range(MEMBERSHIP_PAUSE_MS));
+        if at >= length {
+            break;
+        }
+    }
+    steps
 }
 
 /// Every other cut hits the whole cluster.
