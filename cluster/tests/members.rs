@@ -1,14 +1,15 @@
 //! Membership changes and recovery, with real processes under write load.
 
 use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::common::{
-    Launcher, TIMEOUT, cluster, done, processes, ready, refused, remove, replace, restart, small_cluster_of,
-    status_of, text, until, until_replicas_agree, write,
+    Launcher, PROGRAM, TIMEOUT, cluster, done, processes, ready, refused, remove, replace, restart,
+    small_cluster_of, status_of, text, until, until_replicas_agree, write,
 };
 use agora_clients::model::{Condition, NewAccount, NewItem, Page};
 use agora_clients::{Cents, ClientOptions, ItemId, SellerClient};
@@ -99,8 +100,6 @@ fn a_product_node_is_added_and_the_leader_removed_under_load_and_nothing_is_lost
     let file = small_cluster_of(1, 3, &data);
     let config = write(&file, directory.path());
     let mut launcher = Launcher::up(&config);
-    assert!(refused(&["add-node", "customer"], &data).contains("the customer group's members are fixed"));
-    assert!(refused(&["remove-node", "customer-1"], &data).contains("members are fixed"));
     assert!(refused(&["remove-node", "seller-1"], &data).contains("not a database node"));
     assert!(refused(&["remove-node", "product-9"], &data).contains("unknown process \"product-9\""));
     assert!(refused(&["remove-node", "product-2"], &data).contains("2 voters would be left"));
@@ -147,6 +146,57 @@ fn a_product_node_is_added_and_the_leader_removed_under_load_and_nothing_is_lost
     until_replicas_agree("product", 3, &data);
     again.signal(Signal::SIGTERM);
     assert_eq!(again.ended(), Some(0));
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_customer_group_grows_and_shrinks_under_load_and_is_restored_from_a_backup() {
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
+    let mut file = small_cluster_of(3, 1, &data);
+    let config = write(&file, directory.path());
+    let mut launcher = Launcher::up(&config);
+    let item = put_on_sale(&launcher);
+    let load = Load::on(&launcher, item);
+    load.assert_progress();
+    assert!(refused(&["remove-node", "customer-2"], &data).contains("voters would be left"));
+    for added in ["customer-4", "customer-5"] {
+        assert!(done(&["add-node", "customer"], &data).contains(&format!("{added}: added as a voter")));
+        load.assert_progress();
+    }
+    until_replicas_agree("customer", 5, &data);
+    // Another machine has no launcher, and a file that lists only three.
+    let elsewhere = tempfile::tempdir().unwrap();
+    file.data = elsewhere.path().join("data");
+    let stale = write(&file, elsewhere.path());
+    let status = Command::new(PROGRAM).args(["status", "--config"]).arg(stale).output().unwrap();
+    assert!(text(&status.stdout).contains("customer-5"), "{status:?}");
+    done(&["kill", "customer-1"], &data);
+    for removed in ["customer-1", "customer-2"] {
+        remove(removed, &data);
+        load.assert_progress();
+    }
+    // Without the last original node, the quorum is two nodes that the frontend's file lacks.
+    done(&["kill", "customer-3"], &data);
+    load.assert_progress();
+    restart("customer-3", &data);
+    let written = load.end();
+    until_replicas_agree("customer", 3, &data);
+    let voters = ready("customer-4", &data)["voters"].clone();
+    assert_eq!(voters, serde_json::json!(["customer-3", "customer-4", "customer-5"]));
+
+    launcher.signal(Signal::SIGTERM);
+    assert_eq!(launcher.ended(), Some(0));
+    let mut again = Launcher::up(&config);
+    assert_eq!(units(&again, item), 1 + written + 1);
+    let (backup, restored) = (directory.path().join("shop.bak"), directory.path().join("restored"));
+    done(&["backup", backup.to_str().unwrap()], &data);
+    again.signal(Signal::SIGTERM);
+    assert_eq!(again.ended(), Some(0));
+    done(&["restore", backup.to_str().unwrap()], &restored);
+    let launcher = Launcher::start(&["--data", restored.to_str().unwrap()]);
+    assert_eq!(units(&launcher, item), 1 + written + 2);
+    until_replicas_agree("customer", 3, &restored);
 }
 
 #[test]

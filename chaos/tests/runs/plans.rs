@@ -192,6 +192,27 @@ fn backups_under_load_and_faults_balance_and_restore() {
 
 #[test]
 #[ignore = "slow"]
+fn groups_may_be_resized_while_members_fail() {
+    let _permit = Permit::exclusive();
+    let directory = tempfile::tempdir().unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
+        .args(["run", "--plan", "membership", "--seconds", "15", "--seed", &seed().to_string()])
+        .arg("--data")
+        .arg(directory.path().join("data"))
+        .output()
+        .unwrap();
+    let [text, log] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    let printed = format!("{text}{log}");
+    assert!(output.status.success() && text.contains("All guarantees held"), "{printed}");
+    for group in ["customer", "product", "financial"] {
+        for change in ["added", "removed"] {
+            assert!(printed.contains(&format!("{change} {group}")), "{printed}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn links_may_break_with_tls() {
     let faults = ["isolate", "disconnect", "deafen", "mute", "slow", "cut-link", "cut-one-way", "bad-links"];
     holds("partitions", 15, &faults, &["--tls"]);

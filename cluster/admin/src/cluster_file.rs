@@ -10,6 +10,9 @@ use agora_proto::database::RaftMember;
 use crate::addresses;
 use crate::error::ClusterError;
 
+/// The broadcast keeps sets of member ids in 64 bits.
+const CUSTOMER_IDS: usize = 64;
+
 /// Replaces a cluster file atomically and durably.
 pub fn write_file(file: &ClusterFile, path: &Path) -> Result<(), ClusterError> {
     let text = file.to_toml()?;
@@ -83,8 +86,8 @@ pub struct NewNode {
     pub file: ClusterFile,
 }
 
-/// Chooses a name, and a member id above all that the file or the group knows. A member that already has this
-/// address is left from an interrupted attempt, and is reused.
+/// Chooses a name, and a member id above all that the file or the group knows or, if there is none, a removed
+/// node's. A member that already has this address is left from an interrupted attempt, and is reused.
 pub fn new_node(
     file: &ClusterFile,
     role: Role,
@@ -97,9 +100,14 @@ pub fn new_node(
     let resumed = known.iter().find(|member| {
         member.address == address.to_string() && name.as_ref().is_none_or(|name| member.name == *name)
     });
-    let member_id = resumed.map_or(file.next_member_id(role).max(free), id_of);
+    let next = file.next_member_id(role).max(free);
+    let is_unused =
+        |id: &usize| !file.members(role).contains_key(id) && known.iter().all(|it| id_of(it) != *id);
+    let is_exhausted = role == Role::Customer && next >= CUSTOMER_IDS;
+    let reused = (0..CUSTOMER_IDS).find(is_unused).filter(|_| is_exhausted);
+    let member_id = resumed.map(id_of).or(reused).unwrap_or(next);
     let resumed = resumed.map(|member| member.name.clone()).filter(|name| !name.is_empty());
-    let name = resumed.or(name).unwrap_or_else(|| next_name(file, role, member_id));
+    let name = resumed.or(name).unwrap_or_else(|| next_name(file, role, next));
     let mut file =
         file.with_member(role, member_id, Endpoint { name: name.clone(), address: address.intern()? });
     file.skip_member_ids(role, free);
@@ -121,7 +129,7 @@ fn next_name(file: &ClusterFile, role: Role, member_id: usize) -> String {
     format!("{role}-{}", highest.max(member_id) + 1)
 }
 
-/// The file without a removed node, whose member id is never reused.
+/// The file without a removed node, whose member id is not given out next.
 pub fn without_node(file: &ClusterFile, role: Role, name: &str, member_id: usize) -> ClusterFile {
     let mut file = file.without_member(role, name);
     file.skip_member_ids(role, member_id + 1);
@@ -139,6 +147,22 @@ mod tests {
 
     fn node(name: &str, port: u16) -> Endpoint {
         Endpoint { name: name.into(), address: ([127, 0, 0, 1], port).into() }
+    }
+
+    #[test]
+    fn customer_ids_are_reused_once_all_have_been_given_out() {
+        let mut file = file(Path::new("data"));
+        let mut names = std::collections::BTreeSet::new();
+        for port in 30_000..30_150 {
+            let address = SocketAddr::from(([127, 0, 0, 1], port)).into();
+            let new = new_node(&file, Role::Customer, &[], None, &address).unwrap();
+            assert!(new.member_id < CUSTOMER_IDS && names.insert(new.name));
+            let oldest = new.file.customer[0].name.clone();
+            let id =
+                new.file.members(Role::Customer).into_iter().find(|(_, it)| it.name == oldest).unwrap().0;
+            file = without_node(&new.file, Role::Customer, &oldest, id);
+            file.validate().unwrap();
+        }
     }
 
     #[test]

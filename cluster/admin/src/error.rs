@@ -225,13 +225,9 @@ pub enum ClusterError {
         why: Box<ClusterError>,
     },
     /// The members of this role can't be changed.
-    #[error(
-        "the {role} group's members are fixed: its atomic broadcast uses a fixed set of member ids. Only \
-         the Raft groups can add and remove nodes; `agora replace-node` replaces or moves a node of \
-         any group"
-    )]
+    #[error("{role} frontends are not a group: edit the cluster file to add or remove one")]
     FixedMembers {
-        /// The group.
+        /// The role.
         role: Role,
     },
     /// The group has its maximum size.

@@ -6,7 +6,7 @@ use agora_net::HostPort;
 use agora_process::{ClusterFile, Role};
 use agora_proto::database::change_seat_reply::Outcome;
 use agora_proto::database::status_reply::Group;
-use agora_proto::database::{ChangeSeatRequest, RaftMember, StatusReply};
+use agora_proto::database::{ChangeSeatRequest, RaftMember};
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
@@ -21,10 +21,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Checks that the processes of this role can be added and removed.
 pub fn check_changeable(role: Role) -> Result<(), ClusterError> {
-    match role {
-        Role::Product | Role::Financial => Ok(()),
-        role => Err(ClusterError::FixedMembers { role }),
-    }
+    if role.is_group() { Ok(()) } else { Err(ClusterError::FixedMembers { role }) }
 }
 
 /// The group and the member id of a node that the file lists or, failing that, that its group knows.
@@ -43,13 +40,11 @@ pub async fn find_member(prober: &Prober, file: &ClusterFile, name: &str) -> Opt
 /// The members that any of a group's nodes in the file knows of, with repeats.
 pub async fn known_members(prober: &Prober, file: &ClusterFile, role: Role) -> Vec<RaftMember> {
     let nodes = file.endpoints(role).into_iter();
-    let statuses =
-        join_all(nodes.map(|node| async move { prober.node_status(role, &node.host_port()).await }));
-    let members = |status: StatusReply| match status.group {
-        Some(Group::Raft(raft)) => raft.members,
-        _ => Vec::new(),
+    let members = async |address: HostPort| match prober.node_status(role, &address).await.ok()?.group? {
+        Group::Raft(raft) => Some(raft.members),
+        Group::Broadcast(_) => Some(prober.inspect(role, &address).await?.members),
     };
-    statuses.await.into_iter().flatten().flat_map(members).collect()
+    join_all(nodes.map(|node| members(node.host_port()))).await.into_iter().flatten().flatten().collect()
 }
 
 /// The request that adds a learner.

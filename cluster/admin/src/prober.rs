@@ -35,6 +35,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// A refused connection, which is normal while a process starts or restarts.
 const NOT_LISTENING: &str = "not listening yet";
 const NO_ANSWER: &str = "no answer within";
+/// Before this cluster version, the customer group's members are those of the cluster file.
+const RESIZABLE_SINCE: u32 = 7;
 
 /// Whether a node also computes the checksum of its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -161,6 +163,11 @@ impl Prober {
         // Scripts take a process with a term or a position for a database node.
         if !(role == Role::Financial && self.lists_lone_ledger && is_alone) {
             status.set_replication(reply);
+        }
+        if role == Role::Customer && status.cluster_version >= Some(RESIZABLE_SINCE) {
+            let members = self.inspect(role, &address).await.map(|found| found.members).unwrap_or_default();
+            let voters: Vec<_> = members.into_iter().filter(|it| it.votes).map(|it| it.name).collect();
+            status.voters = Some(voters).filter(|voters| !voters.is_empty());
         }
         Ok(moved)
     }

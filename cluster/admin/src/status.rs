@@ -113,7 +113,7 @@ pub struct ProcessStatus {
     pub leader: Option<String>,
     /// Its Raft role: leader, follower, candidate or learner.
     pub raft_role: Option<String>,
-    /// Its Raft group's voters, as this node knows them.
+    /// Its group's voters, as this node knows them.
     pub voters: Option<Vec<String>>,
     /// The customer group's epoch, as this node knows it.
     pub epoch: Option<u64>,

@@ -159,11 +159,14 @@ pub fn retarget(probes: &mut Vec<Probe>, file: &ClusterFile) {
         Target { name: name.to_owned(), role, address: moved_to.unwrap_or(address) }
     });
     let mut targets: Vec<Target> = listed.collect();
-    let latest = probes.iter().filter_map(Probe::raft).max_by_key(|raft| raft.members_since);
-    for member in latest.iter().flat_map(|raft| &raft.members) {
-        if !member.name.is_empty() && targets.iter().all(|target| target.name != member.name) {
-            let target = |address| Target { name: member.name.clone(), role: Role::Product, address };
-            targets.extend(parse(&member.address).map(target));
+    for role in Role::GROUPS {
+        let group = probes.iter().filter(|probe| probe.target.role == role);
+        let latest = group.filter_map(Probe::raft).max_by_key(|raft| raft.members_since);
+        for member in latest.iter().flat_map(|raft| &raft.members) {
+            if !member.name.is_empty() && targets.iter().all(|target| target.name != member.name) {
+                let target = |address| Target { name: member.name.clone(), role, address };
+                targets.extend(parse(&member.address).map(target));
+            }
         }
     }
     let mut old = std::mem::take(probes);

@@ -89,7 +89,7 @@ enum Command {
     /// Add a node to a running group.
     ///
     /// The node joins as a learner; the command waits until it has caught up and is a voter. The limit is 9
-    /// nodes. The customer database's membership is fixed.
+    /// nodes.
     AddNode(AddNodeArgs),
     /// Remove a node from its running group.
     ///

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use agora_net::{Dialer, HostPort};
 use agora_process::{DATABASE_NODES_MAX, Endpoint};
-use agora_proto::admin::BarrierRequest;
 use agora_proto::admin::admin_client::AdminClient;
+use agora_proto::admin::diagnostics_client::DiagnosticsClient;
+use agora_proto::admin::{BarrierRequest, InspectRequest};
 use agora_proto::database::StatusRequest;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::status_reply::Group;
@@ -58,12 +59,23 @@ impl Node {
         Ok(position.map_err(|status| failed(self.name(), &status))?.get_ref().applied)
     }
 
-    /// The Raft members that this node knows of.
+    /// The members that this node knows of.
     async fn members(&self) -> Option<impl Iterator<Item = (String, HostPort)> + use<>> {
         let mut client = DatabaseClient::new(self.channel.clone());
         let status = timeout(PROBE_TIMEOUT, client.status(StatusRequest::default())).await.ok()?.ok()?;
-        let Group::Raft(raft) = status.into_inner().group? else { return None };
-        let members = raft.members.into_iter().take(DATABASE_NODES_MAX);
+        let members = match status.into_inner().group? {
+            Group::Raft(raft) => raft.members,
+            Group::Broadcast(_) => {
+                let mut client = DiagnosticsClient::new(self.channel.clone());
+                timeout(PROBE_TIMEOUT, client.inspect(InspectRequest {}))
+                    .await
+                    .ok()?
+                    .ok()?
+                    .into_inner()
+                    .members
+            }
+        };
+        let members = members.into_iter().take(DATABASE_NODES_MAX);
         Some(members.filter_map(|member| Some((member.name, member.address.parse().ok()?))))
     }
 }
