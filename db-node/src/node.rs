@@ -206,9 +206,17 @@ pub(crate) async fn open(kind: Kind, name: &str, file: &ClusterFile) -> anyhow::
 pub(crate) fn open_ledger(path: &Path) -> anyhow::Result<Directory> {
     let identity =
         Identity { cluster: "any".into(), node: "any".into(), database: Kind::Financial.name().into() };
-    let directory = open_directory(path, &identity, Medium::Files)?;
-    // It may be the only copy, so corruption of the last payment must not pass for a torn write.
-    directory.log().vouch_after_each_sync();
+    let directory =
+        open_directory(path, &identity, Medium::Files).map_err(|error| match error.downcast_ref() {
+            Some(StorageError::Damaged { .. }) => {
+                anyhow!(
+                    "{error}. Start a ledger of one on an empty directory, and run `agora recover financial`"
+                )
+            }
+            _ => error,
+        })?;
+    // It may be the only copy.
+    directory.log().keep_high_water_mark()?;
     Ok(directory)
 }
 

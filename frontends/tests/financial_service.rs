@@ -31,11 +31,7 @@ struct Service {
 
 impl Service {
     async fn start(data: &Path, decisions: Decisions) -> Service {
-        // A child that another test forks shares this process's file locks until it execs.
-        for lock in [data, &data.join("lock")].into_iter().flat_map(std::fs::File::open) {
-            lock.lock().unwrap();
-            lock.unlock().unwrap();
-        }
+        wait_until_unlocked(data);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let stop = CancellationToken::new();
@@ -64,6 +60,14 @@ impl Service {
     async fn books(&self) -> serde_json::Value {
         let text = reqwest::get(format!("{}/ledger", self.url())).await.unwrap().text().await.unwrap();
         serde_json::from_str(&text).unwrap()
+    }
+}
+
+/// A child that another test forks shares this process's file locks until it execs.
+fn wait_until_unlocked(data: &Path) {
+    for lock in [data, &data.join("lock")].into_iter().flat_map(std::fs::File::open) {
+        lock.lock().unwrap();
+        lock.unlock().unwrap();
     }
 }
 
@@ -332,15 +336,24 @@ async fn a_ledger_corrupted_after_kill_9_is_refused_and_a_snapshot_restores_it()
 
     cluster.kill("financial");
     let segment = data.join("log/0000000000000001.log");
-    let mut bytes = std::fs::read(&segment).unwrap();
+    let bytes = std::fs::read(&segment).unwrap();
     let void = memchr::memmem::rfind(&bytes, b"voided").unwrap();
-    bytes[void] ^= 1;
-    std::fs::write(segment, bytes).unwrap();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let stop = CancellationToken::new();
-    stop.cancel();
-    let error = serve(listener, data.clone(), ALL, stop).await.unwrap_err().to_string();
-    assert!(error.contains("corrupt") && error.contains("0000000000000001"), "{error}");
+    let (mut flipped, mut zeroed) = (bytes.clone(), bytes.clone());
+    flipped[void] ^= 1;
+    zeroed[void..].fill(0);
+    // Twice, because a supervisor restarts the service: a refusal must not destroy the evidence.
+    for corrupt in [&flipped, &zeroed, &bytes[..void]] {
+        std::fs::write(&segment, corrupt).unwrap();
+        for _ in 0..2 {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let stop = CancellationToken::new();
+            stop.cancel();
+            wait_until_unlocked(&data);
+            let error = serve(listener, data.clone(), ALL, stop).await.unwrap_err().to_string();
+            let expected = ["corrupt", "0000000000000001", "recover financial"];
+            assert!(expected.iter().all(|part| error.contains(part)), "{error}");
+        }
+    }
 
     let mut target = cluster.file.clone();
     assert!(ledger_dump::restore(&target, &body[..]).is_err(), "it holds data");

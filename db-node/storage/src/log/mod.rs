@@ -7,6 +7,7 @@
 
 mod file_segment;
 mod frame;
+mod high_water;
 mod index;
 mod ops;
 mod recover;
@@ -17,7 +18,6 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::ops::RangeBounds;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use agora_sabotage::Promise;
@@ -26,6 +26,7 @@ use crate::error::StorageError;
 use crate::lock::DirectoryLock;
 use crate::sync::sync_directory;
 use file_segment::FileSegment;
+use high_water::HighWater;
 use index::Index;
 pub use segment::Medium;
 use segment::{Address, Segment};
@@ -63,7 +64,6 @@ struct Inner {
     segments: Mutex<Segments>,
     /// Serializes the deletion of segments.
     removing: Mutex<()>,
-    vouches_always: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -78,6 +78,7 @@ struct Segments {
     durable: u64,
     /// A sync failed. The disk's contents are now unknown, and no later sync can be trusted.
     failed: bool,
+    high_water: Option<HighWater>,
 }
 
 impl Log {
@@ -92,7 +93,7 @@ impl Log {
             Address { data_dir: lock.path.clone(), directory: directory.clone(), number: 1, medium };
         let (active, end) = begin_segment(address, &index)?;
         let all = BTreeMap::from([(1, Arc::clone(&active))]);
-        let segments = Segments { index, all, active, end, durable: end, failed: false };
+        let segments = Segments { index, all, active, end, durable: end, failed: false, high_water: None };
         Ok(Log::new(directory, lock, segments, medium))
     }
 
@@ -107,8 +108,8 @@ impl Log {
     }
 
     fn new(directory: PathBuf, lock: Arc<DirectoryLock>, segments: Segments, medium: Medium) -> Log {
-        let (segments, removing, vouches_always) = (Mutex::new(segments), Mutex::default(), false.into());
-        Log { inner: Arc::new(Inner { directory, lock, medium, segments, removing, vouches_always }) }
+        let (segments, removing) = (Mutex::new(segments), Mutex::default());
+        Log { inner: Arc::new(Inner { directory, lock, medium, segments, removing }) }
     }
 
     /// Writes a batch atomically. It is durable after the next [`Log::sync`].
@@ -243,6 +244,10 @@ impl Log {
         self.check_disk(segments)?;
         if segments.active.number() == number {
             segments.durable = segments.durable.max(upto);
+            if let Some(mark) = &segments.high_water {
+                // Best effort. A failing disk will fail the next write too.
+                let _ = mark.set(number, segments.durable);
+            }
         }
         Ok(())
     }
@@ -261,16 +266,18 @@ impl Log {
         drop(segments);
         let is_faked = agora_sabotage::fakes_fsync() && active.medium() == Medium::Files;
         let outcome = if is_faked { Ok(()) } else { active.sync(end) };
-        self.synced(&mut self.segments(), active.number(), end, outcome)?;
-        if self.inner.vouches_always.load(Ordering::Relaxed) {
-            self.vouch();
-        }
-        Ok(())
+        self.synced(&mut self.segments(), active.number(), end, outcome)
     }
 
-    /// Makes each [`Log::sync`] call [`Log::vouch`], for a log that may have no replica.
-    pub fn vouch_after_each_sync(&self) {
-        self.inner.vouches_always.store(true, Ordering::Relaxed);
+    /// Records the durable end in a second file after each sync, so that recovery takes no acknowledged write for a
+    /// torn one. It is for a log that may have no replica.
+    ///
+    /// # Errors
+    /// The file can't be created.
+    pub fn keep_high_water_mark(&self) -> Result<(), StorageError> {
+        let failed = StorageError::io(&self.inner.lock.path, "write the log");
+        self.segments().high_water = Some(HighWater::open(&self.inner.directory).map_err(failed)?);
+        Ok(())
     }
 
     /// Writes a sync marker: an empty frame with the durable offset, which the next frame overwrites. Call it

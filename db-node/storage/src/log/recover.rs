@@ -14,7 +14,7 @@ use super::index::Index;
 use super::ops::{self, Op};
 use super::segment::{Address, Contents, Medium, Segment};
 use super::sled_segment::{self, SledSegment};
-use super::{Segments, end_segment, frame};
+use super::{Segments, end_segment, frame, high_water};
 use crate::error::StorageError;
 use crate::sync::sync_directory;
 
@@ -34,6 +34,10 @@ pub(super) fn recover(directory: &Path, data_dir: &Path) -> Result<Segments, Sto
     if let Some(position) = index.first_missing() {
         return Err(corrupt(format!("log position {position} is missing")));
     }
+    let reached = found.last().map(|(segment, replayed)| (segment.number(), replayed.end as u64));
+    if let Some((number, durable)) = high_water::read(directory).filter(|mark| Some(*mark) > reached) {
+        return Err(corrupt(format!("segment {number:016x} of its log is corrupt before byte {durable}")));
+    }
     leftovers.iter().try_for_each(sled_segment::remove_leftovers)?;
     if let Some((unfinished, _)) = found.pop_if(|(_, last)| last.end == 0) {
         // The crash interrupted this segment's creation. Remove it durably: if it reappeared after another
@@ -52,7 +56,7 @@ pub(super) fn recover(directory: &Path, data_dir: &Path) -> Result<Segments, Sto
         end_segment(&**before, *end as u64)?;
     }
     let all = found.into_iter().map(|(segment, _)| (segment.number(), segment)).collect();
-    Ok(Segments { index, all, active, end, durable: end, failed: false })
+    Ok(Segments { index, all, active, end, durable: end, failed: false, high_water: None })
 }
 
 type ReplayedSegments = Vec<(Arc<dyn Segment>, Replayed)>;

@@ -84,6 +84,9 @@ impl Address {
         let mut all = Vec::new();
         for entry in fs::read_dir(directory).map_err(&failed)? {
             let path = entry.map_err(&failed)?.path();
+            if path.ends_with(super::high_water::NAME) {
+                continue;
+            }
             let unknown =
                 || StorageError::corrupt(data_dir, format!("{} is not a log segment", path.display()));
             let (number, medium) = Self::parse(&path).ok_or_else(unknown)?;
