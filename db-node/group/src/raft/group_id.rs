@@ -2,14 +2,14 @@
 //!
 //! It derives from the first member's node id, which includes a random disk id.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use agora_proto::raft as pb;
 use bytes::Bytes;
 use prost::Message;
 
+use super::strangers::Strangers;
 use crate::peer::{Hooks, NodeId};
 
 /// The node has no data yet.
@@ -49,10 +49,7 @@ pub(crate) fn differ(one: u64, other: u64) -> bool {
 pub(crate) struct SameGroup {
     /// This node's group, which it may learn later.
     pub(crate) own: Arc<AtomicU64>,
-    /// The member ids in the cluster file.
-    pub(crate) listed: BTreeSet<usize>,
-    /// Set once a node that has a group, and that the file does not list, has called. The file is then stale.
-    pub(crate) met_unlisted: Arc<AtomicBool>,
+    pub(crate) strangers: Arc<Strangers>,
 }
 
 impl Hooks for SameGroup {
@@ -63,11 +60,12 @@ impl Hooks for SameGroup {
     fn admit(&self, peer: NodeId, extension: Bytes) -> Result<(), String> {
         let theirs = pb::Handshake::decode(extension).map_err(|error| error.to_string())?;
         if differ(self.own.load(Ordering::Relaxed), theirs.group) {
+            self.strangers.refused(peer);
             return Err("the two nodes hold data of different groups that were bootstrapped under the same name: give \
                  the node with the wrong data directory its correct one, or an empty one with `agora replace-node`".into());
         }
-        if theirs.group != NONE && !self.listed.contains(&peer.member()) {
-            self.met_unlisted.store(true, Ordering::Relaxed);
+        if theirs.group != NONE {
+            self.strangers.admitted(peer);
         }
         Ok(())
     }

@@ -37,6 +37,7 @@ mod snapshot;
 mod start;
 mod state_machine;
 mod status;
+mod strangers;
 #[cfg(test)]
 mod suite_tests;
 mod terms;

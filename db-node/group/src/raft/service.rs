@@ -1,7 +1,6 @@
 //! Incoming RPCs: validates them, and passes them to openraft.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use agora_proto::peer::peer_server::PeerServer;
 use agora_proto::raft as pb;
@@ -22,6 +21,7 @@ use super::requests::commands::{BATCH_COMMANDS, DEADLINE};
 use super::requests::proposer::{Proposed, Proposer};
 use super::requests::read_index::ReadIndex;
 use super::snapshot::SnapshotReceiver;
+use super::strangers::Strangers;
 use super::view::View;
 use super::{validate, wire};
 use crate::peer::{Handler, NodeId, PeerService};
@@ -41,7 +41,7 @@ pub(crate) struct Service {
     pub(crate) read_index: ReadIndex,
     pub(crate) snapshots: SnapshotReceiver,
     pub(crate) history: validate::History,
-    pub(crate) met_unlisted: Arc<AtomicBool>,
+    pub(crate) strangers: Arc<Strangers>,
 }
 
 impl Handler for Service {
@@ -104,7 +104,7 @@ impl Service {
                 let is_initialized =
                     self.view.raft.is_initialized().await.map_err(|error| error.to_string())?;
                 let founded =
-                    is_initialized && self.log.last().is_some() || self.met_unlisted.load(Ordering::Relaxed);
+                    is_initialized && self.log.last().is_some() || !self.strangers.allow_bootstrap();
                 Ok(Reply::Probe(pb::ProbeReply { founded, node: self.view.me.to_bits() }))
             }
         }

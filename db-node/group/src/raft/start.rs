@@ -37,6 +37,7 @@ use super::service::{RaftPeerService, Service};
 use super::snapshot::SnapshotReceiver;
 use super::state_machine::{Raft, StateMachineStore, applied_index};
 use super::status::StatusReport;
+use super::strangers::Strangers;
 use super::terms::Terms;
 use super::types::NodeId;
 use super::view::View;
@@ -373,8 +374,8 @@ pub(crate) async fn start_loaded(
     AnotherPlace::check(&path, machine.member_of_disk(me), member)?;
     let version = replica.kind().version.own;
     let background = Background { stop: CancellationToken::new(), tasks: TaskTracker::new() };
-    let (group, listed, met_unlisted) = (machine.group(), members.keys().copied().collect(), Arc::default());
-    let hooks = Box::new(SameGroup { own: machine.group(), listed, met_unlisted: Arc::clone(&met_unlisted) });
+    let (group, strangers) = (machine.group(), Arc::new(Strangers::to(&members)));
+    let hooks = Box::new(SameGroup { own: machine.group(), strangers: Arc::clone(&strangers) });
     let protocol = replica.kind().raft_name;
     let handshake = Handshake { cluster: cluster.clone(), protocol, version, me, hooks };
     let links = Links::new(handshake, dial, timing, background.stop.clone());
@@ -412,6 +413,7 @@ pub(crate) async fn start_loaded(
         log: log.clone(),
         applied: applied.clone(),
         group,
+        strangers: Arc::clone(&strangers),
         terms,
         publisher,
     };
@@ -421,7 +423,7 @@ pub(crate) async fn start_loaded(
     background.spawn(follow);
     background.spawn(propose);
     background.spawn(election.clone().run());
-    background.spawn(bootstrap::run(view.clone(), members.clone(), Arc::clone(&met_unlisted)));
+    background.spawn(bootstrap::run(view.clone(), members.clone(), Arc::clone(&strangers)));
     background.spawn(address_book::follow(view.clone(), members));
     background.spawn(reconcile::run(view.clone(), roster.clone(), Arc::clone(&followers)));
     background.spawn(report.run());
@@ -454,7 +456,7 @@ pub(crate) async fn start_loaded(
         read_index,
         snapshots,
         history,
-        met_unlisted,
+        strangers,
     };
     let service = PeerService::new(links, service);
     let summed = replica.clone();

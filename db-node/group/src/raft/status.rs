@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use super::group_id;
 use super::log::store::LogStore;
 use super::quorum::is_majority;
+use super::strangers::Strangers;
 use super::terms::Terms;
 use super::types::{Member, Membership, Metrics, NodeId};
 use super::view::View;
@@ -24,11 +25,16 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// full ones.
 const LAG_MAX: u64 = 1_000;
 
+/// A lone node bootstraps without asking anyone, so it does that beside a group that could not reach it in time.
+const CLAIMED: &str = "this node is a group of one, but another group has it as a member: if it started empty, \
+                       give it the current cluster file, and empty its directory again";
+
 pub(crate) struct StatusReport {
     pub(crate) view: View,
     pub(crate) log: LogStore,
     pub(crate) applied: watch::Receiver<u64>,
     pub(crate) group: Arc<AtomicU64>,
+    pub(crate) strangers: Arc<Strangers>,
     pub(crate) terms: Arc<Mutex<Terms>>,
     pub(crate) publisher: Publisher,
 }
@@ -85,6 +91,9 @@ impl StatusReport {
         {
             (*leader, *role) = (None, "follower");
             not_ready_because.get_or_insert_with(|| why.into());
+        }
+        if metrics.membership_config.voter_ids().count() == 1 && self.strangers.claim_this_node() {
+            not_ready_because.get_or_insert_with(|| CLAIMED.into());
         }
         GroupStatus {
             not_ready_because,

@@ -53,6 +53,44 @@ fn the_wiped_first_member_of_a_grown_group_rejoins_it() {
 }
 
 #[test]
+fn a_first_member_that_bootstrapped_while_cut_off_says_so() {
+    executor::run(QUIET, async {
+        let world = World::new(1, Disks::Honest).await;
+        for _ in 0..2 {
+            world.settle().await;
+            world.add().await;
+        }
+        world.settle().await;
+        world.lose_disk(0);
+        (1..3).for_each(|from| world.network.cut(from, 0));
+        world.start(0).await;
+        sleep(Duration::from_secs(5)).await;
+        world.network.heal();
+        sleep(Duration::from_secs(30)).await;
+        let why = world.handle(0).unwrap().status().not_ready_because.unwrap();
+        assert!(why.contains("another group has it as a member"), "{why}");
+    });
+}
+
+#[test]
+fn the_last_empty_node_to_start_also_waits_for_a_survivors_call() {
+    executor::run(QUIET, async {
+        let (world, _) = with_a_leader(3).await;
+        world.add().await;
+        world.settle().await;
+        for at in 0..3 {
+            world.lose_disk(at);
+            world.network.cut(3, at);
+        }
+        for (at, pause_ms) in [(0, 0), (1, 5000), (2, 350)] {
+            world.start(at).await;
+            sleep(Duration::from_millis(pause_ms)).await;
+        }
+        assert!((0..3).all(|at| world.term(at) == Some(0)), "{:?}", world.statuses());
+    });
+}
+
+#[test]
 fn a_stale_file_of_empty_nodes_bootstraps_no_group_beside_a_survivor() {
     executor::run(QUIET, async {
         let (world, _) = with_a_leader(3).await;

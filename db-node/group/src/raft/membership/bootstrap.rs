@@ -1,11 +1,10 @@
 //! Bootstrap: the member with the lowest id initializes the group when all members of the cluster file report an empty log.
 //!
 //! A majority is not enough: a wiped member is empty too, and the unreachable ones may hold the data. Nor are all members
-//! of a stale file: so the node first waits for calls from members that were added since.
+//! of a stale file: so each node first waits for calls from members that were added since.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use agora_net::HostPort;
@@ -18,23 +17,19 @@ use tokio::time::{sleep, timeout};
 
 use super::address_book::Peers;
 use crate::raft::rpc::Rpc;
+use crate::raft::strangers::Strangers;
 use crate::raft::types::{Member, NodeId};
 use crate::raft::view::View;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY_DELAY: Duration = Duration::from_millis(20);
-/// Longer than a peer's backoff between connection attempts.
-const REDIAL_ON_LOOPBACK: Duration = Duration::from_millis(400);
-/// An attempt may also be waiting for a machine that was down.
-const REDIAL: Duration = Duration::from_secs(3);
 
 /// Bootstraps the group if this node has the lowest id and no group exists.
-pub(crate) async fn run(view: View, members: Peers, met_unlisted: Arc<AtomicBool>) {
+pub(crate) async fn run(view: View, members: Peers, strangers: Arc<Strangers>) {
     if members.keys().next() != Some(&view.me.member()) {
         return;
     }
-    let is_loopback = members.values().all(|(_, address)| address.is_loopback());
-    sleep(if is_loopback { REDIAL_ON_LOOPBACK } else { REDIAL }).await;
+    strangers.listen().await;
     loop {
         match view.raft.is_initialized().await {
             Ok(false) => {}
@@ -42,7 +37,7 @@ pub(crate) async fn run(view: View, members: Peers, met_unlisted: Arc<AtomicBool
             Ok(true) | Err(_) => return,
         }
         let nodes = all_if_empty(&view, &members).await;
-        if met_unlisted.load(Ordering::Relaxed) {
+        if !strangers.allow_bootstrap() {
             return tracing::warn!(
                 "not bootstrapping: the group has members that this cluster file does not list"
             );
