@@ -9,6 +9,8 @@ use agora_proto::admin::{InspectRequest, Inspection};
 use agora_proto::database::change_seat_reply::Outcome;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{ChangeSeatRequest, StatusReply};
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 use tonic::transport::Channel;
 
@@ -125,6 +127,29 @@ async fn members_change_under_writes_and_a_client_with_the_first_file_follows() 
     nodes.kill(&name(&nodes, 2));
     writers.wait_for_progress(20).await;
     writers.end_and_check().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_with_a_name_of_its_own_keeps_its_route() {
+    let (nodes, _) = start(1, 1, |_| {}).await;
+    let (listener, node) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), nodes.file.customer[0].address);
+    let route = vec![("tunnel".into(), listener.local_addr().unwrap())];
+    let tunnel = tokio::spawn(async move {
+        let mut open = tokio::task::JoinSet::new();
+        while let Ok((mut near, _)) = listener.accept().await {
+            open.spawn(
+                async move { copy_bidirectional(&mut near, &mut TcpStream::connect(node).await?).await },
+            );
+        }
+    });
+    let database = Database::connect(route, Options::default()).patient();
+    sleep(Duration::from_secs(3)).await;
+    create_buyer(&database, "ada").await;
+    tunnel.abort();
+    tunnel.await.unwrap_err();
+    sleep(Duration::from_millis(200)).await;
+    let bypassed = database.any_purchase(Instant::now() + Duration::from_secs(1)).await;
+    assert!(bypassed.is_err(), "it has dialed the node itself");
 }
 
 #[tokio::test(flavor = "multi_thread")]

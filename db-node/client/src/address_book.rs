@@ -43,6 +43,7 @@ pub(crate) async fn watch(
             members_polled = Instant::now();
             let Some((polled, channel)) = next_node(&nodes, turn, &connector) else { continue };
             if let Some(found) = inspect(channel.clone()).await
+                && shares_a_name(&nodes, &found)
                 && followed.accept(found.group, polled, &nodes)
             {
                 nodes.learn(found.members_since, &found.members).into_iter().for_each(&connect);
@@ -59,6 +60,11 @@ pub(crate) async fn watch(
         () = watched => {}
         () = stop.cancelled() => {}
     }
+}
+
+/// A caller with names of its own may also have routes of its own, such as a tunnel.
+fn shares_a_name(nodes: &Nodes, found: &Inspection) -> bool {
+    nodes.all().iter().any(|node| found.members.iter().any(|member| member.name == node.name))
 }
 
 fn all_healthy(nodes: &Nodes) -> bool {

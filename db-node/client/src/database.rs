@@ -81,8 +81,8 @@ impl<S: Schema> Database<S> {
     }
 
     /// Creates a client of these nodes, given by name and address. Nodes that are down are redialed in the
-    /// background. Unless [`Options::only_node`] is set, it follows the product group's membership and the
-    /// customer group's address changes.
+    /// background. Unless [`Options::only_node`] is set, it follows the group's members and their addresses. For the
+    /// customer group, that takes at least one member's name.
     pub fn new(nodes: Vec<(String, HostPort)>, options: Options, dialer: Dialer) -> Self {
         let nodes =
             nodes.into_iter().map(|(name, address)| Arc::new(Node::new(name, address))).collect::<Vec<_>>();
