@@ -18,7 +18,8 @@
 //!
 //! A stale file may list only empty members although the group lives on in others. A member therefore neither
 //! confirms nor initiates while it hears a member of any group, and never again once it has heard one that its
-//! file does not list.
+//! file does not list. A binding does not keep it out of a group with other members than its file's, since that
+//! group is no rival bootstrap: it has committed a resize.
 //!
 //! The initiator's disk id becomes the group id, which a member puts in its messages once its membership is
 //! durable. The others join through `StartEpoch`, like any lagging member. A disk in the initial voter list

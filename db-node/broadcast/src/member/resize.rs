@@ -99,6 +99,8 @@ impl Member {
         {
             return Err(ResizeRefused::InProgress);
         }
+        // A refusal must also end an earlier request for the same change.
+        self.resize = None;
         self.check_resize(resize)?;
         let expires = self.now.monotonic + self.config.timing.read_timeout;
         self.resize = Some(Requested { resize, note, list: Arc::clone(self.voters()), expires });

@@ -269,7 +269,8 @@ fn left_out(cause: LeftOut, epoch_reason: Option<Reason>) -> &'static str {
 fn describe_outside(outside: Outside) -> String {
     match outside {
         Outside::Empty => {
-            "it has no group yet: it will join its peers' group, or bootstrap one if all peers are empty"
+            "it has no group yet: it will join its peers' group, or bootstrap one if all peers are empty \
+             and no member that its cluster file lacks has called"
                 .into()
         }
         Outside::Learns { at, upto } => {
