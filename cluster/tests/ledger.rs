@@ -164,6 +164,10 @@ async fn an_emptied_ledger_takes_no_payment_until_its_charges_are_rebuilt() {
     // A void is not confirmed either, since the real ledger may hold the charge.
     assert_eq!((&totals["approved"]["count"], &totals["voided_unseen"]), (&0.into(), &0.into()));
 
+    let backup = directory.path().join("shop.bak");
+    assert!(refused(&["backup", backup.to_str().unwrap()], &data).contains("recover financial"));
+    assert!(!backup.exists());
+
     for expected in ["Rebuilt 3 charges", "the ledger had 3 already"] {
         let printed = done(&["recover", "financial"], &data);
         assert!(printed.contains(expected) && printed.contains("declined"), "{printed}");
@@ -172,6 +176,42 @@ async fn an_emptied_ledger_takes_no_payment_until_its_charges_are_rebuilt() {
     assert_eq!(audited_purchases(&data), 4);
     until("healthy", || cluster(&["health"], &data).status.success());
     assert_eq!(cluster(&["recover", "product-1"], &data).status.code(), Some(2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_second_ledger_is_neither_filled_nor_backed_up() {
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
+    let file = shop(&data);
+    let stale = write(&file, directory.path());
+    let _launcher = Launcher::up(&stale);
+    let (buyer, item) = open_shop(&file).await;
+    buy(&buyer, item).await;
+    for _ in 0..2 {
+        done(&["add-node", "financial"], &data);
+    }
+    for name in ["financial-3", "financial-2", "financial"] {
+        done(&["kill", name], &data);
+    }
+    std::fs::remove_dir_all(data.join("financial")).unwrap();
+    let mut serve = std::process::Command::new(PROGRAM);
+    serve.args(["serve", "financial", "--config"]).arg(&stale).stderr(Stdio::null());
+    let _second = Background(serve.spawn().unwrap());
+    let (totals, began) = (file.url(file.financial.address) + "/ledger", std::time::Instant::now());
+    while !reqwest::get(&totals).await.is_ok_and(|response| response.status().is_success()) {
+        assert!(began.elapsed() < TIMEOUT, "it has not bootstrapped");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    std::thread::scope(|scope| {
+        scope.spawn(|| restart("financial-2", &data));
+        restart("financial-3", &data);
+    });
+    restart("buyer-1", &data);
+
+    assert!(refused(&["recover", "financial"], &data).contains("another group has it as a member"));
+    buy(&buyer, item).await;
+    assert_eq!(audited_purchases(&data), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]

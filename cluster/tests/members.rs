@@ -169,9 +169,13 @@ fn the_customer_group_grows_and_shrinks_under_load_and_is_restored_from_a_backup
     let elsewhere = tempfile::tempdir().unwrap();
     file.data = elsewhere.path().join("data");
     let stale = write(&file, elsewhere.path());
-    let status = Command::new(PROGRAM).args(["status", "--config"]).arg(stale).output().unwrap();
+    let status = Command::new(PROGRAM).args(["status", "--config"]).arg(&stale).output().unwrap();
     assert!(text(&status.stdout).contains("customer-5"), "{status:?}");
     done(&["kill", "customer-1"], &data);
+    until("the unlisted nodes count towards the quorum", || {
+        let mut replace = Command::new(PROGRAM);
+        replace.args(["replace-node", "customer-1", "--config"]).arg(&stale).status().unwrap().success()
+    });
     for removed in ["customer-1", "customer-2"] {
         remove(removed, &data);
         load.assert_progress();
@@ -197,6 +201,21 @@ fn the_customer_group_grows_and_shrinks_under_load_and_is_restored_from_a_backup
     let launcher = Launcher::start(&["--data", restored.to_str().unwrap()]);
     assert_eq!(units(&launcher, item), 1 + written + 2);
     until_replicas_agree("customer", 3, &restored);
+}
+
+#[test]
+fn a_customer_node_is_not_listed_while_the_cluster_can_be_rolled_back() {
+    let (directory, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut file = small_cluster_of(1, 1, &directory.path().join("data"));
+    file.log.max_cluster_version = Some(6);
+    let _launcher = Launcher::up(&write(&file, directory.path()));
+    file.data = elsewhere.path().join("data");
+    let config = write(&file, elsewhere.path());
+    let before = std::fs::read(&config).unwrap();
+    let mut add = Command::new(PROGRAM);
+    add.args(["add-node", "customer", "--address", "127.0.0.1:1", "--config"]).arg(&config);
+    assert!(text(&add.output().unwrap().stderr).contains("needs cluster version 7"));
+    assert_eq!(std::fs::read(&config).unwrap(), before);
 }
 
 #[test]

@@ -172,7 +172,7 @@ impl Checked {
     }
 
     async fn check_ledger(&mut self, prober: &Prober, file: &ClusterFile, member: &ProcessStatus) {
-        if let Some(witness) = prober.witness(file).await {
+        if let Some(witness) = prober.witness(file, crate::prober::PROBE_TIMEOUT).await {
             self.fault = prober.ledger_refuses(&member.host_port(), &witness).await;
         }
     }

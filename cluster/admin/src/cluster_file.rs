@@ -97,7 +97,9 @@ pub fn new_node(
 ) -> Result<NewNode, AddressError> {
     let id_of = |member: &RaftMember| usize::try_from(member.seat).unwrap_or_default();
     let free = known.iter().map(|member| id_of(member).saturating_add(1)).max().unwrap_or_default();
-    let resumed = known.iter().find(|member| {
+    // The group keeps the first address of a ledger that moved while it was alone.
+    let mut unlisted = known.iter().filter(|member| !file.members(role).contains_key(&id_of(member)));
+    let resumed = unlisted.find(|member| {
         member.address == address.to_string() && name.as_ref().is_none_or(|name| member.name == *name)
     });
     let next = file.next_member_id(role).max(free);
@@ -207,6 +209,11 @@ mod tests {
         let others = [member(2, "10.0.0.1:1"), member(6, "10.0.0.1:2")];
         assert_eq!(planned(&others, None), ("product-8".into(), 7, 8));
         assert_eq!(planned(&others, Some("spare")), ("spare".into(), 7, 8));
+        assert_eq!(
+            planned(&[member(0, "127.0.0.1:20299")], None),
+            ("product-6".into(), 5, 6),
+            "it has moved"
+        );
         // An addition that committed but was not recorded is resumed.
         let resumed = [member(5, "127.0.0.1:20299"), member(6, "10.0.0.1:2")];
         assert_eq!(planned(&resumed, None), ("product-6".into(), 5, 7));

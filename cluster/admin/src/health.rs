@@ -71,7 +71,7 @@ pub fn lost_quorum(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Opt
     let voters =
         status.furthest(role).and_then(|node| node.voters.as_ref()).filter(|voters| !voters.is_empty());
     let votes = |node: &&ProcessStatus| voters.is_none_or(|voters| voters.contains(&node.name));
-    let all = voters.map_or_else(|| status.of_role(role).count(), Vec::len);
+    let all = status.group_size(role);
     let down: Vec<_> =
         status.of_role(role).filter(votes).filter(|node| node.applied.is_none() && !node.ready).collect();
     let (up, needed) = (all.saturating_sub(down.len()), all / 2 + 1);
@@ -111,7 +111,7 @@ fn stall(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level
     let unknown = nodes().filter(|node| node.ready || checkup.fails_tls(node)).count();
     let is_stalled = match writes.as_slice() {
         [] => unknown == 0 && nodes().any(|node| node.applied.is_some()),
-        writes => unknown <= nodes().count() / 2 && writes.iter().all(|write| !write.progressed),
+        writes => unknown <= status.group_size(role) / 2 && writes.iter().all(|write| !write.progressed),
     };
     (is_stalled && lost_quorum(status, checkup, role).is_none()).then(|| {
         (Level::Unavailable, format!("{}: commits nothing, although a quorum answers", tier_name(role)))

@@ -17,7 +17,7 @@ use crate::error::ClusterError;
 use crate::membership::{
     PROPOSAL_TIMEOUT, VOTERS_MIN, addition, check_changeable, find_member, known_members, propose, removal,
 };
-use crate::prober::{Checksums, Prober};
+use crate::prober::{Checksums, Prober, RESIZABLE_SINCE};
 use crate::{addresses, certificates, discovery, out};
 
 /// Time limit for a new node to be started, and again for it to catch up.
@@ -77,12 +77,27 @@ impl<'a> Members<'a> {
         name: Option<String>,
         address: HostPort,
     ) -> anyhow::Result<(usize, String, HostPort)> {
+        if role == Role::Customer {
+            self.check_resizable().await?;
+        }
         let known = known_members(&self.prober, &self.file, role).await;
         ensure!(!known.is_empty(), "no {role} node answers with its members; `agora status` says why");
         let NewNode { name, member_id, file } = new_node(&self.file, role, &known, name, &address)?;
         self.write(file)?;
         self.certify(&name);
         Ok((member_id, name, address))
+    }
+
+    /// The group would refuse too, but by then the file has keys that an older release rejects.
+    async fn check_resizable(&self) -> anyhow::Result<()> {
+        let status = discovery::discover(self.file.clone(), Checksums::Skip).await?;
+        match status.furthest(Role::Customer).and_then(|node| node.cluster_version) {
+            Some(version) if version < RESIZABLE_SINCE => bail!(
+                "adding a customer node needs cluster version {RESIZABLE_SINCE}, but version {version} is in force; \
+                 `agora status` says why"
+            ),
+            _ => Ok(()),
+        }
     }
 
     /// Removes a node.
@@ -92,7 +107,7 @@ impl<'a> Members<'a> {
         let (role, member_id) = member.with_context(|| format!("{name} is not a member of any group"))?;
         check_changeable(role)?;
         self.propose(role, removal(member_id, &name)).await?;
-        out::line(&format!("{name}: removed; stop its process and discard its data"));
+        out::line(&format!("{name}: removed; stop its process for good, and then discard its data"));
         let left = without_node(&self.file, role, &name, member_id);
         // Only a warning: the file may be a read-only ConfigMap, and the change has committed.
         out::warning(
@@ -128,7 +143,7 @@ impl<'a> Members<'a> {
                 );
             }
             if is_raft {
-                let count = status.members(node.role).len();
+                let count = status.group_size(node.role);
                 ensure!(count >= VOTERS_MIN, ClusterError::TooFewToMove { name, count });
                 let added = self.add(node.role, None, Some(address.clone())).await;
                 added.with_context(|| {
@@ -138,8 +153,9 @@ impl<'a> Members<'a> {
             }
         }
         ensure!(!node.up, "{name} is running: stop it first; nothing was changed");
-        let ready = status.processes.iter().filter(|other| other.role == node.role && other.ready).count();
-        let members = status.members(node.role).len();
+        let with_unlisted = discovery::discover(self.file.clone(), Checksums::Skip).await?;
+        let ready = with_unlisted.of_role(node.role).filter(|other| other.ready).count();
+        let members = status.group_size(node.role);
         ensure!(ready > members / 2, ClusterError::GroupNeedsIt { name, ready, members });
         let is_here = addresses::belongs_here(&self.file, &name, &current);
         if is_here {

@@ -23,7 +23,7 @@ use uuid::Uuid;
 use crate::access::Access;
 use crate::status::ProcessStatus;
 
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval and the timeout of HTTP/2 pings.
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
 /// A checksum reads all history. The pings detect a node that has stalled.
@@ -36,7 +36,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 const NOT_LISTENING: &str = "not listening yet";
 const NO_ANSWER: &str = "no answer within";
 /// Before this cluster version, the customer group's members are those of the cluster file.
-const RESIZABLE_SINCE: u32 = 7;
+pub(crate) const RESIZABLE_SINCE: u32 = 7;
 
 /// Whether a node also computes the checksum of its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -313,11 +313,11 @@ impl Prober {
     }
 
     /// Some completed purchase, if there is one and the customer database answers.
-    pub(crate) async fn witness(&self, file: &ClusterFile) -> Option<String> {
+    pub async fn witness(&self, file: &ClusterFile, timeout: Duration) -> Option<String> {
         let nodes = file.customer.iter().map(|node| (node.name.clone(), node.host_port())).collect();
         let options = Options { moves: file.move_counts(), ..Options::default() };
         let customer = Database::<Customer>::new(nodes, options, self.access.dialer(Role::Customer));
-        let purchase = customer.any_purchase(Instant::now() + PROBE_TIMEOUT).await.ok()?.ok()??;
+        let purchase = customer.any_purchase(Instant::now() + timeout).await.ok()?.ok()??;
         Some(Uuid::from_bytes(purchase).to_string())
     }
 

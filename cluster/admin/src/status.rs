@@ -48,6 +48,12 @@ impl ClusterStatus {
         (!is_deposed).then_some(leader)
     }
 
+    /// The number of a group's voters or, if no node reports them, of its nodes in the cluster file.
+    pub fn group_size(&self, role: Role) -> usize {
+        let voters = self.furthest(role).and_then(|node| node.voters.as_ref()).filter(|all| !all.is_empty());
+        voters.map_or_else(|| self.of_role(role).count(), Vec::len)
+    }
+
     /// The names of a database's nodes: those of the cluster file, and voters that were added with another machine's file.
     pub fn members(&self, role: Role) -> BTreeSet<&str> {
         let listed = self.of_role(role).map(|node| &node.name);

@@ -69,8 +69,13 @@ impl Cluster {
         let until = Instant::now() + within;
         let file = self.file();
         let known = self.known_members(role).await;
-        let is_waiting =
-            |node: &Endpoint| !known.is_empty() && known.iter().all(|member| member.name != node.name);
+        // The nodes may not report one that this launcher has only just added.
+        let added_here: Vec<_> =
+            self.processes().into_iter().filter(|it| it.spec.join_config.is_some()).collect();
+        let is_waiting = |node: &Endpoint| {
+            let mut added = known.iter().map(|it| &it.name).chain(added_here.iter().map(|it| &it.spec.name));
+            !known.is_empty() && added.all(|name| *name != node.name)
+        };
         let mut listed =
             file.members(role).into_iter().filter(|(_, node)| address.is_none() && is_waiting(node));
         if let Some((member_id, node)) =

@@ -89,7 +89,7 @@ impl Cluster {
             let group = status.of_role(role);
             let ready = group.filter(|process| process.name != name && process.ready).count()
                 + self.ready_unlisted(&status, role).await;
-            let members = status.members(role).len();
+            let members = status.group_size(role);
             if ready > members / 2 {
                 return Ok(());
             }

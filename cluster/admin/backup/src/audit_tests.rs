@@ -23,6 +23,10 @@ struct Books {
 
 impl Books {
     fn audit(self) -> crate::Audit {
+        self.finish().audit()
+    }
+
+    fn finish(self) -> crate::Books {
         let Books { accounts, owners, sold_by_seller, units_sold, .. } = self;
         let (purchases, reservations) = (Arc::new(self.purchases), Arc::new(self.reservations));
         let (charges, completed) = (Arc::new(self.charges), Default::default());
@@ -36,7 +40,6 @@ impl Books {
             charges,
             completed,
         }
-        .audit()
     }
 }
 
@@ -191,4 +194,13 @@ fn a_flood_of_mismatches_is_counted_instead_of_listed() {
     let audit = books.audit();
     assert_eq!((audit.charges, audit.mismatches.len()), (10_006, 10_001));
     assert_eq!(audit.mismatches[10_000].to_string(), "charge: and 5 more");
+}
+
+#[test]
+fn a_ledger_is_rebuilt_with_its_witness_last() {
+    let mut books = sold();
+    books.purchases.extend(["a", "z"].map(|id| (id.into(), books.purchases["p"].clone())));
+    let books = books.finish();
+    let order = |witness| books.paid(witness).map(|charge| charge.transaction_id).collect::<String>();
+    assert_eq!([None, Some("p"), Some("newer")].map(order), ["apz", "azp", "apz"]);
 }

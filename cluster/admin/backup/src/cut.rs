@@ -12,16 +12,19 @@
 
 use std::time::{Duration, Instant};
 
-use agora_admin::Access;
+use agora_admin::{Access, Prober};
 use agora_db_node::service::HOLD_MAX;
 use agora_frontends::ledger_dump;
 use agora_process::{ClusterFile, Role};
+use agora_proto::WITNESS_HEADER;
 use agora_proto::admin::snapshot_part::Part;
 use agora_proto::admin::{Drained, HoldRequest, SnapshotPart, Transfer};
 use agora_proto::snapshot::Records;
 use anyhow::{Context, anyhow, bail, ensure};
 use futures::channel::mpsc;
-use futures::future::{join_all, select_ok};
+use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt};
+use reqwest::StatusCode;
 use tokio::time::timeout;
 use tonic::Streaming;
 
@@ -37,6 +40,8 @@ pub(crate) struct Cut {
     pub ledger: reqwest::Response,
     pub customer: Pinned,
     pub product: Pinned,
+    /// Set if the ledger lacks the shop's payments.
+    pub ledger_refusal: Option<String>,
 }
 
 /// Attempts cuts, and adapts the hold to the network.
@@ -57,7 +62,8 @@ impl Coordinator {
         );
         let customer = customer.context("the customer database is unavailable")?;
         let product = product.context("the product database is unavailable")?;
-        let ledger = http.get(financial? + ledger_dump::PATH);
+        let (ledger, ledger_refusal) = financial?;
+        let ledger = http.get(ledger + ledger_dump::PATH);
 
         let (started, duration) = (Instant::now(), self.hold_duration());
         let holds = join_all(product.all().map(|node| hold(node, duration))).await;
@@ -68,7 +74,9 @@ impl Coordinator {
         if cut.is_none() && started.elapsed() >= duration / 2 {
             self.overruns += 1;
         }
-        cut.context("the product database kept changing: are all its nodes reachable from here?")
+        let cut =
+            cut.context("the product database kept changing: are all its nodes reachable from here?")?;
+        Ok(Cut { ledger_refusal, ..cut })
     }
 
     fn hold_duration(&self) -> Duration {
@@ -93,26 +101,50 @@ async fn pin(
 ) -> anyhow::Result<Option<Cut>> {
     let (pinned_at, product_state) = Pinned::at(product).await?;
     let (_, customer) = Pinned::at(customer).await?;
-    let ledger = ask_ledger(ledger).await?;
-    Ok((product.barrier().await? == pinned_at).then_some(Cut { ledger, customer, product: product_state }))
+    let ledger = ledger.send().await.and_then(reqwest::Response::error_for_status).map_err(unavailable)?;
+    let cut = Cut { ledger, customer, product: product_state, ledger_refusal: None };
+    Ok((product.barrier().await? == pinned_at).then_some(cut))
 }
 
-/// The URL of the first member that answers a linearizable read.
-async fn find_ledger(http: &reqwest::Client, cluster: &ClusterFile) -> anyhow::Result<String> {
-    let probes = cluster.endpoints(Role::Financial).into_iter().map(|member| {
-        let url = cluster.url(member.address);
-        Box::pin(async move {
-            let totals = ask_ledger(http.get(format!("{url}/ledger")).timeout(PROBE_TIMEOUT)).await?;
-            // Reading the body returns the connection to the pool.
-            totals.bytes().await.context("the financial service is unavailable").map(|_| url)
-        })
-    });
-    Ok(select_ok(probes).await?.0)
+/// The URL of the first member that answers a linearizable read and knows the shop's witness. Failing that, the URL of
+/// one that does not know it, with its refusal.
+async fn find_ledger(
+    http: &reqwest::Client,
+    cluster: &ClusterFile,
+) -> anyhow::Result<(String, Option<String>)> {
+    let witness = Prober::of(cluster)?.witness(cluster, PROBE_TIMEOUT).await;
+    let urls = cluster.endpoints(Role::Financial).into_iter().map(|member| cluster.url(member.address));
+    let mut probes: FuturesUnordered<_> =
+        urls.map(|url| probe_ledger(http, url, witness.as_deref())).collect();
+    let mut found = Err(anyhow!("the financial service has no members"));
+    while let Some(probed) = probes.next().await {
+        match probed {
+            Ok((url, None)) => return Ok((url, None)),
+            other => found = found.or(other.map_err(unavailable)),
+        }
+    }
+    found
 }
 
-async fn ask_ledger(request: reqwest::RequestBuilder) -> anyhow::Result<reqwest::Response> {
-    let response = request.send().await.and_then(reqwest::Response::error_for_status);
-    response.map_err(|error| anyhow!("the financial service is unavailable: {}", anyhow!(error).root_cause()))
+async fn probe_ledger(
+    http: &reqwest::Client,
+    url: String,
+    witness: Option<&str>,
+) -> reqwest::Result<(String, Option<String>)> {
+    let mut request = http.get(format!("{url}/ledger")).timeout(PROBE_TIMEOUT);
+    if let Some(witness) = witness {
+        request = request.header(WITNESS_HEADER, witness);
+    }
+    let response = request.send().await?;
+    if response.status() == StatusCode::CONFLICT {
+        return Ok((url, Some(response.text().await?.trim().to_owned())));
+    }
+    // Reading the body returns the connection to the pool.
+    response.error_for_status()?.bytes().await.map(|_| (url, None))
+}
+
+fn unavailable(error: reqwest::Error) -> anyhow::Error {
+    anyhow!("the financial service is unavailable: {}", anyhow!(error).root_cause())
 }
 
 /// A snapshot that a node keeps until this is dropped.

@@ -50,12 +50,14 @@ pub struct Rebuilt {
 
 impl Books {
     /// Adds the charge of each paid purchase to the running ledger, and voids that of each aborted one. Blocks.
+    /// The `witness` goes last, so that the ledger keeps refusing payments if this is interrupted.
     ///
     /// # Errors
     /// The ledger is unavailable, or the temporary files are unreadable. What was done stays.
     pub fn rebuild_ledger(
         &self,
         ledger: &Database<LedgerSchema>,
+        witness: Option<&str>,
         runtime: &Handle,
     ) -> anyhow::Result<Rebuilt> {
         let execute = |command: Command| match runtime
@@ -67,8 +69,14 @@ impl Books {
         };
         catch_history_failure(|| {
             let mut rebuilt = Rebuilt::default();
-            let mut charges =
-                self.purchases.scan().filter_map(|(id, purchase)| self.charge_of(id, purchase)).peekable();
+            // A survivor may have missed the void.
+            let is_aborted =
+                |id: &String| self.purchases.get(id).is_some_and(|it| it.state() == PurchaseState::Aborted);
+            for id in self.charges.scan().map(|(id, _)| id).filter(is_aborted) {
+                execute(call::void(id))?;
+                rebuilt.voided += 1;
+            }
+            let mut charges = self.paid(witness).peekable();
             while charges.peek().is_some() {
                 let batch: Vec<Charge> = charges.by_ref().take(IMPORTED_MAX).collect();
                 let count = batch.len() as u64;
@@ -80,15 +88,15 @@ impl Books {
                 rebuilt.conflicting += conflicting;
                 rebuilt.known += count.saturating_sub(added + conflicting);
             }
-            // A survivor may have missed the void.
-            let is_aborted =
-                |id: &String| self.purchases.get(id).is_some_and(|it| it.state() == PurchaseState::Aborted);
-            for id in self.charges.scan().map(|(id, _)| id).filter(is_aborted) {
-                execute(call::void(id))?;
-                rebuilt.voided += 1;
-            }
             Ok(rebuilt)
         })?
+    }
+
+    /// The charges of the paid purchases, with the witness's last.
+    pub(crate) fn paid(&self, witness: Option<&str>) -> impl Iterator<Item = Charge> {
+        let last = witness.map(str::to_owned).and_then(|id| self.purchases.get(&id).map(|it| (id, it)));
+        let others = self.purchases.scan().filter(move |(id, _)| Some(id.as_str()) != witness);
+        others.chain(last).filter_map(|(id, purchase)| self.charge_of(id, purchase))
     }
 
     /// A purchase is paid for good once its reservation is committed.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use agora_admin::Access;
 use agora_process::ClusterFile;
-use anyhow::Context;
+use anyhow::{Context, bail};
 use backon::{BackoffBuilder, ExponentialBuilder};
 use bytes::Bytes;
 use tokio::sync::mpsc;
@@ -50,6 +50,10 @@ pub(crate) async fn transfer(
     let mut transfers = 1;
     loop {
         let cut = take_cut(cluster, timeout).await?;
+        // A restored ledger counts as complete. An audit, though, is how the loss is examined.
+        if let Some(why) = cut.ledger_refusal.as_ref().filter(|_| destination != Destination::Temporary) {
+            bail!("the backup would be incomplete: {why}");
+        }
         let ((chunks, queued), file) = (mpsc::channel(CHUNKS_QUEUED), file.try_clone()?);
         let writer = tokio::task::spawn_blocking(move || write(&file, queued, destination));
         let downloaded = download(config.clone(), cut, Sink { chunks, bytes: 0, progress }).await;
