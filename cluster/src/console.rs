@@ -8,7 +8,7 @@ use agora_console::{Console, Mode, Observer, Target};
 use agora_launcher::Cluster;
 use agora_process::{ClusterFile, Role};
 use agora_proto::admin::Era;
-use agora_proto::database::StatusReply;
+use agora_proto::database::{RaftMember, StatusReply};
 use anyhow::Context;
 use async_trait::async_trait;
 
@@ -59,6 +59,11 @@ impl Observer for Probing {
             Role::Customer | Role::Product => {
                 self.prober.node_status(target.role, &target.host_port()).await.map(Some)
             }
+            Role::Financial => match self.prober.node_status(target.role, &target.host_port()).await {
+                Ok(status) => Ok(Some(status)),
+                // That of release 97b8a18 has no status.
+                Err(_) => self.prober.ready(target.role, &target.host_port()).await.map(|()| None),
+            },
             // `/readyz` would cost both databases a quorum read.
             role => self.prober.http_ready(role, &target.host_port(), "healthz").await.map(|()| None),
         }
@@ -66,6 +71,11 @@ impl Observer for Probing {
 
     async fn eras(&self, target: &Target) -> Vec<Era> {
         self.prober.inspect(target.role, &target.host_port()).await.unwrap_or_default().eras
+    }
+
+    async fn members(&self, target: &Target) -> Option<(u64, Vec<RaftMember>)> {
+        let found = self.prober.inspect(target.role, &target.host_port()).await?;
+        Some((found.members_since, found.members))
     }
 
     async fn metrics(&self, target: &Target) -> Option<String> {

@@ -78,7 +78,8 @@ fn metrics_and_health_checks_follow_the_cluster() {
     });
     let mut dead = done(&["kill", "product-leader"], &file.data);
     until("a leader change", || {
-        total("agora_leader_changes_total") >= 2.0 && total("agora_is_leader") == 1.0
+        let of_product = |name| total(&format!("{name}{{database=\"product\""));
+        of_product("agora_leader_changes_total") >= 2.0 && of_product("agora_is_leader") == 1.0
     });
 
     let node = file.product.iter().find(|node| !dead.contains(&node.name)).unwrap();

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_cluster::Checksums;
+use agora_process::Role;
 use tokio_util::sync::CancellationToken;
 
 use super::timeline::{Happening, Timeline};
@@ -17,7 +18,7 @@ pub async fn observe(cluster: Subject, timeline: Arc<Timeline>, stop: Cancellati
     while stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
         let Some(status) = stop.run_until_cancelled(cluster.status(Checksums::Skip)).await else { return };
         let Ok(status) = status else { continue };
-        let leads = status.processes.iter().filter_map(|p| Some((p.term?, p.leader.clone()?))).max();
+        let leads = status.of_role(Role::Product).filter_map(|p| Some((p.term?, p.leader.clone()?))).max();
         let coordinates =
             status.processes.iter().filter_map(|p| Some((p.epoch?, p.epoch_coordinator.clone()?))).max();
         for (group, now, before) in

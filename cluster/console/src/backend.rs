@@ -6,7 +6,7 @@ use std::sync::Arc;
 use agora_net::HostPort;
 use agora_process::{ClusterFile, Role};
 use agora_proto::admin::Era;
-use agora_proto::database::StatusReply;
+use agora_proto::database::{RaftMember, StatusReply};
 use async_trait::async_trait;
 use serde::Serialize;
 
@@ -33,11 +33,15 @@ impl Target {
 pub trait Observer: Send + Sync {
     /// The current cluster file.
     fn file(&self) -> Arc<ClusterFile>;
-    /// A database node's status, `None` from any other live process, or why there was no response.
+    /// A group member's status, `None` from any other live process, or why there was no response.
     async fn probe(&self, target: &Target) -> Result<Option<StatusReply>, String>;
     /// A database node's latest epochs or terms, oldest first; none if it does not report them.
     async fn eras(&self, _target: &Target) -> Vec<Era> {
         Vec::new()
+    }
+    /// The member list that a customer node knows, after its log position; `None` if it does not report one.
+    async fn members(&self, _target: &Target) -> Option<(u64, Vec<RaftMember>)> {
+        None
     }
     /// A frontend's metrics, in Prometheus's text format.
     async fn metrics(&self, target: &Target) -> Option<String>;

@@ -7,7 +7,7 @@ use agora_net::HostPort;
 use agora_process::{ClusterFile, Role};
 use agora_proto::admin::Era;
 use agora_proto::database::status_reply::Group;
-use agora_proto::database::{BroadcastStatus, RaftStatus, StatusReply};
+use agora_proto::database::{BroadcastStatus, RaftMember, RaftStatus, StatusReply};
 use futures::FutureExt;
 use serde::Serialize;
 use tokio_util::task::AbortOnDropHandle;
@@ -16,6 +16,7 @@ use crate::backend::{Life, Observer, Target};
 
 /// A probe that takes this much longer than the last is shown, but raises no alarm until it fails.
 const SLOW_AFTER: Duration = Duration::from_millis(150);
+const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -39,8 +40,10 @@ impl State {
 }
 
 type Response = Result<Option<StatusReply>, String>;
-/// A probe in flight. It also fetches the eras if they have changed.
-type Probing = AbortOnDropHandle<(Response, Vec<Era>)>;
+/// A log position, and the members since then.
+type Members = (u64, Vec<RaftMember>);
+/// A probe in flight. It also fetches the eras if they have changed, and a customer node's members when they are due.
+type Probing = AbortOnDropHandle<(Response, Vec<Era>, Option<Members>)>;
 
 /// The detector's state for one process.
 pub struct Probe {
@@ -50,6 +53,8 @@ pub struct Probe {
     pub response: Option<Response>,
     pub eras: Vec<Era>,
     pub unready_since: Option<Instant>,
+    pub members: Option<Members>,
+    members_due: Instant,
     is_starting: bool,
     failures: u32,
     round_trip: Duration,
@@ -65,6 +70,8 @@ impl Probe {
             response: None,
             eras: Vec::new(),
             unready_since: None,
+            members: None,
+            members_due: Instant::now(),
             is_starting: false,
             failures: 0,
             round_trip: Duration::ZERO,
@@ -76,10 +83,21 @@ impl Probe {
         if self.in_flight.is_none() && matches!(self.life, None | Some(Life::Running(_))) {
             let (observer, target) = (Arc::clone(observer), self.target.clone());
             let known = self.eras.last().map(|era| (era.number, era.leader.clone()));
+            let wants_members = self.broadcast().is_some() && self.members_due <= Instant::now();
+            if wants_members {
+                self.members_due = Instant::now() + MEMBERS_INTERVAL;
+            }
             let task = tokio::spawn(async move {
                 let response = observer.probe(&target).await;
                 let is_new = current_era(&response).is_some_and(|era| Some(era) != known);
-                (response, if is_new { observer.eras(&target).await } else { Vec::new() })
+                let members = match &response {
+                    Ok(Some(StatusReply { group: Some(Group::Raft(raft)), .. })) => {
+                        Some((raft.members_since, raft.members.clone()))
+                    }
+                    Ok(_) if wants_members => observer.members(&target).await,
+                    _ => None,
+                };
+                (response, if is_new { observer.eras(&target).await } else { Vec::new() }, members)
             });
             self.in_flight = Some((Instant::now(), AbortOnDropHandle::new(task)));
         }
@@ -92,7 +110,11 @@ impl Probe {
         }
         let Some((sent, task)) = &mut self.in_flight else { return };
         let Some(done) = task.now_or_never() else { return };
-        let (response, eras) = done.unwrap_or_else(|error| (Err(error.to_string()), Vec::new()));
+        let (response, eras, members) =
+            done.unwrap_or_else(|error| (Err(error.to_string()), Vec::new(), None));
+        if members.is_some() || response.is_err() {
+            self.members = members;
+        }
         if !eras.is_empty() || response.is_err() {
             self.eras = eras;
         }
@@ -149,6 +171,13 @@ fn current_era(response: &Response) -> Option<(u64, String)> {
     })
 }
 
+/// The latest member list that any node of a group reports.
+pub fn members(probes: &[Probe], role: Role) -> &[RaftMember] {
+    let lists =
+        probes.iter().filter(|probe| probe.target.role == role).filter_map(|probe| probe.members.as_ref());
+    lists.max_by_key(|(since, _)| since).map_or(&[], |(_, members)| members)
+}
+
 /// Follows the membership: the file's processes, and the moves and additions that only the groups know of.
 pub fn retarget(probes: &mut Vec<Probe>, file: &ClusterFile) {
     let parse = |text: &str| text.parse::<HostPort>().ok()?.intern().ok();
@@ -160,9 +189,7 @@ pub fn retarget(probes: &mut Vec<Probe>, file: &ClusterFile) {
     });
     let mut targets: Vec<Target> = listed.collect();
     for role in Role::GROUPS {
-        let group = probes.iter().filter(|probe| probe.target.role == role);
-        let latest = group.filter_map(Probe::raft).max_by_key(|raft| raft.members_since);
-        for member in latest.iter().flat_map(|raft| &raft.members) {
+        for member in members(probes, role) {
             if !member.name.is_empty() && targets.iter().all(|target| target.name != member.name) {
                 let target = |address| Target { name: member.name.clone(), role, address };
                 targets.extend(parse(&member.address).map(target));

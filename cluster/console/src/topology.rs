@@ -6,7 +6,7 @@ use agora_process::{ClusterFile, Role};
 use serde::Serialize;
 
 use crate::backend::Life;
-use crate::probes::{Probe, State};
+use crate::probes::{Probe, State, members};
 
 /// Longer than any election: live nodes that all wait for this long can't reach each other.
 const STALLED_AFTER: Duration = Duration::from_secs(3);
@@ -64,14 +64,15 @@ impl Topology {
         let serves =
             |probe: &&Probe| probe.state().is_live() && outages.iter().all(|it| it.role != probe.target.role);
         let serving = || probes.iter().filter(serves);
-        let term = serving().filter_map(Probe::raft).map(|raft| raft.term).max();
+        let product = || serving().filter(|probe| probe.target.role == Role::Product);
+        let term = product().filter_map(Probe::raft).map(|raft| raft.term).max();
         let leads = |probe: &&Probe| {
             probe.raft().is_some_and(|raft| raft.role == "leader" && Some(raft.term) == term)
         };
         Topology {
             processes: probes.iter().map(|probe| process(probe, probes, file)).collect(),
             term,
-            leader: serving().find(leads).map(|probe| probe.target.name.clone()),
+            leader: product().find(leads).map(|probe| probe.target.name.clone()),
             ring: serving().filter_map(ring).max_by_key(|ring| (ring.epoch, ring.committed)),
             outages,
         }
@@ -127,9 +128,12 @@ fn ring(probe: &Probe) -> Option<Ring> {
 
 fn outage(probes: &[Probe], role: Role) -> Option<Outage> {
     let tier = || probes.iter().filter(|probe| probe.target.role == role);
-    let latest = tier().filter_map(Probe::raft).max_by_key(|raft| raft.members_since);
-    let voters = latest.map(|raft| &raft.voters).filter(|voters| !voters.is_empty());
-    let members = tier().filter(|probe| voters.is_none_or(|voters| voters.contains(&probe.target.name)));
+    let voters: Vec<_> = members(probes, role)
+        .iter()
+        .filter(|it| it.votes && !it.name.is_empty())
+        .map(|it| &it.name)
+        .collect();
+    let members = tier().filter(|probe| voters.is_empty() || voters.contains(&&probe.target.name));
     let (live, down): (Vec<_>, Vec<_>) = members.partition(|probe| probe.state().is_live());
     let (up, all) = (live.len(), live.len() + down.len());
     let needed = if role.is_group() { all / 2 + 1 } else { 1 };
@@ -174,7 +178,7 @@ mod tests {
     use std::time::Instant;
 
     use agora_proto::database::status_reply::Group;
-    use agora_proto::database::{RaftStatus, StatusReply};
+    use agora_proto::database::{RaftMember, RaftStatus, StatusReply};
 
     use super::*;
     use crate::backend::Target;
@@ -184,8 +188,7 @@ mod tests {
     /// Product nodes 1, 2, ... with these roles and terms. Nodes 1 to 3 vote.
     fn nodes(roles: &[(&str, u64)]) -> Vec<Probe> {
         let node = |(n, &(role, term)): (u64, &(&str, u64))| {
-            let voters = (1..=3).map(|n| format!("p{n}")).collect();
-            let raft = RaftStatus { term, role: role.into(), voters, committed: n, ..RaftStatus::default() };
+            let raft = RaftStatus { term, role: role.into(), committed: n, ..RaftStatus::default() };
             let reply = StatusReply {
                 ready: true,
                 applied: n,
@@ -198,6 +201,8 @@ mod tests {
                 address: ([127, 0, 0, 1], 1).into(),
             });
             probe.response = Some(Ok(Some(reply)));
+            let voter = |n| RaftMember { name: format!("p{n}"), votes: true, ..RaftMember::default() };
+            probe.members = Some((1, (1..=3).map(voter).collect()));
             probe
         };
         (1..).zip(roles).map(node).collect()
@@ -214,6 +219,23 @@ mod tests {
             (seen.leader.as_deref(), seen.term, seen.processes[0].lag),
             (Some("p3"), Some(2), Some(2))
         );
+    }
+
+    #[test]
+    fn the_ledgers_leader_is_not_the_product_leader() {
+        let mut probes = nodes(&[("leader", 1), ("follower", 1), ("follower", 1), ("leader", 9)]);
+        probes[3].target.role = Role::Financial;
+        assert_eq!(topology(&probes).leader.as_deref(), Some("p1"));
+    }
+
+    #[test]
+    fn removed_customer_nodes_do_not_count() {
+        let mut probes = nodes(&[("", 0); 5]);
+        for probe in &mut probes {
+            (probe.target.role, probe.response) = (Role::Customer, Some(Ok(None)));
+        }
+        probes[2..].iter_mut().for_each(|probe| probe.collect(Some(Life::Dead)));
+        assert_eq!(topology(&probes).outages, []);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use agora_launcher::StartOptions;
+use agora_process::Role;
 use agora_workload::network::{Cut, Direction, Flow, Network};
 use serde::{Deserialize, Serialize};
 
@@ -39,7 +40,7 @@ impl Rtt {
         for (name, proxied) in views {
             network.inflict(Cut::of(&name, Direction::Both, one_way));
             let view = options.views.entry(name).or_insert_with(|| options.file.clone());
-            (view.customer, view.product) = (proxied.customer, proxied.product);
+            Role::GROUPS.into_iter().for_each(|role| view.set_endpoints(role, proxied.endpoints(role)));
         }
         Ok(Some(network))
     }
@@ -75,14 +76,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_database_nodes_are_proxied_and_they_keep_their_own_settings() {
+    async fn only_group_members_are_proxied_and_they_keep_their_own_settings() {
         let mut options = StartOptions::standard("data", Ports::Free).unwrap();
+        options.replicate_ledger();
         let mut slow = options.file.clone();
         slow.links.delay_ms_max = 25;
         options.views.insert("customer-1".into(), slow);
         let _network = Rtt(10.0).emulate(&mut options).await.unwrap();
         let slow = &options.views["customer-1"];
-        assert_eq!((options.views.len(), slow.links.delay_ms_max), (10, 25));
+        assert_eq!((options.views.len(), slow.links.delay_ms_max), (13, 25));
         assert_ne!(slow.customer[1], options.file.customer[1]);
+        let second = |file: &agora_process::ClusterFile| file.endpoints(Role::Financial).remove(1);
+        assert_ne!(second(&options.views["financial"]), second(&options.file));
     }
 }
