@@ -8,19 +8,18 @@ minPasswordLength: 8
 
 # Each component reads ca.crt, tls.crt and tls.key from the Secret RELEASE-COMPONENT-tls, and the admin pod and
 # the backups from RELEASE-admin-tls. secrets.sh prints them all.
+# For a component with storage, run `agora add-node` after raising `replicas`, and `agora remove-node` before lowering it.
 components:
   customer:
-    # Fixed once installed.
     replicas: 5
     storage: 20Gi
     resources: {requests: {cpu: 500m, memory: 1Gi}}
   product:
-    # Run `agora add-node` after raising this, and `agora remove-node` before lowering it.
     replicas: 5
     storage: 20Gi
     resources: {requests: {cpu: 500m, memory: 1Gi}}
   financial:
-    # Null means 3, or in an upgrade the number that is installed. It changes like the product group's.
+    # Null means 3, or in an upgrade the number that is installed.
     replicas: null
     storage: 10Gi
     resources: {requests: {cpu: 100m, memory: 256Mi}}

@@ -30,14 +30,17 @@ def shell(line: str) -> str:
     return run("bash", "-euo", "pipefail", "-c", line)
 
 
-def documented(line: str) -> str:
-    """Returns a command line, provided that the manual has it."""
-    assert line in (REPOSITORY / "docs/deployment.md").read_text(), f"not in the manual: {line}"
+def documented(line: str, **placeholders: str) -> str:
+    """Returns a command line with its placeholders filled in, provided that the manual has it."""
+    pages = (REPOSITORY / f"docs/{name}.md" for name in ("deployment", "operations"))
+    assert any(line in page.read_text() for page in pages), f"not in the manual: {line}"
+    for placeholder, value in placeholders.items():
+        line = line.replace(placeholder, value)
     return line
 
 
-def typed(*lines: str) -> str:
-    return shell("\n".join(map(documented, lines)))
+def typed(*lines: str, **placeholders: str) -> str:
+    return shell("\n".join(documented(line, **placeholders) for line in lines))
 
 
 @contextmanager

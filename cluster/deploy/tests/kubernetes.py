@@ -116,8 +116,9 @@ def upgrade_with_two_nodes_unready(shop: Shop, load: Load) -> None:
         worker.pod.interface.drop_packets(except_port=9100)
     until("two nodes are unready", lambda: not any(worker.ready_since for worker in cut))
     before = shop.uids("product")
-    with refused("upgrade with one ledger member first"):
-        shell(f"{UPGRADE} --set image=REGISTRY/agora,components.financial.replicas=3")
+    for group in ("customer", "financial"):
+        with refused(f"upgrade first, and change components.{group}.replicas"):
+            shell(f"{UPGRADE} --set image=REGISTRY/agora,components.{group}.replicas=4")
     with shop.safe_rollout():
         shell(f"{UPGRADE} --set image=REGISTRY/agora")
         until("the other groups are updated", lambda: shop.is_updated("customer", "financial"), 600)
@@ -155,30 +156,36 @@ def scale_the_frontends(shop: Shop, load: Load) -> None:
     load.survived("scaling the buyer frontends restarted nothing")
 
 
-def scale_the_databases(shop: Shop, load: Load) -> None:
-    for replicas in (2, 5):
-        with refused("components.customer.replicas must stay 3"):
-            shell(f"{UPGRADE} --set components.customer.replicas={replicas}")
+def add_and_remove(shop: Shop, group: str) -> None:
+    size = shop.voters(group)
+    pod = f"agora-{group}-{size}"
+    words = {"agora-product-5": pod, "product": group, "=5": f"={size}", "=6": f"={size + 1}"}
+    typed(f"{UPGRADE} --set components.product.replicas=6", **words)
+    shop.wait_listed(pod)
+    typed(f"{ADMIN} agora add-node product --name agora-product-5 --config cluster.toml", **words)
+    shop.wait_healthy()
+    assert shop.voters(group) == size + 1
+    with refused(f"{pod} is still a voter"):
+        shell(f"{UPGRADE} --set components.{group}.replicas={size}")
+    typed(
+        f"{ADMIN} agora remove-node agora-product-5 --config cluster.toml",
+        "kubectl wait -n shop pod/agora-product-5 --for=condition=Ready=false",
+        f"{UPGRADE} --set components.product.replicas=5",
+        "kubectl delete -n shop pvc/data-agora-product-5",
+        **words,
+    )
+    shop.wait_healthy()
+    assert shop.voters(group) == size
+
+
+def scale_the_groups(shop: Shop, load: Load) -> None:
     before = shop.uids(*GROUPS, "seller", "buyer")
-    # Twice, since the second node reuses the first one's name.
-    for _ in range(2):
-        typed(f"{UPGRADE} --set components.product.replicas=6")
-        shop.wait_listed("agora-product-5")
-        typed(f"{ADMIN} agora add-node product --name agora-product-5 --config cluster.toml")
-        shop.wait_healthy()
-        assert shop.voters("product") == 6
-        with refused("agora-product-5 is still a voter"):
-            shell(f"{UPGRADE} --set components.product.replicas=5")
-        typed(
-            f"{ADMIN} agora remove-node agora-product-5 --config cluster.toml",
-            "kubectl wait -n shop pod/agora-product-5 --for=condition=Ready=false",
-            f"{UPGRADE} --set components.product.replicas=5",
-            "kubectl delete -n shop pvc/data-agora-product-5",
-        )
-        shop.wait_healthy()
-        assert shop.voters("product") == 5
-    assert shop.uids(*GROUPS, "seller", "buyer") == before
-    load.survived("a product node was added and removed twice, and nothing restarted")
+    for group in GROUPS:
+        # Twice, since the second node reuses the first one's name.
+        for _ in range(2):
+            add_and_remove(shop, group)
+        assert shop.uids(*GROUPS, "seller", "buyer") == before
+        load.survived(f"a {group} node was added and removed twice, and nothing restarted")
 
 
 def roll_out_a_bad_image(shop: Shop, load: Load) -> None:
@@ -283,7 +290,7 @@ def restore(shop: Shop, load: Load) -> None:
 STEPS = {
     "upgrade": upgrade_with_two_nodes_unready,
     "frontends": scale_the_frontends,
-    "databases": scale_the_databases,
+    "groups": scale_the_groups,
     "bad-image": roll_out_a_bad_image,
     "names": use_the_service_names,
     "revoke": revoke,

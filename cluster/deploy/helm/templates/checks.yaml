@@ -8,11 +8,9 @@
 {{- fail (printf "components.%s.replicas must be 1 to %d" $component $most) }}
 {{- end }}
 {{- $installed := include "agora.installedReplicas" (list $ $component) | int }}
-{{- if and $installed (eq $component "customer") (ne $replicas $installed) }}
-{{- fail (printf "components.customer.replicas must stay %d: the customer group's size is fixed. For another size, restore a backup into a new release" $installed) }}
-{{- end }}
-{{- if and (eq $component "financial") (gt $replicas 1) (include "agora.isFromFirstChart" (list $ $component)) }}
-{{- fail "upgrade with one ledger member first, and raise components.financial.replicas once all pods run the new image" }}
+{{- $isFixed := and (has $component (list "customer" "financial")) (include "agora.isFromFirstChart" (list $ $component)) }}
+{{- if and $isFixed (ne $replicas $installed) }}
+{{- fail (printf "upgrade first, and change components.%s.replicas from %d once all pods run the new image" $component $installed) }}
 {{- end }}
 
 {{- /* A removed member is not ready. */}}
