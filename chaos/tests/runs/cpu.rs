@@ -1,7 +1,7 @@
 //! Shares the machine among the runs of this test binary.
 //!
-//! The progress check has a bound in wall time. On two cores, an unoptimized cluster with TLS can miss it
-//! merely because another cluster runs beside it.
+//! The progress check has a bound in wall time. On two cores, an unoptimized cluster with TLS or under gray
+//! faults can miss it merely because another cluster runs beside it.
 
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -23,8 +23,9 @@ impl Permit {
         Permit::Exclusive(CPU.write().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Exclusive for a run with `--tls`.
+    /// Exclusive for a run with `--tls` or the plan `gray`.
     pub fn for_run(arguments: &[&str]) -> Permit {
-        if arguments.contains(&"--tls") { Permit::exclusive() } else { Permit::shared() }
+        let is_heavy = arguments.iter().any(|argument| matches!(*argument, "--tls" | "gray"));
+        if is_heavy { Permit::exclusive() } else { Permit::shared() }
     }
 }
