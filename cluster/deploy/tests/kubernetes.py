@@ -135,7 +135,7 @@ def upgrade_with_two_nodes_unready(shop: Shop, load: Load) -> None:
 
 
 def grow_the_ledger(shop: Shop, load: Load) -> None:
-    assert shop.voters("financial") == 1
+    assert len(shop.uids("financial")) == 1
     typed(f"{UPGRADE} --set components.financial.replicas=3")
     shop.wait_listed("agora-financial-2")
     for ordinal in (1, 2):
