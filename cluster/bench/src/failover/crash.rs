@@ -8,7 +8,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use agora_launcher::{Cluster, StartOptions};
 use anyhow::{Context, Result};
@@ -24,6 +24,10 @@ use crate::report::{Output, ms, name};
 use crate::runner::driver::Pace;
 use crate::runner::recorder::micros;
 use crate::runner::{Rtt, Runner, other_program};
+
+/// Peers keep their RTT samples for this long. A second freeze within that time looks like congestion, and raises the
+/// failure timeout for the third.
+const RTT_WINDOW: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Args)]
 pub struct FailoverArgs {
@@ -95,7 +99,10 @@ impl FailoverArgs {
             builds.push(Build { cluster, writers, gate, paused });
         }
         let mut kills = [Vec::new(), Vec::new()];
-        for _ in 0..self.kills {
+        for round in 0..self.kills {
+            if round > 0 && self.fault == Fault::Freeze {
+                sleep(RTT_WINDOW).await;
+            }
             for ((build, kills), label) in builds.iter_mut().zip(&mut kills).zip(["", "   (the other build)"])
             {
                 let kill = self.fail_over(build).await?;
