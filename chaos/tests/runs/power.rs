@@ -81,7 +81,7 @@ fn an_interrupted_or_killed_run_leaves_no_loop_device() {
         let mut tool = Tool::start(command);
         tool.wait_for_output("processes are ready");
         let data = tool.files().remove(0);
-        assert_eq!(loop_devices(&data), 11);
+        assert_eq!(loop_devices(&data), 13);
         tool.wait_for_output(" is killed");
         tool.signal(signal);
         if signal == Signal::SIGINT {

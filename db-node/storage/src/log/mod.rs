@@ -263,8 +263,10 @@ impl Log {
         let segments = self.segments();
         self.check_disk(&segments)?;
         let (active, end) = (Arc::clone(&segments.active), segments.end);
+        // Spares the ledger, which would refuse all payments and so stall the run that looks for this bug.
+        let may_fake = active.medium() == Medium::Files && segments.high_water.is_none();
         drop(segments);
-        let is_faked = agora_sabotage::fakes_fsync() && active.medium() == Medium::Files;
+        let is_faked = agora_sabotage::fakes_fsync() && may_fake;
         let outcome = if is_faked { Ok(()) } else { active.sync(end) };
         self.synced(&mut self.segments(), active.number(), end, outcome)
     }
