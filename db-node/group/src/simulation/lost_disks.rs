@@ -1,5 +1,6 @@
 //! Disks that are lost at the worst time.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -33,16 +34,21 @@ fn bootstrap_survives_the_first_leader_losing_its_disk_right_after_the_vote() {
 }
 
 /// Member 0 has a cluster file that lists it alone.
+async fn grown_from_one_to_three() -> Rc<World> {
+    let world = World::new(1, Disks::Honest).await;
+    for _ in 0..2 {
+        world.settle().await;
+        world.add().await;
+    }
+    world.settle().await;
+    world
+}
+
 #[test]
 fn the_wiped_first_member_of_a_grown_group_rejoins_it() {
     for seed in 0..8 {
         executor::run(seed, async {
-            let world = World::new(1, Disks::Honest).await;
-            for _ in 0..2 {
-                world.settle().await;
-                world.add().await;
-            }
-            world.settle().await;
+            let world = grown_from_one_to_three().await;
             world.lose_disk(0);
             sleep(Duration::from_secs(5)).await;
             world.start(0).await;
@@ -55,12 +61,7 @@ fn the_wiped_first_member_of_a_grown_group_rejoins_it() {
 #[test]
 fn a_first_member_that_bootstrapped_while_cut_off_says_so() {
     executor::run(QUIET, async {
-        let world = World::new(1, Disks::Honest).await;
-        for _ in 0..2 {
-            world.settle().await;
-            world.add().await;
-        }
-        world.settle().await;
+        let world = grown_from_one_to_three().await;
         world.lose_disk(0);
         (1..3).for_each(|from| world.network.cut(from, 0));
         world.start(0).await;
