@@ -6,7 +6,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "common",
         "customer",
         "customer_extension",
+        "orders",
         "product",
+        "product_extension",
         "ledger",
         "database",
         "broadcast",
@@ -26,6 +28,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     tonic_prost_build::configure()
         .bytes(".")
         .type_attribute(".agora.v1.customer_extension", "#[non_exhaustive]")
+        .type_attribute(".agora.v1.orders", "#[non_exhaustive]")
+        .type_attribute(".agora.v1.product_extension", "#[non_exhaustive]")
+        .skip_debug([".agora.v1.orders.Address"])
         .type_attribute(".agora.v1.ledger", "#[non_exhaustive]")
         .codec_path("crate::codec::Batching")
         .compile_fds(descriptors)?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agora_net::{CertRole, Credentials, Dialer};
-use agora_process::{ClusterFile, Endpoint};
+use agora_process::{ClusterFile, Endpoint, Shop};
 use agora_proto::common::{Code, Role};
 use agora_proto::customer::{self, GetSession, TouchSession, command, query, response};
 use axum::extract::FromRequestParts;
@@ -66,6 +66,7 @@ pub struct App {
     /// Saga tasks. They outlive their request, and graceful shutdown waits for them.
     pub purchases: TaskTracker,
     pub access_log: bool,
+    pub shop: Shop,
 }
 
 impl App {
@@ -117,6 +118,7 @@ impl App {
             database_timeout: Duration::from_millis(cluster.admission.answer_within_ms),
             purchases: TaskTracker::new(),
             access_log: cluster.http.access_log,
+            shop: cluster.shop(),
         }))
     }
 }

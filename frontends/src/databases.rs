@@ -65,7 +65,7 @@ pub struct Keyed {
 }
 
 impl Keyed {
-    async fn execute<S: Schema>(
+    pub async fn execute<S: Schema>(
         &self,
         database: &Database<S>,
         command: &S::Command,

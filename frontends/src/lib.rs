@@ -14,6 +14,7 @@ mod bank;
 mod connections;
 mod crash;
 mod databases;
+mod extensions;
 pub mod financial;
 mod handler;
 mod idempotency;

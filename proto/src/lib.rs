@@ -18,6 +18,16 @@ pub mod customer_extension {
     #![allow(missing_docs, clippy::doc_markdown)]
     tonic::include_proto!("agora.v1.customer_extension");
 }
+/// The customer database's calls on orders, from cluster version 8.
+pub mod orders {
+    #![allow(missing_docs, clippy::doc_markdown)]
+    tonic::include_proto!("agora.v1.orders");
+}
+/// The product database's calls from cluster version 8.
+pub mod product_extension {
+    #![allow(missing_docs, clippy::doc_markdown)]
+    tonic::include_proto!("agora.v1.product_extension");
+}
 /// The product database's commands, queries and responses.
 pub mod product {
     #![allow(missing_docs, clippy::doc_markdown)]
@@ -66,6 +76,7 @@ pub mod system {
     tonic::include_proto!("agora.v1.system");
 }
 
+mod address;
 mod client_session;
 mod code;
 mod codec;
@@ -96,3 +107,16 @@ pub const WITNESS_HEADER: &str = "agora-witness";
 /// In the reason why a node is not ready, this precedes the progress of a snapshot that it is receiving.
 #[doc(hidden)]
 pub const SNAPSHOT_PROGRESS: &str = "; snapshot: ";
+
+/// Builds a `#[non_exhaustive]` message outside this crate. The fields that are left out have their defaults.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! message {
+    (@value $field:ident) => { $field };
+    (@value $field:ident, $value:expr) => { $value };
+    ($type:ty { $($field:ident $(: $value:expr)?),* $(,)? }) => {{
+        let mut message = <$type>::default();
+        $(message.$field = $crate::message!(@value $field $(, $value)?);)*
+        message
+    }};
+}

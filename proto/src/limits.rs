@@ -60,3 +60,23 @@ pub const PURCHASES_AT_ONCE: u32 = 1000;
 pub const AUTHORIZATION_ID_CHARS: usize = 128;
 /// How long the deduplication table keeps a response.
 pub const ANSWER_KEPT: Duration = Duration::from_secs(24 * 60 * 60);
+/// Longest street of a delivery address, over all its lines.
+pub const ADDRESS_STREET_CHARS: usize = 255;
+/// Longest other field of a delivery address.
+pub const ADDRESS_FIELD_CHARS: usize = 128;
+/// Longest tracking note.
+pub const TRACKING_CHARS: usize = 255;
+/// Longest SKU.
+pub const SKU_CHARS: usize = 64;
+/// Longest item title.
+pub const TITLE_CHARS: usize = 255;
+/// Longest item description.
+pub const DESCRIPTION_CHARS: usize = 8_000;
+/// Maximum tags of an item.
+pub const TAGS: usize = 50;
+/// Longest tag.
+pub const TAG_CHARS: usize = 64;
+/// Longest image URL.
+pub const IMAGE_URL_CHARS: usize = 2_048;
+/// Longest category name.
+pub const CATEGORY_NAME_CHARS: usize = 255;

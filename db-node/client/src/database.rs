@@ -104,7 +104,8 @@ impl<S: Schema> Database<S> {
     }
 
     /// A handle on the same connections for other message types.
-    pub(crate) fn cast<T>(&self) -> Database<T> {
+    #[doc(hidden)]
+    pub fn cast<T>(&self) -> Database<T> {
         Database { group: Arc::clone(&self.group), on_overload: self.on_overload, schema: PhantomData }
     }
 

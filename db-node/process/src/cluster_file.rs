@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use agora_net::{Address, HostPort, serde_address};
 use serde::{Deserialize, Serialize};
 
-pub use frontends::Accounts;
+pub use frontends::{Accounts, Shop};
 pub use members::Seats;
 pub use network::{Http, Network, Tls};
 use raw::RawClusterFile;

@@ -19,7 +19,7 @@ mod timing;
 pub use allocator::allocator_setting;
 pub use cluster_file::{
     Accounts, Admission, ClusterFile, ClusterFileError, DATABASE_NODES_MAX, Endpoint, Financial, Http, Links,
-    Log, LogStore, Network, Role, Seats, Tls, can_be_found_at, standard_cluster,
+    Log, LogStore, Network, Role, Seats, Shop, Tls, can_be_found_at, standard_cluster,
 };
 pub use free_ports::FreePorts;
 pub use lifeline::{LIFELINE_VARIABLE, ORPHANS_END_WITHIN, is_launched, watch_lifeline};

@@ -23,6 +23,8 @@ pub enum Listing {
     Purchases = 3,
     /// A seller's sales.
     Sales = 4,
+    /// The named categories.
+    Categories = 5,
 }
 
 /// A sort key, which each listing interprets.

@@ -19,6 +19,7 @@ mod accounts;
 pub mod body;
 mod card;
 mod cart;
+mod categories;
 mod claim;
 mod constraints;
 mod credentials;
@@ -88,6 +89,7 @@ pub fn router(role: Role) -> (Router<Arc<App>>, utoipa::openapi::OpenApi) {
         delete "/v1/session" => sessions::close_session,
         put "/v1/password" => own_account::change_password,
         post "/v1/account/close" => own_account::close_account,
+        get "/v1/categories" => categories::list_categories,
         get "/v1/sellers/{id}/rating" => ratings::of_seller,
     };
     (own.merge(common), own_paths.merge_from(common_paths))

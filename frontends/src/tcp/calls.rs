@@ -23,6 +23,7 @@ const COMMON: &[Call] = &[
     ("ChangePassword", "PUT", "/password"),
     ("CloseAccount", "POST", "/account/close"),
     ("GetSellerRating", "GET", "/sellers/{seller_id}/rating"),
+    ("GetCategories", "GET", "/categories"),
 ];
 const SELLER: &[Call] = &[
     ("CreateAccount", "POST", "/sellers"),

@@ -1,6 +1,7 @@
 //! Parses and writes a seller's catalog as CSV. Does no I/O.
 
 mod cells;
+mod details;
 mod header;
 mod item;
 mod listings;
@@ -19,6 +20,7 @@ use agora_proto::spreadsheet::escape;
 use serde::Serialize;
 use serde_json::json;
 
+pub use details::ItemDetails;
 use header::{COLUMNS, Header};
 use item::identity;
 pub use item::{Condition, NewItem, import_key};

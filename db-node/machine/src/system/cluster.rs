@@ -11,7 +11,9 @@ use crate::dedup::ANSWERS_BYTES_MAX;
 pub const FIRST_CLUSTER_VERSION: u32 = 2;
 /// The newest version that this build implements. Raise it for any change by which the same log could give
 /// another state or response, and keep the old behavior for entries that precede the raise.
-pub const CLUSTER_VERSION: u32 = OPERATIONS;
+pub const CLUSTER_VERSION: u32 = ORDERS;
+/// Adds delivery addresses, shipping, refunds, item details and category names.
+pub(super) const ORDERS: u32 = 8;
 /// Adds the rotation of the JWT key, and the date of the last backup.
 pub(super) const OPERATIONS: u32 = 7;
 /// Moves history to disk, lifts the limits on its size, and refuses new work while the disks are nearly full.

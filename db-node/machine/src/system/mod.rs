@@ -157,7 +157,18 @@ impl System {
     /// # Errors
     /// An earlier version is in force.
     pub fn require_operations(&self) -> Result<(), Refusal> {
-        let needed = cluster::OPERATIONS;
+        self.require(cluster::OPERATIONS)
+    }
+
+    /// Admits a call of cluster version 8: orders, refunds and item details.
+    ///
+    /// # Errors
+    /// An earlier version is in force.
+    pub fn require_orders(&self) -> Result<(), Refusal> {
+        self.require(cluster::ORDERS)
+    }
+
+    fn require(&self, needed: u32) -> Result<(), Refusal> {
         if self.cluster.version >= needed { Ok(()) } else { Err(Refusal::needs_version(needed)) }
     }
 

@@ -6,10 +6,12 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use super::{ClusterFile, Endpoint, Role};
+use super::{ClusterFile, Endpoint, Role, Shop};
 
 /// Followed by `POSITION/NAME/ADDRESS`.
 const LEDGER_MEMBER: &str = "/member/";
+/// Followed by the name of a setting that is on.
+const SHOP: &str = "/shop/";
 
 /// The member ids of one group. Empty until its membership changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,6 +26,18 @@ impl ClusterFile {
     pub fn move_counts(&self) -> BTreeMap<String, u32> {
         let counts = self.moves.iter().filter(|(key, _)| !is_private(key));
         counts.map(|(name, moves)| (name.clone(), *moves)).collect()
+    }
+
+    /// The `[shop]` settings.
+    pub fn shop(&self) -> Shop {
+        let is_on = |setting| self.entries(SHOP).any(|(name, _)| name == setting);
+        Shop { public_catalog: is_on("catalog"), feedback_needs_purchase: is_on("feedback") }
+    }
+
+    /// Replaces the `[shop]` settings.
+    pub fn set_shop(&mut self, shop: Shop) {
+        let settings = [("catalog", shop.public_catalog), ("feedback", shop.feedback_needs_purchase)];
+        self.set_entries(SHOP, settings.into_iter().filter(|(_, on)| *on).map(|(name, _)| (name.into(), 1)));
     }
 
     pub(super) fn retain_moves(&mut self, keeps: impl Fn(&str) -> bool) {

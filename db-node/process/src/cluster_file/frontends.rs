@@ -1,4 +1,4 @@
-//! The cluster file's settings for the frontends' users: `[accounts]`, CORS origins and the TCP API.
+//! The cluster file's settings for the frontends' users: `[accounts]`, `[shop]`, CORS origins and the TCP API.
 
 use std::collections::BTreeSet;
 
@@ -25,6 +25,23 @@ impl Default for Accounts {
 impl Accounts {
     pub(super) fn is_default(&self) -> bool {
         *self == Accounts::default()
+    }
+}
+
+/// What buyers may do.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct Shop {
+    /// Items, categories and ratings can be read without a session.
+    pub public_catalog: bool,
+    /// A buyer can vote only on items that they bought.
+    pub feedback_needs_purchase: bool,
+}
+
+impl Shop {
+    pub(super) fn is_default(&self) -> bool {
+        *self == Shop::default()
     }
 }
 
@@ -76,6 +93,18 @@ mod tests {
         };
         assert_eq!(with("buyer-2", 99).unwrap().tcp["buyer-2"].0.port(), 99);
         assert_eq!((with("buyer-2", 1), with("product-1", 99)), (None, None));
+    }
+
+    #[test]
+    fn shop_settings_are_off_by_default_and_survive_a_rewrite() {
+        let mut ports = 1..;
+        let file = standard_cluster("data".into(), || ([127, 0, 0, 1], ports.next().unwrap()).into());
+        let text = file.to_toml().unwrap();
+        assert!(file.shop().is_default() && !text.contains("[shop]"));
+        let file: ClusterFile = toml::from_str(&(text + "[shop]\npublic_catalog = true\n")).unwrap();
+        file.validate().unwrap();
+        let again: ClusterFile = toml::from_str(&file.to_toml().unwrap()).unwrap();
+        assert_eq!(again.shop(), Shop { public_catalog: true, feedback_needs_purchase: false });
     }
 
     #[test]

@@ -7,7 +7,9 @@ use agora_net::Address;
 use serde::{Deserialize, Serialize};
 
 use super::compat::MemberIds;
-use super::{Accounts, Admission, ClusterFile, Endpoint, Financial, Http, Links, Log, Role, Seats, Tls};
+use super::{
+    Accounts, Admission, ClusterFile, Endpoint, Financial, Http, Links, Log, Role, Seats, Shop, Tls,
+};
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -41,6 +43,8 @@ pub(super) struct RawClusterFile {
     metrics: BTreeMap<String, Address>,
     #[serde(default, skip_serializing_if = "Accounts::is_default")]
     accounts: Accounts,
+    #[serde(default, skip_serializing_if = "Shop::is_default")]
+    shop: Shop,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -126,6 +130,7 @@ impl From<RawClusterFile> for ClusterFile {
             metrics: file.metrics,
             accounts: file.accounts,
         };
+        parsed.set_shop(file.shop);
         parsed.set_further_ledger_members(members.into_iter());
         parsed.set_member_ids(Role::Customer, MemberIds { next: next_customer, by_name: customer });
         parsed.set_member_ids(Role::Financial, MemberIds { next: next_financial, by_name: financial });
@@ -136,6 +141,7 @@ impl From<RawClusterFile> for ClusterFile {
 impl From<ClusterFile> for RawClusterFile {
     fn from(file: ClusterFile) -> Self {
         let (moves, members) = (file.move_counts(), file.endpoints(Role::Financial).split_off(1));
+        let shop = file.shop();
         let [customer, financial] = [Role::Customer, Role::Financial].map(|role| file.member_ids(role));
         let seats = RawSeats {
             changes: file.seats.changes,
@@ -172,6 +178,7 @@ impl From<ClusterFile> for RawClusterFile {
             listen: file.listen,
             metrics: file.metrics,
             accounts: file.accounts,
+            shop,
         }
     }
 }

@@ -1,0 +1,50 @@
+//! `GET /categories`: the categories that have names.
+
+use agora_proto::message;
+use agora_proto::product_extension::{ListCategories, query};
+use axum::Json;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::app::{Caller, Context};
+use crate::databases::expected;
+use crate::problem::Problem;
+use crate::rest::cursor::{self, Listing};
+use crate::rest::query::{Page, RawQuery};
+
+/// A category and its name.
+#[derive(Serialize, ToSchema)]
+pub struct Category {
+    category: u32,
+    name: String,
+}
+
+/// A page of categories.
+#[derive(Serialize, ToSchema)]
+pub struct CategoryPage {
+    /// In order of number.
+    categories: Vec<Category>,
+    /// Null on the last page.
+    next_cursor: Option<String>,
+}
+
+/// List the categories that have names.
+#[utoipa::path(get, path = "/v1/categories", tag = "items", security(("session" = [])), params(
+    ("limit" = Option<u32>, Query, description = "Page size, 1 to 100", maximum = 100, minimum = 1),
+    ("cursor" = Option<String>, Query, description = "The previous page's `next_cursor`"),
+), responses((status = 200, description = "One page of results", body = CategoryPage)))]
+pub async fn list_categories(
+    context: Context,
+    _: Caller,
+    query: RawQuery,
+) -> Result<Json<CategoryPage>, Problem> {
+    let Page { limit, cursor } = query.parse()?;
+    let after = cursor.map(|text| cursor::decode(Listing::Categories, b"", &text)).transpose()?;
+    let after = after.map(|(category, _)| u32::try_from(category).unwrap_or(u32::MAX));
+    let query = query::Body::ListCategories(message!(ListCategories { limit, after }));
+    let page = context.databases.query_items(context.deadline, query).await?;
+    let page = expected!(product_extension::CategoryPage, page)?;
+    let categories = page.categories.into_iter().map(|it| Category { category: it.category, name: it.name });
+    let next_cursor = page.next.map(|last| cursor::encode(Listing::Categories, b"", (last.into(), 0)));
+    Ok(Json(CategoryPage { categories: categories.collect(), next_cursor }))
+}
