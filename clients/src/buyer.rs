@@ -3,14 +3,17 @@
 use agora_proto::common::ItemId;
 use agora_proto::{Cents, Purpose};
 use reqwest::Method;
+use serde::de::DeserializeOwned;
+use serde_json::json;
 
 use crate::client::{Client, Role};
 use crate::error::Error;
 use crate::model::{
-    AddToCart, Card, Cart, Feedback, GiveFeedback, Item, ItemPage, MakePurchase, Page, Purchase,
-    PurchasePage, SaveCart, SavedCart, Search, TextSearch, Vote,
+    AddToCart, Address, Card, Cart, DetailedItem, DetailedItemPage, Feedback, GiveFeedback, Item, ItemPage,
+    LineChanged, LineStatus, MakePurchase, OrderPage, Page, Purchase, PurchasePage, SaveCart, SavedCart,
+    Search, Sort, TextSearch, Vote,
 };
-use crate::transport::{Request, TimeoutClass};
+use crate::transport::{Request, purchase_segment};
 
 /// The buyer [`Role`].
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +41,11 @@ impl Client<Buyer> {
         self.read(Request::get("/items", search.query())).await
     }
 
+    /// Like [`search_text`](Self::search_text), in the given order and with the items' details.
+    pub async fn search_detailed(&self, search: &TextSearch, sort: Sort) -> Result<DetailedItemPage, Error> {
+        self.read(Request::get("/items", search.query().into_iter().chain(sort.query()).collect())).await
+    }
+
     /// Returns one item.
     ///
     /// # Errors
@@ -46,8 +54,17 @@ impl Client<Buyer> {
         self.read(Request::get(format!("/items/{item}"), Vec::new())).await
     }
 
+    /// Like [`item`](Self::item), with the item's details.
+    pub async fn detailed_item(&self, item: ItemId) -> Result<DetailedItem, Error> {
+        self.read(Request::get(format!("/items/{item}"), Vec::new())).await
+    }
+
     /// Returns the session's cart, with current prices and stock.
     pub async fn cart(&self) -> Result<Cart, Error> {
+        self.cart_as().await
+    }
+
+    pub(crate) async fn cart_as<T: DeserializeOwned>(&self) -> Result<T, Error> {
         self.read(Request::get("/cart", Vec::new())).await
     }
 
@@ -56,6 +73,14 @@ impl Client<Buyer> {
     /// # Errors
     /// `item_not_found`, `insufficient_stock`.
     pub async fn add_to_cart(&self, item: ItemId, quantity: u32) -> Result<Cart, Error> {
+        self.add_to_cart_as(item, quantity).await
+    }
+
+    pub(crate) async fn add_to_cart_as<T: DeserializeOwned>(
+        &self,
+        item: ItemId,
+        quantity: u32,
+    ) -> Result<T, Error> {
         let body = AddToCart { item_id: item, quantity };
         self.write(Request::write(Method::POST, "/cart/items").json(&body)?).await
     }
@@ -65,6 +90,14 @@ impl Client<Buyer> {
     /// # Errors
     /// `not_in_cart`.
     pub async fn remove_from_cart(&self, item: ItemId, quantity: Option<u32>) -> Result<Cart, Error> {
+        self.remove_from_cart_as(item, quantity).await
+    }
+
+    pub(crate) async fn remove_from_cart_as<T: DeserializeOwned>(
+        &self,
+        item: ItemId,
+        quantity: Option<u32>,
+    ) -> Result<T, Error> {
         let mut request = Request::write(Method::DELETE, format!("/cart/items/{item}"));
         request.query = quantity.map(|quantity| ("quantity", quantity.to_string())).into_iter().collect();
         self.write(request).await
@@ -101,10 +134,23 @@ impl Client<Buyer> {
     /// # Errors
     /// `price_changed`, and those of [`purchase`](Self::purchase).
     pub async fn purchase_for(&self, card: &Card, expected_total: Option<Cents>) -> Result<Purchase, Error> {
-        let request =
-            Request { timeout: TimeoutClass::Purchase, ..Request::write(Method::POST, "/purchases") };
+        self.place_order(card, None, expected_total).await
+    }
+
+    /// Like [`purchase_for`](Self::purchase_for), with a delivery address that only this buyer and the order's
+    /// sellers see. A retry with the same idempotency key must pass the same address.
+    ///
+    /// # Errors
+    /// `invalid_field`, and those of [`purchase_for`](Self::purchase_for).
+    pub async fn place_order(
+        &self,
+        card: &Card,
+        ship_to: Option<&Address>,
+        expected_total: Option<Cents>,
+    ) -> Result<Purchase, Error> {
         let expected_total = expected_total.map(|total| total.to_string());
-        self.write(request.json(&MakePurchase { card, expected_total })?).await
+        self.write(Request::payment("/purchases").json(&MakePurchase { card, expected_total, ship_to })?)
+            .await
     }
 
     /// Lists this buyer's purchases, newest first.
@@ -112,10 +158,26 @@ impl Client<Buyer> {
         self.read(Request::get("/purchases", page.query())).await
     }
 
+    /// Like [`purchases`](Self::purchases), with addresses and the status of each line.
+    pub async fn orders(&self, page: &Page) -> Result<OrderPage, Error> {
+        self.read(Request::get("/purchases", page.query())).await
+    }
+
+    /// Cancels a paid line, and returns its new status. The units go back on sale at once; the money may
+    /// [follow later](crate::model::LineState::refund_pending).
+    ///
+    /// # Errors
+    /// `purchase_not_found`, `status_conflict`.
+    pub async fn cancel(&self, purchase_id: &str, item: ItemId) -> Result<LineStatus, Error> {
+        let path = format!("/purchases/{}/lines/{item}/cancel", purchase_segment(purchase_id)?);
+        let changed: LineChanged = self.write(Request::payment(path).json(&json!({}))?).await?;
+        Ok(changed.status)
+    }
+
     /// Votes on an item, replacing this buyer's earlier vote.
     ///
     /// # Errors
-    /// `item_not_found`.
+    /// `item_not_found`, `purchase_required`.
     pub async fn give_feedback(&self, item: ItemId, vote: Vote) -> Result<Feedback, Error> {
         let request =
             Request::write(Method::PUT, format!("/items/{item}/feedback")).json(&GiveFeedback { vote })?;

@@ -13,7 +13,9 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::error::Error;
-use crate::model::{AccountCreated, Credentials, NewAccount, OpenedSession, Problem, Rating, Session};
+use crate::model::{
+    AccountCreated, CategoryPage, Credentials, NewAccount, OpenedSession, Page, Problem, Rating, Session,
+};
 use crate::options::ClientOptions;
 use crate::transport::{Answer, Request, Transport};
 
@@ -233,6 +235,11 @@ impl<R: Role> Client<R> {
     /// `seller_not_found`.
     pub async fn seller_rating(&self, seller_id: u64) -> Result<Rating, Error> {
         self.read(Request::get(format!("/sellers/{seller_id}/rating"), Vec::new())).await
+    }
+
+    /// Lists the categories that have names.
+    pub async fn categories(&self, page: &Page) -> Result<CategoryPage, Error> {
+        self.read(Request::get("/categories", page.query())).await
     }
 
     /// Sends a read, which needs no idempotency key.

@@ -32,7 +32,7 @@ pub enum Error {
     /// The response was malformed, or came from a frontend of the other role.
     #[error("invalid response from the server: {0}")]
     BadAnswer(String),
-    /// The client's configuration is invalid, for example its server list or CA file.
+    /// The client's configuration is invalid, for example its server list or CA file, or an argument can't be sent.
     #[error("{0}")]
     Configuration(String),
 }

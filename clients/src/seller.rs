@@ -3,14 +3,17 @@
 use agora_proto::Cents;
 use agora_proto::common::ItemId;
 use reqwest::Method;
+use serde::Serialize;
+use serde_json::json;
 
 use crate::client::{Client, Role, parse};
 use crate::error::Error;
 use crate::model::{
-    ChangePrice, Item, ItemEdit, ItemPage, NewItem, Page, Rating, RegisteredItem, SalePage, UnitsOnSale,
-    UpdateUnits,
+    ChangePrice, DetailedItem, DetailedItemPage, DetailedSalePage, DetailsEdit, Item, ItemDetails, ItemEdit,
+    ItemPage, LineChanged, LineStatus, NewItem, Page, Rating, RegisteredItem, Restock, SalePage,
+    Uncategorized, UnitsOnSale, UpdateUnits, WithDetails,
 };
-use crate::transport::Request;
+use crate::transport::{Request, purchase_segment};
 
 /// The HTTP status for an item that was created rather than merged.
 const CREATED: u16 = 201;
@@ -41,6 +44,29 @@ impl Client<Seller> {
     /// # Errors
     /// `invalid_field`.
     pub async fn register_item(&self, item: &NewItem) -> Result<RegisteredItem, Error> {
+        self.register(item).await
+    }
+
+    /// Like [`register_item`](Self::register_item), with details. Items whose details differ never merge.
+    pub async fn register_detailed_item(
+        &self,
+        item: &NewItem,
+        details: &ItemDetails,
+    ) -> Result<RegisteredItem, Error> {
+        self.register(&WithDetails { item, details }).await
+    }
+
+    /// Like [`register_detailed_item`](Self::register_detailed_item), but ignores `item.category`: the item goes
+    /// into the category called `details.category_name`, which is created if there is none.
+    pub async fn register_in_named_category(
+        &self,
+        item: &NewItem,
+        details: &ItemDetails,
+    ) -> Result<RegisteredItem, Error> {
+        self.register(&WithDetails { item: Uncategorized::from(item), details }).await
+    }
+
+    async fn register(&self, item: &impl Serialize) -> Result<RegisteredItem, Error> {
         let answer = self.write_raw(Request::write(Method::POST, "/items").json(item)?).await?;
         let merged = answer.status != CREATED;
         let registered: RegisteredItem = parse(answer)?;
@@ -49,6 +75,11 @@ impl Client<Seller> {
 
     /// Lists this seller's items, including sold-out ones.
     pub async fn items(&self, page: &Page) -> Result<ItemPage, Error> {
+        self.read(Request::get("/items", page.query())).await
+    }
+
+    /// Like [`items`](Self::items), with the items' details.
+    pub async fn detailed_items(&self, page: &Page) -> Result<DetailedItemPage, Error> {
         self.read(Request::get("/items", page.query())).await
     }
 
@@ -69,9 +100,63 @@ impl Client<Seller> {
         self.write(Request::write(Method::PATCH, format!("/items/{item}")).json(edit)?).await
     }
 
+    /// Like [`edit_item`](Self::edit_item), and changes the item's details in the same atomic step.
+    pub async fn edit_detailed_item(
+        &self,
+        item: ItemId,
+        edit: &ItemEdit,
+        details: &DetailsEdit,
+    ) -> Result<DetailedItem, Error> {
+        let body = WithDetails { item: edit, details };
+        self.write(Request::write(Method::PATCH, format!("/items/{item}")).json(&body)?).await
+    }
+
     /// Lists this seller's sales, newest first.
     pub async fn sales(&self, page: &Page) -> Result<SalePage, Error> {
         self.read(Request::get("/sales", page.query())).await
+    }
+
+    /// Like [`sales`](Self::sales), with addresses and statuses. [`LineStatus::Paid`] selects what is still to ship.
+    pub async fn detailed_sales(
+        &self,
+        status: Option<LineStatus>,
+        page: &Page,
+    ) -> Result<DetailedSalePage, Error> {
+        let status = status.map(|status| ("status", status.as_str().to_owned()));
+        self.read(Request::get("/sales", status.into_iter().chain(page.query()).collect())).await
+    }
+
+    /// Marks a paid line as shipped, and returns its new status.
+    ///
+    /// # Errors
+    /// `purchase_not_found`, `status_conflict`, `invalid_field`.
+    pub async fn ship(
+        &self,
+        purchase_id: &str,
+        item: ItemId,
+        tracking: Option<&str>,
+    ) -> Result<LineStatus, Error> {
+        let path = format!("/sales/{}/{item}/ship", purchase_segment(purchase_id)?);
+        let body = tracking.map_or(json!({}), |tracking| json!({ "tracking": tracking }));
+        let changed: LineChanged = self.write(Request::write(Method::POST, path).json(&body)?).await?;
+        Ok(changed.status)
+    }
+
+    /// Refunds a paid or shipped line, and returns its new status. The money may
+    /// [follow later](crate::model::LineState::refund_pending).
+    ///
+    /// # Errors
+    /// `purchase_not_found`, `status_conflict`.
+    pub async fn refund(
+        &self,
+        purchase_id: &str,
+        item: ItemId,
+        restock: Restock,
+    ) -> Result<LineStatus, Error> {
+        let path = format!("/sales/{}/{item}/refund", purchase_segment(purchase_id)?);
+        let body = json!({ "restock": restock == Restock::Yes });
+        let changed: LineChanged = self.write(Request::payment(path).json(&body)?).await?;
+        Ok(changed.status)
     }
 
     /// Adds `delta`, which may be negative, to an item's stock.

@@ -3,7 +3,9 @@
 
 mod account;
 mod cart;
+mod details;
 mod item;
+mod order;
 mod page;
 mod problem;
 mod purchase;
@@ -13,12 +15,18 @@ mod text;
 
 pub(crate) use account::{AccountCreated, Credentials, OpenedSession};
 pub use account::{NewAccount, Session};
-pub use agora_catalog::{Condition, NewItem};
+pub use agora_catalog::{Condition, ItemDetails, NewItem};
 pub(crate) use cart::{AddToCart, SaveCart};
 pub use cart::{Cart, CartLine, SavedCart};
+pub use details::{Category, CategoryPage, DetailedItem, DetailedItemPage, DetailsEdit};
+pub(crate) use details::{Uncategorized, WithDetails};
 pub(crate) use item::{ChangePrice, UpdateUnits};
 pub use item::{Item, ItemEdit, ItemPage, RegisteredItem, UnitsOnSale};
-pub use page::{Page, Search, TextSearch};
+pub(crate) use order::LineChanged;
+pub use order::{
+    Address, DetailedSale, DetailedSalePage, LineState, LineStatus, Order, OrderLine, OrderPage, Restock,
+};
+pub use page::{Page, Search, Sort, TextSearch};
 pub(crate) use problem::Problem;
 pub(crate) use purchase::MakePurchase;
 pub use purchase::{Card, Purchase, PurchaseLine, PurchasePage};

@@ -82,3 +82,26 @@ impl TextSearch {
         own.into_iter().flatten().chain(self.within.query()).collect()
     }
 }
+
+/// The order of search results.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Sort {
+    /// Best match first.
+    #[default]
+    Relevance,
+    /// Cheapest first.
+    PriceAscending,
+    /// Most expensive first.
+    PriceDescending,
+}
+
+impl Sort {
+    pub(crate) fn query(self) -> Option<(&'static str, String)> {
+        match self {
+            Sort::Relevance => None,
+            Sort::PriceAscending => Some(("sort", "price".into())),
+            Sort::PriceDescending => Some(("sort", "-price".into())),
+        }
+    }
+}

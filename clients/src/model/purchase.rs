@@ -6,7 +6,7 @@ use agora_proto::Cents;
 use agora_proto::common::ItemId;
 use serde::{Deserialize, Serialize};
 
-use super::text;
+use super::{Address, text};
 
 /// A payment card. `Debug` redacts every field.
 #[derive(Clone, PartialEq, Eq, Serialize)]
@@ -32,6 +32,8 @@ pub(crate) struct MakePurchase<'a> {
     pub card: &'a Card,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expected_total: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ship_to: Option<&'a Address>,
 }
 
 /// A completed purchase.

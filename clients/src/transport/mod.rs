@@ -20,4 +20,4 @@ mod request;
 mod roots;
 
 pub(crate) use call::Transport;
-pub(crate) use request::{Answer, Request, TimeoutClass};
+pub(crate) use request::{Answer, Request, purchase_segment};

@@ -9,7 +9,7 @@ use crate::error::Error;
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
     pub method: Method,
-    /// Relative to `/v1`, with a leading slash. Needs no escaping: it has only words, numbers and item ids.
+    /// Relative to `/v1`, with a leading slash. Needs no escaping: it has only words, numbers and ids.
     pub path: String,
     pub query: Vec<(&'static str, String)>,
     /// JSON.
@@ -47,6 +47,11 @@ impl Request {
         Request { method, ..Request::get(path, Vec::new()) }
     }
 
+    /// A `POST` that waits for the financial service.
+    pub fn payment(path: impl Into<String>) -> Self {
+        Request { timeout: TimeoutClass::Purchase, ..Request::write(Method::POST, path) }
+    }
+
     pub fn with_purpose(self, purpose: Purpose) -> Self {
         Request { purpose: Some(purpose), ..self }
     }
@@ -57,6 +62,15 @@ impl Request {
             Some(bytes.map_err(|error| Error::Configuration(format!("can't encode the request: {error}")))?);
         Ok(self)
     }
+}
+
+/// Checks a purchase id for use in a path. Escaping would not do: a URL parser resolves even an escaped `..`.
+pub(crate) fn purchase_segment(id: &str) -> Result<&str, Error> {
+    if id.is_empty() || !id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
+        let why = format!("{id:?} is not a purchase id, which has only letters, digits and hyphens");
+        return Err(Error::Configuration(why));
+    }
+    Ok(id)
 }
 
 /// A final response: a success, or a refusal that a retry would not change.
