@@ -13,6 +13,7 @@
 //! - An item is in the search index exactly while it is offered and in stock.
 //! - Item numbers are never reused.
 //! - A committed reservation is kept until a frontend reports that its purchase has ended.
+//! - A purchase line is returned at most once.
 //! - A refusal changes only the deduplication table.
 
 mod audit;

@@ -5,7 +5,7 @@
 
 use std::iter::from_fn;
 
-use agora_machine::{ANSWERS_BYTES_MAX, AnswersLoader, CorruptRecord, History, Record, System};
+use agora_machine::{ANSWERS_BYTES_MAX, AnswersLoader, CorruptRecord, History, HistoryTable, Record, System};
 
 use crate::by_seller::BySeller;
 use crate::duplicates::Duplicates;
@@ -24,8 +24,12 @@ pub fn load(records: impl Iterator<Item = Record>, history: &History) -> Result<
         match record.table()? {
             table::ANSWERS => answers.load(&record)?,
             table::ITEM_DELTAS => db.items.load_amendment(&record)?,
+            table::RETURNS => {
+                let (line, returned) = HistoryTable::decode(&record)?;
+                db.returns.load(&line, Some(&returned));
+            }
             table if System::owns(table) => db.system.load(&record)?,
-            _ => return Err(record.corrupt("expected a deduplication entry or a delta")),
+            _ => return Err(record.corrupt("its table is unknown or out of order")),
         }
     }
     db.system.index();

@@ -40,18 +40,19 @@ impl StateMachine for ProductDb {
             return encode(Body::Done(Done {}));
         }
         let now = self.system.uptime(now);
-        match request::command(command) {
-            // Before deduplication: an older build cannot parse these, and so records nothing.
-            Ok((_, Request::Edit { .. } | Request::Withdraw { .. })) if !self.system.has_edits() => {
-                refused(Refusal::upgrade_pending())
-            }
-            Ok((Some(Identity { key, fingerprint }), request)) => {
-                let header = System::header(command, || request.owner());
-                self.execute_once(now, &Call { key, fingerprint, header }, &request)
-            }
-            Ok((None, request)) => self.execute(now, &request).unwrap_or_else(refused),
-            Err(Malformed(why)) => refused(Refusal::new(Code::MalformedRequest, why)),
+        let (identity, request) = match request::command(command) {
+            Ok(command) => command,
+            Err(Malformed(why)) => return refused(Refusal::new(Code::MalformedRequest, why)),
+        };
+        // Before deduplication: an older build cannot parse newer commands, and so records nothing.
+        if let Err(refusal) = self.check_version(&request) {
+            return refused(refusal);
         }
+        let Some(Identity { key, fingerprint }) = identity else {
+            return self.execute(now, &request).unwrap_or_else(refused);
+        };
+        let header = System::header(command, || request.owner());
+        self.execute_once(now, &Call { key, fingerprint, header }, &request)
     }
 
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
@@ -78,7 +79,8 @@ impl StateMachine for ProductDb {
     }
 
     fn records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
-        let history = self.reservations.history_records().chain(self.answers.records());
+        let history =
+            self.reservations.history_records().chain(self.answers.records()).chain(self.returns.records());
         Box::new(merge_by_key(self.live_records(), history, |record| &record.key))
     }
 
@@ -106,12 +108,13 @@ impl StateMachine for ProductDb {
     }
 
     fn history_rows(&mut self) -> Vec<&mut HistoryRows> {
-        self.answers.history_rows().into_iter().chain(self.reservations.history_rows()).collect()
+        let rows = self.answers.history_rows().into_iter().chain(self.reservations.history_rows());
+        rows.chain([self.returns.rows()]).collect()
     }
 
     fn command_reads_history(&self, command: &[u8]) -> bool {
         request::command(command).is_ok_and(|(identity, request)| {
-            request.uses_reservations()
+            request.settles_purchases()
                 || identity.is_some() && self.system.dedup_reads_history(&self.answers, command)
         })
     }
@@ -122,6 +125,16 @@ impl StateMachine for ProductDb {
 }
 
 impl ProductDb {
+    fn check_version(&self, request: &Request) -> Result<(), Refusal> {
+        match request {
+            Request::Edit { .. } | Request::Withdraw { .. } if !self.system.has_edits() => {
+                Err(Refusal::upgrade_pending())
+            }
+            Request::Return { .. } => self.system.require_orders(),
+            _ => Ok(()),
+        }
+    }
+
     /// Executes a new command, or replays the stored response of a retry. Refusals are stored too, so that a
     /// delayed duplicate cannot succeed after the client saw a failure. `rate_limited` is not, since it asks
     /// for a retry.
@@ -150,7 +163,7 @@ impl ProductDb {
 
     fn execute(&mut self, now: Timestamp, request: &Request) -> Result<Bytes, Refusal> {
         // Running sagas and the closing of accounts go on.
-        if !request.uses_reservations() && !matches!(request, Request::Withdraw { .. }) {
+        if !request.settles_purchases() && !matches!(request, Request::Withdraw { .. }) {
             self.system.check_disk_space()?;
         }
         let answer = match request {
@@ -165,6 +178,7 @@ impl ProductDb {
             Request::Commit { id, authorization_id } => self.commit_reservation(now, *id, authorization_id),
             Request::Release(id) => self.release_reservation(now, *id),
             Request::ForgetSold(ids) => self.forget_sold(now, ids),
+            Request::Return { line, returned } => self.return_line(*line, *returned),
             Request::Edit { item, edit } => self.edit_item(*item, edit),
             Request::Withdraw { seller } => self.withdraw_items(*seller),
             Request::ClaimKey => Ok(Body::Done(Done {})),

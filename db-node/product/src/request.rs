@@ -7,10 +7,12 @@ use agora_proto::product::{
     ChangePrice, Command, EditItem, GiveFeedback, Query, RegisterItem, ReserveLine, UpdateUnits, command,
     query,
 };
+use agora_proto::product_extension as extension;
 use prost::Message;
 
 use crate::rows::item::ItemKey;
 use crate::rows::reservation::PurchaseId;
+use crate::rows::returned::{LineKey, Return};
 
 /// Identifies a command for deduplication.
 pub struct Identity {
@@ -31,18 +33,18 @@ pub enum Request {
     ForgetSold(Vec<PurchaseId>),
     Edit { item: ItemKey, edit: Box<EditItem> },
     Withdraw { seller: u64 },
+    Return { line: LineKey, returned: Return },
     ClaimKey,
     Sweep,
 }
 
 pub fn command(bytes: &[u8]) -> Result<(Option<Identity>, Request), Malformed> {
-    if bytes.len() > COMMAND_BYTES {
-        return Err(Malformed(format!("at most {COMMAND_BYTES} bytes, not {}", bytes.len())));
-    }
-    let command = Command::decode(bytes).map_err(|error| Malformed(error.to_string()))?;
-    let body = command.body.ok_or_else(|| Malformed("no command that is known".into()))?;
+    let command: Command = decode(bytes)?;
     let identity = command.idempotency.as_ref().map(identity).transpose()?;
-    let request = request(body)?;
+    let request = match command.body {
+        Some(body) => request(body)?,
+        None => extension_request(decode(bytes)?)?,
+    };
     if identity.is_none() && !request.is_idempotent() {
         return Err(Malformed("a client's command without its idempotency key".into()));
     }
@@ -84,14 +86,26 @@ fn request(body: command::Body) -> Result<Request, Malformed> {
     })
 }
 
+fn extension_request(command: extension::Command) -> Result<Request, Malformed> {
+    Ok(match command.body {
+        Some(extension::command::Body::ReturnLine(line)) => Request::Return {
+            line: (purchase_id(&line.purchase_id)?, some_item(line.item)?),
+            returned: Return { seller: line.seller_id, restocked: line.restocked },
+        },
+        _ => return Err(Malformed("no command that is known".into())),
+    })
+}
+
 impl Request {
-    pub fn uses_reservations(&self) -> bool {
+    /// Whether it is a saga step or their garbage collection. These read history, and run on nearly full disks.
+    pub fn settles_purchases(&self) -> bool {
         matches!(
             self,
             Request::Reserve { .. }
                 | Request::Commit { .. }
                 | Request::Release(_)
                 | Request::ForgetSold(_)
+                | Request::Return { .. }
                 | Request::Sweep
         )
     }
@@ -111,24 +125,19 @@ impl Request {
 
     /// Whether it needs no idempotency key: saga steps, which have a purchase id, and maintenance.
     fn is_idempotent(&self) -> bool {
-        matches!(
-            self,
-            Request::Reserve { .. }
-                | Request::Commit { .. }
-                | Request::Release(_)
-                | Request::ForgetSold(_)
-                | Request::Withdraw { .. }
-                | Request::Sweep
-        )
+        self.settles_purchases() || matches!(self, Request::Withdraw { .. })
     }
 }
 
 pub fn query(bytes: &[u8]) -> Result<query::Body, Malformed> {
+    decode::<Query>(bytes)?.body.ok_or_else(|| Malformed("no query that is known".into()))
+}
+
+fn decode<M: Message + Default>(bytes: &[u8]) -> Result<M, Malformed> {
     if bytes.len() > COMMAND_BYTES {
         return Err(Malformed(format!("at most {COMMAND_BYTES} bytes, not {}", bytes.len())));
     }
-    let query = Query::decode(bytes).map_err(|error| Malformed(error.to_string()))?;
-    query.body.ok_or_else(|| Malformed("no query that is known".into()))
+    M::decode(bytes).map_err(|error| Malformed(error.to_string()))
 }
 
 fn identity(idempotency: &Idempotency) -> Result<Identity, Malformed> {

@@ -1,6 +1,8 @@
 //! Full scans of a snapshot, for audit and export.
 
-use agora_proto::product as proto;
+use agora_machine::Order;
+use agora_proto::common::ItemId;
+use agora_proto::{message, product as proto, product_extension as extension};
 
 use crate::rows::reservation::PurchaseId;
 use crate::state::ProductDb;
@@ -11,6 +13,11 @@ impl ProductDb {
         self.items.iter().filter(|(_, item)| item.is_offered()).map(|(key, item)| item.to_proto(key))
     }
 
+    /// The same items, with their details and category names.
+    pub fn scan_item_details(&self) -> impl Iterator<Item = extension::Item> + '_ {
+        self.scan_items().map(|item| message!(extension::Item { item: Some(item) }))
+    }
+
     /// All reservations on record, in any state, by purchase id.
     pub fn scan_reservations(&self) -> impl Iterator<Item = proto::Reservation> + '_ {
         self.reservations.scan().map(|(id, reservation)| reservation.to_proto(id))
@@ -19,6 +26,17 @@ impl ProductDb {
     /// The reservation of this purchase, in any state.
     pub fn find_reservation(&self, id: [u8; 16]) -> Option<proto::Reservation> {
         Some(self.reservations.get(PurchaseId(id))?.to_proto(PurchaseId(id)))
+    }
+
+    /// All cancelled and refunded lines, by purchase id and item.
+    pub fn scan_returns(&self) -> impl Iterator<Item = extension::ReturnLine> + '_ {
+        self.returns.range(.., Order::Ascending).map(|(line, returned)| returned.to_proto(line))
+    }
+
+    /// The return of this line, if it was cancelled or refunded.
+    pub fn find_return(&self, purchase_id: [u8; 16], item: ItemId) -> Option<extension::ReturnLine> {
+        let line = (PurchaseId(purchase_id), item.into());
+        Some(self.returns.get(&line)?.to_proto(line))
     }
 
     /// The id and the units sold of each seller with a sale or a vote.

@@ -3,7 +3,8 @@
 use std::iter::{from_fn, once};
 
 use agora_machine::{
-    ANSWERS_BYTES_MAX, Answers, Changes, CorruptRecord, DenseTable, History, Record, System, Table, TableId,
+    ANSWERS_BYTES_MAX, Answers, Changes, CorruptRecord, DenseTable, History, HistoryTable, Record, System,
+    Table, TableId,
 };
 use imbl::OrdSet;
 
@@ -13,6 +14,7 @@ use crate::reservations::Reservations;
 use crate::rows::books::Books;
 use crate::rows::item::{Item, ItemKey};
 use crate::rows::rating::{Rating, Vote};
+use crate::rows::returned::{LineKey, Return};
 use crate::search::SearchIndex;
 
 /// Table ids, which are part of the disk format.
@@ -28,6 +30,7 @@ pub mod table {
     pub const ANSWERS: TableId = TableId(7);
     /// Item deltas. They occur only in a store, never in a snapshot.
     pub const ITEM_DELTAS: TableId = TableId(8);
+    pub const RETURNS: TableId = TableId(9);
 }
 
 /// The product database.
@@ -48,6 +51,8 @@ pub struct ProductDb {
     /// By item and buyer.
     pub(crate) votes: Table<(ItemKey, u64), Vote>,
     pub(crate) reservations: Reservations,
+    /// At most one row for each line ever sold.
+    pub(crate) returns: HistoryTable<LineKey, Return>,
 
     // Indexes of the offered items.
     pub(crate) search: SearchIndex,
@@ -79,6 +84,7 @@ impl ProductDb {
             sellers: Table::new(table::SELLERS),
             votes: Table::new(table::VOTES),
             reservations: Reservations::new(table::RESERVATIONS, history),
+            returns: HistoryTable::new(table::RETURNS, history),
             search: SearchIndex::default(),
             duplicates: Duplicates::default(),
             by_seller: BySeller::default(),
@@ -110,11 +116,12 @@ impl ProductDb {
         self.votes.take_changes(&mut changes);
         self.reservations.take_changes(&mut changes);
         self.answers.take_changes(&mut changes);
+        self.returns.take_changes(&mut changes);
         self.system.take_changes(&mut changes);
         changes
     }
 
-    /// Loads records other than deduplication entries and deltas.
+    /// Loads the tables that precede the deduplication table.
     pub(crate) fn load_records(
         &mut self,
         records: impl Iterator<Item = Record>,

@@ -9,5 +9,6 @@ mod large;
 mod load;
 mod model;
 mod reservations;
+mod returns;
 mod search;
 mod text;

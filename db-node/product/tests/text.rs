@@ -1,21 +1,14 @@
 //! Text search, and the edits that it must follow.
 
-use agora_machine::{StateMachine, report_command};
+use agora_machine::StateMachine;
 use agora_product::ProductDb;
 use agora_proto::common::Code;
 use agora_proto::key_hash;
 use agora_proto::product::response::Body;
 use agora_proto::product::*;
-use agora_proto::system::Report;
 use rand::prelude::*;
 
 use crate::common::{Shop, Store, id, plain, shoe};
-
-fn upgrade(shop: &mut Shop, version: u32) {
-    let report =
-        Report { members: vec![0], max_version: version, dedup_budget_bytes: 1 << 30, ..Report::default() };
-    shop.apply(&report_command(report));
-}
 
 fn named(name: &str, keyword: &str) -> RegisterItem {
     RegisterItem { name: name.into(), keywords: vec![keyword.into()], ..shoe() }
@@ -90,7 +83,7 @@ fn the_index_agrees_with_a_scan_after_edits_and_a_restart() {
     let name = |random: &mut StdRng| {
         (0..random.random_range(1..4)).map(|_| word(random)).collect::<Vec<_>>().join(" ")
     };
-    upgrade(&mut shop, 4);
+    shop.upgrade(4);
     for price_cents in 1..68_000 {
         shop.register(RegisterItem { price_cents, ..named(&name(random), &word(random)) });
     }
@@ -119,12 +112,12 @@ fn the_index_agrees_with_a_scan_after_edits_and_a_restart() {
 #[test]
 fn an_edit_needs_version_4_and_changes_what_merges() {
     let mut shop = Shop::default();
-    upgrade(&mut shop, 3);
+    shop.upgrade(3);
     shop.register(shoe());
     let before = shop.db.clone();
     assert_eq!(shop.refused(rename(1, "Boot")), plain(Code::Unavailable));
     assert!(shop.db.records().eq(before.records()), "an older build records nothing either");
-    upgrade(&mut shop, 4);
+    shop.upgrade(4);
     shop.run(rename(1, "Boot"));
     assert!(shop.register(RegisterItem { name: "Boot".into(), ..shoe() }).merged);
     assert!(!shop.register(shoe()).merged);

@@ -63,6 +63,12 @@ impl Books {
         debug_assert_eq!(self.listed, self.on_sale + self.reserved + self.sold);
     }
 
+    /// Takes sold units out of the market. They need no item, which may have been deleted since.
+    pub fn unsell(&mut self, units: u64) {
+        self.sold -= units;
+        self.listed -= units;
+    }
+
     pub fn to_proto(self) -> proto::Totals {
         proto::Totals {
             items: self.items,

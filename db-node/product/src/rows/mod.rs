@@ -5,3 +5,4 @@ pub mod item;
 pub mod keywords;
 pub mod rating;
 pub mod reservation;
+pub mod returned;

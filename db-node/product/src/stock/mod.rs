@@ -1,6 +1,7 @@
 //! Stock and reservations. Every change in quantity goes through [`ProductDb::move_units`].
 
 mod reserve;
+mod returns;
 mod sold;
 
 use crate::rows::books::Movement;

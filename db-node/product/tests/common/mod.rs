@@ -1,12 +1,14 @@
 //! A test harness around [`ProductDb`].
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use agora_machine::{Record, StateMachine, Timestamp};
+use agora_machine::{History, MemoryHistory, Record, StateMachine, Timestamp, report_command};
 use agora_product::ProductDb;
 use agora_proto::common::{Code, Idempotency, ItemId, Refusal};
 use agora_proto::product::response::Body;
 use agora_proto::product::*;
+use agora_proto::system::Report;
 use bytes::Bytes;
 use prost::Message;
 
@@ -64,6 +66,29 @@ impl Shop {
             "{books:?}"
         );
         body
+    }
+
+    pub fn at_version(version: u32) -> Self {
+        let mut shop = Shop::default();
+        shop.upgrade(version);
+        shop
+    }
+
+    pub fn upgrade(&mut self, max_version: u32) {
+        let report =
+            Report { members: vec![0], max_version, dedup_budget_bytes: 1 << 30, ..Report::default() };
+        self.apply(&report_command(report));
+    }
+
+    /// Loads a snapshot into a history store, and then reopens that with the live records.
+    pub fn reload(&mut self) {
+        let history = History::in_store(Arc::new(MemoryHistory::new(500)));
+        let mut installed = ProductDb::load_with(self.db.records(), &history).unwrap();
+        installed.history_rows().into_iter().for_each(|rows| rows.flush());
+        let reopened = ProductDb::load_with(installed.live_records(), &history).unwrap();
+        assert!(reopened.records().eq(self.db.records()) && reopened.indexes().eq(self.db.indexes()));
+        assert!(reopened.records().map(|record| record.key).is_sorted());
+        self.db = reopened;
     }
 
     /// Applies a client's command with a fresh key.
