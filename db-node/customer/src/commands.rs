@@ -7,12 +7,13 @@ use agora_proto::common::{Code, Refusal};
 use agora_proto::customer::command::Body as Change;
 use agora_proto::customer::{Command, Done, response::Body};
 use agora_proto::limits::COMMAND_BYTES;
+use agora_proto::orders;
 use bytes::Bytes;
 use prost::Message;
 
 use crate::dedup::DedupKeys;
 use crate::keys::TokenHash;
-use crate::response::respond;
+use crate::response::{Reply, respond};
 use crate::state::CustomerDb;
 use crate::{extension, validate};
 
@@ -20,7 +21,13 @@ use crate::{extension, validate};
 pub(crate) struct Parsed {
     session: Option<TokenHash>,
     once: Option<DedupKeys>,
-    change: Change,
+    work: Work,
+}
+
+/// The body of a command from `customer.proto` or from `orders.proto`. Their other fields are the same.
+pub(crate) enum Work {
+    Customer(Change),
+    Orders(orders::command::Body),
 }
 
 pub(crate) fn parse(bytes: &[u8]) -> Result<Parsed, Malformed> {
@@ -36,9 +43,10 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Parsed, Malformed> {
     }
     let session = Some(&command.session).filter(|session| !session.is_empty());
     let session = session.map(validate::token_hash).transpose().map_err(malformed)?;
-    let change =
-        command.body.ok_or_else(|| Malformed("a command without a body, or of a later version".into()))?;
-    Ok(Parsed { session, once, change })
+    let work = command.body.map(Work::Customer);
+    let work = work.or_else(|| orders::Command::decode(bytes).ok()?.body.map(Work::Orders));
+    let work = work.ok_or_else(|| Malformed("a command without a body, or of a later version".into()))?;
+    Ok(Parsed { session, once, work })
 }
 
 fn needs_edits(change: &Change) -> bool {
@@ -71,13 +79,14 @@ impl CustomerDb {
     /// Whether only an operator may send this command.
     pub fn is_operator_command(command: &[u8]) -> bool {
         match parse(command) {
-            Ok(parsed) => matches!(parsed.change, Change::SetDisabled(_)),
+            Ok(parsed) => matches!(parsed.work, Work::Customer(Change::SetDisabled(_))),
             Err(_) => extension::parse(command).is_some(),
         }
     }
 
     pub(crate) fn reads_history(&self, command: &[u8]) -> bool {
-        let Ok(Parsed { once, change, .. }) = parse(command) else { return false };
+        let Ok(Parsed { once, work, .. }) = parse(command) else { return false };
+        let Work::Customer(change) = work else { return true };
         matches!(
             change,
             Change::BeginPurchase(_)
@@ -95,7 +104,7 @@ impl CustomerDb {
         if is_control {
             return respond(Ok(Body::Done(Done {})));
         }
-        let Parsed { session, once, change } = match parse(command) {
+        let Parsed { session, once, work } = match parse(command) {
             Ok(parsed) => parsed,
             Err(Malformed(why)) => {
                 return match extension::parse(command) {
@@ -105,22 +114,41 @@ impl CustomerDb {
             }
         };
         // Before deduplication: an older build cannot parse these, and so records nothing.
-        if needs_edits(&change) && !self.system.has_edits() {
-            return respond(Err(Refusal::upgrade_pending()));
+        if let Err(too_new) = self.check_version(&work) {
+            return respond(Err(too_new));
         }
-        if let Some(throttled) = self.throttled(now, &change) {
+        if let Work::Customer(change) = &work
+            && let Some(throttled) = self.throttled(now, change)
+        {
             return respond(Ok(Body::Throttled(throttled)));
         }
         if let Some(Err(ended)) = session.map(|session| self.sessions.active(&session, now)) {
             return respond(Err(ended));
         }
         match once {
-            Some(once) => self.execute_once(now, &once, self.header(command, &change), change),
-            None => respond(self.execute(now, change)),
+            Some(once) => self.execute_once(now, &once, self.header(command, &work), work),
+            None => Reply::encode(self.execute(now, work)),
         }
     }
 
-    pub(crate) fn execute(&mut self, now: Timestamp, change: Change) -> Result<Body, Refusal> {
+    fn check_version(&self, work: &Work) -> Result<(), Refusal> {
+        match work {
+            Work::Customer(change) if needs_edits(change) && !self.system.has_edits() => {
+                Err(Refusal::upgrade_pending())
+            }
+            Work::Customer(_) => Ok(()),
+            Work::Orders(_) => self.system.require_orders(),
+        }
+    }
+
+    pub(crate) fn execute(&mut self, now: Timestamp, work: Work) -> Result<Reply, Refusal> {
+        match work {
+            Work::Customer(change) => self.execute_change(now, change).map(Reply::Customer),
+            Work::Orders(command) => self.execute_order(now, command),
+        }
+    }
+
+    fn execute_change(&mut self, now: Timestamp, change: Change) -> Result<Body, Refusal> {
         if is_new_work(&change) {
             self.system.check_disk_space()?;
         }

@@ -10,15 +10,17 @@
 
 use agora_machine::{Call, Lookup, System, Timestamp};
 use agora_proto::common::{Code, Idempotency, Refusal, Role};
+use agora_proto::customer::Done;
 use agora_proto::customer::command::Body as Change;
 use agora_proto::customer::response::Body;
-use agora_proto::customer::{Done, PurchaseState};
 use agora_proto::limits::ANSWER_KEPT;
+use agora_proto::orders::command::Body as OrderChange;
 use agora_proto::system::Header;
 use bytes::Bytes;
 
+use crate::commands::Work;
 use crate::limits::{DROPPED_PER_ADDED, ms};
-use crate::response::respond;
+use crate::response::{Reply, respond};
 use crate::state::CustomerDb;
 use crate::validate;
 
@@ -65,25 +67,24 @@ impl CustomerDb {
         now: Timestamp,
         once: &DedupKeys,
         header: Header,
-        change: Change,
+        work: Work,
     ) -> Bytes {
         self.answers.forget_older(now, ms(ANSWER_KEPT), DROPPED_PER_ADDED);
         let (own, claim) = (once.own.call(header), once.claim.as_ref().map(|claim| claim.call(header)));
         match self.look_up(now, &own) {
-            Lookup::Answered(answer) if answer == BEGUN => respond(self.execute(now, change)),
+            Lookup::Answered(answer) if answer == BEGUN => Reply::encode(self.execute(now, work)),
             Lookup::Answered(answer) => answer,
             Lookup::Reused => reused(),
             Lookup::Expired => respond(Err(System::expired())),
             Lookup::Full if self.system.has_client_sessions() => respond(Err(System::over_budget())),
             Lookup::Full => table_full(),
-            Lookup::New if self.is_down_to_reserve() && !has_priority(&change) => table_full(),
+            Lookup::New if self.is_down_to_reserve() && !has_priority(&work) => table_full(),
             Lookup::New if claim.is_some_and(|claim| self.look_up(now, &claim) == Lookup::Reused) => reused(),
             Lookup::New => {
-                let outcome = self.execute(now, change);
+                let outcome = self.execute(now, work);
                 let is_final = outcome.as_ref().map_or_else(is_final, |_| true);
-                let may_change =
-                    matches!(&outcome, Ok(Body::Purchase(p)) if p.state() != PurchaseState::Aborted);
-                let response = respond(outcome);
+                let may_change = outcome.as_ref().is_ok_and(Reply::may_change);
+                let response = Reply::encode(outcome);
                 if is_final {
                     let kept = if may_change { BEGUN } else { &response };
                     self.system.record(&mut self.answers, now, &own, kept);
@@ -95,12 +96,20 @@ impl CustomerDb {
     }
 
     /// Logins, logouts and purchases have a separate quota, so a user who exhausts the other can still buy.
-    pub(crate) fn header(&self, command: &[u8], change: &Change) -> Header {
-        let header = System::header(command, || self.user_of(change).unwrap_or(0));
-        if has_priority(change) { Header { owner: !header.owner, ..header } } else { header }
+    pub(crate) fn header(&self, command: &[u8], work: &Work) -> Header {
+        let header = System::header(command, || self.user_of(work).unwrap_or(0));
+        if has_priority(work) { Header { owner: !header.owner, ..header } } else { header }
     }
 
-    fn user_of(&self, change: &Change) -> Option<u64> {
+    fn user_of(&self, work: &Work) -> Option<u64> {
+        let change = match work {
+            Work::Customer(change) => change,
+            Work::Orders(OrderChange::BeginOrder(order)) => {
+                return self.owner_of(&order.purchase.as_ref()?.token_hash);
+            }
+            Work::Orders(OrderChange::ChangeLine(change)) => return self.owner_of(&change.token_hash),
+            Work::Orders(_) => return None,
+        };
         let token = match change {
             Change::OpenSession(command) => return Some(command.role().owner(command.user_id)),
             Change::CloseSession(command) => &command.token_hash,
@@ -114,6 +123,10 @@ impl CustomerDb {
             Change::CloseAccount(command) => &command.token_hash,
             _ => return None,
         };
+        self.owner_of(token)
+    }
+
+    fn owner_of(&self, token: &Bytes) -> Option<u64> {
         let user = self.sessions.rows.get(&validate::token_hash(token).ok()?)?.user;
         Some(Role::from(user.role).owner(user.id))
     }
@@ -156,7 +169,10 @@ fn table_full() -> Bytes {
 
 /// Commands that must still work when cart updates, say, have filled the shared table. A purchase's later
 /// steps have no key and need no entry.
-fn has_priority(change: &Change) -> bool {
+fn has_priority(work: &Work) -> bool {
+    let Work::Customer(change) = work else {
+        return matches!(work, Work::Orders(OrderChange::BeginOrder(_)));
+    };
     matches!(
         change,
         Change::OpenSession(_)

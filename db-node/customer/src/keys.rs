@@ -50,12 +50,31 @@ impl From<ItemKey> for common::ItemId {
 }
 
 /// A purchase id, chosen by the frontend.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct PurchaseKey(pub [u8; 16]);
+
+/// A line of a completed purchase, by its position.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct LineKey {
+    pub purchase: PurchaseKey,
+    pub line: u8,
+}
 
 /// The id of a claim on unfinished purchases, chosen by the frontend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct ClaimKey(pub [u8; 16]);
+
+impl From<PurchaseKey> for ClaimKey {
+    fn from(id: PurchaseKey) -> Self {
+        ClaimKey(id.0)
+    }
+}
+
+impl From<LineKey> for ClaimKey {
+    fn from(key: LineKey) -> Self {
+        key.purchase.into()
+    }
+}
 
 /// A line of a completed purchase, in the order of its seller's sales.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -73,7 +92,7 @@ impl SaleKey {
         SaleKey { seller, time, tiebreak, purchase }
     }
 
-    pub(crate) fn line(&self) -> usize {
-        usize::from(self.tiebreak as u8)
+    pub(crate) fn line(&self) -> LineKey {
+        LineKey { purchase: self.purchase, line: self.tiebreak as u8 }
     }
 }

@@ -1,4 +1,4 @@
-//! The customer database: accounts, sessions, carts and purchases, as a pure state machine.
+//! The customer database: accounts, sessions, carts, purchases and orders, as a pure state machine.
 //!
 //! [`CustomerDb`] does no I/O and takes its time from the log. It enforces every rule and limit itself,
 //! regardless of the frontends' checks. `tables` holds the data and its indexes; the other modules implement
@@ -12,6 +12,8 @@
 //! - A purchase is completed or aborted, never both. A buyer's completed purchases are numbered consecutively
 //!   from 1.
 //! - A purchase can be claimed for recovery until it is completed, or aborted with no void owed.
+//! - A line goes from paid to shipped, cancelled or refunded, or from shipped to refunded, and no other way.
+//! - A cancelled or refunded line can be claimed for recovery until its money is back.
 //! - A refused command changes only the time, the login throttle and the deduplication table.
 
 mod accounts;
@@ -23,6 +25,7 @@ mod keys;
 mod limits;
 mod login;
 mod machine;
+mod orders;
 mod purchases;
 mod queries;
 mod recovery;

@@ -44,3 +44,6 @@ pub(crate) const REASON_CHARS: usize = 256;
 pub(crate) const fn ms(span: Duration) -> u64 {
     span.as_secs() * 1000 + span.subsec_millis() as u64
 }
+
+/// How many of a buyer's latest purchases count as proof of purchase.
+pub(crate) const PURCHASES_SEARCHED: usize = 1_000;

@@ -46,12 +46,17 @@ impl StateMachine for CustomerDb {
         self.purchases.take_changes(&mut changes);
         self.security.take_changes(&mut changes);
         self.last_backup_ms.take_changes(&mut changes);
+        self.orders.take_changes(&mut changes);
         self.system.take_changes(&mut changes);
         changes
     }
 
     fn records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
-        let history = self.answers.records().chain(self.purchases.history_records());
+        let history = self
+            .answers
+            .records()
+            .chain(self.purchases.history_records())
+            .chain(self.orders.history_records());
         Box::new(merge_by_key(self.live_records(), history, |record| &record.key))
     }
 
@@ -66,6 +71,7 @@ impl StateMachine for CustomerDb {
                 .chain(self.purchases.live_records())
                 .chain(self.security.records())
                 .chain(self.last_backup_ms.records())
+                .chain(self.orders.live_records())
                 .chain(self.system.records()),
         )
     }
@@ -79,7 +85,12 @@ impl StateMachine for CustomerDb {
     }
 
     fn history_rows(&mut self) -> Vec<&mut HistoryRows> {
-        self.answers.history_rows().into_iter().chain(self.purchases.history_rows()).collect()
+        self.answers
+            .history_rows()
+            .into_iter()
+            .chain(self.purchases.history_rows())
+            .chain(self.orders.history_rows())
+            .collect()
     }
 
     fn command_reads_history(&self, command: &[u8]) -> bool {

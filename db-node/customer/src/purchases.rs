@@ -123,6 +123,7 @@ impl CustomerDb {
         let void_owed = command.void_owed || row.reservation_may_be_forgotten(now);
         let outcome = Outcome::Aborted { at_ms: now.0, lines: Vec::new(), reason };
         let aborted = PurchaseRow { outcome, ..row };
+        self.orders.erase_address(id);
         if void_owed {
             self.purchases.end_owing(id, &aborted);
         } else {
@@ -135,7 +136,7 @@ impl CustomerDb {
         self.purchase(validate::purchase_id(&query.purchase_id)?)
     }
 
-    pub(crate) fn list_purchases(&self, query: &ListPurchases) -> Result<Body, Refusal> {
+    pub(crate) fn list_purchases(&self, query: &ListPurchases) -> Result<PurchasePage, Refusal> {
         let token = validate::token_hash(&query.token_hash)?;
         let limit = usize::try_from(query.limit).unwrap_or(usize::MAX);
         if query.limit == 0 || query.limit > PAGE_ITEMS_MAX {
@@ -157,7 +158,7 @@ impl CustomerDb {
             page.purchases.push(purchase);
             last = number;
         }
-        Ok(Body::PurchasePage(page))
+        Ok(page)
     }
 
     pub(crate) fn purchase(&self, id: PurchaseKey) -> Result<Body, Refusal> {

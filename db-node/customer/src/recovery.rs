@@ -4,10 +4,11 @@
 use agora_machine::Timestamp;
 use agora_proto::common::{Code, Refusal};
 use agora_proto::customer::{
-    self, ClaimPurchases, ClaimedPurchases, GetOver, Over, SettlePurchase, response::Body,
+    ClaimPurchases, ClaimedPurchases, GetOver, Over, SettlePurchase, response::Body,
 };
 use agora_proto::limits::{PURCHASES_AT_ONCE, PURCHASES_CLAIMED, RESERVATION_KEPT};
 
+use crate::keys::ClaimKey;
 use crate::limits::ms;
 use crate::purchases::purchase_not_found;
 use crate::state::CustomerDb;
@@ -20,12 +21,8 @@ impl CustomerDb {
         now: Timestamp,
         command: &ClaimPurchases,
     ) -> Result<Body, Refusal> {
-        let claim = validate::claim_id(&command.claim_id)?;
-        if !(1..=PURCHASES_CLAIMED).contains(&command.limit) {
-            return Err(Refusal::field("limit", format!("must be 1 to {PURCHASES_CLAIMED}")));
-        }
-        let pending = if command.voids { Pending::Void } else { Pending::End };
-        let claimed = self.purchases.unfinished.claim(claim, pending, now, command.limit as usize);
+        let (claim, pending, limit) = parse_claim(command)?;
+        let claimed = self.purchases.unfinished.claim(claim, pending, now, limit);
         let purchases = claimed.into_iter().filter_map(|id| self.purchases.get(id)).collect();
         Ok(Body::ClaimedPurchases(ClaimedPurchases { purchases }))
     }
@@ -42,13 +39,7 @@ impl CustomerDb {
     }
 
     pub(crate) fn get_unfinished(&self) -> Body {
-        let unfinished = &self.purchases.unfinished;
-        let now = self.clock.now();
-        Body::Unfinished(customer::Unfinished {
-            purchases: u64::try_from(unfinished.rows.len()).unwrap_or(u64::MAX),
-            due: unfinished.any_due(Pending::End, now),
-            voids_due: unfinished.any_due(Pending::Void, now),
-        })
+        Body::Unfinished(self.purchases.unfinished.to_wire(self.clock.now()))
     }
 
     /// The purchases that ended so long ago, in log time, that no saga can still be running for them. A
@@ -68,4 +59,12 @@ impl CustomerDb {
         }
         Ok(Body::Over(Over { purchase_ids }))
     }
+}
+
+pub(crate) fn parse_claim(command: &ClaimPurchases) -> Result<(ClaimKey, Pending, usize), Refusal> {
+    let claim = validate::claim_id(&command.claim_id)?;
+    if !(1..=PURCHASES_CLAIMED).contains(&command.limit) {
+        return Err(Refusal::field("limit", format!("must be 1 to {PURCHASES_CLAIMED}")));
+    }
+    Ok((claim, if command.voids { Pending::Payment } else { Pending::Databases }, command.limit as usize))
 }

@@ -1,7 +1,9 @@
-//! Full scans of a snapshot, for audit and export. They expose no credentials and no sessions.
+//! Full scans of a snapshot, for audit and export. They expose no credentials, sessions or addresses.
 
+use agora_machine::Order;
 use agora_proto::common::Role;
 use agora_proto::customer::{Account, GetAccount, Purchase, response::Body};
+use agora_proto::orders::{LineState, Refund};
 
 use crate::keys::PurchaseKey;
 use crate::state::CustomerDb;
@@ -20,6 +22,17 @@ impl CustomerDb {
     /// All purchases on record, in any state, by id.
     pub fn scan_purchases(&self) -> impl Iterator<Item = Purchase> + '_ {
         self.purchases.scan()
+    }
+
+    /// The state of each line of a completed purchase.
+    pub fn line_states(&self, purchase: &Purchase) -> Vec<LineState> {
+        let id = PurchaseKey(purchase.purchase_id[..].try_into().unwrap_or_default());
+        self.orders.lines_of(id, purchase.lines.len()).map(|line| line.to_wire()).collect()
+    }
+
+    /// The refunds of all cancelled and refunded lines, finished or not, by purchase id.
+    pub fn scan_refunds(&self) -> impl Iterator<Item = Refund> + '_ {
+        self.orders.lines.range(.., Order::Ascending).filter_map(|(key, row)| self.refund(key, &row))
     }
 
     /// The purchase with this id, in any state.

@@ -39,6 +39,7 @@ impl CustomerDb {
         self.end_sessions_of(user, None);
         if user.role == Role::Buyer {
             self.carts.saved.remove(&user.id);
+            self.schedule_erasure(user.id);
         } else {
             self.security.withdrawals.insert(user.id, now.0.saturating_add(WITHDRAWAL_DELAY_MS));
         }

@@ -8,6 +8,7 @@ use crate::keys::Role;
 use crate::tables::accounts::Accounts;
 use crate::tables::carts::Carts;
 use crate::tables::clock::Clock;
+use crate::tables::orders::Orders;
 use crate::tables::purchases::Purchases;
 use crate::tables::security::Security;
 use crate::tables::sessions::Sessions;
@@ -29,6 +30,10 @@ const WITHDRAWALS: TableId = TableId(13);
 const SIGNING_KEY: TableId = TableId(14);
 const RETIRED_KEYS: TableId = TableId(15);
 const LAST_BACKUP: TableId = TableId(16);
+const ADDRESSES: TableId = TableId(17);
+const LINES: TableId = TableId(18);
+const REFUNDS: TableId = TableId(19);
+const ERASURES: TableId = TableId(20);
 
 /// The customer database.
 #[derive(Clone, Debug)]
@@ -39,6 +44,7 @@ pub struct CustomerDb {
     pub(crate) sessions: Sessions,
     pub(crate) carts: Carts,
     pub(crate) purchases: Purchases,
+    pub(crate) orders: Orders,
     pub(crate) security: Security,
     pub(crate) last_backup_ms: Table<(), u64>,
     pub(crate) system: System,
@@ -63,6 +69,7 @@ impl CustomerDb {
             sessions: Sessions::new(SESSIONS),
             carts: Carts::new(ACTIVE_CARTS, SAVED_CARTS),
             purchases: Purchases::new(PURCHASES, UNFINISHED, PURCHASE_DATES, history),
+            orders: Orders::new([ADDRESSES, LINES, REFUNDS, ERASURES], history),
             security: Security {
                 throttle: Throttle::new(THROTTLE),
                 sources: Table::new(SOURCES),
@@ -91,6 +98,7 @@ impl CustomerDb {
         state.security.throttle.index();
         state.system.index();
         state.purchases.index()?;
+        state.orders.index()?;
         state.check()?;
         Ok(state)
     }
@@ -113,6 +121,10 @@ impl CustomerDb {
             SIGNING_KEY => self.security.signing_key.load(record),
             RETIRED_KEYS => self.security.retired_keys.load(record),
             LAST_BACKUP => self.last_backup_ms.load(record),
+            ADDRESSES => self.orders.load_address(record),
+            LINES => self.orders.load_line(&mut self.purchases, record),
+            REFUNDS => self.orders.refunds.load(record),
+            ERASURES => self.orders.erasures.load(record),
             table if System::owns(table) => self.system.load(record),
             TableId(other) => {
                 Err(record.corrupt(format!("there is no table {other} in the customer database")))

@@ -1,4 +1,5 @@
-//! Garbage collection of expired sessions, deduplication entries and aborted purchases, in bounded steps.
+//! Garbage collection of expired sessions, deduplication entries, aborted purchases and the addresses of closed
+//! accounts, in bounded steps.
 //!
 //! A sweep also advances log time in an idle group. Expiry uses the sweep's log time, so a proposer with a
 //! wrong clock only causes an empty sweep.
@@ -18,6 +19,7 @@ impl CustomerDb {
         left = left.saturating_sub(self.end_expired_sessions(now, left));
         left = left.saturating_sub(self.answers.forget_older(now, ms(ANSWER_KEPT), left));
         self.purchases.expire(now, left);
+        self.erase_addresses(SWEEP_MAX);
         self.security.throttle.expire(now, SWEEP_MAX);
         self.system.sweep(now, SWEEP_MAX);
         Body::Done(Done {})
@@ -30,9 +32,11 @@ impl CustomerDb {
         let any_expired = self.sessions.any_expired(now)
             || self.answers.any_older(now, ms(ANSWER_KEPT))
             || self.purchases.any_expired(now)
+            || !self.orders.erasures.is_empty()
             || self.system.is_sweep_due(now);
         let lag_ms = now.0.saturating_sub(self.clock.now().0);
-        let must_advance = !self.purchases.unfinished.rows.is_empty() && lag_ms >= ms(TIME_LAG_PROPOSED);
+        let any_leased = !self.purchases.unfinished.rows.is_empty() || !self.orders.refunds.rows.is_empty();
+        let must_advance = any_leased && lag_ms >= ms(TIME_LAG_PROPOSED);
         (any_expired || must_advance).then(|| {
             let command = Command {
                 idempotency: None,

@@ -58,6 +58,10 @@ impl Accounts {
         self.rows.contains_key(&user)
     }
 
+    pub(crate) fn is_open(&self, user: UserKey) -> bool {
+        self.rows.get(&user).is_some_and(AccountRow::is_open)
+    }
+
     fn last_id(&self, role: Role) -> u64 {
         let all = UserKey { role, id: 0 }..=UserKey { role, id: u64::MAX };
         self.rows.range(all).next_back().map_or(0, |(last, _)| last.id)
@@ -87,7 +91,13 @@ impl Accounts {
         });
     }
 
-    /// All units that a buyer has ever bought.
+    pub(crate) fn subtract_items_purchased(&mut self, buyer_id: u64, units: u64) {
+        self.rows.update(&UserKey::buyer(buyer_id), |row| {
+            row.items_purchased = row.items_purchased.saturating_sub(units);
+        });
+    }
+
+    /// All units that a buyer has bought and not returned.
     pub(crate) fn items_purchased(&self, buyer_id: u64) -> u64 {
         self.rows.get(&UserKey::buyer(buyer_id)).map_or(0, |row| row.items_purchased)
     }

@@ -145,6 +145,11 @@ impl Carts {
         Cart { lines, saved_version: self.saved_version(buyer_id) }
     }
 
+    pub(crate) fn saved_to_wire(&self, buyer_id: u64) -> Cart {
+        let lines = self.saved.get(&buyer_id).map(|cart| cart.lines.to_wire()).unwrap_or_default();
+        Cart { lines, saved_version: self.saved_version(buyer_id) }
+    }
+
     pub(crate) fn load_active(&mut self, record: &Record) -> Result<(), CorruptRecord> {
         self.active.load(record)
     }

@@ -3,6 +3,8 @@
 pub(crate) mod accounts;
 pub(crate) mod carts;
 pub(crate) mod clock;
+pub(crate) mod order_rows;
+pub(crate) mod orders;
 pub(crate) mod purchase_row;
 pub(crate) mod purchases;
 pub(crate) mod security;

@@ -50,6 +50,14 @@ pub(crate) struct Reason {
 }
 
 impl PurchaseRow {
+    /// The lines, if it is completed.
+    pub(crate) fn bought(&self) -> &[BoughtLine] {
+        match &self.outcome {
+            Outcome::Completed { lines, .. } => lines,
+            Outcome::Started { .. } | Outcome::Aborted { .. } => &[],
+        }
+    }
+
     pub(crate) fn ended_ms(&self) -> Option<u64> {
         match &self.outcome {
             Outcome::Started { .. } => None,
@@ -104,7 +112,7 @@ fn frozen_to_wire(line: &Line) -> PurchaseLine {
     PurchaseLine { item, quantity: line.quantity, ..PurchaseLine::default() }
 }
 
-fn bought_to_wire(line: &BoughtLine) -> PurchaseLine {
+pub(crate) fn bought_to_wire(line: &BoughtLine) -> PurchaseLine {
     PurchaseLine {
         item: Some(line.item.into()),
         quantity: line.quantity,

@@ -14,7 +14,7 @@ use crate::tables::unfinished::{Pending, Unfinished};
 
 /// The ids of the indexes in the history store.
 const BY_BUYER: TableId = TableId(140);
-const SALES: TableId = TableId(141);
+const PAID: TableId = TableId(141);
 const EXPIRING: TableId = TableId(142);
 
 type Ended = HistoryTable<PurchaseKey, PurchaseRow>;
@@ -26,7 +26,7 @@ pub(crate) struct Purchases {
     started: Table<PurchaseKey, PurchaseRow>,
     by_session: OrdSet<(TokenHash, PurchaseKey)>,
     /// Purchases in flight, and aborted ones that owe a void.
-    pub(crate) unfinished: Unfinished,
+    pub(crate) unfinished: Unfinished<PurchaseKey>,
     ended: Ended,
     /// Exact only if all records were loaded, as they are before cluster version 6.
     ended_count: usize,
@@ -34,8 +34,8 @@ pub(crate) struct Purchases {
     dates: Dates,
     /// Completed purchases by buyer and number.
     by_buyer: HistoryTable<(u64, u64), PurchaseKey>,
-    /// Their lines, by seller.
-    pub(crate) sales: HistoryTable<SaleKey, ()>,
+    /// Their lines that are still to ship, by seller.
+    pub(crate) paid: HistoryTable<SaleKey, ()>,
     /// Aborted and settled purchases, by abort time.
     expiring: HistoryQueue<(u64, PurchaseKey)>,
 }
@@ -50,7 +50,7 @@ impl Purchases {
             ended_count: 0,
             dates: HistoryTable::new(dates, history),
             by_buyer: HistoryTable::new(BY_BUYER, history),
-            sales: HistoryTable::new(SALES, history),
+            paid: HistoryTable::new(PAID, history),
             expiring: HistoryQueue::new(EXPIRING, history),
         }
     }
@@ -83,7 +83,7 @@ impl Purchases {
         match row.outcome {
             Outcome::Completed { number, .. } => {
                 self.by_buyer.insert(&(row.buyer_id, number), &id);
-                sales(id, row).for_each(|sale| self.sales.insert(&sale, &()));
+                sales(id, row).for_each(|sale| self.paid.insert(&sale, &()));
             }
             Outcome::Aborted { at_ms, .. } => self.expiring.insert((at_ms, id)),
             Outcome::Started { .. } => debug_assert!(false, "{id:?} has not ended"),
@@ -92,7 +92,7 @@ impl Purchases {
 
     /// Ends a purchase whose payment the leaseholder must still void.
     pub(crate) fn end_owing(&mut self, id: PurchaseKey, row: &PurchaseRow) {
-        self.unfinished.owes_void(id);
+        self.unfinished.awaits_payment(id);
         self.move_to_history(id, row);
     }
 
@@ -164,8 +164,13 @@ impl Purchases {
         buyer_id: u64,
         number: u64,
     ) -> impl Iterator<Item = (u64, Purchase)> {
+        self.ids_before(buyer_id, number).map(|(number, id)| (number, self.indexed(id)))
+    }
+
+    /// Their numbers and ids.
+    pub(crate) fn ids_before(&self, buyer_id: u64, number: u64) -> impl Iterator<Item = (u64, PurchaseKey)> {
         let newest_first = self.by_buyer.range((buyer_id, 0)..(buyer_id, number), Order::Descending);
-        newest_first.map(|((_, number), id)| (number, self.indexed(id)))
+        newest_first.map(|((_, number), id)| (number, id))
     }
 
     /// The latest purchase of the newest buyer who has one.
@@ -197,7 +202,7 @@ impl Purchases {
     }
 
     pub(crate) fn history_rows(&mut self) -> [&mut HistoryRows; 5] {
-        [self.ended.rows(), self.dates.rows(), self.by_buyer.rows(), self.sales.rows(), self.expiring.rows()]
+        [self.ended.rows(), self.dates.rows(), self.by_buyer.rows(), self.paid.rows(), self.expiring.rows()]
     }
 
     pub(crate) fn take_changes(&mut self, changes: &mut Changes) {
@@ -228,7 +233,7 @@ impl Purchases {
                     return Err(record.corrupt(why));
                 }
                 self.by_buyer.load(&(row.buyer_id, number), Some(&id));
-                sales(id, &row).for_each(|sale| self.sales.load(&sale, Some(&())));
+                sales(id, &row).for_each(|sale| self.paid.load(&sale, Some(&())));
             }
             Outcome::Aborted { at_ms, .. } => self.expiring.load((at_ms, id)),
         }
@@ -244,7 +249,8 @@ impl Purchases {
     /// Indexes the leases, and cross-checks them with the purchases.
     pub(crate) fn index(&mut self) -> Result<(), CorruptRecord> {
         let started = &self.started;
-        self.unfinished.index(|id| if started.contains_key(&id) { Pending::End } else { Pending::Void });
+        self.unfinished
+            .index(|id| if started.contains_key(&id) { Pending::Databases } else { Pending::Payment });
         let corrupt =
             |id, why: &str| Err(CorruptRecord { key: started.record_key(id).into(), why: why.into() });
         if let Some((id, _)) = started.iter().find(|(id, _)| !self.unfinished.contains(**id)) {
@@ -261,10 +267,7 @@ impl Purchases {
 }
 
 /// The lines of a purchase, if it is completed.
-fn sales(id: PurchaseKey, row: &PurchaseRow) -> impl Iterator<Item = SaleKey> + '_ {
-    let (time, lines) = match &row.outcome {
-        Outcome::Completed { at_ms, lines, .. } => (*at_ms, &lines[..]),
-        Outcome::Started { .. } | Outcome::Aborted { .. } => (0, &[][..]),
-    };
-    lines.iter().zip(0..=u8::MAX).map(move |(line, at)| SaleKey::new(line.seller_id, time, id, at))
+pub(crate) fn sales(id: PurchaseKey, row: &PurchaseRow) -> impl Iterator<Item = SaleKey> + '_ {
+    let time = row.ended_ms().unwrap_or(0);
+    row.bought().iter().zip(0..=u8::MAX).map(move |(line, at)| SaleKey::new(line.seller_id, time, id, at))
 }

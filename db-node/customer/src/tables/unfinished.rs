@@ -1,18 +1,20 @@
-//! Leases on purchases that are in flight or owe a void. One frontend holds each lease, and any other may
-//! claim it once it expires in log time.
+//! Leases on unfinished sagas: purchases and refunds. One frontend holds each lease, and any other may claim it
+//! once it expires in log time.
 //!
-//! The two kinds have separate queues. Voids pile up while the financial service is down, and must not delay
-//! purchases that hold stock and block their session.
+//! There are two queues. Voids and repayments pile up while the financial service is down, and must not delay
+//! sagas that hold stock or block a session.
 //!
 //! Leases only avoid duplicate work. Every saga step is idempotent, so a stalled holder may safely continue
 //! after its lease has expired.
 
 use agora_machine::{CorruptRecord, Record, Table, TableId, Timestamp};
+use agora_proto::customer;
 use agora_proto::limits::PURCHASE_LEASE;
 use imbl::OrdSet;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::keys::{ClaimKey, PurchaseKey};
+use crate::keys::ClaimKey;
 use crate::limits::ms;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,85 +24,82 @@ pub(crate) struct Lease {
     until_ms: u64,
 }
 
-/// The remaining work of a purchase.
+/// What a saga waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pending {
-    /// Complete or abort it.
-    End,
-    /// Void its payment.
-    Void,
+    /// Completing or aborting a purchase, or returning a line's units.
+    Databases,
+    /// A void or a repayment.
+    Payment,
 }
 
-/// Leases by purchase, indexed by expiry and by holder.
+/// Leases by saga, indexed by expiry and by holder.
 #[derive(Clone, Debug)]
-pub(crate) struct Unfinished {
-    pub(crate) rows: Table<PurchaseKey, Lease>,
-    to_end: OrdSet<(u64, PurchaseKey)>,
-    to_void: OrdSet<(u64, PurchaseKey)>,
-    by_holder: OrdSet<(ClaimKey, PurchaseKey)>,
+pub(crate) struct Unfinished<K: Ord + Clone> {
+    pub(crate) rows: Table<K, Lease>,
+    for_databases: OrdSet<(u64, K)>,
+    for_payment: OrdSet<(u64, K)>,
+    by_holder: OrdSet<(ClaimKey, K)>,
 }
 
-impl Unfinished {
+impl<K> Unfinished<K>
+where
+    K: Copy + Default + Ord + Into<ClaimKey> + Serialize + DeserializeOwned + Send + 'static,
+{
     pub(crate) fn new(id: TableId) -> Self {
-        let (to_end, to_void) = (OrdSet::new(), OrdSet::new());
-        Unfinished { rows: Table::new(id), to_end, to_void, by_holder: OrdSet::new() }
+        let (for_databases, for_payment) = (OrdSet::new(), OrdSet::new());
+        Unfinished { rows: Table::new(id), for_databases, for_payment, by_holder: OrdSet::new() }
     }
 
-    pub(crate) fn contains(&self, id: PurchaseKey) -> bool {
+    pub(crate) fn contains(&self, id: K) -> bool {
         self.rows.contains_key(&id)
     }
 
-    /// Leases a purchase to the frontend that serves the client's request.
-    pub(crate) fn lease_to_runner(&mut self, id: PurchaseKey, now: Timestamp) {
-        self.lease(id, Pending::End, ClaimKey(id.0), now);
+    /// Leases a saga to the frontend that serves the client's request.
+    pub(crate) fn lease_to_runner(&mut self, id: K, now: Timestamp) {
+        self.lease(id, Pending::Databases, id.into(), now);
     }
 
-    fn lease(&mut self, id: PurchaseKey, pending: Pending, holder: ClaimKey, now: Timestamp) {
+    fn lease(&mut self, id: K, pending: Pending, holder: ClaimKey, now: Timestamp) {
         self.finish(id);
         let lease = Lease { holder, until_ms: now.0.saturating_add(ms(PURCHASE_LEASE)) };
         self.index_lease(id, pending, lease);
         self.rows.insert(id, lease);
     }
 
-    /// Moves a purchase to the void queue, keeping its lease.
-    pub(crate) fn owes_void(&mut self, id: PurchaseKey) {
+    /// Moves a saga to the payment queue, keeping its lease.
+    pub(crate) fn awaits_payment(&mut self, id: K) {
         let Some(entry) = self.rows.get(&id).map(|lease| (lease.until_ms, id)) else { return };
-        self.to_end.remove(&entry);
-        self.to_void.insert(entry);
+        self.for_databases.remove(&entry);
+        self.for_payment.insert(entry);
     }
 
     /// Drops the lease.
-    pub(crate) fn finish(&mut self, id: PurchaseKey) {
+    pub(crate) fn finish(&mut self, id: K) {
         if let Some(lease) = self.rows.remove(&id) {
-            self.to_end.remove(&(lease.until_ms, id));
-            self.to_void.remove(&(lease.until_ms, id));
+            self.for_databases.remove(&(lease.until_ms, id));
+            self.for_payment.remove(&(lease.until_ms, id));
             self.by_holder.remove(&(lease.holder, id));
         }
     }
 
-    fn queue(&mut self, pending: Pending) -> &mut OrdSet<(u64, PurchaseKey)> {
+    fn queue(&mut self, pending: Pending) -> &mut OrdSet<(u64, K)> {
         match pending {
-            Pending::End => &mut self.to_end,
-            Pending::Void => &mut self.to_void,
+            Pending::Databases => &mut self.for_databases,
+            Pending::Payment => &mut self.for_payment,
         }
     }
 
     /// Whether a lease of this kind has expired.
-    pub(crate) fn any_due(&self, pending: Pending, now: Timestamp) -> bool {
-        let queue = if pending == Pending::End { &self.to_end } else { &self.to_void };
+    fn any_due(&self, pending: Pending, now: Timestamp) -> bool {
+        let queue = if pending == Pending::Databases { &self.for_databases } else { &self.for_payment };
         queue.get_min().is_some_and(|(until_ms, _)| *until_ms <= now.0)
     }
 
-    /// Takes over up to `most` expired leases. A retried claim gets the same purchases.
-    pub(crate) fn claim(
-        &mut self,
-        claim: ClaimKey,
-        pending: Pending,
-        now: Timestamp,
-        most: usize,
-    ) -> Vec<PurchaseKey> {
-        let of_claim = (claim, PurchaseKey([0; 16]))..=(claim, PurchaseKey([u8::MAX; 16]));
-        let held: Vec<_> = self.by_holder.range(of_claim).map(|(_, id)| *id).collect();
+    /// Takes over up to `most` expired leases. A retried claim gets the same ones.
+    pub(crate) fn claim(&mut self, claim: ClaimKey, pending: Pending, now: Timestamp, most: usize) -> Vec<K> {
+        let held = self.by_holder.range((claim, K::default())..).take_while(|(holder, _)| *holder == claim);
+        let held: Vec<_> = held.map(|(_, id)| *id).collect();
         if !held.is_empty() {
             return held;
         }
@@ -112,18 +111,26 @@ impl Unfinished {
         due
     }
 
+    pub(crate) fn to_wire(&self, now: Timestamp) -> customer::Unfinished {
+        customer::Unfinished {
+            purchases: u64::try_from(self.rows.len()).unwrap_or(u64::MAX),
+            due: self.any_due(Pending::Databases, now),
+            voids_due: self.any_due(Pending::Payment, now),
+        }
+    }
+
     pub(crate) fn load(&mut self, record: &Record) -> Result<(), CorruptRecord> {
         self.rows.load(record)
     }
 
     /// Rebuilds the indexes.
-    pub(crate) fn index(&mut self, pending: impl Fn(PurchaseKey) -> Pending) {
+    pub(crate) fn index(&mut self, pending: impl Fn(K) -> Pending) {
         for (id, lease) in self.rows.clone().iter() {
             self.index_lease(*id, pending(*id), *lease);
         }
     }
 
-    fn index_lease(&mut self, id: PurchaseKey, pending: Pending, lease: Lease) {
+    fn index_lease(&mut self, id: K, pending: Pending, lease: Lease) {
         self.queue(pending).insert((lease.until_ms, id));
         self.by_holder.insert((lease.holder, id));
     }

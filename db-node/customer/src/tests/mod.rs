@@ -5,6 +5,7 @@ mod carts;
 mod dedup;
 mod extension;
 mod model;
+mod orders;
 mod purchases;
 mod random;
 mod records;
