@@ -14,5 +14,6 @@ pub const PATH: &str = "/ledger/snapshot";
 /// # Errors
 /// The snapshot is corrupt or truncated, or a directory holds data: all stay as they were. Or the disk failed.
 pub fn restore(cluster: &ClusterFile, body: impl Read) -> io::Result<()> {
-    agora_db_node::ledger::restore(cluster, &mut read(body)).map_err(io::Error::other)
+    agora_db_node::ledger::restore(cluster, &mut agora_ledger::snapshot::postings(body))
+        .map_err(io::Error::other)
 }

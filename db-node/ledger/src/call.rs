@@ -1,7 +1,9 @@
 //! Builds the ledger's commands and queries, and validates them.
 
 use agora_machine::Malformed;
-use agora_proto::ledger::{Authorize, Charge, Command, Empty, Import, Query, command, query};
+use agora_proto::common::ItemId;
+use agora_proto::ledger::{Authorize, Charge, Command, Empty, Import, Query, Refund, command, query};
+use agora_proto::message;
 use prost::Message;
 
 /// The most charges in one import.
@@ -29,6 +31,22 @@ pub fn void(transaction_id: String) -> Command {
     command_of(command::Body::Void(transaction_id))
 }
 
+/// The shop's refund id for a line of a purchase.
+pub fn refund_id(transaction_id: &str, item: ItemId) -> String {
+    format!("{transaction_id}/{item}")
+}
+
+/// Pays back part of a charge, unless this refund id has a decision.
+pub fn refund(transaction_id: String, refund_id: String, amount_cents: u64) -> Command {
+    command_of(command::Body::Refund(message!(Refund { transaction_id, refund_id, amount_cents })))
+}
+
+/// Like [`refund`], but decides again if it was declined, as it is while the ledger lacks the charge.
+pub fn import_refund(transaction_id: String, refund_id: String, amount_cents: u64) -> Command {
+    let refund = message!(Refund { transaction_id, refund_id, amount_cents, retry_declined: true });
+    command_of(command::Body::Refund(refund))
+}
+
 /// Adds the charges whose transactions the ledger lacks.
 pub fn import(charges: Vec<Charge>) -> Command {
     let mut import = Import::default();
@@ -39,6 +57,11 @@ pub fn import(charges: Vec<Charge>) -> Command {
 /// Asks for the [`Totals`](crate::Totals).
 pub fn get_totals() -> Query {
     query_of(query::Body::GetTotals(Empty::default()))
+}
+
+/// Asks for the [`Total`](crate::Total) of the refunds.
+pub fn get_refund_total() -> Query {
+    query_of(query::Body::GetRefundTotal(Empty::default()))
 }
 
 /// Asks whether this is the ledger of a shop that has this transaction on record as paid.
@@ -64,6 +87,7 @@ pub(crate) fn parse_command(bytes: &[u8]) -> Result<command::Body, Malformed> {
     let is_within_bounds = match &command.body {
         Some(command::Body::Authorize(authorize)) => authorize.charge.as_ref().is_some_and(is_valid),
         Some(command::Body::Void(id)) => is_id(id),
+        Some(command::Body::Refund(refund)) => is_id(&refund.transaction_id) && is_id(&refund.refund_id),
         Some(command::Body::Import(import)) => {
             import.charges.len() <= IMPORTED_MAX && import.charges.iter().all(is_approved)
         }

@@ -1,9 +1,14 @@
-//! A transaction's record, as snapshots and ledger format 2 store it.
+//! The records of a snapshot. Ledger format 2 stores a transaction in the same way.
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-const VERSION: u8 = 2;
-/// Well above the longest record: a transaction id has at most 128 characters.
+use crate::refunds::RefundEntry;
+
+/// The first byte of a record.
+const TRANSACTION: u8 = 2;
+const REFUND: u8 = 3;
+/// Well above the longest record: an id has at most 128 characters.
 pub(crate) const RECORD_BYTES_MAX: usize = 4096;
 
 /// A transaction. The order of the fields is part of the stored format.
@@ -51,8 +56,7 @@ impl Entry {
 
     /// Its record.
     pub fn encode(&self) -> Vec<u8> {
-        // Strings and integers can't fail to encode.
-        bincode::serde::encode_to_vec((VERSION, self), bincode::config::standard()).unwrap_or_default()
+        encode(TRANSACTION, self)
     }
 
     /// The inverse of [`Entry::encode`].
@@ -60,13 +64,7 @@ impl Entry {
     /// # Errors
     /// The record is malformed.
     pub fn decode(record: &[u8]) -> Result<Entry, String> {
-        let body = record.strip_prefix(&[VERSION]).ok_or("unknown record version")?;
-        let config = bincode::config::standard().with_limit::<RECORD_BYTES_MAX>();
-        match bincode::serde::decode_from_slice::<Entry, _>(body, config) {
-            Ok((entry, read)) if read == body.len() => entry.validated(),
-            Ok(_) => Err("trailing bytes after the record".into()),
-            Err(error) => Err(error.to_string()),
-        }
+        decode::<Entry>(TRANSACTION, record)?.validated()
     }
 
     pub(crate) fn validated(self) -> Result<Entry, String> {
@@ -76,5 +74,46 @@ impl Entry {
             }
             _ => Ok(self),
         }
+    }
+}
+
+/// Anything that the ledger has decided.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Posting {
+    /// A payment, or a void.
+    Transaction(Entry),
+    /// A refund. It follows its transaction.
+    Refund(RefundEntry),
+}
+
+impl Posting {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        match self {
+            Posting::Transaction(entry) => entry.encode(),
+            Posting::Refund(entry) => encode(REFUND, entry),
+        }
+    }
+
+    pub(crate) fn decode(record: &[u8]) -> Result<Posting, String> {
+        match record.first() {
+            Some(&REFUND) => decode(REFUND, record).map(Posting::Refund),
+            _ => Entry::decode(record).map(Posting::Transaction),
+        }
+    }
+}
+
+fn encode(kind: u8, entry: &impl Serialize) -> Vec<u8> {
+    // Strings and integers can't fail to encode.
+    bincode::serde::encode_to_vec((kind, entry), bincode::config::standard()).unwrap_or_default()
+}
+
+fn decode<T: DeserializeOwned>(kind: u8, record: &[u8]) -> Result<T, String> {
+    let body = record.strip_prefix(&[kind]).ok_or("unknown record version")?;
+    let config = bincode::config::standard().with_limit::<RECORD_BYTES_MAX>();
+    match bincode::serde::decode_from_slice(body, config) {
+        Ok((entry, read)) if read == body.len() => Ok(entry),
+        Ok(_) => Err("trailing bytes after the record".into()),
+        Err(error) => Err(error.to_string()),
     }
 }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::call::parse_command;
+use crate::refunds::{self, REFUND_TOTAL, REFUNDS};
 use crate::state::{BOOKS, Ledger, TRANSACTIONS};
 
 impl StateMachine for Ledger {
@@ -35,9 +36,9 @@ impl StateMachine for Ledger {
                 self.authorize(authorize.charge.unwrap_or_default(), card).map(Body::AuthorizationId)
             }
             Ok(command::Body::Void(id)) => {
-                self.void(id);
-                Ok(done)
+                Ok(if self.void(id) { done } else { Body::NotVoided(Empty::default()) })
             }
+            Ok(command::Body::Refund(refund)) => self.refund(refund).map(Body::Refunded),
             Ok(command::Body::Import(import)) => self.import(&import.charges).map(Body::Imported),
             _ => Err(Refusal::new(Code::MalformedRequest, "not a command of this version")),
         })
@@ -47,6 +48,7 @@ impl StateMachine for Ledger {
         let query = Query::decode(query).map_err(|error| Malformed(format!("no query: {error}")))?;
         Ok(respond(match query.body {
             Some(query::Body::GetTotals(_)) => Ok(Body::Totals(encode(&self.books().totals))),
+            Some(query::Body::GetRefundTotal(_)) => Ok(Body::Totals(encode(&self.refunds.total()))),
             Some(query::Body::VerifyWitness(id)) => {
                 self.verify_witness(&id).map(|()| Body::Done(Empty::default()))
             }
@@ -61,17 +63,25 @@ impl StateMachine for Ledger {
     fn take_changes(&mut self) -> Changes {
         let mut changes = Changes::default();
         self.books.take_changes(&mut changes);
-        self.transactions.take_changes(&mut changes);
+        self.refunds.total.take_changes(&mut changes);
+        self.history_rows().into_iter().for_each(|rows| rows.take_changes(&mut changes));
         self.system.take_changes(&mut changes);
         changes
     }
 
     fn records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
-        Box::new(self.books.records().chain(self.transactions.records()).chain(self.system.records()))
+        let refunds = self.refunds.total.records().chain(self.refunds.decisions.records());
+        Box::new(
+            self.books
+                .records()
+                .chain(self.transactions.records())
+                .chain(refunds)
+                .chain(self.system.records()),
+        )
     }
 
     fn live_records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
-        Box::new(self.books.records().chain(self.system.records()))
+        Box::new(self.books.records().chain(self.refunds.total.records()).chain(self.system.records()))
     }
 
     fn load(records: impl Iterator<Item = Record>) -> Result<Self, CorruptRecord> {
@@ -84,6 +94,8 @@ impl StateMachine for Ledger {
             match record.table()? {
                 BOOKS => ledger.books.load(&record),
                 TRANSACTIONS => ledger.load_transaction(&record),
+                REFUND_TOTAL => ledger.refunds.total.load(&record),
+                REFUNDS => ledger.load_refund(refunds::decode(&record)?).map_err(|why| record.corrupt(why)),
                 table if System::owns(table) => ledger.system.load(&record),
                 _ => Err(record.corrupt("there is no such table")),
             }?;
@@ -93,7 +105,7 @@ impl StateMachine for Ledger {
     }
 
     fn history_rows(&mut self) -> Vec<&mut HistoryRows> {
-        vec![self.transactions.rows()]
+        vec![self.transactions.rows(), self.refunds.decisions.rows(), self.refunds.by_transaction.rows()]
     }
 
     fn command_reads_history(&self, _: &[u8]) -> bool {

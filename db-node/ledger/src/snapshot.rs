@@ -1,6 +1,7 @@
 //! Ledger snapshots, as the financial service serves them at `GET /ledger/snapshot`.
 //!
-//! A snapshot lists each transaction once, as it stood just before the response headers were sent.
+//! A snapshot lists each transaction once, and then each refund, as they stood just before the response headers
+//! were sent. A build without refunds reads a snapshot that has none, and refuses any other.
 //!
 //! ```text
 //! "agora-ledger-snapshot-1\n"  frame*  empty frame
@@ -15,14 +16,23 @@ use std::iter::once;
 use agora_machine::Record;
 use crc32fast::Hasher;
 
-use crate::entry::{Entry, RECORD_BYTES_MAX};
+use crate::entry::{Entry, Posting, RECORD_BYTES_MAX};
 use crate::state::Ledger;
 
 const CHUNK_BYTES: usize = 64 << 10;
 const MAGIC: &[u8; 24] = b"agora-ledger-snapshot-1\n";
 
-/// Streams the entries of a snapshot. If it is corrupt or truncated, the last item is an error.
+/// Streams the transactions of a snapshot. If it is corrupt or truncated, the last item is an error.
 pub fn read(body: impl Read) -> impl Iterator<Item = io::Result<Entry>> {
+    postings(body).filter_map(|posting| match posting {
+        Ok(Posting::Transaction(entry)) => Some(Ok(entry)),
+        Ok(Posting::Refund(_)) => None,
+        Err(error) => Some(Err(error)),
+    })
+}
+
+/// Like [`read`], with the refunds.
+pub fn postings(body: impl Read) -> impl Iterator<Item = io::Result<Posting>> {
     let mut decoder = Some(Decoder { body: BufReader::new(body), checksum: Hasher::new(), frames: 0 });
     std::iter::from_fn(move || {
         let next = decoder.as_mut()?.next_entry().transpose();
@@ -33,9 +43,9 @@ pub fn read(body: impl Read) -> impl Iterator<Item = io::Result<Entry>> {
     })
 }
 
-/// Encodes the transactions among a ledger's records, in chunks. An error is the last item.
+/// Encodes the transactions and refunds among a ledger's records, in chunks. An error is the last item.
 pub fn chunks(records: impl Iterator<Item = Record>) -> impl Iterator<Item = io::Result<Vec<u8>>> {
-    let (mut entries, mut state) = (Ledger::entries(records), Some(Hasher::new()));
+    let (mut entries, mut state) = (Ledger::postings(records), Some(Hasher::new()));
     let frames = std::iter::from_fn(move || {
         // Not put back at the end or after an error, so that the empty frame never follows one.
         let (mut checksum, mut chunk) = (state.take()?, Vec::new());
@@ -70,7 +80,7 @@ struct Decoder<R> {
 }
 
 impl<R: Read> Decoder<R> {
-    fn next_entry(&mut self) -> io::Result<Option<Entry>> {
+    fn next_entry(&mut self) -> io::Result<Option<Posting>> {
         if self.frames == 0 && self.fill([0; MAGIC.len()])? != *MAGIC {
             return Err(self.corrupt("unknown format"));
         }
@@ -92,7 +102,7 @@ impl<R: Read> Decoder<R> {
                 Err(self.corrupt("trailing bytes"))
             };
         }
-        let entry = Entry::decode(&record).map_err(|why| self.corrupt(&why))?;
+        let entry = Posting::decode(&record).map_err(|why| self.corrupt(&why))?;
         self.frames += 1;
         Ok(Some(entry))
     }

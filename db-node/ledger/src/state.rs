@@ -8,7 +8,8 @@ use agora_proto::ledger::{Charge, Imported};
 use agora_proto::system::Report;
 use serde::{Deserialize, Serialize};
 
-use crate::entry::{Entry, State};
+use crate::entry::{Entry, Posting, State};
+use crate::refunds::{self, REFUNDS, Refunds};
 use crate::totals::Totals;
 
 /// Table ids are part of the format on disk.
@@ -34,6 +35,7 @@ pub struct Ledger {
     /// One row.
     pub(crate) books: Table<(), Books>,
     pub(crate) transactions: HistoryTable<String, Row>,
+    pub(crate) refunds: Refunds,
     pub(crate) system: System,
 }
 
@@ -46,14 +48,23 @@ impl Default for Ledger {
 impl Ledger {
     pub(crate) fn new(history: &History) -> Ledger {
         let transactions = HistoryTable::new(TRANSACTIONS, history);
-        Ledger { books: Table::new(BOOKS), transactions, system: System::default() }
+        Ledger {
+            books: Table::new(BOOKS),
+            transactions,
+            refunds: Refunds::new(history),
+            system: System::default(),
+        }
     }
 
-    /// The transactions among a ledger's records.
-    pub(crate) fn entries(
+    /// The transactions and refunds among a ledger's records.
+    pub(crate) fn postings(
         records: impl Iterator<Item = Record>,
-    ) -> impl Iterator<Item = Result<Entry, CorruptRecord>> {
-        records.filter(|record| record.table() == Ok(TRANSACTIONS)).map(|record| decode(&record))
+    ) -> impl Iterator<Item = Result<Posting, CorruptRecord>> {
+        records.filter_map(|record| match record.table() {
+            Ok(TRANSACTIONS) => Some(decode(&record).map(Posting::Transaction)),
+            Ok(REFUNDS) => Some(refunds::decode(&record).map(Posting::Refund)),
+            _ => None,
+        })
     }
 
     pub(crate) fn load_transaction(&mut self, record: &Record) -> Result<(), CorruptRecord> {
@@ -85,14 +96,19 @@ impl Ledger {
         Ok(first.authorization_id.unwrap_or_default())
     }
 
-    pub(crate) fn void(&mut self, id: String) {
+    /// Returns false for a transaction with refunds, whose money would go back twice.
+    pub(crate) fn void(&mut self, id: String) -> bool {
         match self.get(&id) {
             Some(first) if first.state == State::Approved => {
+                if self.refunds.by_transaction.get(&id).is_some() {
+                    return false;
+                }
                 self.put(Entry { state: State::Voided, ..first.clone() }, Some(&first));
             }
             Some(_) => {}
             None => self.put(Entry::voided_unseen(id), None),
         }
+        true
     }
 
     pub(crate) fn import(&mut self, charges: &[Charge]) -> Result<Imported, Refusal> {
@@ -119,7 +135,7 @@ impl Ledger {
         Err(Refusal::new(Code::PurchaseNotFound, detail))
     }
 
-    fn get(&self, id: &String) -> Option<Entry> {
+    pub(crate) fn get(&self, id: &String) -> Option<Entry> {
         self.transactions.get(id).map(|row| join(id.clone(), row))
     }
 
@@ -176,6 +192,22 @@ impl Loader {
         let (id, row) = split(entry);
         ledger.transactions.load(&id, Some(&row));
         Ok(())
+    }
+
+    /// Adds a transaction, or a refund after its transaction.
+    ///
+    /// # Errors
+    /// It is inconsistent, or contradicts what was added earlier.
+    pub fn post(&mut self, posting: Posting) -> Result<(), String> {
+        match posting {
+            Posting::Transaction(entry) => self.add(entry),
+            Posting::Refund(entry) => {
+                let refunded = entry.refunded.then_some(entry.amount_cents);
+                self.0.load_refund(entry)?;
+                refunded.into_iter().for_each(|cents| self.0.refunds.count(cents));
+                Ok(())
+            }
+        }
     }
 
     /// The ledger.

@@ -13,6 +13,8 @@ use rand::{Rng, SeedableRng};
 
 use super::*;
 
+mod refunds;
+
 const CARD: [u8; 4] = [1, 2, 3, 4];
 
 fn outcome(response: &[u8]) -> Result<Body, Code> {
@@ -51,7 +53,7 @@ fn body(ledger: &Ledger) -> Vec<u8> {
 
 fn restored(body: &[u8]) -> Ledger {
     let mut loader = Loader::new(&History::default());
-    snapshot::read(body).for_each(|entry| loader.add(entry.unwrap()).unwrap());
+    snapshot::postings(body).for_each(|posting| loader.post(posting.unwrap()).unwrap());
     loader.finish()
 }
 

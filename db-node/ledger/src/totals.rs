@@ -31,7 +31,7 @@ pub struct Totals {
 }
 
 impl Total {
-    fn add(&mut self, cents: u64) {
+    pub(crate) fn add(&mut self, cents: u64) {
         self.count += 1;
         self.cents += u128::from(cents);
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_group::{Failure, GroupHandle, Protocol, RaftMember, catch_history_failure};
-use agora_ledger::{Totals, call, snapshot};
+use agora_ledger::{Total, Totals, call, snapshot};
 use agora_proto::common::Refusal;
 use agora_proto::ledger::response::Body;
 use agora_proto::ledger::{Charge, Command, Query, Response};
@@ -69,9 +69,30 @@ impl LedgerHandle {
         }
     }
 
-    /// Ensures that nothing is charged for a transaction, now or later.
-    pub async fn void(&self, transaction_id: String) -> Result<(), LedgerError> {
-        self.execute(call::void(transaction_id)).await.map(drop)
+    /// Ensures that nothing is charged for a transaction, now or later. Returns false if it has refunds, and so stays.
+    pub async fn void(&self, transaction_id: String) -> Result<bool, LedgerError> {
+        Ok(matches!(self.execute(call::void(transaction_id)).await?, Body::Done(_)))
+    }
+
+    /// Pays back part of a charge, once for each refund id. Returns false if there is no such charge left.
+    pub async fn refund(
+        &self,
+        transaction_id: String,
+        refund_id: String,
+        cents: u64,
+    ) -> Result<bool, LedgerError> {
+        match self.execute(call::refund(transaction_id, refund_id, cents)).await? {
+            Body::Refunded(refunded) => Ok(refunded),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// The count and the sum of the refunds that were paid.
+    pub async fn refund_total(&self) -> Result<Total, LedgerError> {
+        match self.query(call::get_refund_total()).await? {
+            Body::Totals(total) => agora_machine::decode(&total).map_err(LedgerError::Unknown),
+            _ => Err(unexpected()),
+        }
     }
 
     /// Checks that this is the ledger of a shop that has this transaction on record as paid.

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use agora_group::raft::{self, Seats};
 use agora_group::{Seed, catch_history_failure, temporary_history};
-use agora_ledger::{Entry, Loader};
+use agora_ledger::{Loader, Posting};
 use tokio_util::sync::CancellationToken;
 
 use super::files::{corrupt, if_exists, lock, unusable};
@@ -60,13 +60,13 @@ pub(super) fn migrate(path: &Path, member: &Seats) -> anyhow::Result<()> {
 pub(super) fn restore(
     paths: &[PathBuf],
     members: &Seats,
-    entries: &mut dyn Iterator<Item = io::Result<Entry>>,
+    entries: &mut dyn Iterator<Item = io::Result<Posting>>,
 ) -> anyhow::Result<()> {
     let homes = paths.iter().map(|path| Home::lock(path)).collect::<anyhow::Result<Vec<_>>>()?;
     homes.iter().try_for_each(Home::check_empty)?;
     build(&homes, members, |loader| {
         for entry in entries {
-            loader.add(entry?).map_err(anyhow::Error::msg)?;
+            loader.post(entry?).map_err(anyhow::Error::msg)?;
         }
         Ok(())
     })

@@ -13,7 +13,7 @@ mod tests;
 use std::io;
 use std::path::PathBuf;
 
-use agora_ledger::Entry;
+use agora_ledger::Posting;
 use agora_net::{Accepted, Credentials};
 use agora_process::ClusterFile;
 use futures::future::BoxFuture;
@@ -83,13 +83,13 @@ impl LedgerNode {
     }
 }
 
-/// Creates the data directories of all members in `file`, as a new group with these transactions. Blocks.
+/// Creates the data directories of all members in `file`, as a new group with these postings. Blocks.
 ///
 /// # Errors
 /// An entry is unreadable or a directory holds data: all stay as they were. Or a disk failed.
 pub fn restore(
     file: &ClusterFile,
-    entries: &mut dyn Iterator<Item = io::Result<Entry>>,
+    entries: &mut dyn Iterator<Item = io::Result<Posting>>,
 ) -> anyhow::Result<()> {
     let members = member::members(Kind::Financial, file);
     let paths: Vec<PathBuf> = members.values().map(|(name, _)| file.data_of(name)).collect();

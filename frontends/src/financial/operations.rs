@@ -9,8 +9,8 @@ use super::soap::{FINANCIAL_NAMESPACE, Fault, read_parameters};
 use super::xml::Element;
 use crate::month::Month;
 
-/// Longest transaction id, in characters.
-const TRANSACTION_ID_CHARS: usize = 128;
+/// Longest transaction id or refund id, in characters.
+const ID_CHARS: usize = 128;
 /// Longest name on a card, in characters.
 const CARD_NAME_CHARS: usize = 128;
 
@@ -19,6 +19,7 @@ const CARD_NAME_CHARS: usize = 128;
 pub(crate) enum Operation {
     Authorize(AuthorizePayment),
     Void { transaction_id: String },
+    Refund { transaction_id: String, refund_id: String, amount_cents: u64 },
 }
 
 /// A payment to decide on.
@@ -64,9 +65,20 @@ impl Operation {
             "AuthorizePayment" => authorize(element, now).map(Operation::Authorize),
             "VoidPayment" => {
                 let mut parameters = read_parameters(element, &["transaction_id"])?;
-                Ok(Operation::Void { transaction_id: transaction_id(&mut parameters)? })
+                Ok(Operation::Void { transaction_id: id(&mut parameters, "transaction_id")? })
             }
-            _ => Err(Fault::client("there is no such operation: use AuthorizePayment or VoidPayment")),
+            "RefundPayment" => {
+                let mut parameters =
+                    read_parameters(element, &["transaction_id", "refund_id", "amount_cents"])?;
+                Ok(Operation::Refund {
+                    transaction_id: id(&mut parameters, "transaction_id")?,
+                    refund_id: id(&mut parameters, "refund_id")?,
+                    amount_cents: cents(&parameters.remove("amount_cents").unwrap_or_default())?,
+                })
+            }
+            _ => Err(Fault::client(
+                "there is no such operation: use AuthorizePayment, VoidPayment or RefundPayment",
+            )),
         }
     }
 }
@@ -74,7 +86,7 @@ impl Operation {
 fn authorize(element: &Element, now: Month) -> Result<AuthorizePayment, Fault> {
     let names = ["transaction_id", "card_name", "card_number", "expiry", "security_code", "amount_cents"];
     let mut parameters = read_parameters(element, &names)?;
-    let transaction_id = transaction_id(&mut parameters)?;
+    let transaction_id = id(&mut parameters, "transaction_id")?;
     let mut take = |name: &str| parameters.remove(name).unwrap_or_default();
     let (card_name, card_number, expiry) = (take("card_name"), take("card_number"), take("expiry"));
     let (security_code, amount) = (take("security_code"), take("amount_cents"));
@@ -88,18 +100,21 @@ fn authorize(element: &Element, now: Month) -> Result<AuthorizePayment, Fault> {
     if !digits(&security_code, 3, 4) {
         return Err(Fault::client("security_code must have 3 or 4 digits"));
     }
-    let amount_cents = Some(amount)
-        .filter(|amount| digits(amount, 1, 20))
-        .and_then(|amount| amount.parse().ok())
-        .filter(|cents| *cents > 0)
-        .ok_or_else(|| Fault::client("amount_cents must be a whole number above 0"))?;
-    let expired = last < now;
+    let (amount_cents, expired) = (cents(&amount)?, last < now);
     Ok(AuthorizePayment { transaction_id, card_name, card_number, expired, amount_cents })
 }
 
-fn transaction_id(parameters: &mut BTreeMap<String, String>) -> Result<String, Fault> {
-    let id = parameters.remove("transaction_id").unwrap_or_default();
-    text("transaction_id", &id, TRANSACTION_ID_CHARS)?;
+fn cents(amount: &str) -> Result<u64, Fault> {
+    Some(amount)
+        .filter(|amount| digits(amount, 1, 20))
+        .and_then(|amount| amount.parse().ok())
+        .filter(|cents| *cents > 0)
+        .ok_or_else(|| Fault::client("amount_cents must be a whole number above 0"))
+}
+
+fn id(parameters: &mut BTreeMap<String, String>, name: &str) -> Result<String, Fault> {
+    let id = parameters.remove(name).unwrap_or_default();
+    text(name, &id, ID_CHARS)?;
     Ok(id)
 }
 
@@ -197,10 +212,23 @@ mod tests {
     }
 
     #[test]
+    fn a_refund_needs_both_ids_and_an_amount() {
+        let good = [("transaction_id", "t"), ("refund_id", "r"), ("amount_cents", "7")];
+        let expected =
+            Operation::Refund { transaction_id: "t".into(), refund_id: "r".into(), amount_cents: 7 };
+        assert_eq!(read("RefundPayment", &good).unwrap(), expected);
+        for (at, wrong) in [(0, ""), (1, ""), (2, "0"), (2, "-7")] {
+            let mut parameters = good;
+            parameters[at].1 = wrong;
+            assert!(read("RefundPayment", &parameters).unwrap_err().text.starts_with(good[at].0));
+        }
+    }
+
+    #[test]
     fn a_card_is_valid_through_its_expiry_month() {
         let expired = |expiry| match with("expiry", expiry).unwrap() {
             Operation::Authorize(payment) => payment.expired,
-            Operation::Void { .. } => panic!("no authorization"),
+            _ => panic!("no authorization"),
         };
         assert!(!expired("07/2031") && !expired("01/2032"));
         assert!(expired("06/2031") && expired("12/2030"));
@@ -208,7 +236,7 @@ mod tests {
 
     #[test]
     fn unknown_operations_and_missing_parameters_are_faults() {
-        assert!(read("RefundPayment", &GOOD).unwrap_err().text.contains("no such operation"));
+        assert!(read("CapturePayment", &GOOD).unwrap_err().text.contains("no such operation"));
         for missing in 0..GOOD.len() {
             let mut parameters = GOOD.to_vec();
             let (name, _) = parameters.remove(missing);

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use agora_db_node::ledger::{LedgerError, LedgerHandle};
+use agora_ledger::{Total, Totals};
 use agora_net::{Caller, CertRole};
 use agora_proto::WITNESS_HEADER;
 use agora_proto::common::Code;
@@ -45,6 +46,14 @@ pub(crate) struct Member {
     pub id: usize,
     pub name: String,
     pub address: String,
+}
+
+/// The body of `GET /ledger`.
+#[derive(Serialize)]
+struct AllTotals {
+    #[serde(flatten)]
+    payments: Totals,
+    refunded: Total,
 }
 
 struct Service {
@@ -138,9 +147,17 @@ impl Service {
             Operation::Void { transaction_id } => {
                 let voided = self.ledger.void(transaction_id.clone()).await;
                 crash::point("made-void", &transaction_id).await;
-                voided?;
-                tracing::debug!(transaction_id, "void");
-                Ok(reply("VoidPaymentResponse", &[("voided", "true")]))
+                let voided = voided?;
+                tracing::debug!(transaction_id, voided, "void");
+                Ok(reply("VoidPaymentResponse", &[("voided", &voided.to_string())]))
+            }
+            Operation::Refund { transaction_id, refund_id, amount_cents } => {
+                crash::point("refund-asked", &transaction_id).await;
+                let refunded = self.ledger.refund(transaction_id.clone(), refund_id, amount_cents).await;
+                crash::point("refund-decided", &transaction_id).await;
+                let refunded = refunded?;
+                tracing::debug!(transaction_id, amount_cents, refunded, "refund");
+                Ok(reply("RefundPaymentResponse", &[("refunded", &refunded.to_string())]))
             }
         }
     }
@@ -226,7 +243,10 @@ async fn members(State(service): State<Arc<Service>>, headers: HeaderMap) -> Res
 
 async fn totals(State(service): State<Arc<Service>>, headers: HeaderMap) -> Result<Response, Response> {
     service.verify_witness(&headers).await.map_err(unavailable)?;
-    Ok(Json(service.ledger.totals().await.map_err(unavailable)?).into_response())
+    // Refunds first, so that they never exceed the charges.
+    let refunded = service.ledger.refund_total().await.map_err(unavailable)?;
+    let payments = service.ledger.totals().await.map_err(unavailable)?;
+    Ok(Json(AllTotals { payments, refunded }).into_response())
 }
 
 async fn snapshot(State(service): State<Arc<Service>>) -> Result<Response, Response> {

@@ -46,12 +46,30 @@ pub(crate) fn wsdl(url: &str) -> String {
           </xsd:sequence>
         </xsd:complexType>
       </xsd:element>
+      <xsd:element name="RefundPayment">
+        <xsd:complexType>
+          <xsd:sequence>
+            <xsd:element name="transaction_id" type="xsd:string"/>
+            <xsd:element name="refund_id" type="xsd:string"/>
+            <xsd:element name="amount_cents" type="xsd:unsignedLong"/>
+          </xsd:sequence>
+        </xsd:complexType>
+      </xsd:element>
+      <xsd:element name="RefundPaymentResponse">
+        <xsd:complexType>
+          <xsd:sequence>
+            <xsd:element name="refunded" type="xsd:boolean"/>
+          </xsd:sequence>
+        </xsd:complexType>
+      </xsd:element>
     </xsd:schema>
   </wsdl:types>
   <wsdl:message name="AuthorizePaymentRequest"><wsdl:part name="parameters" element="tns:AuthorizePayment"/></wsdl:message>
   <wsdl:message name="AuthorizePaymentResponse"><wsdl:part name="parameters" element="tns:AuthorizePaymentResponse"/></wsdl:message>
   <wsdl:message name="VoidPaymentRequest"><wsdl:part name="parameters" element="tns:VoidPayment"/></wsdl:message>
   <wsdl:message name="VoidPaymentResponse"><wsdl:part name="parameters" element="tns:VoidPaymentResponse"/></wsdl:message>
+  <wsdl:message name="RefundPaymentRequest"><wsdl:part name="parameters" element="tns:RefundPayment"/></wsdl:message>
+  <wsdl:message name="RefundPaymentResponse"><wsdl:part name="parameters" element="tns:RefundPaymentResponse"/></wsdl:message>
   <wsdl:portType name="FinancialPort">
     <wsdl:operation name="AuthorizePayment">
       <wsdl:documentation>Authorizes a payment, once per transaction id: the same id has the same answer.</wsdl:documentation>
@@ -63,6 +81,11 @@ pub(crate) fn wsdl(url: &str) -> String {
       <wsdl:input message="tns:VoidPaymentRequest"/>
       <wsdl:output message="tns:VoidPaymentResponse"/>
     </wsdl:operation>
+    <wsdl:operation name="RefundPayment">
+      <wsdl:documentation>Pays back part of a charge, once per refund id, and never more than was charged.</wsdl:documentation>
+      <wsdl:input message="tns:RefundPaymentRequest"/>
+      <wsdl:output message="tns:RefundPaymentResponse"/>
+    </wsdl:operation>
   </wsdl:portType>
   <wsdl:binding name="FinancialBinding" type="tns:FinancialPort">
     <soap:binding style="document" transport="http://schemas.xmlsoap.org/soap/http"/>
@@ -73,6 +96,11 @@ pub(crate) fn wsdl(url: &str) -> String {
     </wsdl:operation>
     <wsdl:operation name="VoidPayment">
       <soap:operation soapAction="{FINANCIAL_NAMESPACE}:VoidPayment"/>
+      <wsdl:input><soap:body use="literal"/></wsdl:input>
+      <wsdl:output><soap:body use="literal"/></wsdl:output>
+    </wsdl:operation>
+    <wsdl:operation name="RefundPayment">
+      <soap:operation soapAction="{FINANCIAL_NAMESPACE}:RefundPayment"/>
       <wsdl:input><soap:body use="literal"/></wsdl:input>
       <wsdl:output><soap:body use="literal"/></wsdl:output>
     </wsdl:operation>

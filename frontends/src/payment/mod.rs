@@ -1,7 +1,7 @@
 //! A client of the financial service.
 //!
-//! [`PaymentError`] classifies failures by whether the call may have taken effect. Both calls are idempotent
-//! by transaction id, so they can be retried until the outcome is known.
+//! [`PaymentError`] classifies failures by whether the call may have taken effect. All calls are idempotent
+//! by their ids, so they can be retried until the outcome is known.
 
 mod members;
 
@@ -245,6 +245,24 @@ impl PaymentClient {
         let reply = self.call("VoidPayment", &[("transaction_id", transaction_id)]).await?;
         let [voided] = read_reply(&reply, "VoidPaymentResponse", &["voided"])?;
         boolean(&voided)
+    }
+
+    /// Pays back part of a transaction, once per refund id. Returns false if that would exceed its charge.
+    ///
+    /// # Errors
+    /// There is no decision; the error tells what may have happened.
+    pub async fn refund(
+        &self,
+        transaction_id: &str,
+        refund_id: &str,
+        amount: Cents,
+    ) -> Result<bool, PaymentError> {
+        let amount_cents = amount.0.to_string();
+        let parameters =
+            [("transaction_id", transaction_id), ("refund_id", refund_id), ("amount_cents", &amount_cents)];
+        let reply = self.call("RefundPayment", &parameters).await?;
+        let [refunded] = read_reply(&reply, "RefundPaymentResponse", &["refunded"])?;
+        boolean(&refunded)
     }
 
     /// Sends an operation and returns the reply's body. A fault becomes an error.

@@ -17,9 +17,7 @@ CARD = {
 }
 
 
-def main() -> None:
-    client = Client(sys.argv[1] + "/?wsdl")
-
+def pay(client: Client) -> dict[str, object]:
     # Declines are random and ids outlive a run, so try new ids until one is approved.
     for _ in range(100):
         payment = {"transaction_id": str(uuid.uuid4()), "amount_cents": 1234, **CARD}
@@ -30,6 +28,12 @@ def main() -> None:
         if first.approved:
             break
     assert first.approved is True, first
+    return payment
+
+
+def main() -> None:
+    client = Client(sys.argv[1] + "/?wsdl")
+    payment = pay(client)
 
     for wrong in ({"amount_cents": 1}, {"transaction_id": str(uuid.uuid4()), "amount_cents": 0}):
         try:
@@ -41,6 +45,11 @@ def main() -> None:
 
     assert client.service.VoidPayment(transaction_id=payment["transaction_id"]) is True
     assert client.service.AuthorizePayment(**{**payment, "amount_cents": 1}).approved is False
+
+    paid, one, other = pay(client)["transaction_id"], str(uuid.uuid4()), str(uuid.uuid4())
+    for refund_id, refunded in ((one, True), (one, True), (other, False)):
+        refund = {"transaction_id": paid, "refund_id": refund_id, "amount_cents": 1000}
+        assert client.service.RefundPayment(**refund) is refunded, refund
 
 
 main()
