@@ -9,6 +9,7 @@ use agora_net::{CertRole, Credentials, Dialer};
 use agora_process::{ClusterFile, Endpoint, Shop};
 use agora_proto::common::{Code, Role};
 use agora_proto::customer::{self, GetSession, TouchSession, command, query, response};
+use agora_proto::orders;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use tokio_util::task::TaskTracker;
@@ -313,6 +314,21 @@ impl Context {
             ..customer::Command::default()
         };
         let done = self.databases.command_customer(self.deadline, &keyed, command).await;
+        self.forget_if_ended(caller, done)
+    }
+
+    /// The same for a command on orders.
+    pub async fn execute_order_as(
+        &self,
+        caller: &Caller,
+        keyed: Keyed,
+        body: orders::command::Body,
+    ) -> Result<orders::response::Body, Failure> {
+        let done = self.databases.change_orders(self.deadline, Some(keyed), caller.token.hash(), body).await;
+        self.forget_if_ended(caller, done)
+    }
+
+    fn forget_if_ended<T>(&self, caller: &Caller, done: Result<T, Failure>) -> Result<T, Failure> {
         if matches!(&done, Err(Failure::Refused(refusal)) if refusal.code() == Code::InvalidSession) {
             self.sessions.remove(&caller.token);
         }

@@ -1,12 +1,13 @@
 //! The financial service, as this shop calls it.
 //!
 //! Each call names a *witness*, a purchase that the shop has on record as paid. So a ledger that has lost its data, or
-//! was bootstrapped from a stale cluster file, neither charges nor confirms a void.
+//! was bootstrapped from a stale cluster file, decides nothing.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agora_db_client::{Customer, Database};
+use agora_proto::Cents;
 use futures::FutureExt;
 use parking_lot::Mutex;
 use uuid::Uuid;
@@ -45,6 +46,20 @@ impl Bank {
         self.client(deadline)
             .await?
             .void(transaction_id)
+            .await
+            .inspect_err(|error| self.reconsider_witness(error))
+    }
+
+    pub async fn refund(
+        &self,
+        transaction_id: &str,
+        refund_id: &str,
+        amount: Cents,
+        deadline: Instant,
+    ) -> Result<bool, PaymentError> {
+        let client = self.client(deadline).await?;
+        client
+            .refund(transaction_id, refund_id, amount)
             .await
             .inspect_err(|error| self.reconsider_witness(error))
     }

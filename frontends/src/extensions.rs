@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 
 use crate::databases::{Databases, Failure, Keyed};
+use crate::problem::is_unknown_call;
 
 macro_rules! schema {
     ($name:ident, $database:ident, $messages:ident) => {
@@ -101,7 +102,6 @@ impl Failure {
     /// Whether the node predates the call. A cluster with such a node has no data of version 8, so a query can fall
     /// back on its released form.
     pub fn is_unknown_call(&self) -> bool {
-        matches!(self, Failure::Call(CallError::Malformed(why))
-            if why.contains("of a later version") || why.contains("that is known"))
+        matches!(self, Failure::Call(CallError::Malformed(why)) if is_unknown_call(why))
     }
 }

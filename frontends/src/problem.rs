@@ -90,6 +90,20 @@ impl Problem {
         Problem::of_http(StatusCode::CONFLICT, "purchase_failed", detail)
     }
 
+    /// `status_conflict`: the line's status does not allow the change.
+    pub fn status_conflict(detail: String) -> Self {
+        Problem::of_http(StatusCode::CONFLICT, "status_conflict", detail)
+    }
+
+    /// `purchase_required`: the shop takes feedback only from an item's buyers.
+    pub fn purchase_required() -> Self {
+        Problem::of_http(
+            StatusCode::FORBIDDEN,
+            "purchase_required",
+            "only buyers of this item can vote on it",
+        )
+    }
+
     /// `rate_limited`: nothing happened.
     pub fn rate_limited(wait: Duration) -> Self {
         let detail = "too many requests from this client; nothing happened";
@@ -233,15 +247,17 @@ impl From<Refusal> for Problem {
     }
 }
 
+/// Older nodes report an unsupported call with these messages.
+pub fn is_unknown_call(malformed: &str) -> bool {
+    malformed.contains("of a later version") || malformed.contains("that is known")
+}
+
 impl From<CallError> for Problem {
     fn from(error: CallError) -> Self {
         match error {
-            // Older nodes report an unsupported call with these messages.
-            CallError::Malformed(detail)
-                if detail.contains("of a later version") || detail.contains("that is known") =>
-            {
-                Refusal::upgrade_pending().into()
-            }
+            CallError::Malformed(detail) if is_unknown_call(&detail) => Problem::unavailable(
+                "this needs a later cluster version: finish upgrading the database nodes (see `agora status`)",
+            ),
             CallError::Malformed(detail) => {
                 tracing::error!(detail, "a database does not understand this frontend");
                 Problem::internal()

@@ -248,6 +248,13 @@ impl User {
         self.api.post("/items", item).await.ok(201)["item_id"].as_str().unwrap().to_owned()
     }
 
+    /// Buys units of an item for delivery to [`address`], and returns the purchase id.
+    pub async fn order(&self, item_id: &str, quantity: u32) -> String {
+        self.add_to_cart(item_id, quantity).await;
+        let body = json!({"card": card()["card"], "ship_to": address()});
+        self.api.post("/purchases", body).await.ok(201)["purchase_id"].as_str().unwrap().to_owned()
+    }
+
     /// Puts units of an item into the cart.
     pub async fn add_to_cart(&self, item_id: &str, quantity: u32) -> Value {
         self.api.post("/cart/items", json!({"item_id": item_id, "quantity": quantity})).await.ok(200)
@@ -263,4 +270,10 @@ pub fn lamp(category: u32) -> Value {
 /// A valid purchase body.
 pub fn card() -> Value {
     json!({"card": {"name": "Ada Example", "number": "4111111111111111", "expiry": "12/2099", "security_code": "737"}})
+}
+
+/// A valid delivery address.
+pub fn address() -> Value {
+    json!({"name": "Ada Example", "street": "Flat 2\n12 Secret Lane", "city": "Łódź", "postal_code": "90-001",
+           "country": "PL"})
 }

@@ -97,8 +97,9 @@ impl Cluster {
         }
         // A quorum is ready before every node has reported, and until then the newer calls get 503.
         let is_upgraded = |line: &str| line.starts_with("agora_cluster_version{") && !line.ends_with(" 2");
-        for node in [&started.file.customer[0], &started.file.product[0]] {
-            let metrics = format!("http://{}/metrics", node.address);
+        let file = &started.file;
+        for address in [file.customer[0].address, file.product[0].address, file.financial.address] {
+            let metrics = format!("http://{address}/metrics");
             started.wait_for_body(&metrics, &|body| body.lines().any(is_upgraded));
         }
         started
@@ -155,7 +156,11 @@ impl Cluster {
 
     /// Changes the admission settings of processes started from now on.
     pub fn set_admission(&self, admission: Admission) {
-        let file = ClusterFile { admission, ..self.file.clone() };
+        self.rewrite(&ClusterFile { admission, ..self.file.clone() });
+    }
+
+    /// Replaces the cluster file of processes started from now on.
+    pub fn rewrite(&self, file: &ClusterFile) {
         std::fs::write(self.directory.path().join("cluster.toml"), file.to_toml().unwrap()).unwrap();
     }
 

@@ -73,6 +73,27 @@ def trade(seller: Client, buyer: Client) -> None:
     assert seller.call("DisplayItemsForSale")["items"] == []
 
 
+def deliver(seller: Client, buyer: Client) -> None:
+    mug = {"name": "Mug", "keywords": [], "condition": "new", "price": "5"}
+    details = {"sku": "M-1", "category_name": "Kitchen"}
+    listed = seller.call("RegisterItemForSale", **mug, **details, quantity=4)
+    item = {"item_id": listed["item_id"]}
+    assert buyer.call("GetCategories")["categories"][0]["name"] == "Kitchen"
+    ship_to = dict.fromkeys(("name", "street", "city", "postal_code", "country"), "Z")
+    lines = []
+    for _ in range(2):
+        buyer.call("AddItemToCart", **item, quantity=1)
+        purchase = buyer.call("MakePurchase", card=CARD, ship_to=ship_to)
+        lines.append(item | {"purchase_id": purchase["purchase_id"]})
+    assert buyer.call("GetSavedCart")["lines"] == []
+    assert seller.call("GetSales", status="paid")["sales"][0]["ship_to"] == ship_to
+    assert buyer.call("CancelLine", **lines[0]) == {"status": "cancelled"}
+    assert seller.call("ShipLine", **lines[1], tracking="1") == {"status": "shipped"}
+    assert buyer.attempt("CancelLine", **lines[1])["code"] == "status_conflict"
+    assert seller.call("RefundLine", **lines[1], restock=True) == {"status": "refunded"}
+    assert buyer.call("GetItem", **item)["quantity"] == 4
+
+
 def sessions_are_per_user(buyer: Client, other: Client) -> None:
     login = LOGIN | {"username": "bob"}
     other.call("CreateAccount", **login, display_name="Bob")
@@ -121,6 +142,7 @@ def main() -> None:
         client.call("CreateAccount", **LOGIN, display_name="Zoë")
         client.session = client.call("Login", **LOGIN)["session_id"]
     trade(seller, buyer)
+    deliver(seller, buyer)
     sessions_are_per_user(buyer, Client(BUYER))
     signed_tokens(Client(BUYER))
     bad_frames(Client(BUYER))

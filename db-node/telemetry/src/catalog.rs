@@ -29,6 +29,10 @@ const GAUGES: &[(&str, &str)] = &[
     ("agora_last_backup_timestamp_seconds", "When the last backup finished; 0 if there was none"),
     ("agora_purchases_unfinished", "Purchases in flight or owed a void, in the whole cluster"),
     ("agora_ready", "1 if this node serves"),
+    (
+        "agora_refunds_unfinished",
+        "Cancelled or refunded lines whose money is not back yet, in the whole cluster",
+    ),
     ("agora_refusing_new_work", "1 while a majority's disks are nearly full"),
     ("agora_roster_members", "Members that take turns as sequencer"),
     ("agora_term", "Current Raft term"),

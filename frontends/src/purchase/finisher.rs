@@ -1,11 +1,11 @@
-//! Recovery of purchases whose frontend crashed and whose client did not retry.
+//! Recovery of purchases and refunds whose frontend crashed and whose client did not retry.
 //!
 //! Every frontend polls for them, and a lease in the customer database assigns each to one finisher. A
 //! finisher needs no card: it completes a purchase whose reservation is committed, and compensates any other.
 //! A void needs only the purchase id, and is retried until the financial service confirms it.
 //!
 //! Completing or aborting frees the stock and the session, and needs only the databases. Voids have their own
-//! queue and loop, so that a payment outage cannot delay it.
+//! queue and loop, so that a payment outage cannot delay it. The two steps of a refund are kept apart likewise.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,9 +13,10 @@ use std::time::{Duration, Instant};
 use agora_proto::common::{Code, Refusal};
 use agora_proto::customer::{self, ClaimPurchases, GetUnfinished, Purchase};
 use agora_proto::limits::PURCHASES_CLAIMED;
+use agora_proto::orders::{self, Refund, RefundStep};
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -25,6 +26,7 @@ use crate::crash;
 use crate::databases::{Failure, expected};
 use crate::purchase::gc;
 use crate::purchase::id::uuid;
+use crate::purchase::refund::RefundSteps;
 use crate::purchase::steps::{Charge, Steps, is_settled};
 
 /// Jittered by 25%, so that frontends do not poll in step.
@@ -32,7 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(3);
 const POLL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Together with `VOID_TIMEOUT`, it must stay below the lease.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(15);
-/// After this, the void is left to a later round.
+/// After this, a void or a repayment is left to a later round.
 const VOID_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A periodic job. Each has its own loop.
@@ -42,21 +44,26 @@ enum Job {
     Finish,
     /// Voids the payments of aborted purchases.
     Void,
+    /// Returns the lines of refunds.
+    Return,
+    /// Pays refunds back.
+    Repay,
     /// Deletes committed reservations that are no longer needed.
     CollectGarbage,
 }
 
 /// Runs all jobs until `stop` is cancelled.
 pub async fn run(app: Arc<App>, stop: CancellationToken) {
-    let finisher = Finisher { app, voids: Arc::new(Semaphore::new(PURCHASES_CLAIMED as usize)) };
-    join_all([Job::Finish, Job::Void, Job::CollectGarbage].map(|job| finisher.poll(job, &stop))).await;
+    let finisher = Finisher { app, payments: Arc::new(Semaphore::new(PURCHASES_CLAIMED as usize)) };
+    let jobs = [Job::Finish, Job::Void, Job::Return, Job::Repay, Job::CollectGarbage];
+    join_all(jobs.map(|job| finisher.poll(job, &stop))).await;
 }
 
 #[derive(Clone)]
 struct Finisher {
     app: Arc<App>,
-    /// Bounds the background voids of purchases that this finisher has just aborted.
-    voids: Arc<Semaphore>,
+    /// Bounds the background voids and repayments that follow this finisher's work in the databases.
+    payments: Arc<Semaphore>,
 }
 
 impl Finisher {
@@ -71,6 +78,7 @@ impl Finisher {
             while !stop.is_cancelled() {
                 let round = match job {
                     Job::Finish | Job::Void => self.round(job).await,
+                    Job::Return | Job::Repay => self.refund_round(job).await,
                     Job::CollectGarbage => gc::round(&self.app).await,
                 };
                 match round {
@@ -99,11 +107,7 @@ impl Finisher {
         if !due {
             return Ok(false);
         }
-        let command = customer::command::Body::ClaimPurchases(ClaimPurchases {
-            claim_id: Bytes::copy_from_slice(Uuid::new_v4().as_bytes()),
-            limit: PURCHASES_CLAIMED,
-            voids,
-        });
+        let command = customer::command::Body::ClaimPurchases(new_claim(voids));
         let claimed = databases.change_customer(deadline, None, command).await?;
         let claimed = expected!(customer::ClaimedPurchases, claimed)?.purchases;
         let is_full_batch = claimed.len() == PURCHASES_CLAIMED as usize;
@@ -129,7 +133,7 @@ impl Finisher {
                 super::counters::count(Some(&ended));
                 tracing::info!(purchase = steps.id_text(), state = ?ended.state(), "finished a purchase");
                 if !is_settled(&ended) {
-                    self.spawn_void(steps);
+                    self.spawn_payment(async move { void(&steps).await }.boxed());
                 }
             }
             Err(failure) => {
@@ -138,18 +142,58 @@ impl Finisher {
         }
     }
 
-    /// Voids in the background. If too many voids are in flight, this one is claimed again when its lease
-    /// expires.
-    fn spawn_void(&self, steps: Steps) {
-        if let Ok(permit) = Arc::clone(&self.voids).try_acquire_owned() {
-            self.app.purchases.spawn(
-                async move {
-                    void(&steps).await;
-                    drop(permit);
-                }
-                .boxed(),
-            );
+    /// Claims and recovers one batch of refunds. Returns whether there may be more.
+    async fn refund_round(&self, job: Job) -> Result<bool, Failure> {
+        let repayments = matches!(job, Job::Repay);
+        let (databases, deadline) = (self.app.databases.patient(), Instant::now() + POLL_TIMEOUT);
+        let query = orders::query::Body::GetUnfinishedRefunds(GetUnfinished {});
+        let unfinished = expected!(orders::Unfinished, databases.query_orders(deadline, query).await?)?;
+        metrics::gauge!("agora_refunds_unfinished").set(unfinished.purchases as f64);
+        let due = if repayments { unfinished.voids_due } else { unfinished.due };
+        if !due {
+            return Ok(false);
         }
+        let command = orders::command::Body::ClaimRefunds(new_claim(repayments));
+        let claimed = databases.change_orders(deadline, None, Bytes::new(), command).await?;
+        let claimed = expected!(orders::Refunds, claimed)?.refunds;
+        let is_full_batch = claimed.len() == PURCHASES_CLAIMED as usize;
+        let tasks = claimed.into_iter().map(|refund| {
+            let finisher = self.clone();
+            self.app.purchases.spawn(async move { finisher.recover_refund(refund).await }.boxed())
+        });
+        join_all(tasks).await;
+        Ok(is_full_batch)
+    }
+
+    async fn recover_refund(&self, refund: Refund) {
+        let is_returned = refund.pending() != RefundStep::Return;
+        let steps = RefundSteps::new(&self.app, refund);
+        steps.crash_point("refund-claimed").await;
+        if is_returned {
+            return steps.repay(Instant::now() + VOID_TIMEOUT).await;
+        }
+        match steps.return_line(Instant::now() + FINISH_TIMEOUT).await {
+            Ok(()) => {
+                self.spawn_payment(async move { steps.repay(Instant::now() + VOID_TIMEOUT).await }.boxed())
+            }
+            Err(failure) => tracing::warn!(refund = steps.id_text(), %failure, "can't return a line now"),
+        }
+    }
+
+    /// Voids or repays in the background. If too many are in flight, this one is claimed again when its lease
+    /// expires.
+    fn spawn_payment(&self, payment: BoxFuture<'static, ()>) {
+        if let Ok(permit) = Arc::clone(&self.payments).try_acquire_owned() {
+            self.app.purchases.spawn(payment.map(|()| drop(permit)).boxed());
+        }
+    }
+}
+
+fn new_claim(voids: bool) -> ClaimPurchases {
+    ClaimPurchases {
+        claim_id: Bytes::copy_from_slice(Uuid::new_v4().as_bytes()),
+        limit: PURCHASES_CLAIMED,
+        voids,
     }
 }
 

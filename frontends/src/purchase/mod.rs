@@ -21,16 +21,21 @@
 //! A transient failure aborts the purchase with `unavailable`. That response is not final: a retry with the
 //! same key starts a new attempt under a new purchase id.
 
+mod backoff;
 pub mod counters;
 pub mod finisher;
 mod gc;
 mod id;
+pub mod refund;
 mod run;
 mod steps;
 
 use agora_proto::common::Code;
 use agora_proto::customer::{self, BeginPurchase, PurchaseState};
+use agora_proto::message;
+use agora_proto::orders::{self, BeginOrder};
 use bytes::Bytes;
+use prost::Message;
 use uuid::Builder;
 
 use crate::app::Context;
@@ -67,21 +72,20 @@ pub async fn make(context: Context, order: Order) -> Result<customer::Purchase, 
 async fn begin(context: &Context, order: &Order, attempt: u8) -> Result<customer::Purchase, Problem> {
     let id = order.key.derive(&order.caller.user.scope, &[b"purchase", &[attempt][..]].concat());
     let id = Builder::from_custom_bytes(id).into_uuid();
-    let command = customer::command::Body::BeginPurchase(BeginPurchase {
+    let command = BeginPurchase {
         token_hash: order.caller.token.hash(),
         purchase_id: Bytes::copy_from_slice(id.as_bytes()),
         only_go_on: order.expired.is_some(),
-    });
+    };
     let key = order.key.bytes();
-    let mut begun =
-        context.execute_as(&order.caller, keyed(order, attempt, order.card.mark(key)), command.clone()).await;
+    let mut begun = send(context, order, keyed(order, attempt, order.card.mark(key)), command.clone()).await;
     // A retry across the upgrade from 70edfea must get its first answer, or the buyer would pay again with a new key.
     if matches!(&begun, Err(Failure::Refused(refusal)) if refusal.code() == Code::IdempotencyKeyReused) {
         // Query first, so that no new legacy mark reaches the WAL.
         let legacy = keyed(order, attempt, order.card.legacy_mark(key));
         let query = customer::query::Body::MatchKey(legacy.hashes.clone());
         match context.databases.query_customer(context.deadline, query).await {
-            Ok(_) => begun = context.execute_as(&order.caller, legacy, command).await,
+            Ok(_) => begun = send(context, order, legacy, command).await,
             Err(Failure::Refused(_)) => {}
             Err(failure) => return Err(failure.into()),
         }
@@ -90,8 +94,24 @@ async fn begin(context: &Context, order: &Order, attempt: u8) -> Result<customer
         (Err(Failure::Refused(refusal)), Some(expired)) if refusal.code() == Code::InvalidField => {
             Err(expired.clone())
         }
-        (begun, _) => Ok(expected!(customer::Purchase, begun?)?),
+        (begun, _) => Ok(begun?),
     }
+}
+
+/// Without an address it sends the released command, which works during an upgrade.
+async fn send(
+    context: &Context,
+    order: &Order,
+    keyed: Keyed,
+    begin: BeginPurchase,
+) -> Result<customer::Purchase, Failure> {
+    if order.ship_to.is_none() {
+        let command = customer::command::Body::BeginPurchase(begin);
+        return expected!(customer::Purchase, context.execute_as(&order.caller, keyed, command).await?);
+    }
+    let begin = message!(BeginOrder { purchase: Some(begin), ship_to: order.ship_to.clone() });
+    let command = orders::command::Body::BeginOrder(begin);
+    expected!(orders::Purchase, context.execute_order_as(&order.caller, keyed, command).await?)
 }
 
 fn keyed(order: &Order, attempt: u8, card_mark: [u8; 2]) -> Keyed {
@@ -100,6 +120,8 @@ fn keyed(order: &Order, attempt: u8, card_mark: [u8; 2]) -> Keyed {
     let mut request = vec![&b"make purchase"[..], &card_mark[..]];
     // Appended only if present, so that stored fingerprints of requests without it still match.
     request.extend(expected_total.iter().map(|total| &total[..]));
+    let ship_to = order.ship_to.as_ref().map(Message::encode_to_vec);
+    request.extend(ship_to.as_deref());
     match attempt {
         0 => order.key.idempotency(scope, &request),
         _ => order.key.idempotency(&scope.within("try", attempt.into()), &request),

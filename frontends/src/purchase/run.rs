@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use agora_proto::Cents;
 use agora_proto::common::{Code, Refusal};
 use agora_proto::customer;
+use agora_proto::orders::Address;
 use agora_proto::product::ReservationState;
 use futures::FutureExt;
 
@@ -31,6 +32,7 @@ pub struct Order {
     pub expired: Option<Problem>,
     /// If set, the total must match exactly.
     pub expected_total: Option<Cents>,
+    pub ship_to: Option<Address>,
 }
 
 /// The result of the forward steps.

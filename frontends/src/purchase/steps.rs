@@ -1,7 +1,7 @@
 //! The saga's steps. Each is idempotent by purchase id, so any frontend may run it.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use agora_proto::Cents;
 use agora_proto::common::Refusal;
@@ -18,10 +18,8 @@ use crate::app::App;
 use crate::crash;
 use crate::databases::{Databases, Failure, expected};
 use crate::payment::{Card, Payment, PaymentError};
+use crate::purchase::backoff::Backoff;
 use crate::purchase::id::{id_text, uuid};
-
-/// Initial and maximum backoff between calls to the financial service.
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
 /// Whether the card may have been charged, which decides if compensation owes a void.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +40,7 @@ pub enum Authorized {
     Unknown,
 }
 
-/// A failure to settle. The void is still owed.
+/// A failure to settle. The void or the repayment is still owed.
 #[derive(Debug, thiserror::Error)]
 pub enum SettleError {
     #[error("{0}")]
@@ -215,30 +213,6 @@ pub fn is_settled(purchase: &customer::Purchase) -> bool {
         || purchase.state() == PurchaseState::Aborted && !purchase.void_owed
 }
 
-/// Exponential backoff with jitter, up to a deadline.
-struct Backoff {
-    deadline: Instant,
-    pause: Duration,
-}
-
-impl Backoff {
-    fn until(deadline: Instant) -> Self {
-        Backoff { deadline, pause: BACKOFF.0 }
-    }
-
-    /// Sleeps before the next attempt, or returns false if there is no time for one.
-    async fn wait(&mut self, error: &PaymentError) -> bool {
-        if Instant::now() + self.pause >= self.deadline {
-            tracing::warn!(%error, "giving up on the financial service");
-            return false;
-        }
-        tracing::debug!(%error, "retrying the call to the financial service");
-        tokio::time::sleep(self.pause.mul_f64(rand::random_range(0.5..1.0))).await;
-        self.pause = (self.pause * 2).min(BACKOFF.1);
-        true
-    }
-}
-
 fn purchase_line(line: ReservedLine) -> PurchaseLine {
     PurchaseLine {
         item: line.item,
@@ -251,6 +225,8 @@ fn purchase_line(line: ReservedLine) -> PurchaseLine {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use agora_process::standard_cluster;
     use agora_proto::common::Role;
     use futures::FutureExt;

@@ -1,13 +1,16 @@
 //! `PUT /items/{item_id}/feedback`: one replaceable vote per buyer and item.
 
+use agora_proto::common::ItemId;
+use agora_proto::message;
+use agora_proto::orders::{self, HasBought};
 use agora_proto::product::{GiveFeedback, Vote, command};
 use axum::Json;
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
-use crate::app::Context;
+use crate::app::{Caller, Context};
 use crate::auth::token::Token;
-use crate::databases::expected;
+use crate::databases::{Failure, expected};
 use crate::idempotency::IdempotencyKey;
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::arrived;
@@ -41,6 +44,7 @@ pub struct ItemVotes {
     security(("session" = [])),
     request_body = NewVote, params(("item_id" = String, Path, example = "3-17")), responses(
     (status = 200, description = "The item's vote totals", body = ItemVotes),
+    (status = 403, description = "`purchase_required`: this shop takes votes only on items that you bought", body = ProblemBody),
     (status = 404, description = "`item_not_found`", body = ProblemBody),
 ))]
 pub async fn give(
@@ -61,6 +65,9 @@ pub async fn give(
     let request: [&[u8]; 3] = [b"give feedback", text.as_bytes(), new.vote.as_str_name().as_bytes()];
     let idempotency = key.idempotency(&caller.user.scope, &request);
     context.claim(&key, &caller, &idempotency).await?;
+    if context.shop.feedback_needs_purchase && !has_bought(&context.renew_deadline(), &caller, item).await? {
+        return Err(Problem::purchase_required());
+    }
     let context = context.renew_deadline();
     let command = command::Body::GiveFeedback(GiveFeedback {
         buyer_id: caller.user.id,
@@ -70,4 +77,10 @@ pub async fn give(
     let given = context.databases.change_product(context.deadline, Some(idempotency), command).await?;
     let votes = expected!(product::Feedback, given)?;
     Ok(Json(ItemVotes { thumbs_up: votes.thumbs_up, thumbs_down: votes.thumbs_down }))
+}
+
+async fn has_bought(context: &Context, caller: &Caller, item: ItemId) -> Result<bool, Failure> {
+    let query =
+        orders::query::Body::HasBought(message!(HasBought { buyer_id: caller.user.id, item: Some(item) }));
+    expected!(orders::HasBought, context.databases.query_orders(context.deadline, query).await?)
 }

@@ -16,6 +16,7 @@ use crate::app::App;
 use crate::handler::erase;
 
 mod accounts;
+mod address;
 pub mod body;
 mod card;
 mod cart;
@@ -28,6 +29,7 @@ mod feedback;
 pub mod fields;
 mod import;
 mod items;
+mod lines;
 mod openapi;
 mod own_account;
 mod path;
@@ -67,6 +69,8 @@ pub fn router(role: Role) -> (Router<Arc<App>>, utoipa::openapi::OpenApi) {
             post "/v1/items/{item_id}/units" => items::update_units,
             post "/v1/import-plan" => import::plan_import,
             get "/v1/sales" => sales::list_sales,
+            post "/v1/sales/{purchase_id}/{item_id}/ship" => lines::ship,
+            post "/v1/sales/{purchase_id}/{item_id}/refund" => lines::refund,
             get "/v1/rating" => ratings::own,
         },
         Role::Buyer => operations! {
@@ -78,9 +82,11 @@ pub fn router(role: Role) -> (Router<Arc<App>>, utoipa::openapi::OpenApi) {
             delete "/v1/cart" => cart::clear,
             post "/v1/cart/items" => cart::add,
             delete "/v1/cart/items/{item_id}" => cart::remove,
+            get "/v1/saved-cart" => saved_cart::show,
             put "/v1/saved-cart" => saved_cart::save,
             post "/v1/purchases" => purchases::make,
             get "/v1/purchases" => purchases::list,
+            post "/v1/purchases/{purchase_id}/lines/{item_id}/cancel" => lines::cancel,
             put "/v1/items/{item_id}/feedback" => feedback::give,
         },
     };

@@ -6,6 +6,8 @@ use std::fmt::Display;
 use agora_proto::common::ItemId;
 use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::request::Parts;
+use bytes::Bytes;
+use uuid::Uuid;
 
 use crate::problem::Problem;
 
@@ -37,6 +39,27 @@ impl PathId {
 
     fn text(&self) -> Result<&str, Problem> {
         self.0.as_deref().ok_or_else(|| Problem::malformed("the path is not UTF-8"))
+    }
+}
+
+/// The purchase id and the item id of a line.
+pub struct LinePath([PathId; 2]);
+
+impl<S: Send + Sync> FromRequestParts<S> for LinePath {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Infallible> {
+        let found = RawPathParams::from_request_parts(parts, state).await.ok();
+        let parameter = |at| PathId(found.iter().flatten().nth(at).map(|(_, value)| value.to_owned()));
+        Ok(LinePath([0, 1].map(parameter)))
+    }
+}
+
+impl LinePath {
+    pub fn parse(&self) -> Result<(Bytes, ItemId), Problem> {
+        let [purchase, item] = &self.0;
+        let id = Uuid::try_parse(purchase.text()?).map_err(|_| wrong("purchase_id", "not a UUID"))?;
+        Ok((Bytes::copy_from_slice(id.as_bytes()), item.item()?))
     }
 }
 

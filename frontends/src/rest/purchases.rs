@@ -2,6 +2,8 @@
 
 use agora_proto::Cents;
 use agora_proto::customer::{self, ListPurchases, PurchaseCursor};
+use agora_proto::message;
+use agora_proto::orders::{self, LineState, OrderPage};
 use axum::Json;
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -11,15 +13,17 @@ use utoipa::ToSchema;
 
 use crate::app::Context;
 use crate::auth::token::Token;
-use crate::databases::expected;
+use crate::databases::{Failure, expected};
 use crate::idempotency::IdempotencyKey;
 use crate::month::Month;
 use crate::problem::{Problem, ProblemBody};
 use crate::purchase::{self, Order};
+use crate::rest::address::{self, ShipTo};
 use crate::rest::body::arrived;
 use crate::rest::card::{self, CheckedCard, PaymentCard};
 use crate::rest::cursor::{self, Listing};
 use crate::rest::fields::{self, Fields};
+use crate::rest::lines::{self, LineStatus};
 use crate::rest::query::{Page, RawQuery};
 
 /// How to pay. The card is neither stored nor logged.
@@ -33,6 +37,9 @@ pub struct Payment {
     #[schema(value_type = Option<String>, example = "24.68")]
     #[serde(default, deserialize_with = "fields::amount")]
     expected_total: Option<Cents>,
+    #[serde(default, deserialize_with = "address::optional_object")]
+    #[schema(value_type = ShipTo, required = false)]
+    ship_to: Option<Fields>,
 }
 
 /// A purchase that was just made.
@@ -48,7 +55,7 @@ pub struct PurchaseMade {
 }
 
 /// A purchase.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct Purchase {
     /// The purchase id.
     purchase_id: String,
@@ -57,9 +64,12 @@ pub struct Purchase {
     at: String,
     /// The items bought.
     lines: Vec<PurchaseLine>,
-    /// The amount paid.
+    /// The amount paid, before any refunds.
     #[schema(example = "24.68")]
     total: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    ship_to: Option<ShipTo>,
 }
 
 /// An item that was bought.
@@ -77,16 +87,24 @@ pub struct PurchaseLine {
     price: String,
     /// The number of units.
     quantity: u32,
+    /// Always `paid` in the response to the purchase itself, and to its retries.
+    status: LineStatus,
+    /// The seller's note on the shipment.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tracking: Option<String>,
+    /// True while the money of a cancelled or refunded line is not back yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    refund_pending: Option<bool>,
 }
 
 /// A page of purchases.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct PurchasePage {
     /// The newest first.
     purchases: Vec<Purchase>,
     /// The `cursor` of the next page. Null on the last page.
     next_cursor: Option<String>,
-    /// The number of units bought, across all pages.
+    /// The number of units bought and not restocked, across all pages.
     items_purchased: u64,
 }
 
@@ -98,6 +116,9 @@ impl From<customer::PurchaseLine> for PurchaseLine {
             seller_id: line.seller_id,
             price: Cents(line.price_cents).to_string(),
             quantity: line.quantity,
+            status: LineStatus::Paid,
+            tracking: None,
+            refund_pending: None,
         }
     }
 }
@@ -112,11 +133,16 @@ impl From<customer::Purchase> for PurchaseMade {
     }
 }
 
-impl From<customer::Purchase> for Purchase {
-    fn from(purchase: customer::Purchase) -> Self {
+impl From<orders::Order> for Purchase {
+    fn from(order: orders::Order) -> Self {
+        let purchase = order.purchase.unwrap_or_default();
         let at = rfc3339(purchase.at_ms);
-        let PurchaseMade { purchase_id, lines, total } = purchase.into();
-        Purchase { purchase_id, at, lines, total }
+        let PurchaseMade { purchase_id, mut lines, total } = purchase.into();
+        for (line, state) in lines.iter_mut().zip(&order.lines) {
+            line.status = LineStatus::of(state);
+            (line.tracking, line.refund_pending) = (lines::tracking(state), lines::refund_pending(state));
+        }
+        Purchase { purchase_id, at, lines, total, ship_to: order.ship_to.map(ShipTo::from) }
     }
 }
 
@@ -142,16 +168,17 @@ pub async fn make(
 ) -> Result<(StatusCode, Json<PurchaseMade>), Problem> {
     let fields = arrived(fields)?;
     let request = async {
-        let (key, Payment { card, expected_total }) = (key?, fields?.parse()?);
-        Ok((key, expected_total, card::read(&card, Month::now())?))
+        let (key, Payment { card, expected_total, ship_to }) = (key?, fields?.parse()?);
+        let card = card::read(&card, Month::now())?;
+        Ok((key, expected_total, card, ship_to.as_ref().map(address::read).transpose()?))
     };
-    let (caller, (key, expected_total, CheckedCard { card, expired })) =
+    let (caller, (key, expected_total, CheckedCard { card, expired }, ship_to)) =
         context.renew_deadline().caller(token, request).await?;
     let context = context.extend_deadline();
     let Some(permit) = context.purchase_limit.try_acquire(context.address) else {
         return Err(Problem::unavailable("too many purchases in flight; nothing happened"));
     };
-    let order = Order { caller, key, card, expired, expected_total };
+    let order = Order { caller, key, card, expired, expected_total, ship_to };
     // Spawned, so that a disconnect neither cancels the saga nor releases its permit early.
     let purchase = context.purchases.clone().spawn(agora_telemetry::in_current_trace(async move {
         let made = purchase::make(context, order).await;
@@ -177,19 +204,30 @@ pub async fn list(context: Context, token: Token, query: RawQuery) -> Result<Jso
         let after = cursor.map(|text| cursor::decode(Listing::Purchases, b"", &text)).transpose()?;
         let after = after.map(|(number, _)| PurchaseCursor { number });
         let query = ListPurchases { token_hash: token.hash(), limit, after };
-        let query = customer::query::Body::ListPurchases(query);
-        Ok::<_, Problem>(expected!(
-            customer::PurchasePage,
-            context.databases.query_customer(context.deadline, query).await?
-        )?)
+        Ok::<_, Problem>(read_page(&context, query).await?)
     };
     let page = context.in_session(&token, page).await?;
     let next_cursor = page.next.map(|next| cursor::encode(Listing::Purchases, b"", (next.number, 0)));
     Ok(Json(PurchasePage {
-        purchases: page.purchases.into_iter().map(Purchase::from).collect(),
+        purchases: page.orders.into_iter().map(Purchase::from).collect(),
         next_cursor,
         items_purchased: page.items_purchased,
     }))
+}
+
+async fn read_page(context: &Context, query: ListPurchases) -> Result<OrderPage, Failure> {
+    let (databases, deadline) = (&context.databases, context.deadline);
+    match databases.query_orders(deadline, orders::query::Body::ListOrders(query.clone())).await {
+        Err(failure) if failure.is_unknown_call() => {}
+        page => return expected!(orders::OrderPage, page?),
+    }
+    let page = databases.query_customer(deadline, customer::query::Body::ListPurchases(query)).await?;
+    let customer::PurchasePage { purchases, next, items_purchased } =
+        expected!(customer::PurchasePage, page)?;
+    let paid = |it: customer::Purchase| {
+        message!(orders::Order { lines: vec![LineState::default(); it.lines.len()], purchase: Some(it) })
+    };
+    Ok(message!(OrderPage { orders: purchases.into_iter().map(paid).collect(), next, items_purchased }))
 }
 
 #[cfg(test)]

@@ -1,18 +1,22 @@
 //! `GET /sales`: a seller's sales history.
 
 use agora_proto::Cents;
-use agora_proto::customer::{self, ListSales, SaleCursor, query};
+use agora_proto::customer::{self, SaleCursor};
+use agora_proto::limits::{PAGE_ITEMS_DEFAULT, PAGE_ITEMS_MAX};
+use agora_proto::{message, orders};
 use axum::Json;
-use serde::Serialize;
+use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
 use crate::app::{Caller, Context};
-use crate::databases::expected;
+use crate::databases::{Failure, expected};
 use crate::problem::Problem;
 use crate::purchase::id_text;
+use crate::rest::address::ShipTo;
 use crate::rest::cursor::{self, Listing};
+use crate::rest::lines::{self, LineStatus};
 use crate::rest::purchases::rfc3339;
-use crate::rest::query::{Page, RawQuery};
+use crate::rest::query::{self, RawQuery, single};
 
 /// One line of a purchase, with the name and the unit price of that time.
 #[derive(Serialize, ToSchema)]
@@ -27,6 +31,15 @@ pub struct Sale {
     buyer_id: u64,
     /// The buyer's display name.
     buyer_name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    ship_to: Option<ShipTo>,
+    status: LineStatus,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tracking: Option<String>,
+    /// True while the money of a cancelled or refunded line is not back yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    refund_pending: Option<bool>,
 }
 
 /// A page of sales.
@@ -37,8 +50,9 @@ pub struct SalePage {
     next_cursor: Option<String>,
 }
 
-impl From<customer::Sale> for Sale {
-    fn from(sale: customer::Sale) -> Self {
+impl From<orders::Sale> for Sale {
+    fn from(orders::Sale { sale, ship_to, state, .. }: orders::Sale) -> Self {
+        let (sale, state) = (sale.unwrap_or_default(), state.unwrap_or_default());
         let line = sale.line.unwrap_or_default();
         Sale {
             purchase_id: id_text(&sale.purchase_id),
@@ -49,12 +63,34 @@ impl From<customer::Sale> for Sale {
             quantity: line.quantity,
             buyer_id: sale.buyer_id,
             buyer_name: sale.buyer_name,
+            ship_to: ship_to.map(ShipTo::from),
+            status: LineStatus::of(&state),
+            tracking: lines::tracking(&state),
+            refund_pending: lines::refund_pending(&state),
         }
     }
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SalesQuery {
+    #[serde(default, deserialize_with = "status")]
+    status: Option<LineStatus>,
+    #[serde(default, deserialize_with = "query::number::<_, _, 1, PAGE_ITEMS_MAX>")]
+    limit: Option<u32>,
+    #[serde(default, deserialize_with = "query::string")]
+    cursor: Option<String>,
+}
+
+fn status<'de, D: Deserializer<'de>>(field: D) -> Result<Option<LineStatus>, D::Error> {
+    single(field, "paid, shipped, cancelled or refunded", |text| {
+        serde_json::from_value(text.into()).ok().map(Some)
+    })
+}
+
 /// List your sales, newest first.
 #[utoipa::path(get, path = "/v1/sales", tag = "sales", security(("session" = [])), params(
+    ("status" = Option<LineStatus>, Query, description = "Only these lines. `paid` lists what is still to ship."),
     ("limit" = Option<u32>, Query, description = "Page size, 1 to 100", maximum = 100, minimum = 1),
     ("cursor" = Option<String>, Query, description = "The previous page's `next_cursor`"),
 ), responses((status = 200, description = "One page of results", body = SalePage)))]
@@ -63,12 +99,36 @@ pub async fn list_sales(
     caller: Caller,
     query: RawQuery,
 ) -> Result<Json<SalePage>, Problem> {
-    let Page { limit, cursor } = query.parse()?;
-    let after = cursor.map(|text| cursor::decode(Listing::Sales, b"", &text)).transpose()?;
+    let SalesQuery { status, limit, cursor } = query.parse()?;
+    let status = status.map(LineStatus::to_wire);
+    let filter: Vec<u8> = status.into_iter().flat_map(i32::to_be_bytes).collect();
+    let after = cursor.map(|text| cursor::decode(Listing::Sales, &filter, &text)).transpose()?;
     let after = after.map(|(time, tiebreak)| SaleCursor { time, tiebreak });
-    let query = query::Body::ListSales(ListSales { seller_id: caller.user.id, limit, after });
+    let limit = limit.unwrap_or(PAGE_ITEMS_DEFAULT);
     let page =
-        expected!(customer::SalePage, context.databases.query_customer(context.deadline, query).await?)?;
-    let next_cursor = page.next.map(|next| cursor::encode(Listing::Sales, b"", (next.time, next.tiebreak)));
+        read_page(&context, customer::ListSales { seller_id: caller.user.id, limit, after }, status).await?;
+    let next_cursor =
+        page.next.map(|next| cursor::encode(Listing::Sales, &filter, (next.time, next.tiebreak)));
     Ok(Json(SalePage { sales: page.sales.into_iter().map(Sale::from).collect(), next_cursor }))
+}
+
+async fn read_page(
+    context: &Context,
+    page: customer::ListSales,
+    status: Option<i32>,
+) -> Result<orders::SalePage, Failure> {
+    let (databases, deadline) = (&context.databases, context.deadline);
+    let query = orders::query::Body::ListSales(message!(orders::ListSales { page: Some(page), status }));
+    match databases.query_orders(deadline, query).await {
+        Err(failure) if failure.is_unknown_call() => {}
+        page => return expected!(orders::SalePage, page?),
+    }
+    // While a node lacks the call, every line is paid.
+    if status.is_some_and(|status| status != LineStatus::Paid.to_wire()) {
+        return Ok(orders::SalePage::default());
+    }
+    let page = databases.query_customer(deadline, customer::query::Body::ListSales(page)).await?;
+    let customer::SalePage { sales, next } = expected!(customer::SalePage, page)?;
+    let sales = sales.into_iter().map(|sale| message!(orders::Sale { sale: Some(sale) })).collect();
+    Ok(message!(orders::SalePage { sales, next }))
 }

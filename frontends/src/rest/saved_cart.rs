@@ -1,6 +1,7 @@
-//! `PUT /saved-cart`: the session's cart, kept for the buyer's next logins.
+//! `/saved-cart`: the session's cart, kept for the buyer's next logins.
 
-use agora_proto::customer::{SaveCart, command};
+use agora_proto::customer::{GetCart, SaveCart, command};
+use agora_proto::orders::query;
 use axum::Json;
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
@@ -12,6 +13,7 @@ use crate::idempotency::IdempotencyKey;
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::{OptionalFields, arrived};
 use crate::rest::fields;
+use crate::rest::query::NoQuery;
 
 /// The precondition for overwriting the saved cart.
 #[derive(Deserialize, ToSchema)]
@@ -56,4 +58,43 @@ pub async fn save(
     });
     let saved = context.execute_as(&caller, idempotency, command).await?;
     Ok(Json(SavedCart { saved_version: expected!(customer::CartSaved, saved)?.saved_version }))
+}
+
+/// The saved cart, which the next login copies.
+#[derive(Serialize, ToSchema)]
+pub struct SavedLines {
+    lines: Vec<SavedLine>,
+    /// 0 if it was never saved.
+    saved_version: u64,
+}
+
+/// A line of the saved cart.
+#[derive(Serialize, ToSchema)]
+pub struct SavedLine {
+    item_id: String,
+    quantity: u32,
+}
+
+/// Show the saved cart, for example to merge it after a conflict.
+#[utoipa::path(get, path = "/v1/saved-cart", operation_id = "show_saved_cart", tag = "cart", security(("session" = [])),
+    responses((status = 200, description = "The saved cart", body = SavedLines)))]
+pub async fn show(
+    context: Context,
+    token: Token,
+    no_query: Result<NoQuery, Problem>,
+) -> Result<Json<SavedLines>, Problem> {
+    let cart = async {
+        no_query?;
+        let query = query::Body::GetSavedCart(GetCart { token_hash: token.hash() });
+        Ok::<_, Problem>(expected!(
+            orders::Cart,
+            context.databases.query_orders(context.deadline, query).await?
+        )?)
+    };
+    let cart = context.in_session(&token, cart).await?;
+    let lines = cart
+        .lines
+        .iter()
+        .map(|it| SavedLine { item_id: it.item.unwrap_or_default().to_string(), quantity: it.quantity });
+    Ok(Json(SavedLines { lines: lines.collect(), saved_version: cart.saved_version }))
 }

@@ -34,6 +34,8 @@ const SELLER: &[Call] = &[
     ("RemoveItem", "DELETE", "/items/{item_id}"),
     ("DisplayItemsForSale", "GET", "/items"),
     ("GetSales", "GET", "/sales"),
+    ("ShipLine", "POST", "/sales/{purchase_id}/{item_id}/ship"),
+    ("RefundLine", "POST", "/sales/{purchase_id}/{item_id}/refund"),
 ];
 const BUYER: &[Call] = &[
     ("CreateAccount", "POST", "/buyers"),
@@ -42,11 +44,13 @@ const BUYER: &[Call] = &[
     ("AddItemToCart", "POST", "/cart/items"),
     ("RemoveItemFromCart", "DELETE", "/cart/items/{item_id}"),
     ("SaveCart", "PUT", "/saved-cart"),
+    ("GetSavedCart", "GET", "/saved-cart"),
     ("ClearCart", "DELETE", "/cart"),
     ("DisplayCart", "GET", "/cart"),
     ("MakePurchase", "POST", "/purchases"),
     ("ProvideFeedback", "PUT", "/items/{item_id}/feedback"),
     ("GetBuyerPurchases", "GET", "/purchases"),
+    ("CancelLine", "POST", "/purchases/{purchase_id}/lines/{item_id}/cancel"),
 ];
 /// As in the head of an HTTP request.
 const QUERY_BYTES_MAX: usize = 16 << 10;
@@ -101,12 +105,15 @@ fn find(role: Role, api: &str) -> Result<Call, Problem> {
     })
 }
 
-/// Moves the path's parameter out of the payload.
+/// Moves the path's parameters out of the payload.
 fn fill_in(path: &str, payload: &mut Map<String, Value>) -> Result<String, Problem> {
-    let Some(name) = path.split(['{', '}']).nth(1) else { return Ok(path.into()) };
-    let value = payload.remove(name).filter(|value| value != "");
-    let value = value.ok_or_else(|| Problem::field(name, format!("{name} is missing")))?;
-    Ok(path.replace(&format!("{{{name}}}"), &encode(name, &value)?))
+    let mut filled = path.to_owned();
+    for name in path.split(['{', '}']).skip(1).step_by(2) {
+        let value = payload.remove(name).filter(|value| value != "");
+        let value = value.ok_or_else(|| Problem::field(name, format!("{name} is missing")))?;
+        filled = filled.replace(&format!("{{{name}}}"), &encode(name, &value)?);
+    }
+    Ok(filled)
 }
 
 fn query(payload: &Map<String, Value>) -> Result<String, Problem> {

@@ -7,6 +7,7 @@ mod fairness;
 mod items;
 mod keys;
 mod openapi;
+mod orders;
 mod outages;
 mod overload;
 mod security;

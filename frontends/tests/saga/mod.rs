@@ -1,4 +1,4 @@
-//! The purchase saga on real processes, with crashes at every step and a faulty financial service.
+//! The purchase and refund sagas on real processes, with crashes at every step and a faulty financial service.
 
 mod audit;
 mod crash_matrix;
@@ -6,4 +6,5 @@ mod other_card;
 mod outage;
 mod payments;
 mod points;
+mod refunds;
 mod two_runs;

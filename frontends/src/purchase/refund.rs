@@ -1,0 +1,111 @@
+//! The refund saga, which follows the cancellation or refund of a line.
+//!
+//! ```text
+//! change the status ── return ── record ── repay ── record
+//! ```
+//!
+//! The change of status in the customer database is the commit point, and nothing is ever compensated. Every later
+//! step is idempotent by purchase and item, so a retry and a [finisher](super::finisher) may run them concurrently.
+//!
+//! The return goes to the product database even if no units do. A backup's cut only validates that database, and
+//! could otherwise hold a repayment for a line that it shows as paid.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use agora_proto::customer::PurchaseLine;
+use agora_proto::orders::{self, AdvanceRefund, Refund, RefundStep};
+use agora_proto::product_extension::{self, ReturnLine};
+use agora_proto::{Cents, message};
+use bytes::Bytes;
+
+use crate::app::App;
+use crate::crash;
+use crate::databases::{Databases, Failure};
+use crate::payment::PaymentError;
+use crate::purchase::backoff::Backoff;
+use crate::purchase::id::id_text;
+use crate::purchase::steps::SettleError;
+
+/// The steps of one refund.
+#[derive(Clone)]
+pub struct RefundSteps {
+    app: Arc<App>,
+    /// Waits out overload, because the refund is already promised.
+    databases: Databases,
+    purchase_id: Bytes,
+    line: PurchaseLine,
+    restock: bool,
+}
+
+impl RefundSteps {
+    pub fn new(app: &Arc<App>, refund: Refund) -> Self {
+        let Refund { purchase_id, line, restock, .. } = refund;
+        let (databases, line) = (app.databases.patient(), line.unwrap_or_default());
+        RefundSteps { app: Arc::clone(app), databases, purchase_id, line, restock }
+    }
+
+    /// The refund's id in the ledger.
+    pub fn id_text(&self) -> String {
+        agora_ledger::call::refund_id(&id_text(&self.purchase_id), self.line.item.unwrap_or_default())
+    }
+
+    /// Records the return, which puts the units back on sale if they are to be restocked.
+    pub async fn return_line(&self, deadline: Instant) -> Result<(), Failure> {
+        let line = message!(ReturnLine {
+            purchase_id: self.purchase_id.clone(),
+            item: self.line.item,
+            seller_id: self.line.seller_id,
+            restocked: if self.restock { self.line.quantity } else { 0 },
+        });
+        self.databases
+            .change_items(deadline, None, product_extension::command::Body::ReturnLine(line))
+            .await?;
+        self.crash_point("returned").await;
+        self.record(RefundStep::Return, deadline).await?;
+        self.crash_point("return-recorded").await;
+        Ok(())
+    }
+
+    /// Pays the money back. A failure is logged, and left to a finisher.
+    pub async fn repay(&self, deadline: Instant) {
+        if let Err(error) = self.try_to_repay(deadline).await {
+            tracing::warn!(refund = self.id_text(), stuck = %error, "a refund is still to be paid");
+        }
+    }
+
+    async fn try_to_repay(&self, deadline: Instant) -> Result<(), SettleError> {
+        let (transaction_id, refund_id) = (id_text(&self.purchase_id), self.id_text());
+        let amount = Cents(self.line.price_cents.saturating_mul(self.line.quantity.into()));
+        let mut backoff = Backoff::until(deadline);
+        loop {
+            match self.app.payments.refund(&transaction_id, &refund_id, amount, deadline).await {
+                Ok(true) => break,
+                Ok(false) => {
+                    let why = "it lacks the charge: run `agora audit`, and `agora recover financial`";
+                    return Err(PaymentError::Refused(why.into()).into());
+                }
+                Err(error) if !backoff.wait(&error).await => return Err(error.into()),
+                Err(_) => {}
+            }
+        }
+        self.crash_point("repaid").await;
+        self.record(RefundStep::Repay, deadline).await?;
+        self.crash_point("repayment-recorded").await;
+        Ok(())
+    }
+
+    async fn record(&self, done: RefundStep, deadline: Instant) -> Result<(), Failure> {
+        let advance = message!(AdvanceRefund {
+            purchase_id: self.purchase_id.clone(),
+            item: self.line.item,
+            done: done.into()
+        });
+        let command = orders::command::Body::AdvanceRefund(advance);
+        self.databases.change_orders(deadline, None, Bytes::new(), command).await.map(drop)
+    }
+
+    pub async fn crash_point(&self, name: &'static str) {
+        crash::point(name, super::id::uuid(&self.purchase_id)).await;
+    }
+}
