@@ -31,10 +31,13 @@ pub async fn rebuild(source: &SourceArgs) -> anyhow::Result<ExitCode> {
         Books::read(archive)?.rebuild_ledger(&ledger, witness.as_deref(), &runtime)
     });
     let context = "the ledger is not rebuilt yet, so run this command again";
-    let Rebuilt { added, known, conflicting, voided, .. } = rebuilt.await.context(context)?;
+    let Rebuilt { added, known, conflicting, voided, refunds, .. } = rebuilt.await.context(context)?;
     out::line(&format!(
         "Rebuilt {added} charges from the recorded purchases; the ledger had {known} already."
     ));
+    if refunds > 0 {
+        out::line(&format!("Rebuilt {refunds} refunds."));
+    }
     if voided > 0 {
         out::line(&format!("Voided the charges of {voided} aborted purchases."));
     }

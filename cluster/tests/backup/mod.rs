@@ -3,6 +3,7 @@
 mod format;
 mod hot;
 mod recover;
+mod refunds;
 mod streams;
 mod waiting;
 

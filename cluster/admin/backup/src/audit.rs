@@ -7,6 +7,8 @@
 //! | completed | committed, or dropped since | required |
 //! | aborted or unknown | released or none | only while a void is owed |
 
+mod refunds;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -34,11 +36,13 @@ pub struct Audit {
     pub items: usize,
     /// Completed purchases.
     pub purchases: usize,
-    /// Purchases that still have to be finished or undone.
+    /// Purchases and refunds that still have to be finished or undone.
     pub in_flight: usize,
     /// Payments that were approved and not voided.
     pub charges: usize,
-    /// Units taken from stock.
+    /// Lines that were cancelled or refunded.
+    pub refunds: usize,
+    /// Units taken from stock, and not returned.
     pub units_sold: u64,
     /// The disagreements: up to 10,000 of each check, and then the number of the rest.
     pub mismatches: Vec<Mismatch>,
@@ -68,6 +72,8 @@ pub enum MismatchKind {
     Owner,
     /// The audit could not read its temporary files, and so is incomplete.
     Unreadable,
+    /// Cancelled and refunded lines against returned units and the ledger.
+    Refund,
 }
 
 impl fmt::Display for Mismatch {
@@ -106,6 +112,7 @@ impl FromIterator<String> for Findings {
 #[derive(Default)]
 struct Tally {
     completed: usize,
+    refunds: usize,
     in_flight: usize,
     /// Units by seller, including those of purchases that are past their commit point.
     sold: BTreeMap<u64, u64>,
@@ -116,7 +123,7 @@ struct Tally {
 }
 
 impl Books {
-    /// Checks stock, purchases, charges and owners. Blocks.
+    /// Checks stock, purchases, charges, refunds and owners. Blocks.
     #[must_use]
     pub fn audit(&self) -> Audit {
         catch_history_failure(|| self.check_all()).unwrap_or_else(|error| {
@@ -129,11 +136,13 @@ impl Books {
         let mut tally = Tally { owners: self.check_items(), ..Tally::default() };
         self.purchases.scan().for_each(|(id, purchase)| self.check_purchase(&id, &purchase, &mut tally));
         let charges = self.check_charges(&mut tally.charges);
+        let refunds = self.check_refunds(&mut tally);
         let found = [
             (MismatchKind::Stock, self.check_stock(&tally.sold)),
             (MismatchKind::Purchase, self.check_reservations()),
             (MismatchKind::Purchase, self.check_buyers(&tally.bought)),
             (MismatchKind::Charge, tally.charges),
+            (MismatchKind::Refund, refunds),
             (MismatchKind::Owner, tally.owners),
         ];
         let mismatches: Vec<_> =
@@ -145,6 +154,7 @@ impl Books {
             purchases: tally.completed,
             in_flight: tally.in_flight,
             charges,
+            refunds: tally.refunds,
             units_sold: self.units_sold,
             mismatches,
         }

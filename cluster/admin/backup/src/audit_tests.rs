@@ -5,9 +5,12 @@ use std::sync::Arc;
 
 use agora_proto::common::{ItemId, Role};
 use agora_proto::customer::{Purchase, PurchaseLine, PurchaseState};
+use agora_proto::message;
+use agora_proto::orders::{Refund, RefundStep};
 use agora_proto::product::{Reservation, ReservationState, ReservedLine};
+use agora_proto::product_extension::ReturnLine;
 
-use crate::books::{Charge, Rows};
+use crate::books::{Charge, Repayment, Rows};
 
 /// Books that a test can edit.
 #[derive(Clone)]
@@ -19,6 +22,9 @@ struct Books {
     sold_by_seller: BTreeMap<u64, u64>,
     units_sold: u64,
     charges: BTreeMap<String, Charge>,
+    refunds: BTreeMap<String, Refund>,
+    returns: BTreeMap<String, ReturnLine>,
+    repayments: BTreeMap<String, Repayment>,
 }
 
 impl Books {
@@ -39,6 +45,9 @@ impl Books {
             units_sold,
             charges,
             completed,
+            refunds: Arc::new(self.refunds),
+            returns: Arc::new(self.returns),
+            repayments: Arc::new(self.repayments),
         }
     }
 }
@@ -83,6 +92,9 @@ fn books(purchase: PurchaseState, reservation: ReservationState) -> Books {
         sold_by_seller: [(7, units_sold)].into(),
         units_sold,
         charges: [("p".into(), Charge { amount_cents: 300, authorization_id: "a".into() })].into(),
+        refunds: BTreeMap::new(),
+        returns: BTreeMap::new(),
+        repayments: BTreeMap::new(),
     }
 }
 
@@ -203,4 +215,63 @@ fn a_ledger_is_rebuilt_with_its_witness_last() {
     let books = books.finish();
     let order = |witness| books.paid(witness).map(|charge| charge.transaction_id).collect::<String>();
     assert_eq!([None, Some("p"), Some("newer")].map(order), ["apz", "azp", "apz"]);
+}
+
+const LINE: &str = "p/3-17";
+
+/// The purchase was cancelled, and its saga has made `steps` of its two changes to the other stores.
+fn cancelled(pending: RefundStep, steps: usize) -> Books {
+    let mut books = sold();
+    let line = books.purchases["p"].lines.first().cloned();
+    books.refunds.insert(LINE.into(), message!(Refund { line, restock: true, pending: pending.into() }));
+    books.accounts.insert((Role::Buyer, 1), 0);
+    if steps > 0 {
+        books.returns.insert(LINE.into(), message!(ReturnLine { restocked: 2 }));
+        (books.units_sold, books.sold_by_seller) = (0, BTreeMap::new());
+    }
+    if steps > 1 {
+        books.repayments.insert(LINE.into(), Repayment { transaction_id: "p".into(), amount_cents: 300 });
+    }
+    books
+}
+
+#[test]
+fn every_state_of_a_refund_balances() {
+    for (pending, steps) in [(RefundStep::Return, 0..3), (RefundStep::Repay, 1..3), (RefundStep::None, 2..3)]
+    {
+        for audit in steps.map(|steps| cancelled(pending, steps).audit()) {
+            let in_flight = usize::from(pending != RefundStep::None);
+            assert_eq!((audit.mismatches, audit.refunds, audit.in_flight), (vec![], 1, in_flight));
+        }
+    }
+}
+
+#[test]
+fn refund_mismatches_are_named() {
+    let done = || cancelled(RefundStep::None, 2);
+    finds(cancelled(RefundStep::Repay, 0), |_| (), &["refund: line p/3-17 was never returned"]);
+    finds(done(), |it| it.repayments.clear(), &["refund: line p/3-17 of 3.00 was not paid back"]);
+    finds(
+        done(),
+        |it| it.repayments.get_mut(LINE).unwrap().amount_cents = 299,
+        &["refund: line p/3-17 of 3.00 was paid back with 2.99 of p"],
+    );
+    finds(
+        done(),
+        |it| it.returns.get_mut(LINE).unwrap().restocked = 1,
+        &["refund: line p/3-17 had 1 units restocked, not 2"],
+    );
+    finds(
+        cancelled(RefundStep::Return, 0),
+        |it| it.repayments = done().repayments,
+        &["refund: line p/3-17 was paid back before its return"],
+    );
+    finds(
+        sold(),
+        |it| (it.returns, it.repayments) = (done().returns, done().repayments),
+        &[
+            "refund: line p/3-17 is neither cancelled nor refunded, but was returned",
+            "refund: line p/3-17 is neither cancelled nor refunded, but 3.00 was paid back",
+        ],
+    );
 }

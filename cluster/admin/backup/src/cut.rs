@@ -6,7 +6,8 @@
 //!
 //! After step 3 both databases are as they were at one instant: when the customer database was pinned. The ledger is slightly
 //! newer, which is harmless. A payment is authorized only after its stock is reserved and voided only after that is released, so
-//! each extra entry belongs to a purchase that is in flight in the cut, and a finisher will undo it.
+//! each extra entry belongs to a purchase that is in flight in the cut, and a finisher will undo it. A refund is
+//! paid only after the product database has recorded its return, so the cut has that refund, and a finisher will complete it.
 //!
 //! Validation alone gives safety. The hold only makes it likely to succeed, so it may expire or miss a node.
 

@@ -15,7 +15,7 @@ use serde::Serializer;
 use serde_json::Value;
 
 use crate::archive::{Archive, Section};
-use crate::books::{Rows, purchase_id, read_charges};
+use crate::books::{Payments, Rows, purchase_id};
 
 /// The last millisecond that RFC 3339 can express.
 const DATE_MAX_MS: u64 = 253_402_300_799_999;
@@ -28,10 +28,12 @@ pub enum Table {
     Items,
     /// Buyers and sellers, without credentials.
     Accounts,
-    /// Completed purchases, one row for each item bought.
+    /// Completed purchases, one row for each item bought, without addresses.
     Purchases,
     /// Payments that were approved and not voided.
     Charges,
+    /// Refunds that were paid.
+    Refunds,
 }
 
 /// An output format.
@@ -67,11 +69,18 @@ fn write_table(
         Table::Accounts => accounts(&archive.load(Section::Customer)?, format, out)?,
         Table::Purchases => purchases(&archive.load(Section::Customer)?, format, out)?,
         Table::Charges => {
-            let charges = read_charges(archive)?;
+            let charges = Payments::read(archive)?.charges;
             let rows = charges
                 .scan()
                 .map(|(id, it)| [id.into(), money(it.amount_cents), it.authorization_id.into()]);
             write(["transaction_id", "amount", "authorization_id"], rows, format, out)?;
+        }
+        Table::Refunds => {
+            let repayments = Payments::read(archive)?.repayments;
+            let rows = repayments
+                .scan()
+                .map(|(id, it)| [id.into(), it.transaction_id.into(), money(it.amount_cents)]);
+            write(["refund_id", "transaction_id", "amount"], rows, format, out)?;
         }
     }
     Ok(out.flush()?)
@@ -89,8 +98,15 @@ fn items(product: &ProductDb, format: Format, out: &mut dyn Write) -> io::Result
         "quantity",
         "thumbs_up",
         "thumbs_down",
+        "sku",
+        "title",
+        "description",
+        "tags",
+        "image_url",
+        "category_name",
     ];
-    let rows = product.scan_items().map(|item| {
+    let rows = product.scan_item_details().map(|detailed| {
+        let (item, details) = (detailed.item.unwrap_or_default(), detailed.details.unwrap_or_default());
         let id = item.id.unwrap_or_default();
         let condition = if item.condition() == Condition::New { "new" } else { "used" };
         [
@@ -104,6 +120,12 @@ fn items(product: &ProductDb, format: Format, out: &mut dyn Write) -> io::Result
             item.quantity.into(),
             item.thumbs_up.into(),
             item.thumbs_down.into(),
+            details.sku.into(),
+            details.title.into(),
+            details.description.into(),
+            details.tags.into(),
+            details.image_url.into(),
+            detailed.category_name.into(),
         ]
     });
     write(columns, rows, format, out)
@@ -124,12 +146,25 @@ fn accounts(customer: &CustomerDb, format: Format, out: &mut dyn Write) -> io::R
 }
 
 fn purchases(customer: &CustomerDb, format: Format, out: &mut dyn Write) -> io::Result<()> {
-    let columns =
-        ["purchase_id", "at", "buyer_id", "item_id", "seller_id", "name", "price", "quantity", "amount"];
+    let columns = [
+        "purchase_id",
+        "at",
+        "buyer_id",
+        "item_id",
+        "seller_id",
+        "name",
+        "price",
+        "quantity",
+        "amount",
+        "status",
+        "tracking",
+        "restocked",
+    ];
     let completed = customer.scan_purchases().filter(|purchase| purchase.state() == PurchaseState::Completed);
     let rows = completed.flat_map(|purchase| {
         let at = UNIX_EPOCH + Duration::from_millis(purchase.at_ms.min(DATE_MAX_MS));
-        purchase.lines.into_iter().map(move |line| {
+        let states = customer.line_states(&purchase);
+        purchase.lines.into_iter().zip(states).map(move |(line, state)| {
             [
                 purchase_id(&purchase.purchase_id).into(),
                 humantime::format_rfc3339_millis(at).to_string().into(),
@@ -140,6 +175,9 @@ fn purchases(customer: &CustomerDb, format: Format, out: &mut dyn Write) -> io::
                 money(line.price_cents),
                 line.quantity.into(),
                 money(line.price_cents.saturating_mul(line.quantity.into())),
+                state.status().as_str_name().trim_start_matches("LINE_STATUS_").to_lowercase().into(),
+                state.tracking.into(),
+                (if state.restock { line.quantity } else { 0 }).into(),
             ]
         })
     });
@@ -177,7 +215,7 @@ fn cell(column: &str, value: Value, format: Format) -> String {
         Value::String(money) if matches!(column, "price" | "amount") => return money,
         Value::Number(number) => return number.to_string(),
         Value::String(text) => text,
-        // Keywords stay a JSON array, since a keyword may contain any separator.
+        // Keywords and tags stay JSON arrays, since each may contain any separator.
         other => other.to_string(),
     };
     let text = match format {

@@ -9,11 +9,12 @@ use agora_proto::common::Refusal;
 use agora_proto::customer::{Purchase, PurchaseState};
 use agora_proto::ledger::response::Body;
 use agora_proto::ledger::{Charge, Command, Query, Response};
+use agora_proto::orders::RefundStep;
 use agora_proto::product::ReservationState;
 use anyhow::bail;
 use tokio::runtime::Handle;
 
-use crate::books::Books;
+use crate::books::{Books, refund_terms};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -46,10 +47,13 @@ pub struct Rebuilt {
     pub conflicting: u64,
     /// The purchase was aborted, and the ledger still had its charge.
     pub voided: u64,
+    /// Refunds that the ledger lacked.
+    pub refunds: u64,
 }
 
 impl Books {
-    /// Adds the charge of each paid purchase to the running ledger, and voids that of each aborted one. Blocks.
+    /// Adds the charge of each paid purchase to the running ledger, voids that of each aborted one, and then adds the
+    /// refunds. Blocks.
     /// The `witness` goes last, so that the ledger keeps refusing payments if this is interrupted.
     ///
     /// # Errors
@@ -87,6 +91,15 @@ impl Books {
                 rebuilt.added += added;
                 rebuilt.conflicting += conflicting;
                 rebuilt.known += count.saturating_sub(added + conflicting);
+            }
+            // The others are paid by their sagas, after their returns.
+            let returned = self.refunds.scan().filter(|(_, it)| it.pending() != RefundStep::Return);
+            for (id, refund) in returned.filter(|(id, _)| self.repayments.get(id).is_none()) {
+                let (transaction_id, cents) = refund_terms(&id, &refund);
+                match execute(call::import_refund(transaction_id, id, cents))? {
+                    Some(Body::Refunded(true)) => rebuilt.refunds += 1,
+                    _ => rebuilt.conflicting += 1,
+                }
             }
             Ok(rebuilt)
         })?
