@@ -44,6 +44,14 @@ pub fn keywords(cell: &str) -> Result<Vec<String>, String> {
     words.into_iter().map(printable).collect()
 }
 
+/// A JSON array, or texts between separators.
+pub fn list(cell: &str) -> Vec<String> {
+    let cell = unescape(cell);
+    serde_json::from_str(&cell).unwrap_or_else(|_| {
+        cell.split(SEPARATORS).map(str::trim).filter(|text| !text.is_empty()).map(str::to_owned).collect()
+    })
+}
+
 pub fn condition(cell: &str) -> Result<Condition, String> {
     [Condition::New, Condition::Used]
         .into_iter()

@@ -2,6 +2,7 @@
 
 mod cells;
 mod details;
+mod export;
 mod header;
 mod item;
 mod listings;
@@ -16,12 +17,11 @@ use std::fmt;
 use std::mem::take;
 
 use agora_proto::limits::{CATEGORY_MAX, ITEM_NAME_CHARS, UNITS_MAX};
-use agora_proto::spreadsheet::escape;
 use serde::Serialize;
-use serde_json::json;
 
 pub use details::ItemDetails;
-use header::{COLUMNS, Header};
+pub use export::{write, write_detailed};
+use header::Header;
 use item::identity;
 pub use item::{Condition, NewItem, import_key};
 pub use listings::Listings;
@@ -232,19 +232,4 @@ impl Catalog {
             self.problems.push(Problem { row, column: column.into(), detail: detail.into() });
         }
     }
-}
-
-/// Formats items as CSV for [`Catalog::read`], escaping spreadsheet formulas.
-pub fn write(items: &[NewItem]) -> String {
-    let text = |text: &str| format!("\"{}\"", escape(text).replace('"', "\"\""));
-    let rows = items.iter().map(|NewItem { name, category, keywords, condition, price, quantity }| {
-        let mut list = keywords.join(", ");
-        if cells::keywords(&escape(&list)).as_ref() != Ok(keywords) {
-            list = json!(keywords).to_string();
-        }
-        format!("{},{category},{},{},{price},{quantity}\n", text(name), text(&list), condition.as_str())
-    });
-    let csv: String = [COLUMNS.join(",") + "\n"].into_iter().chain(rows).collect();
-    // Without a byte order mark, Excel assumes a legacy encoding.
-    if csv.is_ascii() { csv } else { format!("\u{feff}{csv}") }
 }

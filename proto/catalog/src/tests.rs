@@ -1,4 +1,5 @@
 use rand::prelude::*;
+use serde_json::json;
 
 use super::*;
 
