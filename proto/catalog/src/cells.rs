@@ -1,7 +1,10 @@
 //! Parses cells into item fields, enforcing the servers' limits.
 
 use agora_proto::Cents;
-use agora_proto::limits::{ITEM_NAME_CHARS, KEYWORD_CHARS, KEYWORDS, PRICE_MAX_CENTS};
+use agora_proto::common::ItemId;
+use agora_proto::limits::{
+    IMAGE_URL_CHARS, ITEM_NAME_CHARS, KEYWORD_CHARS, KEYWORDS, PRICE_MAX_CENTS, SKU_CHARS, UNITS_MAX,
+};
 use agora_proto::spreadsheet::unescape;
 use agora_proto::text::is_blank;
 use unicode_segmentation::UnicodeSegmentation;
@@ -10,30 +13,48 @@ use crate::item::Condition;
 use crate::typed;
 
 const SEPARATORS: [char; 4] = [',', ';', '|', '\n'];
+/// How many entries of a list are read. Far more than any field takes, so that the excess is still noticed.
+pub const LIST_MAX: usize = 1_000;
+const JSON_BYTES_MAX: usize = 64 << 10;
 
 /// A name of any length.
 pub fn name(cell: &str) -> Result<String, String> {
     printable(unescape(cell).replace(['\n', '\t'], " "))
 }
 
-/// Truncates at a grapheme boundary.
 pub fn truncated(name: &str) -> Result<String, String> {
-    let mut chars = 0;
-    let fits = |grapheme: &&str| {
-        chars += grapheme.chars().count();
-        chars <= ITEM_NAME_CHARS
-    };
-    printable(name.graphemes(true).take_while(fits).collect::<String>().trim_end().to_owned())
+    printable(cut(name, ITEM_NAME_CHARS).to_owned())
+}
+
+/// Truncates at a grapheme boundary.
+pub fn cut(text: &str, most: usize) -> &str {
+    let Some((limit, _)) = text.char_indices().nth(most) else { return text };
+    let starts = text.grapheme_indices(true).map(|(start, _)| start);
+    text[..starts.take_while(|start| *start <= limit).last().unwrap_or_default()].trim_end()
+}
+
+/// Trimmed text with spaces for control characters. Empty if it is blank.
+pub fn line(text: &str) -> String {
+    trimmed(text.replace(char::is_control, " "))
+}
+
+/// Like [`line()`], but keeps line breaks.
+pub fn lines(text: &str) -> String {
+    trimmed(text.replace("\r\n", "\n").replace(|c: char| c.is_control() && c != '\n', " "))
+}
+
+fn trimmed(text: String) -> String {
+    if is_blank(&text) { String::new() } else { text.trim().to_owned() }
 }
 
 /// A JSON array, or words between separators, or else between spaces.
 pub fn keywords(cell: &str) -> Result<Vec<String>, String> {
     let cell = unescape(cell);
-    let words: Vec<String> = serde_json::from_str(&cell).unwrap_or_else(|_| {
+    let words: Vec<String> = json_list(&cell).unwrap_or_else(|| {
         let has_separator = cell.contains(SEPARATORS);
         let words =
             cell.split(|c: char| if has_separator { SEPARATORS.contains(&c) } else { c.is_whitespace() });
-        words.map(str::trim).filter(|word| !word.is_empty()).map(str::to_owned).collect()
+        words.map(str::trim).filter(|word| !word.is_empty()).take(LIST_MAX).map(str::to_owned).collect()
     });
     if words.len() > KEYWORDS {
         return Err(format!("at most {KEYWORDS} keywords are allowed"));
@@ -47,8 +68,9 @@ pub fn keywords(cell: &str) -> Result<Vec<String>, String> {
 /// A JSON array, or texts between separators.
 pub fn list(cell: &str) -> Vec<String> {
     let cell = unescape(cell);
-    serde_json::from_str(&cell).unwrap_or_else(|_| {
-        cell.split(SEPARATORS).map(str::trim).filter(|text| !text.is_empty()).map(str::to_owned).collect()
+    json_list(&cell).unwrap_or_else(|| {
+        let texts = cell.split(SEPARATORS).map(str::trim).filter(|text| !text.is_empty());
+        texts.take(LIST_MAX).map(str::to_owned).collect()
     })
 }
 
@@ -64,6 +86,56 @@ pub fn price(cell: &str) -> Result<Cents, String> {
         price @ Cents(1..=PRICE_MAX_CENTS) => Ok(price),
         _ => Err(format!("must be from 0.01 to {}", Cents(PRICE_MAX_CENTS))),
     }
+}
+
+pub fn quantity(cell: &str) -> Result<u64, String> {
+    thousands(cell).map_or_else(|| typed::count(cell, UNITS_MAX), Ok)
+}
+
+/// Parses `1,200` or `1.200`, which as a count of units cannot be a fraction.
+pub fn thousands(cell: &str) -> Option<u64> {
+    let cell = typed::ascii_digits(cell);
+    let (thousands, units) = cell.split_once([',', '.'])?;
+    let is_grouped = (1..=3).contains(&thousands.len()) && !thousands.starts_with('0') && units.len() == 3;
+    is_grouped.then(|| [thousands, units].concat().parse().ok())?
+}
+
+pub fn sku(cell: &str) -> Result<String, String> {
+    match line(&unescape(cell)) {
+        sku if sku.chars().count() <= SKU_CHARS => Ok(sku),
+        _ => Err(format!(
+            "longer than {SKU_CHARS} characters; shorten it, or ignore the column with --map sku="
+        )),
+    }
+}
+
+pub fn item_id(cell: &str) -> Result<ItemId, String> {
+    let why = "not an item id like 3-17; format the column as text, or ignore it with --map item_id=";
+    cell.trim_start_matches('\'').parse().map_err(|_| why.into())
+}
+
+/// An http(s) URL, or a path from the shop's root.
+pub fn image_url(cell: &str) -> Option<String> {
+    let scheme = if cell.starts_with("//") { "https:" } else { "" };
+    let url = [scheme, cell.trim()].concat();
+    let is_valid = match (url.strip_prefix('/'), url.split_once("://")) {
+        (Some(path), _) => !path.starts_with('\\'),
+        (None, Some((scheme, rest))) => {
+            ["http", "https"].iter().any(|known| scheme.eq_ignore_ascii_case(known))
+                && rest.starts_with(|first| !"/\\?# ".contains(first))
+        }
+        (None, None) => false,
+    };
+    (is_valid && !url.contains(char::is_control) && url.chars().count() <= IMAGE_URL_CHARS).then_some(url)
+}
+
+/// The `YYYY-MM-DD` at the start of a cell.
+pub fn date(cell: &str) -> Option<&str> {
+    cell.get(..10).filter(|date| humantime::parse_rfc3339(&format!("{date}T00:00:00Z")).is_ok())
+}
+
+fn json_list(cell: &str) -> Option<Vec<String>> {
+    (cell.starts_with('[') && cell.len() <= JSON_BYTES_MAX).then(|| serde_json::from_str(cell).ok())?
 }
 
 fn printable(text: String) -> Result<String, String> {

@@ -1,6 +1,12 @@
 //! The optional fields that describe an item.
 
+use std::collections::HashSet;
+
+use agora_proto::{key_hash, keyword};
 use serde::{Deserialize, Serialize};
+
+use crate::cells;
+use crate::item::Hash;
 
 /// The optional fields of an item. An empty one is not set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,4 +31,43 @@ pub struct ItemDetails {
     /// The name of the item's category.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub category_name: String,
+}
+
+impl ItemDetails {
+    /// Without control characters, surrounding white space, and blank or repeated tags.
+    pub(crate) fn tidied(self) -> Self {
+        let mut seen = HashSet::new();
+        let tags = self.tags.iter().map(|tag| cells::line(tag));
+        ItemDetails {
+            sku: cells::line(&self.sku),
+            title: cells::line(&self.title),
+            description: cells::lines(&self.description),
+            tags: tags
+                .filter(|tag| !tag.is_empty() && seen.insert(keyword::folded(tag).into_owned()))
+                .collect(),
+            image_url: self.image_url,
+            category_name: cells::line(&self.category_name),
+        }
+    }
+
+    /// The category's name belongs to the category, so this and the next two leave it out.
+    pub(crate) fn are_unset(&self) -> bool {
+        self.texts().all(str::is_empty)
+    }
+
+    pub(crate) fn fingerprint(&self) -> Hash {
+        key_hash(&Vec::from_iter(self.texts().map(str::as_bytes)))
+    }
+
+    /// Roughly the memory that they take.
+    pub(crate) fn bytes(&self) -> usize {
+        self.texts().map(str::len).sum::<usize>() + size_of_val(&self.tags[..])
+    }
+
+    fn texts(&self) -> impl Iterator<Item = &str> {
+        [&self.sku, &self.title, &self.description, &self.image_url]
+            .into_iter()
+            .chain(&self.tags)
+            .map(String::as_str)
+    }
 }

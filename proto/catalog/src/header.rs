@@ -1,119 +1,282 @@
-//! Finds the header row, and with it the delimiter.
+//! Finds the header row, and with it the delimiter, the layout and each column's field.
 
 use std::cmp::Reverse;
 
-use super::sheet::{Row, Sheet};
-use crate::typed;
+use crate::field::{CLASSIC, FIELD_COUNT, Field, Layout, Scope, normalized};
+use crate::findings::{Findings, ROWS_NAMED, listed};
+use crate::sheet::{Dialect, Row, Sheet};
+use crate::{ImportOptions, typed};
 
-pub const COLUMNS: [&str; 6] = ["name", "category", "keywords", "condition", "price", "quantity"];
-const OPTIONAL: [&str; 2] = ["keywords", "condition"];
 const ROWS_SEARCHED: usize = 50;
-const COLUMNS_MAX: usize = 16_384;
+const MAPPINGS_MAX: usize = 32;
+const OPTIONAL: [Field; 2] = [Field::Keywords, Field::Condition];
+
+/// The user's choice of a field's column. An empty header means none.
+type Mapping<'a> = (Field, &'a str);
 
 pub struct Header {
-    pub delimiter: u8,
+    pub dialect: Dialect,
     pub row: Row,
-    /// The field of each column, if recognized.
-    columns: Vec<Option<&'static str>>,
-    /// Whether each column has any text below the header.
-    filled: Vec<bool>,
+    pub layout: Layout,
+    /// The field of each column, if recognized. Trailing columns without a header are left out.
+    columns: Vec<Option<Field>>,
+    positions: [Option<usize>; FIELD_COUNT],
 }
 
 impl Header {
     /// The first row that names the most columns.
-    pub fn find(sheet: &Sheet) -> Result<Self, String> {
+    pub fn find(sheet: &Sheet, options: &ImportOptions) -> Result<Self, String> {
+        let map = mappings(options)?;
         let candidates = b",;\t|".iter().flat_map(|&delimiter| {
-            let rows = sheet.rows(delimiter).take(ROWS_SEARCHED).filter(|row| row.cells.len() <= COLUMNS_MAX);
-            rows.map(move |row| Header {
-                delimiter,
-                columns: row.cells.iter().map(column).collect(),
-                row,
-                filled: Vec::new(),
-            })
+            let dialect = Dialect { delimiter, is_padded: false };
+            sheet.rows(dialect).take(ROWS_SEARCHED).map_while(Result::ok).map(move |row| (dialect, row))
         });
+        let headers = candidates.map(|(dialect, row)| Header::new(dialect, row, None, &map, options));
         let known = |header: &Header| header.columns.iter().flatten().count();
-        let best = candidates.filter(|header| known(header) > 0).min_by_key(|header| Reverse(known(header)));
-        let mut header = best.ok_or_else(|| {
-            format!("no header in the first {ROWS_SEARCHED} rows; expected {}", COLUMNS.join(", "))
-        })?;
-        header.filled = vec![false; header.width()];
-        for row in sheet.rows(header.delimiter).filter(|row| row.number > header.row.number) {
-            header.filled.iter_mut().zip(&row.cells).for_each(|(filled, cell)| *filled |= !cell.is_empty());
+        let best = headers.filter(|header| known(header) > 0).min_by_key(|header| Reverse(known(header)));
+        let header = best.ok_or_else(|| not_found(sheet))?;
+        match map.iter().find(|(_, title)| !title.is_empty() && find_title(&header.row, title).is_none()) {
+            Some((_, title)) => {
+                Err(format!("no column is called \"{title:.64}\"; found {}", titles(&header.row)))
+            }
+            None => Ok(header),
         }
-        Ok(header)
     }
 
-    /// Missing and duplicate columns.
-    pub fn problems(&self) -> impl Iterator<Item = (&'static str, String)> {
-        COLUMNS.into_iter().filter_map(|name| {
-            match self.columns.iter().filter(|it| **it == Some(name)).count() {
-                // An unknown column may be this one, misspelled.
-                0 if OPTIONAL.contains(&name) && self.ignored().is_empty() => None,
-                0 if OPTIONAL.contains(&name) => {
-                    let unknown = self.ignored().join(", ");
-                    Some((
-                        name,
-                        format!("add this column, or rename or delete the unknown ones: {unknown:.200}"),
-                    ))
-                }
-                0 => Some((name, "the header lacks this column".into())),
-                1 => None,
-                _ => Some((name, "the header has this column more than once".into())),
+    /// Reads the same row as the header of another layout.
+    pub fn with_layout(self, layout: Layout, options: &ImportOptions) -> Result<Self, String> {
+        let header = Header::new(self.dialect, self.row, Some(layout), &mappings(options)?, options);
+        Ok(Header { dialect: self.dialect, ..header })
+    }
+
+    fn new(
+        dialect: Dialect,
+        row: Row,
+        layout: Option<Layout>,
+        map: &[Mapping],
+        options: &ImportOptions,
+    ) -> Self {
+        let width = row.cells().rposition(|cell| !cell.is_empty()).map_or(0, |last| last + 1);
+        let names = Vec::from_iter(row.cells().take(width).map(normalized));
+        let mut columns = Vec::from_iter(names.iter().map(|name| Field::classic(name)));
+        let is_mapped = |field| map.iter().any(|(mapped, _)| *mapped == field);
+        columns.iter_mut().for_each(|column| *column = column.filter(|field| !is_mapped(*field)));
+        for (field, title) in map {
+            if let Some(column) = find_title(&row, title).and_then(|at| columns.get_mut(at)) {
+                *column = Some(*field);
             }
+        }
+        let layout = layout.unwrap_or_else(|| layout_of(&names, &columns, options));
+        for (field, synonym) in layout.synonyms().filter(|_| options.scope == Scope::AllFields) {
+            if let Some(at) = names.iter().position(|name| name == synonym)
+                && columns[at].is_none()
+                && !is_mapped(field)
+                && !columns.contains(&Some(field))
+            {
+                columns[at] = Some(field);
+            }
+        }
+        let has_title = columns.contains(&Some(Field::Title));
+        for (column, name) in columns.iter_mut().zip(&names) {
+            match column {
+                None if layout.is_option(name) && !is_mapped(Field::Option) => *column = Some(Field::Option),
+                Some(Field::Name) if layout != Layout::Classic && !has_title => *column = Some(Field::Title),
+                _ => {}
+            }
+        }
+        let mut positions = [None; FIELD_COUNT];
+        for (at, field) in columns.iter().enumerate().filter_map(|(at, field)| Some((at, (*field)?))) {
+            positions[field as usize].get_or_insert(at);
+        }
+        let is_padded = layout != Layout::Classic && row.is_padded();
+        Header { dialect: Dialect { is_padded, ..dialect }, row, layout, columns, positions }
+    }
+
+    /// Reports missing and duplicate columns.
+    pub fn check(&self, ignored: &[String], options: &ImportOptions, findings: &mut Findings) {
+        for (field, _) in CLASSIC {
+            let alias = if field == Field::Name && !self.has(field) { Field::Title } else { field };
+            let detail = match self.columns.iter().filter(|it| **it == Some(alias)).count() {
+                0 => self.lacks(field, ignored, options),
+                1 => None,
+                _ => Some("the header has this column more than once".into()),
+            };
+            if let Some(detail) = detail {
+                findings.needs_default_quantity |= field == Field::Quantity && !self.has(field);
+                findings.report(self.row.number, field, detail);
+            }
+        }
+    }
+
+    /// Why the file needs a column for this field, if it does.
+    fn lacks(&self, field: Field, ignored: &[String], options: &ImportOptions) -> Option<String> {
+        let is_classic = options.scope == Scope::ClassicFields;
+        if OPTIONAL.contains(&field) {
+            // An unknown column may be this one, misspelled.
+            let name = field.to_string();
+            let is_suspect =
+                |title: &&String| is_classic || strsim::osa_distance(&normalized(title), &name) <= 2;
+            let unknown = Vec::from_iter(ignored.iter().filter(is_suspect).map(String::as_str)).join(", ");
+            return (!unknown.is_empty())
+                .then(|| format!("add this column, or rename or delete the unknown ones: {unknown:.200}"));
+        }
+        let is_needed = match field {
+            Field::Category => is_classic,
+            Field::Name => !(options.update && (self.has(Field::Sku) || self.has(Field::ItemId))),
+            Field::Quantity => {
+                !options.update && options.default_quantity.is_none() && !self.has(Field::InStock)
+            }
+            _ => !options.update,
+        };
+        let or_default = if field == Field::Quantity { " or --default-quantity" } else { "" };
+        is_needed.then(|| {
+            let found = titles(&self.row);
+            format!(
+                "the header lacks this column; found {found}. Add it, or use --map {field}=HEADER{or_default}"
+            )
         })
     }
 
-    pub fn ignored(&self) -> Vec<String> {
-        let unknown = (0..self.filled.len()).filter(|at| self.columns[*at].is_none());
-        let title = |at: usize| match &self.row.cells[at] {
-            "" => self.filled[at].then(|| format!("column {}", at + 1)),
-            title => Some(title.to_owned()),
-        };
-        unknown.filter_map(title).collect()
+    pub fn has(&self, field: Field) -> bool {
+        self.position(field).is_some()
     }
 
-    /// The number of columns, without trailing empty ones.
-    fn width(&self) -> usize {
-        self.row.cells.len() - self.row.cells.iter().rev().take_while(|cell| cell.is_empty()).count()
+    pub fn position(&self, field: Field) -> Option<usize> {
+        self.positions[field as usize]
     }
 
-    pub fn cell<'a>(&self, row: &'a Row, name: &str) -> Option<&'a str> {
-        Some(row.cells.get(self.position(name)?).unwrap_or_default())
+    /// The field's cell, which is empty if there is no such column.
+    pub fn cell<'a>(&self, row: &'a Row, field: Field) -> &'a str {
+        self.position(field).map_or("", |at| row.cell(at))
     }
 
-    pub fn position(&self, name: &str) -> Option<usize> {
-        self.columns.iter().position(|it| *it == Some(name))
+    pub fn options<'a>(&self, row: &'a Row) -> impl Iterator<Item = &'a str> {
+        let cells = row.cells().zip(&self.columns).filter(|(_, field)| **field == Some(Field::Option));
+        cells.flat_map(|(cell, _)| cell.split('|')).map(str::trim).filter(|option| !option.is_empty())
     }
 
-    pub fn unknown_after(&self, position: usize) -> Option<usize> {
-        (position..self.filled.len()).find(|at| self.columns[*at].is_none())
+    pub fn width(&self) -> usize {
+        self.columns.len()
+    }
+
+    /// The positions of the columns that hold no field.
+    pub fn unknown(&self) -> impl Iterator<Item = usize> {
+        (0..self.width()).filter(|at| self.columns[*at].is_none())
+    }
+
+    pub fn title(&self, at: usize) -> String {
+        match self.row.cell(at) {
+            "" => format!("column {}", at + 1),
+            title => format!("{title:.255}"),
+        }
+    }
+
+    /// The rows below the header, without its repetitions. The survey has checked the sheet's limits.
+    pub fn rows_below(&self, sheet: &Sheet) -> impl Iterator<Item = Row> {
+        sheet.rows(self.dialect).map_while(Result::ok).filter(|row| self.precedes(row))
+    }
+
+    pub fn precedes(&self, row: &Row) -> bool {
+        row.number > self.row.number && !row.cells().eq(self.row.cells())
     }
 
     /// The first filled cell beyond the last header.
     pub fn overflow(&self, row: &Row) -> Option<usize> {
-        (self.filled.len()..row.cells.len()).find(|at| !row.cells[*at].is_empty())
+        (self.width()..row.width()).find(|at| !row.cell(*at).is_empty())
     }
 
     /// Finds a cell that absorbed the next row through a stray quote. In an ignored column, a delimiter
     /// followed by a space counts as prose.
     pub fn swallowed_row(&self, row: &Row) -> Option<usize> {
-        row.cells.iter().zip(&self.columns).position(|(cell, column)| {
-            let parts = cell.split(char::from(self.delimiter));
+        row.cells().zip(&self.columns).enumerate().position(|(at, (cell, column))| {
+            let parts = || cell.split(char::from(self.dialect.delimiter));
             cell.contains('\n')
-                && parts.filter(|part| column.is_some() || !part.starts_with(' ')).count()
-                    >= self.filled.len()
+                && match column {
+                    Some(Field::Description | Field::Summary) => self.holds_rows(at, cell),
+                    None if self.layout.is_shop_export() => self.holds_rows(at, cell),
+                    None => parts().filter(|part| !part.starts_with(' ')).count() >= self.width(),
+                    Some(_) => parts().count() >= self.width(),
+                }
         })
+    }
+
+    /// Whether free text is exactly the end of one row and the start of another, with a price in its place.
+    fn holds_rows(&self, at: usize, cell: &str) -> bool {
+        let [first, last] = [cell.lines().next(), cell.lines().next_back()]
+            .map(|line| line.unwrap_or_default().split(char::from(self.dialect.delimiter)));
+        let price = self.position(Field::Price).and_then(|price| match price.checked_sub(at) {
+            Some(offset) => first.clone().nth(offset),
+            None => last.clone().nth(price),
+        });
+        price.is_some_and(|price| typed::price(price).is_ok())
+            && first.count() + at >= self.width()
+            && last.count() == at + 1
     }
 }
 
-fn column(cell: &str) -> Option<&'static str> {
-    let letters: String = cell.chars().filter(|c| c.is_alphanumeric()).collect();
-    let (letters, code) = (letters.to_lowercase(), typed::currency(cell).unwrap_or_default().to_lowercase());
-    match letters.strip_suffix(&code).unwrap_or(&letters) {
-        "itemname" | "productname" => Some("name"),
-        "keyword" => Some("keywords"),
-        "unitprice" | "pricein" | "priceus" => Some("price"),
-        "qty" => Some("quantity"),
-        other => COLUMNS.into_iter().find(|name| *name == other),
+fn layout_of(names: &[String], columns: &[Option<Field>], options: &ImportOptions) -> Layout {
+    let has = |fields: &[Field]| fields.iter().all(|field| columns.contains(&Some(*field)));
+    let has_any = |headers: &[&str]| names.iter().any(|name| headers.contains(&name.as_str()));
+    let are_all_known = || columns.iter().zip(names).all(|(field, name)| field.is_some() || name.is_empty());
+    let is_classic = has(&[Field::Name, Field::Category, Field::Price])
+        && (has(&OPTIONAL) || (has(&[Field::Quantity]) && are_all_known()));
+    if is_classic || options.scope == Scope::ClassicFields {
+        Layout::Classic
+    } else if has_any(&["handle", "urlhandle"]) && has_any(&["variantprice", "variantsku", "option1value"]) {
+        Layout::Shopify
+    } else if has_any(&["type"]) && has_any(&["regularprice"]) && has_any(&["parent", "published", "instock"])
+    {
+        Layout::WooCommerce
+    } else if options.update && has_any(&["itemid"]) {
+        // Our export, with some columns deleted.
+        Layout::Classic
+    } else {
+        Layout::Other
+    }
+}
+
+fn mappings(options: &ImportOptions) -> Result<Vec<Mapping<'_>>, String> {
+    if options.map.len() > MAPPINGS_MAX {
+        return Err(format!("the limit is {MAPPINGS_MAX} mapped columns"));
+    }
+    let mut map: Vec<Mapping> = Vec::new();
+    for text in &options.map {
+        let (field, title) =
+            text.split_once('=').ok_or_else(|| format!("\"{text:.64}\" is not FIELD=HEADER"))?;
+        let (field, title) = (Field::named(field)?, title.trim());
+        let clashes = |other: &Mapping| {
+            (other.0 == field && field != Field::Option) || (!title.is_empty() && other.1 == title)
+        };
+        if map.iter().any(clashes) {
+            return Err(format!("\"{text:.64}\": this field or column is mapped twice"));
+        }
+        map.push((field, title));
+    }
+    Ok(map)
+}
+
+/// The column with exactly this header, or else one that differs in case and punctuation.
+fn find_title(row: &Row, title: &str) -> Option<usize> {
+    let name = normalized(title);
+    let exact = row.cells().position(|cell| !cell.is_empty() && cell == title);
+    exact.or_else(|| row.cells().position(|cell| !name.is_empty() && normalized(cell) == name))
+}
+
+fn titles(row: &Row) -> String {
+    let titles = || row.cells().filter(|cell| !cell.is_empty());
+    listed(titles().take(ROWS_NAMED).map(|title| format!("\"{title:.32}\"")).collect(), titles().count())
+}
+
+fn not_found(sheet: &Sheet) -> String {
+    let first_row = |&delimiter| sheet.rows(Dialect { delimiter, is_padded: false }).next();
+    match b"|\t;,".iter().filter_map(first_row).collect::<Result<Vec<_>, _>>() {
+        Err(limit) => limit,
+        Ok(rows) => {
+            let found = rows.iter().max_by_key(|row| row.width()).map_or("nothing".into(), titles);
+            format!(
+                "no header in the first {ROWS_SEARCHED} rows: found {found}, but not name, price or quantity; \
+                 name your columns with --map FIELD=HEADER"
+            )
+        }
     }
 }

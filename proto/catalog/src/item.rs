@@ -1,10 +1,11 @@
 //! The item of a catalog row, its identity and its idempotency key.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use agora_proto::{Cents, key_hash, keyword};
 use serde::{Deserialize, Serialize, Serializer};
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// An item's condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -59,15 +60,26 @@ fn dollars<S: Serializer>(price: &Cents, serializer: S) -> Result<S::Ok, S::Erro
     serializer.collect_str(price)
 }
 
-/// Equal for items that the marketplace merges, and for those whose names differ only in surrounding spaces.
-pub fn identity(item: &NewItem) -> [u8; 32] {
-    let keywords: BTreeSet<_> = item.keywords.iter().map(|word| keyword::folded(word)).collect();
-    let fields = json!([item.name.trim(), item.category, keywords, item.condition, item.price.0]);
+pub type Hash = [u8; 32];
+
+/// Equal for items that the marketplace merges if their details agree, and for those whose names differ only in
+/// surrounding spaces. `category` is a number or a name.
+pub fn identity(item: &NewItem, category: &Value) -> Hash {
+    let fields = json!([item.name.trim(), category, folded(&item.keywords), item.condition, item.price.0]);
     key_hash(&[fields.to_string().as_bytes()])
+}
+
+/// Keywords as the marketplace compares them.
+pub fn folded(keywords: &[String]) -> BTreeSet<Cow<'_, str>> {
+    keywords.iter().map(|word| keyword::folded(word)).collect()
 }
 
 /// The idempotency key under which every importer registers this item.
 pub fn import_key(item: &NewItem) -> String {
-    let hash = key_hash(&[json!(item).to_string().as_bytes()]);
+    key_of(&json!(item))
+}
+
+pub fn key_of(body: &Value) -> String {
+    let hash = key_hash(&[body.to_string().as_bytes()]);
     format!("import.{:x}", u128::from_be_bytes(std::array::from_fn(|at| hash[at])))
 }

@@ -1,24 +1,46 @@
 //! Compares a file with what the seller already lists.
+//!
+//! Offers are paired with listed items by one [`Rule`] after another. An item that a stricter rule has paired is
+//! not available to a looser one, so a further variant is not mistaken for a correction.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 
 use agora_proto::common::ItemId;
 use agora_proto::{key_hash, keyword};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::item::{NewItem, identity};
+use crate::field::Field;
+use crate::findings::Findings;
+use crate::item::{Hash, NewItem, identity};
+use crate::{ItemDetails, Offer};
 
-type Hash = [u8; 32];
-
-/// A seller's listed items, each as a hash for exact matches and one for near matches.
+/// A seller's listed items, each as the hashes by which offers can match it.
 #[derive(Default)]
-pub struct Listings(BTreeMap<ItemId, (Hash, Hash)>);
+pub struct Listings(BTreeMap<ItemId, Vec<(Rule, Hash)>>);
 
+#[derive(Clone, Copy, PartialEq)]
+enum Rule {
+    Identical,
+    SkuAndTitle,
+    Sku,
+    /// The classic fields are identical, and one side has no details.
+    Classic,
+    /// The same name or title, and one side has no SKU. If the row has a category, that and the condition too.
+    Similar,
+}
+
+#[derive(Clone, Copy, PartialEq)]
 pub enum Match {
     New,
-    Listed,
-    /// Probably this item, with another price or other keywords. Importing the row would double its stock.
+    Listed(ItemId),
+    /// Listed as part of this item, which an earlier offer is paired with.
+    Included(ItemId),
+    /// Listed more than once.
+    Repeated(ItemId),
+    /// Probably this item, in another form. Importing the row would double its stock.
     Changed(ItemId),
+    /// Like `Changed`, but several rows or items qualify.
+    Ambiguous(ItemId),
 }
 
 impl Listings {
@@ -27,29 +49,126 @@ impl Listings {
         self.0.contains_key(id)
     }
 
-    pub(crate) fn compare(&self, file: &[NewItem]) -> Vec<Match> {
-        let listed: HashSet<_> = self.0.values().map(|(identity, _)| identity).collect();
-        let identities: Vec<_> = file.iter().map(identity).collect();
-        let in_file: HashSet<_> = identities.iter().collect();
-        let unmatched = self.0.iter().filter(|(_, (identity, _))| !in_file.contains(identity));
-        let unmatched: HashMap<_, _> =
-            unmatched.map(|(id, (_, near_identity))| (near_identity, *id)).collect();
-        let compare = |(item, identity)| match listed.contains(identity) {
-            true => Match::Listed,
-            false => unmatched.get(&near_identity(item)).map_or(Match::New, |id| Match::Changed(*id)),
-        };
-        file.iter().zip(&identities).map(compare).collect()
+    /// Adds a listed item.
+    pub fn insert(&mut self, id: ItemId, item: &NewItem, details: &ItemDetails) {
+        let details = details.clone().tidied();
+        let named =
+            (!details.category_name.is_empty()).then(|| json!(keyword::folded(&details.category_name)));
+        let (mut keys, mut kinds) = (Vec::new(), vec![Value::Null]);
+        for category in [json!(item.category)].into_iter().chain(named) {
+            let classic = identity(item, &category);
+            keys.push((Rule::Identical, key_hash(&[&classic, &details.fingerprint()])));
+            keys.push((Rule::Classic, classic));
+            keys.extend(details.are_unset().then(|| (Rule::Classic, flagged(classic))));
+            kinds.push(json!([category, item.condition]));
+        }
+        let title = Some(&details.title).filter(|title| !title.is_empty() && **title != item.name);
+        for label in [&item.name].into_iter().chain(title) {
+            for similar in kinds.iter().map(|kind| similarity(label, kind)) {
+                keys.push((Rule::Similar, similar));
+                keys.extend(details.sku.is_empty().then(|| (Rule::Similar, flagged(similar))));
+            }
+        }
+        keys.extend(
+            [Rule::SkuAndTitle, Rule::Sku]
+                .into_iter()
+                .filter_map(|rule| Some((rule, by_sku(rule, &details)?))),
+        );
+        keys.shrink_to_fit();
+        self.0.insert(id, keys);
+    }
+
+    /// Drops the offers that are listed or that conflict with a listed item, and counts the former.
+    pub(crate) fn skip(&self, offers: &mut Vec<Offer>, findings: &mut Findings) -> usize {
+        let (mut matches, mut skipped) = (self.compare(offers).into_iter(), 0);
+        offers.retain(|offer| {
+            match matches.next() {
+                None | Some(Match::New) => return true,
+                Some(Match::Listed(_) | Match::Included(_) | Match::Repeated(_)) => skipped += 1,
+                Some(Match::Changed(id) | Match::Ambiguous(id)) => {
+                    let detail = format!(
+                        "already listed as {id}, with another price, spelling, keywords or details; edit that item, \
+                         use --update, or to sell both, give each a row"
+                    );
+                    findings.report(offer.row, Field::Name, detail);
+                }
+            }
+            false
+        });
+        skipped
+    }
+
+    pub(crate) fn compare(&self, offers: &[Offer]) -> Vec<Match> {
+        let mut free: BTreeMap<_, _> = self.0.iter().map(|(id, keys)| (*id, keys)).collect();
+        let by_id =
+            |offer: &Offer| offer.id.filter(|id| free.remove(id).is_some()).map_or(Match::New, Match::Listed);
+        let mut matches = Vec::from_iter(offers.iter().map(by_id));
+        for rule in [Rule::Identical, Rule::SkuAndTitle, Rule::Sku, Rule::Classic, Rule::Similar] {
+            let mut candidates: HashMap<Hash, Vec<ItemId>> = HashMap::new();
+            for (id, keys) in &free {
+                for (_, key) in keys.iter().filter(|(its_rule, _)| *its_rule == rule) {
+                    let ids = candidates.entry(*key).or_default();
+                    ids.extend((ids.last() != Some(id)).then_some(*id));
+                }
+            }
+            let unmatched =
+                (0..offers.len()).filter(|at| !candidates.is_empty() && matches[*at] == Match::New);
+            let found = Vec::from_iter(
+                unmatched.filter_map(|at| Some((at, candidates.get(&key(rule, &offers[at])?)?))),
+            );
+            let mut claims: HashMap<ItemId, usize> = HashMap::new();
+            found.iter().for_each(|(_, ids)| *claims.entry(ids[0]).or_default() += 1);
+            for (at, ids) in found {
+                let is_free = free.contains_key(&ids[0]);
+                matches[at] = match rule {
+                    Rule::Identical | Rule::Classic if ids.len() > 1 => Match::Repeated(ids[0]),
+                    Rule::Identical | Rule::Classic if is_free => Match::Listed(ids[0]),
+                    Rule::Identical | Rule::Classic => Match::Included(ids[0]),
+                    _ if is_free && ids.len() == 1 && claims[&ids[0]] == 1 => Match::Changed(ids[0]),
+                    _ => Match::Ambiguous(ids[0]),
+                };
+                ids.iter().take_while(|_| is_free).for_each(|id| _ = free.remove(id));
+            }
+        }
+        matches
     }
 }
 
 impl Extend<(ItemId, NewItem)> for Listings {
     fn extend<I: IntoIterator<Item = (ItemId, NewItem)>>(&mut self, items: I) {
-        self.0.extend(items.into_iter().map(|(id, item)| (id, (identity(&item), near_identity(&item)))));
+        items.into_iter().for_each(|(id, item)| self.insert(id, &item, &ItemDetails::default()));
     }
 }
 
-fn near_identity(item: &NewItem) -> Hash {
-    key_hash(&[json!([keyword::folded(item.name.trim()), item.category, item.condition])
-        .to_string()
-        .as_bytes()])
+fn key(rule: Rule, offer: &Offer) -> Option<Hash> {
+    let Offer { item, details, .. } = offer;
+    match rule {
+        Rule::Identical => Some(offer.identity()),
+        Rule::SkuAndTitle | Rule::Sku => by_sku(rule, details),
+        Rule::Classic => {
+            let classic = identity(item, &offer.category());
+            Some(if details.are_unset() { classic } else { flagged(classic) })
+        }
+        Rule::Similar => {
+            let label = if details.title.is_empty() { &item.name } else { &details.title };
+            let is_categorized = offer.gives(Field::Category) || offer.gives(Field::CategoryName);
+            let kind = if is_categorized { json!([offer.category(), item.condition]) } else { Value::Null };
+            let similar = similarity(label, &kind);
+            Some(if details.sku.is_empty() { similar } else { flagged(similar) })
+        }
+    }
+}
+
+/// The key of a listed item that lacks what the rule allows one side to lack.
+fn flagged(key: Hash) -> Hash {
+    key.map(|byte| !byte)
+}
+
+fn by_sku(rule: Rule, details: &ItemDetails) -> Option<Hash> {
+    let title = if rule == Rule::SkuAndTitle { &details.title } else { "" };
+    (!details.sku.is_empty()).then(|| key_hash(&[details.sku.as_bytes(), title.as_bytes()]))
+}
+
+fn similarity(label: &str, kind: &Value) -> Hash {
+    key_hash(&[keyword::folded(label).as_bytes(), kind.to_string().as_bytes()])
 }

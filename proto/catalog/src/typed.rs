@@ -5,37 +5,78 @@ use agora_proto::Cents;
 /// Each currency's code, then its symbols. Amounts are never converted.
 const CURRENCIES: [&[&str]; 6] =
     [&["USD", "US$", "$"], &["EUR", "€"], &["GBP", "£"], &["CHF"], &["JPY", "¥"], &["INR", "₹"]];
+const NUMBER_BYTES_MAX: usize = 255;
 const GROUP_MARKS: [char; 8] = [',', '.', ' ', '\u{a0}', '\u{2009}', '\u{202f}', '\'', '’'];
 
-/// Parses a price such as `24.90`, `$24.90`, `24,90 €`, `1,299.00` or `1.299,00`.
+/// Parses a price such as `24.90`, `$24.90`, `24,90 €`, `1,299.00`, `1.299,00` or `2.490E+01`.
 pub fn price(text: &str) -> Result<Cents, String> {
-    let text = text.trim().to_ascii_uppercase();
+    let text = ascii_digits(text.trim()).to_ascii_uppercase();
     let bare =
         CURRENCIES.into_iter().flatten().find_map(|sign| text.strip_prefix(sign).or(text.strip_suffix(sign)));
     let (whole, fraction) = decimal(bare.unwrap_or(&text), "an amount like 12.34")?;
-    if fraction.len() > 2 {
-        return Err("at most two decimals are allowed".into());
-    }
-    format!("{whole}.{fraction:0<2}").parse::<Cents>().map_err(|error| error.to_string())
+    // Binary floating point leaves noise such as 24.899999999999999.
+    let carry = match fraction.get(2..).unwrap_or_default() {
+        "" => 0,
+        noise if noise.starts_with("00000000") => 0,
+        noise if noise.starts_with("99999999") => 1,
+        _ => return Err("at most two decimals are allowed".into()),
+    };
+    let Cents(cents) =
+        format!("{whole}.{fraction:0<2.2}").parse::<Cents>().map_err(|error| error.to_string())?;
+    Ok(Cents(cents.saturating_add(carry)))
 }
 
 /// The code of the currency that a price or its column's header names.
 pub(crate) fn currency(text: &str) -> Option<&'static str> {
-    let text = text.to_ascii_uppercase();
+    let text = ascii_digits(text).to_ascii_uppercase();
     CURRENCIES.iter().find(|signs| signs.iter().any(|sign| text.contains(sign))).map(|signs| signs[0])
 }
 
 /// Parses a whole number up to `most`, such as `12`, `12.00` or `1 200`.
 pub fn count(text: &str, most: u64) -> Result<u64, String> {
     let expected = format!("a whole number from 0 to {most}");
-    let (whole, fraction) = decimal(text, &expected)?;
+    let (whole, fraction) = decimal(&ascii_digits(text), &expected)?;
     whole.parse().ok().filter(|count| *count <= most && fraction.is_empty()).ok_or(format!("not {expected}"))
+}
+
+/// Replaces full-width forms and Arabic digits. NFKC would also turn `²` into a digit.
+pub(crate) fn ascii_digits(text: &str) -> String {
+    let shifted =
+        |c: char, from: char, to: char| char::from_u32(c as u32 - from as u32 + to as u32).unwrap_or(c);
+    let replace = |c| match c {
+        '！'..='～' => shifted(c, '！', '!'),
+        '\u{660}'..='\u{669}' => shifted(c, '\u{660}', '0'),
+        '\u{6f0}'..='\u{6f9}' => shifted(c, '\u{6f0}', '0'),
+        '\u{66b}' => '.',
+        '\u{66c}' => ',',
+        '￥' => '¥',
+        _ => c,
+    };
+    text.chars().map(replace).collect()
+}
+
+/// Splits a spreadsheet's `2.490E+01`, whose exponent has a sign, like [`decimal`].
+fn scientific(text: &str) -> Option<(String, String)> {
+    let (mantissa, exponent) = text.split_once(['E', 'e']).filter(|(_, it)| it.starts_with(['+', '-']))?;
+    let (first, rest) = mantissa.split_once(['.', ',']).unwrap_or((mantissa, ""));
+    let exponent: i8 = exponent.parse().ok()?;
+    let zeros = "0".repeat(exponent.unsigned_abs().into());
+    let digits = [&zeros, first, rest, &zeros].concat();
+    (first.len() == 1 && digits.bytes().all(|byte| byte.is_ascii_digit())).then_some(())?;
+    let (whole, fraction) = digits.split_at((zeros.len() + 1).checked_add_signed(exponent.into())?);
+    Some((format!("0{}", whole.trim_start_matches('0')), fraction.trim_end_matches('0').to_owned()))
 }
 
 /// The digits before the decimal mark, and those after it without trailing zeros.
 fn decimal(text: &str, expected: &str) -> Result<(String, String), String> {
     let text = text.trim();
     let text = text.strip_prefix('+').unwrap_or(text);
+    if text.len() > NUMBER_BYTES_MAX {
+        return Err(format!("not {expected}"));
+    }
+    if let Some(parts) = scientific(text) {
+        return Ok(parts);
+    }
     let mark = text.chars().rfind(|c| matches!(c, '.' | ',')).filter(|mark| text.matches(*mark).count() == 1);
     let (whole, fraction) = mark.and_then(|mark| text.split_once(mark)).unwrap_or((text, ""));
     let groups: Vec<_> =

@@ -1,7 +1,7 @@
 use rand::prelude::*;
 use serde_json::json;
 
-use super::*;
+use crate::*;
 
 const HEADER: &str = "name,category,keywords,condition,price,quantity\n";
 

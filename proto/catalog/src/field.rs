@@ -1,0 +1,222 @@
+//! The fields that a column can hold, and their headers in each layout.
+
+use std::fmt;
+
+use crate::typed;
+
+/// A longer cell is not a header that we know.
+const HEADER_BYTES_MAX: usize = 255;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Field {
+    Name,
+    Category,
+    Keywords,
+    Condition,
+    Price,
+    Quantity,
+    ItemId,
+    Sku,
+    Title,
+    Description,
+    Tags,
+    ImageUrl,
+    CategoryName,
+    /// A variant's size, colour or the like. The only field that can have several columns.
+    Option,
+    /// A short description, which precedes the long one.
+    Summary,
+    VariantImage,
+    /// Vendure's `category:Plants|color:green`.
+    Facets,
+    /// What a product's variants refer to it by.
+    Handle,
+    Parent,
+    /// WooCommerce's product type.
+    Kind,
+    Published,
+    Status,
+    /// Empty if Shopify does not count the stock.
+    Tracker,
+    InStock,
+    SalePrice,
+    SaleStarts,
+    SaleEnds,
+}
+
+pub const FIELD_COUNT: usize = Field::SaleEnds as usize + 1;
+
+/// The fields that users can name. The classic six come first.
+const NAMED: [(Field, &str); 14] = [
+    (Field::Name, "name"),
+    (Field::Category, "category"),
+    (Field::Keywords, "keywords"),
+    (Field::Condition, "condition"),
+    (Field::Price, "price"),
+    (Field::Quantity, "quantity"),
+    (Field::ItemId, "item_id"),
+    (Field::Sku, "sku"),
+    (Field::Title, "title"),
+    (Field::Description, "description"),
+    (Field::Tags, "tags"),
+    (Field::ImageUrl, "image_url"),
+    (Field::CategoryName, "category_name"),
+    (Field::Option, "option"),
+];
+
+/// Headers as [`normalized`], best first.
+type Synonyms = [(Field, &'static str)];
+
+/// Two of these for one field are an error.
+pub const CLASSIC: [(Field, &str); 6] = [
+    (Field::Name, "name itemname productname"),
+    (Field::Category, "category"),
+    (Field::Keywords, "keywords keyword"),
+    (Field::Condition, "condition"),
+    (Field::Price, "price unitprice pricein priceus"),
+    (Field::Quantity, "quantity qty"),
+];
+
+const DETAILS: &Synonyms = &[
+    (Field::ItemId, "itemid"),
+    (Field::Sku, "sku"),
+    (Field::Title, "title"),
+    (Field::Description, "description"),
+    (Field::Tags, "tags"),
+    (Field::ImageUrl, "imageurl"),
+    (Field::CategoryName, "categoryname"),
+];
+
+const COMMON: &Synonyms = &[
+    (Field::Title, "producttitle itemtitle"),
+    (Field::Name, "product item article"),
+    (Field::Category, "categories producttype type productcategory collection department"),
+    (Field::Condition, "itemcondition googleshoppingcondition"),
+    (Field::Price, "variantprice regularprice sellingprice retailprice listprice priceeach saleprice"),
+    (Field::SalePrice, "saleprice"),
+    (
+        Field::Quantity,
+        "variantinventoryqty inventoryquantity stock stockonhand stockquantity stockqty stocklevel inventory \
+         quantityavailable availablequantity quantityonhand qtyonhand onhand unitsinstock units",
+    ),
+    (Field::Sku, "variantsku productsku sellersku productcode itemcode articlenumber itemnumber partnumber"),
+    (Field::Description, "bodyhtml productdescription itemdescription longdescription"),
+    (Field::Summary, "shortdescription"),
+    (Field::Tags, "tag producttags"),
+    (Field::Facets, "facets"),
+    (Field::ImageUrl, "imagesrc productimageurl imagelink images image picture photo assets"),
+    (Field::VariantImage, "variantimage variantimageurl variantassets"),
+];
+
+const SHOPIFY: &Synonyms = &[
+    (Field::Handle, "handle urlhandle"),
+    (Field::Published, "published publishedononlinestore"),
+    (Field::Status, "status"),
+    (Field::Tracker, "variantinventorytracker inventorytracker"),
+];
+
+const WOOCOMMERCE: &Synonyms = &[
+    (Field::Handle, "id"),
+    (Field::Parent, "parent"),
+    (Field::Kind, "type"),
+    (Field::Published, "published"),
+    (Field::InStock, "instock"),
+    (Field::SaleStarts, "datesalepricestarts"),
+    (Field::SaleEnds, "datesalepriceends"),
+];
+
+/// Which fields a reader takes.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Scope {
+    ClassicFields,
+    AllFields,
+}
+
+/// The kind of file.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Layout {
+    /// Agora's own columns, with numbered categories. Nothing is derived or inherited.
+    Classic,
+    Shopify,
+    WooCommerce,
+    Other,
+}
+
+impl Layout {
+    /// The headers besides [`CLASSIC`], best first.
+    pub fn synonyms(self) -> impl Iterator<Item = (Field, &'static str)> {
+        let tables: &[&Synonyms] = match self {
+            Layout::Classic => &[DETAILS],
+            Layout::Shopify => &[SHOPIFY, DETAILS, COMMON],
+            Layout::WooCommerce => &[WOOCOMMERCE, DETAILS, COMMON],
+            Layout::Other => &[DETAILS, COMMON],
+        };
+        let rows = tables.iter().copied().flatten();
+        rows.flat_map(|(field, headers)| headers.split(' ').map(|header| (*field, header)))
+    }
+
+    pub fn is_option(self, header: &str) -> bool {
+        let is_numbered = |prefix| {
+            let rest = header.strip_prefix(prefix).unwrap_or_default();
+            matches!(rest.trim_start_matches(|c: char| c.is_ascii_digit()), "value" | "values")
+        };
+        match self {
+            Layout::Classic => false,
+            Layout::Shopify => is_numbered("option"),
+            Layout::WooCommerce => is_numbered("attribute"),
+            Layout::Other => {
+                is_numbered("option") || ["color", "colour", "size", "variant"].contains(&header)
+            }
+        }
+    }
+
+    pub fn is_shop_export(self) -> bool {
+        matches!(self, Layout::Shopify | Layout::WooCommerce)
+    }
+}
+
+impl Field {
+    pub fn named(name: &str) -> Result<Self, String> {
+        let found = NAMED.iter().find(|(_, known)| normalized(known) == normalized(name));
+        found.map(|(field, _)| *field).ok_or_else(|| {
+            format!(
+                "\"{name:.32}\" is not a field; the fields are {}",
+                NAMED.map(|(_, name)| name).join(", ")
+            )
+        })
+    }
+
+    pub fn classic(header: &str) -> Option<Self> {
+        CLASSIC.iter().find(|(_, headers)| headers.split(' ').any(|it| it == header)).map(|(field, _)| *field)
+    }
+}
+
+impl fmt::Display for Field {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(NAMED.iter().find(|(field, _)| field == self).map_or("", |(_, name)| name))
+    }
+}
+
+/// A set of fields.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Fields(u32);
+
+impl Fields {
+    pub fn insert(&mut self, field: Field) {
+        self.0 |= 1 << field as u32;
+    }
+
+    pub fn contains(self, field: Field) -> bool {
+        self.0 & (1 << field as u32) != 0
+    }
+}
+
+/// A header's letters and digits in lower case, without a currency code at the end.
+pub fn normalized(header: &str) -> String {
+    if header.is_empty() || header.len() > HEADER_BYTES_MAX {
+        return String::new();
+    }
+    let letters = header.chars().filter(|c| c.is_alphanumeric()).collect::<String>().to_lowercase();
+    let code = typed::currency(header).unwrap_or_default().to_lowercase();
+    letters.strip_suffix(&code).unwrap_or(&letters).to_owned()
+}

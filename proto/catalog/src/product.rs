@@ -1,0 +1,221 @@
+//! The texts that a product shares with its variants, cut to the servers' limits.
+
+use std::collections::HashMap;
+use std::rc::Rc;
+
+use agora_proto::limits::{CATEGORY_NAME_CHARS, DESCRIPTION_CHARS, TAG_CHARS, TAGS, TITLE_CHARS};
+use agora_proto::spreadsheet::unescape;
+
+use crate::field::{Field, Layout};
+use crate::findings::Findings;
+use crate::header::Header;
+use crate::sheet::{Row, Sheet};
+use crate::{ItemDetails, cells, html};
+
+/// A longer category or condition cell is invalid anyway.
+const CELL_CHARS: usize = 255;
+
+#[derive(Clone, Default)]
+pub struct Product {
+    row: usize,
+    /// Without the SKU, which is a variant's own.
+    pub details: ItemDetails,
+    /// The cells, if the category is a number.
+    pub category: String,
+    pub condition: String,
+    pub is_unpublished: bool,
+}
+
+/// Reads each row's product, and lets variants inherit from theirs.
+pub struct Products<'a> {
+    header: &'a Header,
+    has_named_categories: bool,
+    /// A shop's products by what their variants call them. A sorted sheet may have the variants first.
+    parents: HashMap<String, Rc<Product>>,
+    /// Elsewhere, variants follow their product.
+    previous: Option<Product>,
+}
+
+impl<'a> Products<'a> {
+    pub fn new(
+        sheet: &Sheet,
+        header: &'a Header,
+        has_named_categories: bool,
+        findings: &mut Findings,
+    ) -> Self {
+        let mut products = Products { header, has_named_categories, parents: HashMap::new(), previous: None };
+        for row in header.rows_below(sheet).take_while(|_| header.layout.is_shop_export()) {
+            let cell = |field| header.cell(&row, field);
+            let keys = match header.layout {
+                Layout::Shopify if !cell(Field::Title).is_empty() => vec![cell(Field::Handle).to_owned()],
+                Layout::WooCommerce if cell(Field::Kind).to_lowercase().contains("variable") => {
+                    vec![format!("id:{}", cell(Field::Handle)), cell(Field::Sku).to_owned()]
+                }
+                _ => continue,
+            };
+            let product = Rc::new(products.own(&row, findings));
+            for key in keys.into_iter().filter(|key| !key.is_empty()) {
+                products.parents.entry(key).or_insert_with(|| Rc::clone(&product));
+            }
+        }
+        products
+    }
+
+    /// The row's own texts, with blank ones taken from its parent.
+    pub fn of(&mut self, row: &Row, findings: &mut Findings) -> Product {
+        let header = self.header;
+        let is_untitled = header.cell(row, Field::Title).is_empty();
+        let parent = match header.layout {
+            Layout::Classic => None,
+            Layout::Shopify => self.parents.get(header.cell(row, Field::Handle)).map(Rc::as_ref),
+            Layout::WooCommerce => self.parents.get(header.cell(row, Field::Parent)).map(Rc::as_ref),
+            Layout::Other => {
+                self.previous.as_ref().filter(|_| is_untitled && header.options(row).next().is_some())
+            }
+        };
+        let mut product = match parent {
+            Some(parent) if parent.row == row.number => parent.clone(),
+            Some(parent) => self.own(row, findings).or(parent),
+            None => self.own(row, findings),
+        };
+        if header.layout == Layout::Other && !is_untitled {
+            self.previous = Some(product.clone());
+        }
+        if let Some(url) = self.image(row, Field::VariantImage, findings) {
+            product.details.image_url = url;
+        }
+        product
+    }
+
+    fn own(&self, row: &Row, findings: &mut Findings) -> Product {
+        let cell = |field| self.header.cell(row, field);
+        let (category_name, tags) = self.category_and_tags(row);
+        let title = match self.header.layout {
+            Layout::WooCommerce => unescape(cell(Field::Title)).replace("&amp;", "&"),
+            _ => unescape(cell(Field::Title)),
+        };
+        let mut details = ItemDetails {
+            title,
+            description: self.description(row),
+            tags,
+            image_url: self.image(row, Field::ImageUrl, findings).unwrap_or_default(),
+            category_name,
+            ..ItemDetails::default()
+        }
+        .tidied();
+        let mut is_cut = false;
+        let mut fit = |text: &mut String, most, remark| {
+            if text.chars().nth(most).is_some() {
+                *text = cells::cut(text, most).to_owned();
+                is_cut = true;
+                findings.remark(row.number, remark);
+            }
+        };
+        fit(&mut details.title, TITLE_CHARS, TITLES_CUT);
+        fit(&mut details.description, DESCRIPTION_CHARS, "Descriptions cut to 8,000 characters");
+        fit(&mut details.category_name, CATEGORY_NAME_CHARS, "Category names cut to 255 characters");
+        details.tags.iter_mut().for_each(|tag| fit(tag, TAG_CHARS, "Tags cut to 64 characters"));
+        if details.tags.len() > TAGS {
+            details.tags = details.tags[..TAGS].to_vec();
+            findings.remark(row.number, "Tags after the 50th left out");
+        }
+        // A cut can leave a tag blank, or equal to another.
+        if is_cut {
+            details = details.tidied();
+        }
+        let is_any = |field, words: &[&str]| words.iter().any(|word| cell(field).eq_ignore_ascii_case(word));
+        let number = if self.has_named_categories { "" } else { cell(Field::Category) };
+        Product {
+            row: row.number,
+            details,
+            category: format!("{number:.CELL_CHARS$}"),
+            condition: format!("{:.CELL_CHARS$}", cell(Field::Condition)),
+            is_unpublished: is_any(Field::Published, &["false", "0", "-1", "'-1"])
+                || is_any(Field::Status, &["draft", "archived"]),
+        }
+    }
+
+    fn description(&self, row: &Row) -> String {
+        let plain = |field| {
+            let text = unescape(self.header.cell(row, field));
+            match self.header.layout {
+                _ if text.is_empty() => text,
+                // WooCommerce shows line breaks, and exports them as `\n`.
+                Layout::WooCommerce => {
+                    html::to_text(&text.replace("\\n", "\n").replace(">\n", "> ").replace('\n', "<br>"))
+                }
+                Layout::Shopify if text.contains(['<', '&']) => html::to_text(&text),
+                Layout::Other if html::is_html(&text) => html::to_text(&text),
+                _ => text,
+            }
+        };
+        [plain(Field::Summary), plain(Field::Description)].join("\n\n")
+    }
+
+    /// An item has one category, so further ones become tags.
+    fn category_and_tags(&self, row: &Row) -> (String, Vec<String>) {
+        let cell = |field| self.header.cell(row, field);
+        let category = if self.has_named_categories { cell(Field::Category) } else { "" };
+        let (mut categories, mut tags) = match self.header.layout {
+            Layout::WooCommerce => (woocommerce_list(category), woocommerce_list(cell(Field::Tags))),
+            _ => (vec![unescape(category)], cells::list(cell(Field::Tags))),
+        };
+        for facet in cell(Field::Facets).split('|').take(cells::LIST_MAX) {
+            match facet.split_once(':').unwrap_or(("", facet)) {
+                ("category", name) => categories.push(name.into()),
+                (_, value) => tags.push(value.into()),
+            }
+        }
+        let named = [unescape(cell(Field::CategoryName))];
+        let mut categories = named.into_iter().chain(categories).filter(|name| !name.is_empty());
+        let first = categories.next().unwrap_or_default();
+        tags.extend(categories.filter(|name| *name != first));
+        (first, tags)
+    }
+
+    fn image(&self, row: &Row, field: Field, findings: &mut Findings) -> Option<String> {
+        let cell = Some(self.header.cell(row, field)).filter(|cell| !cell.is_empty())?;
+        let separators: &[&str] =
+            if self.header.layout == Layout::Classic { &[] } else { &[", ", ",http", "|"] };
+        let end = separators.iter().filter_map(|separator| cell.find(separator)).min().unwrap_or(cell.len());
+        let url = cells::image_url(&unescape(&cell[..end]));
+        if url.is_none() {
+            findings.remark(
+                row.number,
+                "Images left out that are not an http(s) URL of at most 2,048 characters",
+            );
+        }
+        url
+    }
+}
+
+pub const TITLES_CUT: &str = "Titles cut to 255 characters";
+
+impl Product {
+    fn or(mut self, parent: &Product) -> Product {
+        let (own, inherited) = (&mut self.details, &parent.details);
+        for (text, other) in [
+            (&mut own.title, &inherited.title),
+            (&mut own.description, &inherited.description),
+            (&mut own.image_url, &inherited.image_url),
+            (&mut own.category_name, &inherited.category_name),
+            (&mut self.category, &parent.category),
+            (&mut self.condition, &parent.condition),
+        ] {
+            if text.is_empty() {
+                text.clone_from(other);
+            }
+        }
+        if own.tags.is_empty() {
+            own.tags.clone_from(&inherited.tags);
+        }
+        self.is_unpublished |= parent.is_unpublished;
+        self
+    }
+}
+
+/// Comma-separated, with `\,` for a comma.
+fn woocommerce_list(cell: &str) -> Vec<String> {
+    let cell = unescape(cell).replace("&amp;", "&").replace("\\,", "\0");
+    cell.split(',').take(cells::LIST_MAX).map(|text| text.trim().replace('\0', ",")).collect()
+}

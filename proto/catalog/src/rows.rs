@@ -1,0 +1,366 @@
+//! Turns a row into an offer, or says why it is none.
+
+use std::time::SystemTime;
+
+use agora_proto::Cents;
+use agora_proto::limits::{CATEGORY_MAX, ITEM_NAME_CHARS, TITLE_CHARS};
+use agora_proto::text::is_blank;
+
+use crate::field::{Field, Fields, Layout, normalized};
+use crate::findings::Findings;
+use crate::header::Header;
+use crate::product::{Product, Products, TITLES_CUT};
+use crate::sheet::{Row, Sheet};
+use crate::survey::Survey;
+use crate::{Condition, ImportOptions, ItemDetails, LongNames, NewItem, Offer, cells, naming, typed};
+
+/// The category of rows that have none.
+const UNCATEGORIZED: &str = "Uncategorized";
+const TOTALS: [&str; 8] = ["total", "totals", "subtotal", "grandtotal", "sum", "summe", "gesamt", "totale"];
+const UNITS: [&str; 10] = ["pcs", "pc", "pieces", "unit", "units", "each", "ea", "items", "count", "stk"];
+
+pub struct RowReader<'a> {
+    header: &'a Header,
+    survey: &'a Survey,
+    options: &'a ImportOptions,
+    products: Products<'a>,
+    /// `YYYY-MM-DD`, in UTC.
+    today: String,
+    rows_read: usize,
+    pub currency: Option<&'static str>,
+    pub findings: &'a mut Findings,
+}
+
+impl<'a> RowReader<'a> {
+    pub fn new(
+        sheet: &Sheet,
+        header: &'a Header,
+        survey: &'a Survey,
+        options: &'a ImportOptions,
+        findings: &'a mut Findings,
+    ) -> Self {
+        let products = Products::new(sheet, header, survey.has_named_categories, findings);
+        let today = format!(
+            "{:.10}",
+            humantime::format_rfc3339(SystemTime::now().max(SystemTime::UNIX_EPOCH)).to_string()
+        );
+        let currency = typed::currency(header.cell(&header.row, Field::Price));
+        RowReader { header, survey, options, products, today, rows_read: 0, currency, findings }
+    }
+
+    /// The offer, and its name if that was truncated. If there is none, the findings say why.
+    pub fn read(&mut self, row: &Row) -> Option<(Offer, Option<String>)> {
+        self.rows_read += 1;
+        if !is_well_formed(self.header, row, self.findings) {
+            return None;
+        }
+        if let Some(remark) = self.not_an_item(row) {
+            self.findings.remark(row.number, remark);
+            return None;
+        }
+        let product = self.products.of(row, self.findings);
+        if product.is_unpublished {
+            self.findings.remark(row.number, "Drafts and unpublished products left out");
+            return None;
+        }
+        self.offer(row, product)
+    }
+
+    fn not_an_item(&mut self, row: &Row) -> Option<&'static str> {
+        let header = self.header;
+        let cell = |field| header.cell(row, field);
+        let are_empty = |fields: &[Field]| fields.iter().all(|field| cell(*field).is_empty());
+        let kind = cell(Field::Kind).to_lowercase();
+        if self.is_totals(row) {
+            Some("Totals left out")
+        } else if self.is_units(row) {
+            self.currency = self.currency.or(typed::currency(cell(Field::Price)));
+            Some("Units under the header left out")
+        } else if kind.contains("variable") {
+            Some("Variable products, of which only the variations become items")
+        } else if kind.contains("grouped") || kind.contains("external") {
+            Some("Grouped and external products left out")
+        } else if header.layout == Layout::Shopify
+            && are_empty(&[Field::Title, Field::Price, Field::Sku, Field::Quantity])
+            && header.options(row).next().is_none()
+        {
+            Some("Further images left out")
+        } else if header.layout.is_shop_export() && typed::price(self.price_cell(row).1) == Ok(Cents(0)) {
+            Some("Free products left out, since a price is at least 0.01")
+        } else {
+            None
+        }
+    }
+
+    /// A label such as `Total:`, and otherwise only numbers. A product of that name has a category or a SKU.
+    fn is_totals(&self, row: &Row) -> bool {
+        let amounts = [Field::Price, Field::Quantity].map(|field| self.header.position(field));
+        let mut texts =
+            row.cells().enumerate().filter(|(at, cell)| !cell.is_empty() && !amounts.contains(&Some(*at)));
+        let Some((_, label)) = texts.next() else { return false };
+        let is_identified = |field| ![label, ""].contains(&self.header.cell(row, field));
+        TOTALS.contains(&normalized(label).as_str())
+            && texts.all(|(_, cell)| typed::price(cell).is_ok())
+            && ![Field::Category, Field::Sku, Field::ItemId].into_iter().any(is_identified)
+    }
+
+    fn is_units(&self, row: &Row) -> bool {
+        let [price, quantity] = [Field::Price, Field::Quantity].map(|field| self.header.cell(row, field));
+        let is_unit = |cell: &str| {
+            cell.starts_with(['(', '['])
+                || typed::currency(cell).is_some()
+                || UNITS.contains(&normalized(cell).as_str())
+        };
+        self.rows_read == 1
+            && !(price.contains(char::is_numeric) || quantity.contains(char::is_numeric))
+            && (is_unit(price) || is_unit(quantity))
+    }
+
+    fn offer(&mut self, row: &Row, product: Product) -> Option<(Offer, Option<String>)> {
+        let (header, problems) = (self.header, self.findings.problem_count);
+        let Product { mut details, category, condition, .. } = product;
+        let mut given = Fields::default();
+        let names = self.name(row, &mut details, &mut given);
+        let category = self.category(row, &category, &mut details, &mut given);
+        let keywords = self.keywords(row, &mut details, &mut given);
+        let condition = self.condition(row, &condition, &mut given);
+        let price = self.price(row, &mut given);
+        let quantity = self.quantity(row, &mut given);
+        details.sku = self.sku(row).unwrap_or_default();
+        let id = Some(header.cell(row, Field::ItemId)).filter(|cell| self.options.update && !cell.is_empty());
+        let id = id.and_then(|cell| self.findings.parse(row.number, Field::ItemId, cell, cells::item_id));
+        for field in [Field::Sku, Field::Title, Field::Description, Field::Tags] {
+            if header.has(field) {
+                given.insert(field);
+            }
+        }
+        // An invalid address must not clear the picture.
+        if !details.image_url.is_empty()
+            || (header.has(Field::ImageUrl) && header.cell(row, Field::ImageUrl).is_empty())
+        {
+            given.insert(Field::ImageUrl);
+        }
+        let ((name, full_name), category) = (names?, category?);
+        let item = NewItem {
+            name,
+            category: category.unwrap_or_default(),
+            keywords: keywords?,
+            condition: condition?,
+            price: price?,
+            quantity: quantity?,
+        };
+        let offer =
+            Offer { row: row.number, item, details, has_named_category: category.is_none(), id, given };
+        (self.findings.problem_count == problems).then_some((offer, full_name))
+    }
+
+    /// The name, and its full form if it was truncated. Adds the options to the title.
+    fn name(
+        &mut self,
+        row: &Row,
+        details: &mut ItemDetails,
+        given: &mut Fields,
+    ) -> Option<(String, Option<String>)> {
+        let (header, cell) = (self.header, self.header.cell(row, Field::Name));
+        let options = self.variant_options(row, &details.title);
+        if details.title.is_empty() && (header.layout != Layout::Classic || !options.is_empty()) {
+            details.title = cells::line(&cells::name(cell).unwrap_or_default());
+        }
+        let product = naming::without_options(&details.title, &options).to_owned();
+        if !product.is_empty() {
+            details.title = naming::with_options(&product, &options, TITLE_CHARS);
+            if !(details.title.starts_with(&product) && details.title.ends_with(&options)) {
+                self.findings.remark(row.number, TITLES_CUT);
+            }
+        }
+        if header.layout == Layout::Classic && !cell.is_empty() {
+            given.insert(Field::Name);
+            return self.findings.parse(row.number, Field::Name, cell, |cell| match cells::name(cell)? {
+                name if name.chars().count() <= ITEM_NAME_CHARS => Ok((name, None)),
+                name if self.options.long_names == LongNames::Truncate => {
+                    Ok((cells::truncated(&name)?, Some(name)))
+                }
+                _ => Err(format!("longer than {ITEM_NAME_CHARS} characters; shorten it, or use --truncate")),
+            });
+        }
+        let own = cells::name(cell).ok().filter(|name| name.chars().count() <= ITEM_NAME_CHARS);
+        let name = naming::with_options(own.as_ref().unwrap_or(&product), &options, ITEM_NAME_CHARS);
+        if (product.is_empty() || is_blank(&name)) && (header.has(Field::Name) || header.has(Field::Title)) {
+            self.findings.report(row.number, Field::Name, "\"\": must not be blank");
+            return None;
+        }
+        Some((if product.is_empty() { String::new() } else { name }, None))
+    }
+
+    fn variant_options(&self, row: &Row, title: &str) -> String {
+        let kind = self.header.cell(row, Field::Kind).to_lowercase();
+        // A simple product's attributes describe it, and are no choice.
+        let is_variant = self.header.layout != Layout::WooCommerce || kind.contains("variation");
+        let options = self
+            .header
+            .options(row)
+            .filter(|option| is_variant && !["Default Title", title].contains(option));
+        let options = options.take(cells::LIST_MAX).map(|option| option.strip_prefix('\'').unwrap_or(option));
+        cells::line(&Vec::from_iter(options).join(", ").replace("\\,", ","))
+    }
+
+    /// The category's number, or `Some(None)` if it goes by name.
+    fn category(
+        &mut self,
+        row: &Row,
+        cell: &str,
+        details: &mut ItemDetails,
+        given: &mut Fields,
+    ) -> Option<Option<u32>> {
+        let is_numbered = self.header.has(Field::Category) && !self.survey.has_named_categories;
+        if !details.category_name.is_empty() {
+            given.insert(Field::CategoryName);
+        }
+        if !cell.is_empty() || (is_numbered && details.category_name.is_empty()) {
+            given.insert(Field::Category);
+            let number =
+                |cell: &str| typed::count(cell, CATEGORY_MAX.into()).map(|number| Some(number as u32));
+            return self.findings.parse(row.number, Field::Category, cell, number);
+        }
+        if details.category_name.is_empty() {
+            details.category_name = UNCATEGORIZED.into();
+            if !self.options.update {
+                self.findings.remark(row.number, "No category, so listed under \"Uncategorized\"");
+            }
+        }
+        Some(None)
+    }
+
+    fn keywords(&mut self, row: &Row, details: &mut ItemDetails, given: &mut Fields) -> Option<Vec<String>> {
+        let cell = self.header.cell(row, Field::Keywords);
+        let is_classic = self.header.layout == Layout::Classic;
+        if self.header.has(Field::Keywords) && (is_classic || !cell.is_empty()) {
+            if is_classic || cells::keywords(cell).is_ok() {
+                given.insert(Field::Keywords);
+                return self.findings.parse(row.number, Field::Keywords, cell, cells::keywords);
+            }
+            self.findings.remark(row.number, "Keywords cut to five of at most eight characters");
+        }
+        let texts = [cell, &details.title].into_iter().chain(details.tags.iter().map(String::as_str));
+        Some(naming::keywords(texts))
+    }
+
+    fn condition(&mut self, row: &Row, cell: &str, given: &mut Fields) -> Option<Condition> {
+        let is_classic = self.header.layout == Layout::Classic;
+        if cell.is_empty() && !(is_classic && self.header.has(Field::Condition)) {
+            return Some(Condition::New);
+        }
+        given.insert(Field::Condition);
+        if !is_classic && cell.eq_ignore_ascii_case("refurbished") {
+            self.findings.remark(row.number, "Refurbished, so listed as used");
+            return Some(Condition::Used);
+        }
+        self.findings.parse(row.number, Field::Condition, cell, cells::condition)
+    }
+
+    /// The sale price while its sale lasts, or else the regular price.
+    fn price_cell<'r>(&self, row: &'r Row) -> (Field, &'r str) {
+        let cell = |field| self.header.cell(row, field);
+        let [starts, ends] = [Field::SaleStarts, Field::SaleEnds].map(cell);
+        let is_on_sale = !cell(Field::SalePrice).is_empty()
+            && (starts.is_empty() || cells::date(starts).is_some_and(|starts| starts <= self.today.as_str()))
+            && (ends.is_empty() || cells::date(ends).is_some_and(|ends| ends >= self.today.as_str()));
+        let field = if is_on_sale { Field::SalePrice } else { Field::Price };
+        (field, cell(field))
+    }
+
+    fn price(&mut self, row: &Row, given: &mut Fields) -> Option<Cents> {
+        if !self.header.has(Field::Price) {
+            return Some(Cents(0));
+        }
+        given.insert(Field::Price);
+        let (field, cell) = self.price_cell(row);
+        if field == Field::SalePrice {
+            self.findings.remark(row.number, "Sale prices used");
+        } else if !self.header.cell(row, Field::SalePrice).is_empty() {
+            self.findings
+                .remark(row.number, "Sale prices ignored, since their dates (YYYY-MM-DD) exclude today");
+        }
+        let price = self.findings.parse(row.number, Field::Price, cell, cells::price)?;
+        if let Some(code) = typed::currency(cell) {
+            let first = *self.currency.get_or_insert(code);
+            if code != first {
+                self.findings.report(
+                    row.number,
+                    Field::Price,
+                    format!("{code} after {first}; use one currency"),
+                );
+            }
+        }
+        Some(price)
+    }
+
+    fn quantity(&mut self, row: &Row, given: &mut Fields) -> Option<u64> {
+        let header = self.header;
+        let cell = header.cell(row, Field::Quantity);
+        let is_negative = header.layout.is_shop_export()
+            && cell
+                .trim_start_matches('\'')
+                .strip_prefix('-')
+                .is_some_and(|rest| cells::quantity(rest).is_ok());
+        // A variation that shares its parent's stock has no count of its own.
+        let is_untracked = cell.is_empty()
+            || (header.layout == Layout::WooCommerce && cell == "parent")
+            || (header.has(Field::Tracker)
+                && header.cell(row, Field::Tracker).is_empty()
+                && (cell == "0" || is_negative));
+        let is_sold_out = is_untracked && header.cell(row, Field::InStock) == "0";
+        if is_untracked && !is_sold_out {
+            return self.default_quantity(row);
+        }
+        given.insert(Field::Quantity);
+        if is_negative {
+            self.findings.remark(row.number, "Negative stock read as 0");
+        }
+        if is_negative || is_sold_out {
+            return Some(0);
+        }
+        self.findings.parse(row.number, Field::Quantity, cell, |cell| match cells::thousands(cell) {
+            Some(_) if self.survey.has_decimal_quantities => {
+                Err("ambiguous, since other quantities have three decimals; remove the decimals".into())
+            }
+            _ => cells::quantity(cell),
+        })
+    }
+
+    fn default_quantity(&mut self, row: &Row) -> Option<u64> {
+        match self.options.default_quantity {
+            // Only the comparison with the listed items shows whether the row needs a quantity.
+            default if self.options.update => return Some(default.unwrap_or_default()),
+            Some(_) => self.findings.remark(row.number, "Default quantity used"),
+            None => self.findings.report_untracked(row.number),
+        }
+        self.options.default_quantity
+    }
+
+    fn sku(&mut self, row: &Row) -> Option<String> {
+        let cell = self.header.cell(row, Field::Sku);
+        // Shops protect a SKU from spreadsheets with an apostrophe.
+        let cell = cell.strip_prefix('\'').filter(|_| self.header.layout.is_shop_export()).unwrap_or(cell);
+        if cell.contains("E+") && cell.parse::<f64>().is_ok() {
+            self.findings.remark(row.number, "SKUs that a spreadsheet seems to have rounded, like 4.01E+12");
+        }
+        self.findings.parse(row.number, Field::Sku, cell, cells::sku)
+    }
+}
+
+pub fn is_well_formed(header: &Header, row: &Row, findings: &mut Findings) -> bool {
+    let (column, detail) = if row.has_open_quote() {
+        // It has swallowed the rest of the file.
+        findings.is_fatal = true;
+        (row.width(), "a quotation mark is never closed")
+    } else if let Some(at) = header.swallowed_row(row) {
+        (at + 1, "a stray quotation mark joins this row with the next")
+    } else if let Some(at) = header.overflow(row) {
+        (at + 1, "more cells than headers; quote cells that contain the delimiter")
+    } else {
+        return true;
+    };
+    findings.report(row.number, column, detail);
+    false
+}

@@ -1,0 +1,133 @@
+//! Importing again, with and without `update`.
+
+use agora_proto::Cents;
+use agora_proto::common::ItemId;
+use rand::prelude::*;
+
+use super::shops::SHOPIFY;
+use super::*;
+use crate::{ItemDetails, Listings, NewItem, Update, write_detailed};
+
+type Listed = Vec<(ItemId, NewItem, ItemDetails)>;
+
+/// The file's items as the marketplace would list them, as 7-1, 7-2 and so on.
+fn listed(file: &str) -> Listed {
+    let offers = valid(file, &ImportOptions::default()).offers.into_iter().zip(1..);
+    let list = |(Offer { item, details, .. }, number)| {
+        (ItemId { category: 7, number }, NewItem { category: 7, ..item }, details)
+    };
+    offers.map(list).collect()
+}
+
+fn rerun(file: &str, listed: &Listed) -> (usize, Import) {
+    let (mut import, mut listings) = (read(file), Listings::default());
+    listed.iter().for_each(|(id, item, details)| listings.insert(*id, item, details));
+    (import.skip_listed(&listings), import)
+}
+
+/// The updates that change something.
+fn update(file: &str, listed: &Listed) -> (Vec<Update>, Import) {
+    let mut import = valid(file, &options(|it| it.update = true));
+    let mut updates = import.take_updates(listed);
+    updates.retain(|update| update.has_edits() || update.quantity.is_some());
+    (updates, import)
+}
+
+fn of(row: usize, id: &str) -> Update {
+    Update { row, id: id.parse().unwrap(), ..Update::default() }
+}
+
+fn export(listed: &Listed) -> String {
+    write_detailed(listed.iter().map(|(id, item, details)| (*id, item, details)))
+}
+
+#[test]
+fn an_interrupted_import_continues_even_where_variants_share_a_sku() {
+    let mut listed = listed(SHOPIFY);
+    assert_eq!(rerun(SHOPIFY, &listed).0, 4);
+    listed.remove(1);
+    let (skipped, rest) = rerun(SHOPIFY, &listed);
+    assert_eq!((skipped, rest.problem_count(), rest.offers[0].row), (3, 0, 3));
+}
+
+#[test]
+fn details_on_one_side_only_do_not_double_an_item() {
+    let plain = format!("{HEADER}\nCamisole,7,,new,78,3");
+    let with_skus = format!("{HEADER},sku\nCamisole,7,,new,78,1,A1\nCamisole,7,,new,78,2,A2");
+    assert_eq!(rerun(&with_skus, &listed(&plain)).0, 2);
+    assert_eq!(rerun(&plain, &listed(&with_skus)).0, 1);
+    let (updates, rest) = update(&with_skus, &listed(&plain));
+    assert_eq!(updates, [Update { sku: Some("A1".into()), quantity: Some((3, 1)), ..of(2, "7-1") }]);
+    assert_eq!(summary(&rest), ["Camisole|A2|78.00|2"]);
+}
+
+#[test]
+fn an_edited_shop_export_needs_update() {
+    let edited =
+        SHOPIFY.replace("shopify,3,98.00", "shopify,5,89.00").replace("4.50", "5").replace("draft", "active");
+    let listed = listed(SHOPIFY);
+    assert!(problems(&mut rerun(&edited, &listed).1)[0].contains("already listed as 7-1"));
+    let (updates, rest) = update(&edited, &listed);
+    let expected = [
+        Update { price: Some(Cents(8900)), quantity: Some((3, 5)), ..of(2, "7-1") },
+        Update { price: Some(Cents(500)), ..of(6, "7-4") },
+    ];
+    assert_eq!(updates, expected);
+    assert_eq!(summary(&rest), ["Hat - S|H1|9.00|1", "Hat - M|H2|9.00|1"]);
+}
+
+#[test]
+fn only_what_a_file_states_is_updated() {
+    let listed = listed("Title,SKU,Description,Category,Price,Qty\nMug,M,Big,Cups,5,2\nJug,J,,Cups,9,4");
+    assert_eq!(update("sku,stock\nM,3\nJ,", &listed).0, [Update { quantity: Some((2, 3)), ..of(2, "7-1") }]);
+    assert_eq!(update("name,price\nJug,8", &listed).0, [Update { price: Some(Cents(800)), ..of(2, "7-2") }]);
+    assert_eq!(
+        update("item_id,name\n7-2,Pot", &listed).0,
+        [Update { name: Some("Pot".into()), ..of(2, "7-2") }]
+    );
+    let (updates, import) = update("sku,title,description,category\nM,Cup,,Pots", &listed);
+    let (name, keywords) = (Some("Cup".to_owned()), Some(vec!["cup".into()]));
+    assert_eq!(
+        updates,
+        [Update { title: name.clone(), name, keywords, description: Some("".into()), ..of(2, "7-1") }]
+    );
+    assert_noted(&import, "Categories left unchanged");
+}
+
+#[test]
+fn an_update_does_not_guess() {
+    let listed = listed(SHOPIFY);
+    for (file, problem) in [
+        ("sku,price\n0041,5", "several rows or items are like 7-1"),
+        ("sku,price\nX,5", "matches none of your items"),
+        ("item_id,price\n9-9,5", "9-9 is not an item of yours"),
+        ("item_id,price\n7-1,5\n7-1,5", "7-1 is on an earlier row too"),
+        ("sku,title,price\nX,Cup,5", "--default-quantity"),
+    ] {
+        let (_, mut import) = update(file, &listed);
+        assert!(problems(&mut import)[0].contains(problem) && import.offers.is_empty(), "{file}");
+    }
+}
+
+#[test]
+fn an_export_has_only_the_details_in_use() {
+    let csv = export(&listed(&format!("{HEADER},sku\nMug,7,,new,5,2,=A1")));
+    assert_eq!(csv, format!("{HEADER},item_id,sku\n\"Mug\",7,\"\",new,5.00,2,'7-1,\"'=A1\"\n"));
+}
+
+#[test]
+fn any_export_is_an_empty_update_and_an_empty_import() {
+    let (mut random, alphabet) = (StdRng::seed_from_u64(1), Vec::from_iter("=+@'\";,| []7é<b>&".chars()));
+    let mut text = || String::from_iter(alphabet.choose_multiple(&mut random, 4));
+    for _ in 0..500 {
+        let mut listed = listed(SHOPIFY);
+        let (_, item, details) = &mut listed[0];
+        (item.name, item.keywords, details.sku, details.title) = (text(), vec![text()], text(), text());
+        (details.description, details.tags) = ([text(), text()].join("\n"), vec![text(), text()]);
+        listed.iter_mut().for_each(|(_, _, details)| details.category_name = "Coats".into());
+        let csv = export(&listed);
+        let (updates, rest) = update(&csv, &listed);
+        assert!(updates.is_empty() && rest.offers.is_empty() && rest.notes().is_empty(), "{updates:?} {csv}");
+        assert_eq!(rerun(&csv, &listed).0, listed.len(), "{csv}");
+    }
+}
