@@ -26,11 +26,12 @@ pub fn truncated(name: &str) -> Result<String, String> {
     printable(cut(name, ITEM_NAME_CHARS).to_owned())
 }
 
-/// Truncates at a grapheme boundary.
+/// Truncates at a grapheme boundary, unless the first grapheme is too long.
 pub fn cut(text: &str, most: usize) -> &str {
     let Some((limit, _)) = text.char_indices().nth(most) else { return text };
     let starts = text.grapheme_indices(true).map(|(start, _)| start);
-    text[..starts.take_while(|start| *start <= limit).last().unwrap_or_default()].trim_end()
+    text[..starts.take_while(|start| *start <= limit).last().filter(|end| *end > 0).unwrap_or(limit)]
+        .trim_end()
 }
 
 /// Trimmed text with spaces for control characters. Empty if it is blank.
