@@ -31,7 +31,16 @@ impl ProductDb {
             }
         }
         let (on_sale, reserved) = self.audit_items(&tally)?;
+        self.audit_details()?;
         self.audit_books(held, on_sale, reserved)
+    }
+
+    fn audit_details(&self) -> Result<(), CorruptRecord> {
+        let rows = self.details.rows();
+        let Some((key, _)) = rows.iter().find(|(key, _)| self.offered(**key).is_none()) else {
+            return Ok(());
+        };
+        Err(CorruptRecord { key: rows.record_key(key).to_vec(), why: "its item is not offered".into() })
     }
 
     /// Adds the held units to `tally`, and returns the number of held reservations.
@@ -61,7 +70,7 @@ impl ProductDb {
             }
             if let Some(why) = violation(item, tally.get(&key).copied().unwrap_or_default())
                 .or((category > CATEGORY_MAX).then_some("there is no such category"))
-                .or((!(1..=last_number).contains(&key.number)).then_some("its number was never assigned"))
+                .or((!(1..=last_number).contains(&{ key.number })).then_some("its number was never assigned"))
                 .or((!(1..=registered).contains(&item.created)).then_some("it was never registered"))
             {
                 return Err(CorruptRecord { key: self.items.record_key(&key).to_vec(), why: why.into() });

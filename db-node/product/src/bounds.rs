@@ -6,6 +6,13 @@ pub const ITEMS_MAX: usize = 20_000_000;
 /// Maximum categories ever used. Their counters are permanent, so that no item number is reused. It equals
 /// the item bound so that it is no easier to exhaust.
 pub const CATEGORIES_MAX: usize = ITEMS_MAX;
+/// Maximum named categories.
+pub const CATEGORY_NAMES_MAX: usize = 100_000;
+/// Maximum size of all item details together.
+pub const DETAILS_BYTES_MAX: u64 = 4 << 30;
+/// A page with descriptions ends at the item that reaches this size. A full page without them has at most 2.4 MB,
+/// so both fit into a gRPC message.
+pub(crate) const PAGE_BYTES: usize = 1 << 20;
 /// Maximum votes.
 pub const VOTES_MAX: usize = 50_000_000;
 /// Maximum held reservations. Before cluster version 6, retained ended ones count too.

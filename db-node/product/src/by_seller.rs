@@ -7,10 +7,14 @@ use agora_machine::DenseMap;
 
 use crate::rows::item::{Item, ItemKey};
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(C, packed(4))]
+struct Entry(u64, ItemKey);
+
 /// Not a persistent set, which has no bulk load and would slow startup. Clones mostly serve snapshots, so
 /// they rebuild it on first use.
 #[derive(Debug)]
-pub struct BySeller(OnceLock<BTreeSet<(u64, ItemKey)>>);
+pub struct BySeller(OnceLock<BTreeSet<Entry>>);
 
 impl Default for BySeller {
     fn default() -> Self {
@@ -31,13 +35,13 @@ impl BySeller {
 
     pub fn insert(&mut self, seller: u64, key: ItemKey) {
         if let Some(index) = self.0.get_mut() {
-            index.insert((seller, key));
+            index.insert(Entry(seller, key));
         }
     }
 
     pub fn remove(&mut self, seller: u64, key: ItemKey) {
         if let Some(index) = self.0.get_mut() {
-            index.remove(&(seller, key));
+            index.remove(&Entry(seller, key));
         }
     }
 
@@ -49,13 +53,15 @@ impl BySeller {
         after: Option<ItemKey>,
     ) -> impl Iterator<Item = ItemKey> {
         let index = self.0.get_or_init(|| index(items));
-        let own = index.range((seller, after.unwrap_or(ItemKey::MIN))..=(seller, ItemKey::MAX));
-        own.map(|(_, key)| *key).filter(move |key| after != Some(*key))
+        let own = index.range(Entry(seller, after.unwrap_or(ItemKey::MIN))..=Entry(seller, ItemKey::MAX));
+        own.map(|entry| entry.1).filter(move |key| after != Some(*key))
     }
 }
 
-fn index(items: &DenseMap<ItemKey, Item>) -> BTreeSet<(u64, ItemKey)> {
+fn index(items: &DenseMap<ItemKey, Item>) -> BTreeSet<Entry> {
     let mut offered = Vec::with_capacity(items.len());
-    offered.extend(items.iter().filter(|(_, item)| item.is_offered()).map(|(key, item)| (item.seller, key)));
+    offered.extend(
+        items.iter().filter(|(_, item)| item.is_offered()).map(|(key, item)| Entry(item.seller, key)),
+    );
     offered.into_iter().collect()
 }

@@ -7,6 +7,7 @@ use agora_proto::product::response::Body;
 
 use crate::bounds::{CATEGORIES_MAX, ITEMS_MAX, SWEEP_MOST};
 use crate::rows::books::Movement;
+use crate::rows::details::Details;
 use crate::rows::item::{Item, ItemKey, Listing};
 use crate::state::ProductDb;
 use crate::validate;
@@ -17,9 +18,15 @@ pub fn not_found(key: ItemKey) -> Refusal {
 
 impl ProductDb {
     /// Lists an item, or adds to the stock of its duplicate.
-    pub(crate) fn register_item(&mut self, command: &proto::RegisterItem) -> Result<Body, Refusal> {
+    pub(crate) fn register_item(
+        &mut self,
+        command: &proto::RegisterItem,
+        details: Option<Details>,
+    ) -> Result<Body, Refusal> {
         let item = new_item(command)?;
-        if let Some(key) = self.duplicates.find(&self.items, command.category, &item) {
+        if let Some(key) =
+            self.duplicates.find(&self.items, &self.details, command.category, &item, details.as_ref())
+        {
             let quantity = self.list_units(key, "quantity", command.quantity)?;
             return Ok(registered(key, quantity, true));
         }
@@ -30,6 +37,7 @@ impl ProductDb {
         if last_number.is_none() && self.categories.len() >= CATEGORIES_MAX {
             return Err(validate::full("categories"));
         }
+        self.details.check_room(None, details.as_ref())?;
         let number = last_number.unwrap_or(0).max(self.system.cluster().id_floor) + 1;
         let key = ItemKey { category: command.category, number };
         self.categories.insert(command.category, number);
@@ -38,7 +46,8 @@ impl ProductDb {
             books.items += 1;
             created = books.items;
         });
-        self.duplicates.insert(key, &item);
+        self.duplicates.insert(key, &item, details.as_ref());
+        self.details.set(key, details);
         self.by_seller.insert(item.seller, key);
         self.items.insert(key, Item { created, ..item });
         self.move_units(key, Movement::List, command.quantity);
@@ -55,7 +64,7 @@ impl ProductDb {
     }
 
     /// The item, if this seller offers it.
-    fn own(&self, seller: u64, key: ItemKey) -> Result<&Item, Refusal> {
+    pub(crate) fn own(&self, seller: u64, key: ItemKey) -> Result<&Item, Refusal> {
         let item = self.offered(key).ok_or_else(|| not_found(key))?;
         if item.seller == seller {
             Ok(item)
@@ -77,28 +86,42 @@ impl ProductDb {
             return Ok(Body::Item(item.to_proto(key)));
         }
         let changed = self.items.update(&key, |item| {
-            self.duplicates.remove(key, item);
+            let details = self.details.get(key);
+            self.duplicates.remove(key, item, details);
+            self.search.prices.remove(item);
             item.price_cents = price_cents;
-            self.duplicates.insert(key, item);
+            self.duplicates.insert(key, item, details);
+            self.search.prices.insert(item);
             Body::Item(item.to_proto(key))
         });
         changed.ok_or_else(|| not_found(key))
     }
 
-    /// Keeps the item's id, votes and age. Reservations and purchases keep the old name and price.
     pub(crate) fn edit_item(&mut self, key: ItemKey, edit: &proto::EditItem) -> Result<Body, Refusal> {
-        let old = self.own(edit.seller_id, key)?.clone();
+        let item = self.replace_item(key, edit, self.details.get(key).cloned())?;
+        Ok(Body::Item(item.to_proto(key)))
+    }
+
+    /// Keeps the item's id, votes and age. Reservations and purchases keep the old name and price.
+    pub(crate) fn replace_item(
+        &mut self,
+        key: ItemKey,
+        edit: &proto::EditItem,
+        details: Option<Details>,
+    ) -> Result<Item, Refusal> {
+        let (old, old_details) = (self.own(edit.seller_id, key)?.clone(), self.details.get(key));
         let new = edited(old.clone(), edit)?;
-        self.duplicates.remove(key, &old);
-        self.duplicates.insert(key, &new);
+        self.details.check_room(old_details, details.as_ref())?;
+        self.duplicates.remove(key, &old, old_details);
+        self.duplicates.insert(key, &new, details.as_ref());
         if old.is_searchable() {
-            self.search.remove(key, &old);
-            self.search.insert(key, &new);
+            self.search.remove(key, &old, old_details);
+            self.search.insert(key, &new, details.as_ref());
         }
-        let response = Body::Item(new.to_proto(key));
+        self.details.set(key, details);
         // A delta holds no text, so the whole row is written.
-        self.items.insert(key, new);
-        Ok(response)
+        self.items.insert(key, new.clone());
+        Ok(new)
     }
 
     pub(crate) fn withdraw_items(&mut self, seller: u64) -> Result<Body, Refusal> {
@@ -134,9 +157,10 @@ impl ProductDb {
         self.move_units(key, Movement::Unlist, quantity);
         self.by_seller.remove(seller, key);
         self.items.update(&key, |item| {
-            self.duplicates.remove(key, item);
+            self.duplicates.remove(key, item, self.details.get(key));
             item.listing = Listing::Removed;
         });
+        self.details.set(key, None);
         if reserved == 0 {
             self.removed.insert(key);
         }

@@ -3,9 +3,10 @@
 //! [`ProductDb`] is a function of its commands and their log time. It does no I/O and reads no clock.
 //!
 //! - `machine`: dispatch and deduplication; `request` and `validate`: decoding and field limits
-//! - `items`, `feedback`, `stock`, `sweep`: commands; `listing`, `scan`: queries
+//! - `items`, `describe`, `feedback`, `stock`, `sweep`: commands; `listing`, `scan`: queries
 //! - `search`, `duplicates`, `by_seller`: indexes
-//! - `state`, `reservations`: the tables; `rows`: their contents; `load` and `audit`: recovery
+//! - `state`, `details`, `categories`, `reservations`: the tables; `rows`: their contents
+//! - `load` and `audit`: recovery
 //!
 //! Invariants:
 //!
@@ -19,6 +20,9 @@
 mod audit;
 pub mod bounds;
 mod by_seller;
+mod categories;
+mod describe;
+mod details;
 mod duplicates;
 mod feedback;
 mod items;

@@ -1,69 +1,126 @@
 //! Item queries: lookup, search and listing by seller. None returns removed items.
 
+use agora_machine::Order;
 use agora_proto::common::{ItemId, Refusal};
 use agora_proto::limits::{PAGE_ITEMS_MAX, SEARCH_TEXT_CHARS};
-use agora_proto::product as proto;
-use agora_proto::product::response::Body;
+use agora_proto::product_extension::{self as extension, PriceCursor, Sort, search};
+use agora_proto::{message, product as proto};
+use prost::Message;
 
-use crate::rows::item::ItemKey;
-use crate::search::{KeywordQuery, Match, TextQuery};
+use crate::bounds::PAGE_BYTES;
+use crate::rows::details::View;
+use crate::rows::item::{Item, ItemKey};
+use crate::search::{Corpus, KeywordQuery, Match, PriceKey, TextQuery};
 use crate::state::ProductDb;
 use crate::validate;
 
-impl ProductDb {
-    /// In request order, skipping unknown ids.
-    pub(crate) fn get_items(&self, ids: &[ItemId]) -> Result<Body, Refusal> {
+/// A query's result, before the rows are read. It has at most one cursor.
+#[derive(Default)]
+pub struct Found {
+    keys: Vec<ItemKey>,
+    next_search: Option<proto::SearchCursor>,
+    next_item: Option<ItemId>,
+    next_price: Option<PriceCursor>,
+}
+
+impl Found {
+    /// In request order.
+    pub fn of_ids(ids: &[ItemId]) -> Result<Self, Refusal> {
         if ids.len() > PAGE_ITEMS_MAX as usize {
             return Err(Refusal::field("ids", format!("at most {PAGE_ITEMS_MAX} items, not {}", ids.len())));
         }
-        let keys: Vec<_> = ids.iter().copied().map(ItemKey::from).collect();
-        Ok(Body::Items(proto::Items { items: self.offered_items(&keys) }))
+        Ok(Found { keys: ids.iter().copied().map(ItemKey::from).collect(), ..Found::default() })
     }
 
-    pub(crate) fn search(&self, query: &proto::Search) -> Result<Body, Refusal> {
-        let (keys, next) = self.search.keywords.find(&keyword_query(query)?);
-        Ok(self.search_page(&keys, next))
-    }
-
-    pub(crate) fn search_text(&self, query: proto::TextSearch) -> Result<Body, Refusal> {
-        if query.text.chars().count() > SEARCH_TEXT_CHARS {
-            return Err(Refusal::field("q", format!("at most {SEARCH_TEXT_CHARS} characters")));
-        }
-        let query = TextQuery {
-            base: keyword_query(&query.search.unwrap_or_default())?,
-            text: query.text,
-            price_cents: query.min_price_cents..=query.max_price_cents.unwrap_or(u64::MAX),
-            condition: query.condition.map(validate::condition).transpose()?,
-        };
-        let (keys, next) = self.search.text.find(&self.search.keywords, &self.items, &query);
-        Ok(self.search_page(&keys, next))
-    }
-
-    fn search_page(&self, keys: &[ItemKey], next: Option<Match>) -> Body {
+    fn ranked((keys, next): (Vec<ItemKey>, Option<Match>)) -> Self {
         let next_search = next.map(|Match { matched, created }| proto::SearchCursor { matched, created });
-        Body::ItemPage(proto::ItemPage { items: self.offered_items(keys), next_search, next_item: None })
+        Found { keys, next_search, ..Found::default() }
+    }
+}
+
+impl ProductDb {
+    pub(crate) fn search_keywords(&self, query: &proto::Search) -> Result<Found, Refusal> {
+        Ok(Found::ranked(self.search.keywords.find(&keyword_query(query)?)))
+    }
+
+    pub(crate) fn search_text(&self, query: proto::TextSearch) -> Result<Found, Refusal> {
+        Ok(Found::ranked(self.corpus().find(&text_query(query)?)))
+    }
+
+    pub(crate) fn search_sorted(&self, query: extension::Search) -> Result<Found, Refusal> {
+        let order = match Sort::try_from(query.sort) {
+            Ok(Sort::Relevance) => None,
+            Ok(Sort::PriceAscending) => Some(Order::Ascending),
+            Ok(Sort::PriceDescending) => Some(Order::Descending),
+            _ => return Err(Refusal::field("sort", "must be price or -price")),
+        };
+        let text = match query.search {
+            Some(search::Search::Keywords(search)) if order.is_none() => {
+                return self.search_keywords(&search);
+            }
+            Some(search::Search::Keywords(search)) => {
+                proto::TextSearch { search: Some(search), ..Default::default() }
+            }
+            Some(search::Search::Text(text)) => text,
+            _ => return Err(Refusal::field("search", "must be by keywords or by text")),
+        };
+        let Some(order) = order else { return self.search_text(text) };
+        let after = query.after.map(|after| PriceKey::new(after.price_cents, after.created));
+        let (keys, next) = self.corpus().find_by_price(&text_query(text)?, order, after);
+        let next_price = next
+            .map(|next| message!(PriceCursor { price_cents: next.price_cents(), created: next.created() }));
+        Ok(Found { keys, next_price, ..Found::default() })
+    }
+
+    fn corpus(&self) -> Corpus<'_> {
+        Corpus { index: &self.search, items: &self.items, details: &self.details }
     }
 
     /// A seller's items by id, including sold-out ones.
-    pub(crate) fn items_of_seller(
-        &self,
-        seller: u64,
-        limit: u32,
-        after: Option<ItemId>,
-    ) -> Result<Body, Refusal> {
-        let limit = validate::limit(limit)?;
-        let own = self.by_seller.after(&self.items, seller, after.map(ItemKey::from));
+    pub(crate) fn items_of_seller(&self, query: &proto::ListItemsOfSeller) -> Result<Found, Refusal> {
+        let limit = validate::limit(query.limit)?;
+        let own = self.by_seller.after(&self.items, query.seller_id, query.after.map(ItemKey::from));
         // One extra result tells whether another page follows.
         let mut keys: Vec<ItemKey> = own.take(limit + 1).collect();
         let more = keys.len() > limit;
         keys.truncate(limit);
         let next_item = keys.last().filter(|_| more).map(|last| ItemId::from(*last));
-        Ok(Body::ItemPage(proto::ItemPage { items: self.offered_items(&keys), next_search: None, next_item }))
+        Ok(Found { keys, next_item, ..Found::default() })
     }
 
-    fn offered_items(&self, keys: &[ItemKey]) -> Vec<proto::Item> {
+    /// The same with descriptions. The page ends early once it has [`PAGE_BYTES`].
+    pub(crate) fn described_items_of_seller(
+        &self,
+        query: &proto::ListItemsOfSeller,
+    ) -> Result<extension::ItemPage, Refusal> {
+        let Found { keys, mut next_item, .. } = self.items_of_seller(query)?;
+        let (mut items, mut bytes, mut last) = (Vec::new(), 0, None);
+        for (key, item) in self.offered_rows(&keys) {
+            if bytes >= PAGE_BYTES {
+                next_item = last;
+                break;
+            }
+            let item = self.with_details(key, item, View::Full);
+            (bytes, last) = (bytes + item.encoded_len(), Some(key.into()));
+            items.push(item);
+        }
+        Ok(message!(extension::ItemPage { items, next_item }))
+    }
+
+    pub(crate) fn page(&self, Found { keys, next_search, next_item, .. }: Found) -> proto::ItemPage {
+        let items = self.offered_rows(&keys).map(|(key, item)| item.to_proto(key)).collect();
+        proto::ItemPage { items, next_search, next_item }
+    }
+
+    pub(crate) fn page_with_details(&self, found: Found, view: View) -> extension::ItemPage {
+        let Found { keys, next_search, next_item, next_price } = found;
+        let items = self.offered_rows(&keys).map(|(key, item)| self.with_details(key, item, view)).collect();
+        message!(extension::ItemPage { items, next_search, next_item, next_price })
+    }
+
+    fn offered_rows<'a>(&'a self, keys: &'a [ItemKey]) -> impl Iterator<Item = (ItemKey, &'a Item)> {
         let rows = keys.iter().zip(self.items.get_many(keys));
-        rows.filter_map(|(key, row)| Some(row.filter(|item| item.is_offered())?.to_proto(*key))).collect()
+        rows.filter_map(|(key, row)| Some((*key, row.filter(|item| item.is_offered())?)))
     }
 }
 
@@ -76,5 +133,17 @@ fn keyword_query(query: &proto::Search) -> Result<KeywordQuery, Refusal> {
             .after
             .map_or(Match::START, |after| Match { matched: after.matched, created: after.created }),
         limit: validate::limit(query.limit)?,
+    })
+}
+
+fn text_query(query: proto::TextSearch) -> Result<TextQuery, Refusal> {
+    if query.text.chars().count() > SEARCH_TEXT_CHARS {
+        return Err(Refusal::field("q", format!("at most {SEARCH_TEXT_CHARS} characters")));
+    }
+    Ok(TextQuery {
+        base: keyword_query(&query.search.unwrap_or_default())?,
+        text: query.text,
+        price_cents: query.min_price_cents..=query.max_price_cents.unwrap_or(u64::MAX),
+        condition: query.condition.map(validate::condition).transpose()?,
     })
 }

@@ -28,11 +28,15 @@ pub fn load(records: impl Iterator<Item = Record>, history: &History) -> Result<
                 let (line, returned) = HistoryTable::decode(&record)?;
                 db.returns.load(&line, Some(&returned));
             }
+            table::DETAILS => db.details.load(&record)?,
+            table::CATEGORY_NAMES => db.category_names.load(&record)?,
             table if System::owns(table) => db.system.load(&record)?,
             _ => return Err(record.corrupt("its table is unknown or out of order")),
         }
     }
     db.system.index();
+    db.details.index();
+    db.category_names.index(&db.categories);
     db.answers = answers.finish()?;
     db.derive()?;
     Ok(db)
@@ -41,11 +45,11 @@ pub fn load(records: impl Iterator<Item = Record>, history: &History) -> Result<
 impl ProductDb {
     /// Audits the tables and builds the indexes.
     fn derive(&mut self) -> Result<(), CorruptRecord> {
-        let items = &self.items;
+        let (items, details) = (&self.items, &self.details);
         let (search, duplicates, by_seller, removed) = std::thread::scope(|scope| {
-            let search = scope.spawn(|| SearchIndex::build(items));
+            let search = scope.spawn(|| SearchIndex::build(items, details));
             self.audit()?;
-            let (duplicates, by_seller) = (Duplicates::build(items), BySeller::build(items));
+            let (duplicates, by_seller) = (Duplicates::build(items, details), BySeller::build(items));
             let idle = items.iter().filter(|(_, item)| !item.is_offered() && item.reserved == 0);
             let removed = idle.map(|(key, _)| key).collect();
             let search = search.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));

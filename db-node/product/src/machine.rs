@@ -8,12 +8,15 @@ use agora_machine::{
 };
 use agora_proto::common::{Code, Refusal};
 use agora_proto::product::response::Body;
-use agora_proto::product::{Done, Response, query};
+use agora_proto::product::{Done, Items, Response, query};
+use agora_proto::{message, product_extension as extension};
 use bytes::Bytes;
 use prost::Message;
 
 use crate::bounds::FORGET_ALONG;
-use crate::request::{self, Identity, Request};
+use crate::listing::Found;
+use crate::request::{self, Identity, Read, Request};
+use crate::rows::details::View;
 use crate::state::ProductDb;
 use crate::sweep::ANSWER_KEPT_MS;
 use crate::validate;
@@ -56,18 +59,10 @@ impl StateMachine for ProductDb {
     }
 
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
-        let result = match request::query(query)? {
-            query::Body::GetItems(get) => self.get_items(&get.ids),
-            query::Body::Search(search) => self.search(&search),
-            query::Body::TextSearch(search) => self.search_text(search),
-            query::Body::ListItemsOfSeller(list) => {
-                self.items_of_seller(list.seller_id, list.limit, list.after)
-            }
-            query::Body::GetSellerRating(get) => Ok(self.seller_rating(get.seller_id)),
-            query::Body::GetTotals(_) => Ok(Body::Totals(self.books().to_proto())),
-            query::Body::ListSold(list) => self.list_sold(self.system.uptime(local_now), list.limit),
-        };
-        Ok(result.map_or_else(refused, encode))
+        Ok(match request::query(query)? {
+            Read::Released(query) => self.answer(local_now, query).map_or_else(refused, encode),
+            Read::Extension(query) => self.answer_extension(query)?.map_or_else(refused, encode_extension),
+        })
     }
 
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes> {
@@ -87,7 +82,14 @@ impl StateMachine for ProductDb {
     fn live_records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
         let items = self.books.records().chain(self.categories.records()).chain(self.items.records());
         let ratings = self.sellers.records().chain(self.votes.records());
-        Box::new(items.chain(ratings).chain(self.reservations.held.records()).chain(self.system.records()))
+        let details = self.details.rows().records().chain(self.category_names.records());
+        Box::new(
+            items
+                .chain(ratings)
+                .chain(self.reservations.held.records())
+                .chain(details)
+                .chain(self.system.records()),
+        )
     }
 
     fn indexes(&self) -> Box<dyn Iterator<Item = Record> + '_> {
@@ -120,7 +122,7 @@ impl StateMachine for ProductDb {
     }
 
     fn query_reads_history(&self, query: &[u8]) -> bool {
-        matches!(request::query(query), Ok(query::Body::ListSold(_)))
+        matches!(request::query(query), Ok(Read::Released(query::Body::ListSold(_))))
     }
 }
 
@@ -130,7 +132,9 @@ impl ProductDb {
             Request::Edit { .. } | Request::Withdraw { .. } if !self.system.has_edits() => {
                 Err(Refusal::upgrade_pending())
             }
-            Request::Return { .. } => self.system.require_orders(),
+            Request::Return { .. } | Request::RegisterWithDetails(_) | Request::EditWithDetails { .. } => {
+                self.system.require_orders()
+            }
             _ => Ok(()),
         }
     }
@@ -167,7 +171,12 @@ impl ProductDb {
             self.system.check_disk_space()?;
         }
         let answer = match request {
-            Request::Register(item) => self.register_item(item),
+            Request::Register(item) => self.register_item(item, None),
+            Request::RegisterWithDetails(item) => self.register_with_details(item),
+            Request::EditWithDetails { item, edit, changes } => {
+                let item = self.edit_with_details(*item, edit, changes)?;
+                return Ok(encode_extension(extension::response::Body::Item(item)));
+            }
             Request::ChangePrice { seller, item, price_cents } => {
                 self.change_price(*seller, *item, *price_cents)
             }
@@ -189,12 +198,54 @@ impl ProductDb {
         };
         answer.map(encode)
     }
+
+    fn answer(&self, local_now: Timestamp, query: query::Body) -> Result<Body, Refusal> {
+        let page = |found| Body::ItemPage(self.page(found));
+        match query {
+            query::Body::GetItems(get) => {
+                Ok(Body::Items(Items { items: self.page(Found::of_ids(&get.ids)?).items }))
+            }
+            query::Body::Search(search) => self.search_keywords(&search).map(page),
+            query::Body::TextSearch(search) => self.search_text(search).map(page),
+            query::Body::ListItemsOfSeller(list) => self.items_of_seller(&list).map(page),
+            query::Body::GetSellerRating(get) => Ok(self.seller_rating(get.seller_id)),
+            query::Body::GetTotals(_) => Ok(Body::Totals(self.books().to_proto())),
+            query::Body::ListSold(list) => self.list_sold(self.system.uptime(local_now), list.limit),
+        }
+    }
+
+    /// These need no cluster version: before version 8 there are no details to show.
+    fn answer_extension(
+        &self,
+        query: extension::query::Body,
+    ) -> Result<Result<extension::response::Body, Refusal>, Malformed> {
+        use extension::{query::Body as Query, response::Body};
+        let page = |found, view| Body::ItemPage(self.page_with_details(found, view));
+        Ok(match query {
+            Query::GetItems(get) => {
+                // The descriptions of a whole cart might not fit into a response.
+                let view = if get.ids.len() == 1 { View::Full } else { View::Summary };
+                Found::of_ids(&get.ids).map(|found| page(found, view))
+            }
+            Query::Search(search) => self.search_sorted(search).map(|found| page(found, View::Summary)),
+            Query::ListItemsOfSeller(list) => self.described_items_of_seller(&list).map(Body::ItemPage),
+            Query::ListCategories(list) => {
+                self.category_names.page(list.limit, list.after).map(Body::CategoryPage)
+            }
+            _ => return Err(request::unknown_query()),
+        })
+    }
 }
 
 fn encode(body: Body) -> Bytes {
     Response { body: Some(body) }.encode_to_vec().into()
 }
 
+fn encode_extension(body: extension::response::Body) -> Bytes {
+    message!(extension::Response { body: Some(body) }).encode_to_vec().into()
+}
+
+/// The same bytes in a response of either kind.
 fn refused(refusal: Refusal) -> Bytes {
     encode(Body::Refusal(refusal))
 }

@@ -32,6 +32,8 @@ pub enum Request {
     Release(PurchaseId),
     ForgetSold(Vec<PurchaseId>),
     Edit { item: ItemKey, edit: Box<EditItem> },
+    RegisterWithDetails(Box<extension::RegisterItem>),
+    EditWithDetails { item: ItemKey, edit: Box<EditItem>, changes: Box<extension::EditItem> },
     Withdraw { seller: u64 },
     Return { line: LineKey, returned: Return },
     ClaimKey,
@@ -88,6 +90,17 @@ fn request(body: command::Body) -> Result<Request, Malformed> {
 
 fn extension_request(command: extension::Command) -> Result<Request, Malformed> {
     Ok(match command.body {
+        Some(extension::command::Body::RegisterItem(register)) => {
+            Request::RegisterWithDetails(register.into())
+        }
+        Some(extension::command::Body::EditItem(mut changes)) => {
+            let edit = changes.item.take().unwrap_or_default();
+            Request::EditWithDetails {
+                item: some_item(edit.item)?,
+                edit: edit.into(),
+                changes: changes.into(),
+            }
+        }
         Some(extension::command::Body::ReturnLine(line)) => Request::Return {
             line: (purchase_id(&line.purchase_id)?, some_item(line.item)?),
             returned: Return { seller: line.seller_id, restocked: line.restocked },
@@ -118,7 +131,12 @@ impl Request {
             | Request::UpdateUnits { seller, .. }
             | Request::Remove { seller, .. } => Role::Seller.owner(*seller),
             Request::Feedback { buyer, .. } | Request::Reserve { buyer, .. } => Role::Buyer.owner(*buyer),
-            Request::Edit { edit, .. } => Role::Seller.owner(edit.seller_id),
+            Request::Edit { edit, .. } | Request::EditWithDetails { edit, .. } => {
+                Role::Seller.owner(edit.seller_id)
+            }
+            Request::RegisterWithDetails(register) => {
+                register.item.as_ref().map_or(0, |item| Role::Seller.owner(item.seller_id))
+            }
             _ => 0,
         }
     }
@@ -129,8 +147,22 @@ impl Request {
     }
 }
 
-pub fn query(bytes: &[u8]) -> Result<query::Body, Malformed> {
-    decode::<Query>(bytes)?.body.ok_or_else(|| Malformed("no query that is known".into()))
+/// A well-formed query.
+pub enum Read {
+    Released(query::Body),
+    Extension(extension::query::Body),
+}
+
+pub fn query(bytes: &[u8]) -> Result<Read, Malformed> {
+    match decode::<Query>(bytes)?.body {
+        Some(body) => Ok(Read::Released(body)),
+        None => decode::<extension::Query>(bytes)?.body.map(Read::Extension).ok_or_else(unknown_query),
+    }
+}
+
+/// Frontends recognize an older node by this text.
+pub fn unknown_query() -> Malformed {
+    Malformed("no query that is known".into())
 }
 
 fn decode<M: Message + Default>(bytes: &[u8]) -> Result<M, Malformed> {

@@ -2,8 +2,9 @@
 
 use agora_machine::Order;
 use agora_proto::common::ItemId;
-use agora_proto::{message, product as proto, product_extension as extension};
+use agora_proto::{product as proto, product_extension as extension};
 
+use crate::rows::details::View;
 use crate::rows::reservation::PurchaseId;
 use crate::state::ProductDb;
 
@@ -15,7 +16,8 @@ impl ProductDb {
 
     /// The same items, with their details and category names.
     pub fn scan_item_details(&self) -> impl Iterator<Item = extension::Item> + '_ {
-        self.scan_items().map(|item| message!(extension::Item { item: Some(item) }))
+        let offered = self.items.iter().filter(|(_, item)| item.is_offered());
+        offered.map(|(key, item)| self.with_details(key, item, View::Full))
     }
 
     /// All reservations on record, in any state, by purchase id.

@@ -9,6 +9,8 @@ use agora_machine::{
 use imbl::OrdSet;
 
 use crate::by_seller::BySeller;
+use crate::categories::CategoryNames;
+use crate::details::DetailsTable;
 use crate::duplicates::Duplicates;
 use crate::reservations::Reservations;
 use crate::rows::books::Books;
@@ -31,6 +33,8 @@ pub mod table {
     /// Item deltas. They occur only in a store, never in a snapshot.
     pub const ITEM_DELTAS: TableId = TableId(8);
     pub const RETURNS: TableId = TableId(9);
+    pub const DETAILS: TableId = TableId(10);
+    pub const CATEGORY_NAMES: TableId = TableId(11);
 }
 
 /// The product database.
@@ -46,6 +50,8 @@ pub struct ProductDb {
     /// The last item number assigned in each category.
     pub(crate) categories: Table<u32, u64>,
     pub(crate) items: DenseTable<ItemKey, Item>,
+    pub(crate) details: DetailsTable,
+    pub(crate) category_names: CategoryNames,
     /// Sellers with a vote or a sale.
     pub(crate) sellers: Table<u64, Rating>,
     /// By item and buyer.
@@ -81,6 +87,8 @@ impl ProductDb {
             books: Table::new(table::BOOKS),
             categories: Table::new(table::CATEGORIES),
             items: DenseTable::new(table::ITEMS, table::ITEM_DELTAS),
+            details: DetailsTable::new(table::DETAILS),
+            category_names: CategoryNames::new(table::CATEGORY_NAMES),
             sellers: Table::new(table::SELLERS),
             votes: Table::new(table::VOTES),
             reservations: Reservations::new(table::RESERVATIONS, history),
@@ -117,6 +125,8 @@ impl ProductDb {
         self.reservations.take_changes(&mut changes);
         self.answers.take_changes(&mut changes);
         self.returns.take_changes(&mut changes);
+        self.details.take_changes(&mut changes);
+        self.category_names.take_changes(&mut changes);
         self.system.take_changes(&mut changes);
         changes
     }

@@ -2,12 +2,14 @@
 
 use agora_proto::common::{Code, Refusal};
 use agora_proto::limits::{
-    AUTHORIZATION_ID_CHARS, CATEGORY_MAX, ITEM_NAME_CHARS, KEYWORD_CHARS, KEYWORDS, PAGE_ITEMS_MAX,
-    PRICE_MAX_CENTS, UNITS_MAX,
+    AUTHORIZATION_ID_CHARS, CATEGORY_MAX, CATEGORY_NAME_CHARS, DESCRIPTION_CHARS, IMAGE_URL_CHARS,
+    ITEM_NAME_CHARS, KEYWORD_CHARS, KEYWORDS, PAGE_ITEMS_MAX, PRICE_MAX_CENTS, SKU_CHARS, TAG_CHARS, TAGS,
+    TITLE_CHARS, UNITS_MAX,
 };
 use agora_proto::product as proto;
 use agora_proto::text::is_blank;
 
+use crate::rows::details::Details;
 use crate::rows::item::Condition;
 use crate::rows::keywords::Keywords;
 
@@ -17,6 +19,46 @@ pub fn name(name: &str) -> Result<(), Refusal> {
 
 pub fn authorization_id(id: &str) -> Result<(), Refusal> {
     text("authorization_id", id, AUTHORIZATION_ID_CHARS)
+}
+
+pub fn category_name(name: &str) -> Result<(), Refusal> {
+    text("category_name", name, CATEGORY_NAME_CHARS)
+}
+
+pub fn details(Details { sku, title, description, tags, image_url }: &Details) -> Result<(), Refusal> {
+    let lines =
+        [("sku", sku, SKU_CHARS), ("title", title, TITLE_CHARS), ("image_url", image_url, IMAGE_URL_CHARS)];
+    for (field, line, most) in lines.into_iter().filter(|(_, line, _)| !line.is_empty()) {
+        text(field, line, most)?;
+    }
+    if !image_url.is_empty() && !is_image_url(image_url) {
+        return Err(Refusal::field(
+            "image_url",
+            "must be an http or https URL, or a path that starts with one /",
+        ));
+    }
+    length("description", description, DESCRIPTION_CHARS)?;
+    if description.chars().any(|c| c.is_control() && !matches!(c, '\n' | '\r' | '\t')) {
+        return Err(Refusal::field(
+            "description",
+            "must not contain control characters but newlines and tabs",
+        ));
+    }
+    if tags.len() > TAGS {
+        return Err(Refusal::field("tags", format!("at most {TAGS} tags, not {}", tags.len())));
+    }
+    tags.iter().try_for_each(|tag| text("tags", tag, TAG_CHARS))
+}
+
+/// Browsers read `//host` and `/\host` as another origin.
+fn is_image_url(url: &str) -> bool {
+    if let Some(path) = url.strip_prefix('/') {
+        return !path.starts_with(['/', '\\']);
+    }
+    url.split_once("://").is_some_and(|(scheme, rest)| {
+        ["http", "https"].iter().any(|known| scheme.eq_ignore_ascii_case(known))
+            && rest.starts_with(|first| !"/\\?# ".contains(first))
+    })
 }
 
 /// An item's keywords.
@@ -43,12 +85,17 @@ fn text(field: &str, text: &str, most: usize) -> Result<(), Refusal> {
     if is_blank(text) {
         return Err(Refusal::field(field, "must not be blank"));
     }
+    length(field, text, most)?;
+    if text.chars().any(char::is_control) {
+        return Err(Refusal::field(field, "must not contain control characters"));
+    }
+    Ok(())
+}
+
+fn length(field: &str, text: &str, most: usize) -> Result<(), Refusal> {
     let chars = text.chars().count();
     if chars > most {
         return Err(Refusal::field(field, format!("at most {most} characters, not {chars}")));
-    }
-    if text.chars().any(char::is_control) {
-        return Err(Refusal::field(field, "must not contain control characters"));
     }
     Ok(())
 }

@@ -3,11 +3,13 @@
 
 mod common;
 mod dedup;
+mod details;
 mod feedback;
 mod items;
 mod large;
 mod load;
 mod model;
+mod prices;
 mod reservations;
 mod returns;
 mod search;

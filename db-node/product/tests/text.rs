@@ -3,11 +3,13 @@
 use agora_machine::StateMachine;
 use agora_product::ProductDb;
 use agora_proto::common::Code;
-use agora_proto::key_hash;
 use agora_proto::product::response::Body;
 use agora_proto::product::*;
+use agora_proto::product_extension::Details;
+use agora_proto::{key_hash, message};
 use rand::prelude::*;
 
+use crate::common::extension::register;
 use crate::common::{Shop, Store, id, plain, shoe};
 
 fn named(name: &str, keyword: &str) -> RegisterItem {
@@ -43,6 +45,15 @@ fn words_are_found_however_they_are_spelled() {
         ("Knife, batteries & USB-C box", "knives|battery|boxes|usb c|batteri"),
         ("T-shirt, Wi-Fi, iPhone13 64GB", "tshirts|t shirt|wifi|wi-fi|iphone 13|iphone13|64 gb"),
         ("木製の机 Ёлка İzmir", "机|елка|izmir"),
+        ("Huile d'olive", "olive|olives|d'olive|d’olive|huile olive|l'huile|oliv"),
+        ("Crema dell’olio O'Neill", "olio|neill|oneill|o'neill"),
+        ("LM300C", "LM-300C|lm 300c|LM.300/C|LM‑300‑C|LM-300|ＬＭ－３００Ｃ"),
+        ("LM-300C", "LM300C|lm 300c|LM300-C|LM300"),
+        ("AB_12/X wifi 123456", "ab12x|AB-12-X|wi-fi|123-456"),
+        ("ワイヤレスマウス", "マウス|ﾏｳｽ|ワイヤレス|レスマ|ワイヤレス マウス|ワイヤレス・マウス"),
+        ("無線ゲーミングキーボード", "キーボード|ゲーミング|無線|キーボード 無線"),
+        ("LG무선마우스", "마우스|무선|무선 마우스|lg"),
+        ("เมาส์ไร้สาย", "ไร้สาย|เมาส์"),
     ] {
         let mut shop = Shop::default();
         shop.register(named(name, "x"));
@@ -50,6 +61,57 @@ fn words_are_found_however_they_are_spelled() {
         ["amp", "desk chair", "?!"]
             .iter()
             .for_each(|text| assert!(found(&shop, text, 0).is_empty(), "{text}"));
+    }
+}
+
+#[test]
+fn other_words_and_numbers_are_not_found() {
+    for (name, text) in [
+        ("Bottle 1.5 L", "15"),
+        ("Laptop 15", "1.5"),
+        ("Set of 24", "2 4"),
+        ("LM300C", "LM-300D"),
+        ("Men's hat", "s"),
+        ("スマートウォッチ", "マウス"),
+    ] {
+        let mut shop = Shop::default();
+        shop.register(named(name, "x"));
+        assert!(found(&shop, text, 0).is_empty(), "{text} finds {name}");
+    }
+}
+
+#[test]
+fn adjacent_characters_rank_above_scattered_ones() {
+    for (text, adjacent, scattered) in [
+        ("手机", "智能手机", "机械手表"),
+        ("手机", "手机壳", "机手"),
+        ("いす", "木のいす", "すごい机"),
+        ("สาย", "ไร้สาย", "ยาสีฟัน"),
+    ] {
+        let mut shop = Shop::default();
+        // Ties would go to the later one.
+        [adjacent, scattered].iter().for_each(|name| _ = shop.register(named(name, "x")));
+        assert_eq!(found(&shop, text, 0)[0], 1, "{text}");
+    }
+    let mut shop = Shop::default();
+    ["智能手机", "机械手表"].iter().for_each(|name| _ = shop.register(named(name, "x")));
+    assert_eq!(found(&shop, "手机", 0), [1, 2]);
+}
+
+#[test]
+fn titles_rank_like_names_and_tags_and_skus_like_keywords() {
+    let mut shop = Shop::at_version(8);
+    for details in [
+        message!(Details { title: "Brass lamp".into() }),
+        message!(Details { title: "Large brass lamp".into() }),
+        message!(Details { tags: vec!["solid brass".into()], sku: "LAMP-07".into() }),
+        message!(Details { description: "Brass lamp".into() }),
+    ] {
+        shop.offer(register(shoe(), details, "")).unwrap();
+    }
+    for _ in 0..2 {
+        assert_eq!((found(&shop, "brass lamp", 0), found(&shop, "lamp07", 0)), (vec![1, 2, 3], vec![3]));
+        shop.reload();
     }
 }
 

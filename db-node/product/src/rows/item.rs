@@ -8,8 +8,9 @@ use smallstr::SmallString;
 
 use crate::rows::keywords::Keywords;
 
-/// Ordered like item ids.
+/// Ordered like item ids. Packed, since several indexes hold one for each item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[repr(C, packed(4))]
 pub struct ItemKey {
     pub category: u32,
     pub number: u64,

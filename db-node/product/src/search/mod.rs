@@ -1,4 +1,4 @@
-//! Keyword search and text search, each over an inverted index.
+//! Keyword search and text search, each over an inverted index, and an index by price.
 //!
 //! An item is indexed exactly while it is offered and in stock. Its document id is its creation number, which
 //! never changes and also breaks ties in the ranking, so cursors are stable under inserts and removals.
@@ -6,6 +6,7 @@
 mod keyword;
 mod offsets;
 mod posting;
+mod prices;
 mod ranked;
 #[cfg(test)]
 mod tests;
@@ -13,37 +14,44 @@ mod text;
 
 use agora_machine::DenseMap;
 
+use crate::details::DetailsTable;
+use crate::rows::details::Details;
 use crate::rows::item::{Item, ItemKey};
 use keyword::KeywordIndex;
 pub use keyword::KeywordQuery;
+use prices::PriceIndex;
+pub use prices::PriceKey;
 pub use ranked::Match;
 use text::TextIndex;
-pub use text::TextQuery;
+pub use text::{Corpus, TextQuery};
 
 #[derive(Clone, Debug, Default)]
 pub struct SearchIndex {
     pub keywords: KeywordIndex,
     pub text: TextIndex,
+    pub prices: PriceIndex,
 }
 
 impl SearchIndex {
-    /// Builds both indexes in parallel. Fails with an item whose creation number is not unique.
-    pub fn build(items: &DenseMap<ItemKey, Item>) -> Result<Self, ItemKey> {
+    /// Builds the indexes in parallel. Fails with an item whose creation number is not unique.
+    pub fn build(items: &DenseMap<ItemKey, Item>, details: &DetailsTable) -> Result<Self, ItemKey> {
         std::thread::scope(|scope| {
-            let text = scope.spawn(|| TextIndex::build(items));
-            let keywords = KeywordIndex::build(items)?;
+            let text = scope.spawn(|| TextIndex::build(items, details));
+            let (keywords, prices) = (KeywordIndex::build(items)?, PriceIndex::build(items));
             let text = text.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-            Ok(SearchIndex { keywords, text })
+            Ok(SearchIndex { keywords, text, prices })
         })
     }
 
-    pub fn insert(&mut self, key: ItemKey, item: &Item) {
+    pub fn insert(&mut self, key: ItemKey, item: &Item, details: Option<&Details>) {
         self.keywords.insert(key, item);
-        self.text.insert(item);
+        self.text.insert(item, details);
+        self.prices.insert(item);
     }
 
-    pub fn remove(&mut self, key: ItemKey, item: &Item) {
+    pub fn remove(&mut self, key: ItemKey, item: &Item, details: Option<&Details>) {
         self.keywords.remove(key, item);
-        self.text.remove(item);
+        self.text.remove(item, details);
+        self.prices.remove(item);
     }
 }

@@ -1,5 +1,7 @@
 //! A test harness around [`ProductDb`].
 
+pub mod extension;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

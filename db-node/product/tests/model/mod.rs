@@ -4,6 +4,7 @@
 //! `AGORA_SEED` replays a run and `PROPTEST_CASES` extends it. A failure prints the seed and a minimal
 //! history.
 
+mod catalog;
 mod marketplace;
 mod steps;
 

@@ -8,6 +8,8 @@ use agora_machine::{DenseMap, prefetch};
 use foldhash::fast::RandomState;
 
 use super::words::{Word, each_term};
+use crate::details::DetailsTable;
+use crate::rows::details::Details;
 use crate::rows::item::{Item, ItemKey};
 use crate::search::posting::Posting;
 
@@ -16,7 +18,7 @@ const BLOCK_ITEMS: usize = 8_192;
 const PREFETCHED: usize = 8;
 
 /// An item with its creation number.
-type Row<'a> = (u64, &'a Item);
+type Row<'a> = (u64, &'a Item, Option<&'a Details>);
 
 /// One field of a block, inverted.
 struct Run {
@@ -27,16 +29,19 @@ struct Run {
 }
 
 /// The lists by word for each field, and by the length of the name.
-pub fn invert(items: &DenseMap<ItemKey, Item>) -> ([BTreeMap<Word, Posting>; 2], BTreeMap<usize, Posting>) {
+pub fn invert(
+    items: &DenseMap<ItemKey, Item>,
+    details: &DetailsTable,
+) -> ([BTreeMap<Word, Posting>; 2], BTreeMap<usize, Posting>) {
     let searchable = items.iter().filter(|(_, item)| item.is_searchable());
-    let mut rows: Vec<_> = searchable.map(|(_, item)| (item.created, item)).collect();
-    rows.sort_unstable_by_key(|(created, _)| *created);
+    let mut rows: Vec<_> = searchable.map(|(key, item)| (item.created, item, details.get(key))).collect();
+    rows.sort_unstable_by_key(|(created, ..)| *created);
     let blocks: Vec<_> = rows.chunks(BLOCK_ITEMS).collect();
     let (older, newer) = blocks.split_at(blocks.len() / 2);
     let ((mut runs, lengths), (later_runs, later_lengths)) =
         join(|| invert_blocks(older), || invert_blocks(newer));
     runs.iter_mut().zip(later_runs).for_each(|(runs, later)| runs.extend(later));
-    let created: Vec<_> = rows.into_iter().map(|(created, _)| created).collect();
+    let created: Vec<_> = rows.into_iter().map(|(created, ..)| created).collect();
     let mut by_length = BTreeMap::<_, Posting>::new();
     for (length, created) in lengths.into_iter().chain(later_lengths).zip(&created) {
         by_length.entry(length).or_default().insert(*created);
@@ -57,9 +62,9 @@ fn invert_blocks(blocks: &[&[Row<'_>]]) -> ([Vec<Run>; 2], Vec<usize>) {
     let (mut runs, mut fields, mut lengths): ([Vec<Run>; 2], [Inverter; 2], Vec<_>) = Default::default();
     for rows in blocks {
         let mut ahead = rows.iter().skip(PREFETCHED);
-        for ((_, item), row) in rows.iter().zip(0..) {
-            ahead.next().inspect(|(_, later)| prefetch(*later));
-            lengths.push(each_term(item, |field, word| fields[field as usize].add(word, row)));
+        for ((_, item, details), row) in rows.iter().zip(0..) {
+            ahead.next().inspect(|(_, later, _)| prefetch(*later));
+            lengths.push(each_term(item, *details, |field, word| fields[field as usize].add(word, row)));
         }
         runs.iter_mut().zip(&mut fields).for_each(|(runs, field)| runs.push(field.take_run()));
     }

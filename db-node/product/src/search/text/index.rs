@@ -1,4 +1,4 @@
-//! The inverted index over the words of names and keywords.
+//! The inverted index over the words of names, titles, keywords, tags and SKUs.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -8,6 +8,8 @@ use agora_machine::DenseMap;
 
 use super::bulk::invert;
 use super::words::{Field, Word, each_term};
+use crate::details::DetailsTable;
+use crate::rows::details::Details;
 use crate::rows::item::{Item, ItemKey};
 use crate::search::posting::Posting;
 
@@ -19,7 +21,7 @@ pub struct TextIndex(OnceLock<Lists>);
 pub struct Lists {
     /// By [`Field`]. Sorted, so that a prefix is a range.
     words: [BTreeMap<Word, Posting>; 2],
-    /// By the number of words in the name.
+    /// By the number of words in the title, or else in the name.
     pub lengths: BTreeMap<usize, Posting>,
 }
 
@@ -36,25 +38,25 @@ impl Clone for TextIndex {
 }
 
 impl TextIndex {
-    pub fn build(items: &DenseMap<ItemKey, Item>) -> Self {
-        TextIndex(Lists::build(items).into())
+    pub fn build(items: &DenseMap<ItemKey, Item>, details: &DetailsTable) -> Self {
+        TextIndex(Lists::build(items, details).into())
     }
 
-    pub fn lists(&self, items: &DenseMap<ItemKey, Item>) -> &Lists {
-        self.0.get_or_init(|| Lists::build(items))
+    pub fn lists(&self, items: &DenseMap<ItemKey, Item>, details: &DetailsTable) -> &Lists {
+        self.0.get_or_init(|| Lists::build(items, details))
     }
 
-    pub fn insert(&mut self, item: &Item) {
+    pub fn insert(&mut self, item: &Item, details: Option<&Details>) {
         let Some(Lists { words, lengths }) = self.0.get_mut() else { return };
-        let length = each_term(item, |field, word| {
+        let length = each_term(item, details, |field, word| {
             words[field as usize].entry(word.into()).or_default().insert(item.created)
         });
         lengths.entry(length).or_default().insert(item.created);
     }
 
-    pub fn remove(&mut self, item: &Item) {
+    pub fn remove(&mut self, item: &Item, details: Option<&Details>) {
         let Some(Lists { words, lengths }) = self.0.get_mut() else { return };
-        let length = each_term(item, |field, word| {
+        let length = each_term(item, details, |field, word| {
             if words[field as usize].get_mut(word).is_some_and(|list| list.remove(item.created)) {
                 words[field as usize].remove(word);
             }
@@ -64,8 +66,8 @@ impl TextIndex {
 }
 
 impl Lists {
-    fn build(items: &DenseMap<ItemKey, Item>) -> Self {
-        let (words, lengths) = invert(items);
+    fn build(items: &DenseMap<ItemKey, Item>, details: &DetailsTable) -> Self {
+        let (words, lengths) = invert(items, details);
         Lists { words, lengths }
     }
 
@@ -114,8 +116,8 @@ mod tests {
             let all = words.chain(lists.lengths.iter().map(|(length, list)| (length.to_string(), list)));
             Vec::from_iter(all.map(|(name, list)| (name, list.newest(u64::MAX, usize::MAX))))
         };
-        let inserted = flat(db.search.text.lists(&db.items));
+        let inserted = flat(db.search.text.lists(&db.items, &db.details));
         assert!(inserted.len() > 40_000);
-        assert!(flat(&Lists::build(&db.items)) == inserted);
+        assert!(flat(&Lists::build(&db.items, &db.details)) == inserted);
     }
 }

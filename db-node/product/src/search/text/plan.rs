@@ -3,13 +3,17 @@
 use std::borrow::Cow;
 
 use super::index::Lists;
+use super::variants::{are_digits_adjacent, each_bigram, each_elided, each_joined};
 use super::words::{Field, Word, each_term, each_word, forms};
+use crate::rows::details::Details;
 use crate::rows::item::Item;
 use crate::search::offsets::Offsets;
 use crate::search::posting::{Posting, union};
 
 /// Lists that the prefixes of one query expand to. Further prefixes are checked against the rows.
 const EXPANSIONS_MAX: usize = 16_384;
+/// Consecutive words of a query that may be one word of an item.
+const CONCATENATED_MAX: usize = 4;
 
 /// How well an item matches. Each rank's condition implies those of the lower ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,37 +22,84 @@ pub enum Rank {
     Prefix,
     /// It has every word whole.
     Whole,
-    /// All are in its name.
+    /// All are in its name or title.
     InName,
-    /// Its name has no others.
+    /// Its title, or else its name, has as many words.
     Exact,
 }
 
 /// A word of a query.
 pub struct Term<'a> {
     word: Word,
+    /// An item has the word whole if it has any of these.
     forms: Vec<Word>,
     in_name: Vec<&'a Posting>,
     in_keywords: Vec<&'a Posting>,
 }
 
 impl<'a> Term<'a> {
-    pub fn all_of(text: &str, lists: &'a Lists) -> Vec<Self> {
-        let mut terms = Vec::new();
-        each_word(text, |word| {
-            let forms = forms(word);
-            let (in_name, in_keywords) = (lists.of(Field::Name, &forms), lists.of(Field::Keywords, &forms));
-            terms.push(Term { word: word.into(), forms, in_name, in_keywords });
-        });
-        terms
+    fn new(word: Word, mut forms: Vec<Word>, lists: &'a Lists) -> Self {
+        forms.sort_unstable();
+        forms.dedup();
+        let (in_name, in_keywords) = (lists.of(Field::Name, &forms), lists.of(Field::Keywords, &forms));
+        Term { word, forms, in_name, in_keywords }
     }
 
-    pub fn matches(&self, item: &Item) -> bool {
+    pub fn matches(&self, item: &Item, details: Option<&Details>) -> bool {
         let mut found = false;
-        each_term(item, |_, word| {
+        each_term(item, details, |_, word| {
             found |= word.starts_with(&*self.word) || self.forms.iter().any(|form| form == word)
         });
         found
+    }
+}
+
+/// The analyzed text of a query.
+pub struct Terms<'a> {
+    pub words: Vec<Term<'a>>,
+    /// An item that lacks one has the characters, but not the word that they spell. It gets the lowest rank.
+    bigrams: Vec<Term<'a>>,
+}
+
+impl<'a> Terms<'a> {
+    pub fn of(text: &str, lists: &'a Lists) -> Self {
+        let mut words = Vec::new();
+        text.split_whitespace().for_each(|compound| words.extend(spellings(compound)));
+        add_concatenations(&mut words);
+        let words = words.into_iter().map(|(word, forms)| Term::new(word, forms, lists)).collect();
+        let mut bigrams = Vec::new();
+        each_bigram(text, |bigram| bigrams.push(Term::new(bigram.into(), vec![bigram.into()], lists)));
+        Terms { words, bigrams }
+    }
+}
+
+/// The words of a text without spaces, each with its forms. `123-456` is also `123456`, and `l'huile` is `huile`.
+fn spellings(compound: &str) -> Vec<(Word, Vec<Word>)> {
+    let (mut words, mut joined, mut elided) = (Vec::new(), Vec::<Word>::new(), Vec::<Word>::new());
+    each_joined(compound, |word| joined.push(word.into()));
+    each_elided(compound, |word| elided.push(word.into()));
+    each_word(compound, |word| {
+        let containing = joined.iter().filter(|joined| joined.contains(word));
+        // The word after the apostrophe, unless it is a short ending as in `they're`.
+        let stem = elided.iter().filter(|part| word.ends_with(part.as_str())).max_by_key(|part| part.len());
+        let stem = stem.filter(|stem| 2 * stem.len() >= word.len());
+        let others = containing.chain(stem).map(Word::as_str);
+        words.push((word.into(), others.chain([word]).flat_map(forms).collect()));
+    });
+    words
+}
+
+/// An item with `lm300c` has each word of `LM 300C`.
+fn add_concatenations(words: &mut [(Word, Vec<Word>)]) {
+    for start in 0..words.len() {
+        let mut joined = words[start].0.clone();
+        for end in start + 1..words.len().min(start + CONCATENATED_MAX) {
+            if are_digits_adjacent(&joined, &words[end].0) {
+                break;
+            }
+            joined.push_str(&words[end].0);
+            words[start..=end].iter_mut().for_each(|(_, forms)| forms.push(joined.clone()));
+        }
     }
 }
 
@@ -62,9 +113,10 @@ pub struct Plan<'a> {
 
 impl<'a> Plan<'a> {
     /// For the items of at least this rank.
-    pub fn new(lists: &'a Lists, terms: &'a [Term<'a>], rank: Rank) -> Self {
+    pub fn new(lists: &'a Lists, terms: &'a Terms<'a>, rank: Rank) -> Self {
         let (mut plan, mut expansions_left) = (Plan::default(), EXPANSIONS_MAX);
-        for term in terms {
+        let bigrams = terms.bigrams.iter().filter(|_| rank > Rank::Prefix);
+        for term in terms.words.iter().chain(bigrams) {
             let mut any = term.in_name.clone();
             if rank <= Rank::Whole {
                 any.extend(&term.in_keywords);
@@ -81,7 +133,7 @@ impl<'a> Plan<'a> {
             plan.require(any);
         }
         if rank == Rank::Exact {
-            plan.require(lists.lengths.get(&terms.len()));
+            plan.require(lists.lengths.get(&terms.words.len()));
         }
         plan
     }

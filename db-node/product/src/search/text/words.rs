@@ -6,10 +6,14 @@ use smallstr::SmallString;
 use unicode_normalization::UnicodeNormalization;
 use unicode_segmentation::UnicodeSegmentation;
 
+use super::variants::each_variant;
+use crate::rows::details::Details;
 use crate::rows::item::Item;
 
 /// A folded word.
 pub type Word = SmallString<[u8; 16]>;
+
+pub const APOSTROPHES: [char; 4] = ['\'', '’', 'ʼ', '＇'];
 
 /// Endings, singular and plural.
 const PLURALS: [(&str, &str); 10] = [
@@ -27,52 +31,46 @@ const PLURALS: [(&str, &str); 10] = [
 
 #[derive(Clone, Copy)]
 pub enum Field {
+    /// The name and the title.
     Name,
+    /// The keywords, the tags and the SKU.
     Keywords,
 }
 
-/// Visits the words of an item, and returns how many its name has.
-pub fn each_term(item: &Item, mut visit: impl FnMut(Field, &str)) -> usize {
-    let mut length = 0;
-    each_word(&item.name, |word| {
-        length += 1;
-        visit(Field::Name, word);
-    });
-    each_variant(&item.name, |word| visit(Field::Name, word));
-    for keyword in item.keywords.iter() {
-        each_word(keyword, |word| visit(Field::Keywords, word));
-        each_variant(keyword, |word| visit(Field::Keywords, word));
+/// Visits the words of an item, and returns how many its title has, or else its name.
+pub fn each_term(item: &Item, details: Option<&Details>, mut visit: impl FnMut(Field, &str)) -> usize {
+    let mut analyze = |field, text: &str| {
+        let mut length = 0;
+        each_word(text, |word| {
+            length += 1;
+            visit(field, word);
+        });
+        each_variant(text, |word| visit(field, word));
+        length
+    };
+    let mut length = analyze(Field::Name, &item.name);
+    item.keywords.iter().for_each(|keyword| _ = analyze(Field::Keywords, keyword));
+    if let Some(Details { sku, title, tags, .. }) = details {
+        tags.iter().chain([sku]).for_each(|text| _ = analyze(Field::Keywords, text));
+        if !title.is_empty() {
+            length = analyze(Field::Name, title);
+        }
     }
     length
 }
 
 /// Visits the words of a text, without case, diacritics and apostrophes.
 pub fn each_word(text: &str, mut visit: impl FnMut(&str)) {
-    // Unlike in UAX #29, all ASCII punctuation separates: `usb_c` and `no.5` are two words each.
-    for part in fold(text).split(|c: char| c.is_ascii() && !c.is_ascii_alphanumeric()) {
-        if !part.is_ascii() {
-            part.unicode_words().for_each(&mut visit);
-        } else if !part.is_empty() {
-            visit(part);
-        }
-    }
+    each_part(
+        text,
+        |part| if part.is_ascii() { visit(part) } else { part.unicode_words().for_each(&mut visit) },
+    );
 }
 
-/// Visits other spellings of a text's compounds: `tshirt` for `T-shirt`, `iphone` and `13` for `iPhone13`.
-pub fn each_variant(text: &str, mut visit: impl FnMut(&str)) {
-    for compound in text.split_whitespace().filter(|part| part.contains('-')) {
-        each_word(&compound.replace('-', ""), &mut visit);
-    }
-    if text.bytes().any(|byte| byte.is_ascii_digit()) {
-        each_word(text, |word| {
-            // `A4` and `3D` are no compounds.
-            if word.bytes().filter(|byte| !byte.is_ascii_digit()).count() < 2 {
-                return;
-            }
-            let runs = word.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
-            runs.filter(|run| run.len() < word.len()).flat_map(str::from_utf8).for_each(&mut visit);
-        });
-    }
+/// Folds a text and splits it at all ASCII punctuation, unlike UAX #29: `usb_c` and `no.5` are two words each.
+pub fn each_part(text: &str, visit: impl FnMut(&str)) {
+    let is_separator = |c: char| c.is_ascii() && !c.is_ascii_alphanumeric();
+    fold(text).split(is_separator).filter(|part| !part.is_empty()).for_each(visit);
 }
 
 fn fold(text: &str) -> SmallString<[u8; 64]> {
@@ -82,9 +80,9 @@ fn fold(text: &str) -> SmallString<[u8; 64]> {
     } else {
         for c in keyword::folded(&text.nfkc().collect::<String>()).nfd() {
             match c {
-                // Apostrophes, diacritics, and the optional vowel marks of Hebrew and Arabic.
-                '\'' | '’' | 'ʼ' | '\u{300}'..='\u{36f}' | '\u{5b0}'..='\u{5bd}' | '\u{64b}'..='\u{652}' =>
-                    {}
+                _ if APOSTROPHES.contains(&c) => {}
+                // Diacritics, and the optional vowel marks of Hebrew and Arabic.
+                '\u{300}'..='\u{36f}' | '\u{5b0}'..='\u{5bd}' | '\u{64b}'..='\u{652}' => {}
                 // Latin letters without a decomposition: ø, ł, æ.
                 'À'..='\u{24f}' => folded.push_str(deunicode::deunicode_char(c).unwrap_or(" ")),
                 _ if is_invisible(c) && !c.is_whitespace() => {}

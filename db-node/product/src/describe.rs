@@ -1,0 +1,71 @@
+//! Sellers' commands that set details or name a category.
+
+use agora_proto::common::Refusal;
+use agora_proto::product::response::Body;
+use agora_proto::{message, product as proto, product_extension as extension};
+
+use crate::rows::category::CategoryName;
+use crate::rows::details::{Details, View};
+use crate::rows::item::{Item, ItemKey};
+use crate::state::ProductDb;
+use crate::validate;
+
+impl ProductDb {
+    pub(crate) fn register_with_details(
+        &mut self,
+        command: &extension::RegisterItem,
+    ) -> Result<Body, Refusal> {
+        let mut item = command.item.clone().unwrap_or_default();
+        let details = Details::from(command.details.clone().unwrap_or_default());
+        validate::details(&details)?;
+        if command.category_by_name {
+            item.category = self.category_names.resolve(&command.category_name, &self.categories);
+        }
+        let mut name = None;
+        if command.category_by_name || !command.category_name.is_empty() {
+            let new = CategoryName { name: command.category_name.clone(), named_by: item.seller_id };
+            name = self.category_names.check_name(item.category, new)?;
+        }
+        let registered = self.register_item(&item, details.non_empty())?;
+        if let Some(name) = name {
+            self.category_names.set(item.category, name);
+        }
+        Ok(registered)
+    }
+
+    pub(crate) fn edit_with_details(
+        &mut self,
+        key: ItemKey,
+        edit: &proto::EditItem,
+        changes: &extension::EditItem,
+    ) -> Result<extension::Item, Refusal> {
+        self.own(edit.seller_id, key)?;
+        let details = edited(self.details.get(key).cloned().unwrap_or_default(), changes);
+        validate::details(&details)?;
+        let name = changes.category_name.clone().map(|name| CategoryName { name, named_by: edit.seller_id });
+        let name = name.map_or(Ok(None), |name| self.category_names.check_rename(key.category, name))?;
+        let item = self.replace_item(key, edit, details.non_empty())?;
+        if let Some(name) = name {
+            self.category_names.set(key.category, name);
+        }
+        Ok(self.with_details(key, &item, View::Full))
+    }
+
+    pub(crate) fn with_details(&self, key: ItemKey, item: &Item, view: View) -> extension::Item {
+        message!(extension::Item {
+            item: Some(item.to_proto(key)),
+            details: self.details.get(key).map(|details| details.to_proto(view)),
+            category_name: self.category_names.name(key.category).into(),
+        })
+    }
+}
+
+fn edited(old: Details, edit: &extension::EditItem) -> Details {
+    Details {
+        sku: edit.sku.clone().unwrap_or(old.sku),
+        title: edit.title.clone().unwrap_or(old.title),
+        description: edit.description.clone().unwrap_or(old.description),
+        tags: edit.tags.clone().map_or(old.tags, |tags| tags.words),
+        image_url: edit.image_url.clone().unwrap_or(old.image_url),
+    }
+}
