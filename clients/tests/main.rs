@@ -3,5 +3,6 @@
 
 mod cli;
 mod failover;
+mod import;
 mod support;
 mod terminal;

@@ -1,98 +1,155 @@
-//! `seller import`.
-//!
-//! Rerunning an import doubles no stock and needs no local state: items that the seller already has are
-//! skipped, and each idempotency key is a hash of its item, which covers calls that were still in flight.
+//! `seller import`: its arguments and its report.
+
+mod apply;
 
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use agora_catalog::{Catalog, Listings, LongNames, import_key};
+use agora_catalog::{Import, ImportOptions, Listings, LongNames, Offer, Update};
 use clap::Args;
-use futures::{StreamExt, TryStreamExt, stream};
-use indicatif::ProgressBar;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::failure::CliError;
-use super::items;
 use super::output::Output;
-use super::paging::Paging;
 use super::table::printable;
-use crate::model::NewItem;
-use crate::{Error, ItemId, SellerClient};
+use crate::{ItemId, SellerClient};
 
-const FILE_MEBIBYTES: u64 = 32;
-const IN_FLIGHT_MAX: usize = 32;
-/// A small file goes row by row, so that its items are numbered in order.
-const ROWS_PER_CALL_IN_FLIGHT: usize = 50;
-/// How often an item can be imported and removed again while its keys are on record.
-const ROUNDS_MAX: usize = 100;
+const FILE_MEBIBYTES: u64 = 64;
 
 #[derive(Args)]
 pub(super) struct ImportArguments {
-    /// The file, or - for standard input: at most 32 MiB and 250,000 rows
+    /// The file, or - for standard input: at most 64 MiB and 250,000 rows
     file: PathBuf,
-    /// Only check the file; needs no login
+    /// Only check the file; needs no login, except with --update
     #[arg(long)]
     dry_run: bool,
     /// Cut names to 32 characters instead of refusing them
     #[arg(long)]
     truncate: bool,
+    /// Import the valid rows, and list the others
+    #[arg(long)]
+    skip_invalid: bool,
+    /// The stock of rows that give none
+    #[arg(long, value_name = "N")]
+    default_quantity: Option<u64>,
+    /// Give your items the file's prices, texts and stock, matched by item_id or SKU
+    #[arg(long)]
+    update: bool,
+    /// Read a field from this column, as in price=Cost; repeatable
+    #[arg(long, value_name = "FIELD=HEADER")]
+    map: Vec<String>,
+    /// The file's encoding, as in windows-1250 [default: detected]
+    #[arg(long, value_name = "LABEL")]
+    encoding: Option<String>,
     #[arg(skip)]
-    catalog: Catalog,
+    import: Box<Import>,
 }
 
 impl ImportArguments {
-    pub fn checked(self) -> Result<Self, CliError> {
-        let long_names = if self.truncate { LongNames::Truncate } else { LongNames::Refuse };
-        let catalog = read(&self.file)
+    pub fn checked(mut self) -> Result<Self, CliError> {
+        let mut options = ImportOptions::default();
+        options.long_names = if self.truncate { LongNames::Truncate } else { LongNames::Refuse };
+        options.skip_invalid = self.skip_invalid;
+        options.default_quantity = self.default_quantity;
+        options.update = self.update;
+        options.map = self.map.clone();
+        options.encoding = self.encoding.clone();
+        *self.import = read(&self.file)
             .map_err(|error| error.to_string())
-            .and_then(|bytes| Catalog::read(&bytes, long_names))
+            .and_then(|bytes| Import::read(&bytes, &options))
             .map_err(|why| CliError::Local(format!("can't import {}: {why}", self.file.display())))?;
-        Ok(ImportArguments { catalog: valid(catalog)?, ..self })
+        require_usable(&mut self.import)?;
+        Ok(self)
     }
 
-    pub async fn run(mut self, client: &SellerClient) -> Result<Output, CliError> {
-        let before = if self.dry_run { Listings::default() } else { listed(client).await? };
-        let skipped = self.catalog.skip_listed(&before);
-        let Catalog { items, truncated, ignored_columns, notes, .. } = valid(self.catalog)?;
-        let mut json = json!({ "truncated": truncated, "ignored_columns": ignored_columns, "notes": notes });
-        let mut lines = Vec::new();
-        if self.dry_run {
-            let units: u64 = items.iter().map(|item| item.quantity).sum();
-            lines.push(format!(
-                "The file is valid. Items: {}, units: {units}. Nothing was imported.",
-                items.len()
-            ));
-            json["items"] = json!(items);
+    pub async fn run(self, client: &SellerClient) -> Result<Output, CliError> {
+        let mut import = *self.import;
+        let listed = if self.dry_run && !self.update { Vec::new() } else { apply::listed(client).await? };
+        let mut before = Listings::default();
+        listed.iter().for_each(|(id, item, details)| before.insert(*id, item, details));
+        let (updates, skipped) = if self.update {
+            let changes = |update: &Update| update.has_edits() || update.quantity.is_some();
+            let (updates, unchanged): (Vec<_>, _) =
+                import.take_updates(&listed).into_iter().partition(changes);
+            (updates, unchanged.len())
         } else {
-            let ids = upload(client, &items).await?;
-            let edited: Vec<_> = ids.iter().filter(|id| before.contains(id)).map(ItemId::to_string).collect();
-            let imported = items.len() - edited.len();
-            (json["imported"], json["skipped"], json["edited"]) =
-                (imported.into(), (skipped + edited.len()).into(), json!(edited));
-            lines.push(format!("Items imported: {imported}."));
-            if !edited.is_empty() {
-                lines.push(format!(
-                    "Imported earlier and edited since, so left unchanged: {}.",
-                    edited.join(", ")
-                ));
-            }
-            if skipped > 0 {
-                lines.push(format!(
-                    "Already listed, and left unchanged: {skipped}. `units` changes their stock."
-                ));
-            }
+            (Vec::new(), import.skip_listed(&before))
+        };
+        drop(listed);
+        require_usable(&mut import)?;
+
+        let mut report = Report { lines: Vec::new(), json: json!({}) };
+        if self.dry_run {
+            report.checked(&import);
+        } else {
+            apply::update(client, &updates).await?;
+            let ids = apply::register(client, &import.offers).await?;
+            report.imported(&ids, &before, skipped);
         }
-        lines.extend(notes.iter().map(|note| printable(note)));
-        Ok(Output { human: lines.join("\n"), json })
+        if self.update {
+            let verb = if self.dry_run { "to update" } else { "updated" };
+            report.lines.push(format!("Items {verb}: {}. Unchanged: {skipped}.", updates.len()));
+            report.json["updated"] = updates.len().into();
+        } else if skipped > 0 {
+            report.lines.push(format!(
+                "Already listed, and left unchanged: {skipped}. --update changes their stock."
+            ));
+        }
+        Ok(report.finish(import))
     }
 }
 
-fn valid(catalog: Catalog) -> Result<Catalog, CliError> {
-    match catalog.problem_count {
-        0 => Ok(catalog),
-        count => Err(CliError::BadFile { problems: catalog.problems, count }),
+struct Report {
+    lines: Vec<String>,
+    json: Value,
+}
+
+impl Report {
+    fn checked(&mut self, import: &Import) {
+        let offers: &[Offer] = &import.offers;
+        let units: u64 = offers.iter().map(|offer| offer.item.quantity).sum();
+        let verdict =
+            if import.problem_count() == 0 { "The file is valid" } else { "The file is partly valid" };
+        self.lines.push(format!("{verdict}. Items: {}, units: {units}. Nothing was imported.", offers.len()));
+        self.json["items"] = json!(offers);
+    }
+
+    fn imported(&mut self, ids: &[ItemId], before: &Listings, skipped: usize) {
+        let edited = Vec::from_iter(ids.iter().filter(|id| before.contains(id)).map(ItemId::to_string));
+        let imported = ids.len() - edited.len();
+        self.lines.push(format!("Items imported: {imported}."));
+        if !edited.is_empty() {
+            self.lines.push(format!(
+                "Imported earlier and edited since, so left unchanged: {}.",
+                edited.join(", ")
+            ));
+        }
+        self.json = json!({ "imported": imported, "skipped": skipped + edited.len(), "edited": edited });
+    }
+
+    fn finish(self, mut import: Import) -> Output {
+        let Report { mut lines, mut json } = self;
+        let (notes, problems, count) = (import.notes(), import.take_problems(), import.problem_count());
+        lines.extend(notes.iter().map(|note| printable(note)));
+        if count > 0 {
+            lines.push(format!("Rows left out for these problems ({count}):"));
+            lines.extend(problems.iter().map(|problem| format!("  {}", printable(&problem.to_string()))));
+            lines.extend((count > problems.len()).then(|| format!("  and {} more", count - problems.len())));
+        }
+        json["truncated"] = import.truncated.into();
+        json["ignored_columns"] = import.ignored_columns.into();
+        json["notes"] = notes.into();
+        json["problems"] = json!(problems);
+        json["problem_count"] = count.into();
+        Output { human: lines.join("\n"), json }
+    }
+}
+
+fn require_usable(import: &mut Import) -> Result<(), CliError> {
+    match import.is_usable() {
+        true => Ok(()),
+        false => Err(CliError::BadFile { problems: import.take_problems(), count: import.problem_count() }),
     }
 }
 
@@ -104,46 +161,4 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
         return Err(io::Error::other(format!("the limit is {FILE_MEBIBYTES} MiB; split the file")));
     }
     Ok(bytes)
-}
-
-/// Returns the items' ids. A key that is still on record gives the id of its first import.
-async fn upload(client: &SellerClient, items: &[NewItem]) -> Result<Vec<ItemId>, CliError> {
-    let mut pending: Vec<_> = items.iter().map(|item| (item, None)).collect();
-    let mut ids = Vec::new();
-    for _ in 0..ROUNDS_MAX {
-        if pending.is_empty() {
-            return Ok(ids);
-        }
-        let sent = register(client, &pending).await.map_err(CliError::Unfinished)?;
-        // A replayed response may name an item that was removed since. That one is sent again under a new key.
-        let now = listed(client).await.map_err(CliError::Unfinished)?;
-        ids.extend(sent.iter().map(|(_, id)| *id).filter(|id| now.contains(id)));
-        pending =
-            sent.into_iter().filter(|(_, id)| !now.contains(id)).map(|(item, id)| (item, Some(id))).collect();
-    }
-    Err(CliError::Local(format!("some items were imported and removed {ROUNDS_MAX} times in 24 hours")))
-}
-
-async fn register<'a>(
-    client: &SellerClient,
-    items: &[(&'a NewItem, Option<ItemId>)],
-) -> Result<Vec<(&'a NewItem, ItemId)>, Error> {
-    let progress = &ProgressBar::new(items.len() as u64);
-    let calls = stream::iter(items).map(|&(item, removed)| async move {
-        let key = import_key(item) + &removed.map(|id| format!(".{id}")).unwrap_or_default();
-        let registered = client.with_key(key).register_item(item).await?;
-        progress.inc(1);
-        Ok((item, registered.item_id))
-    });
-    calls
-        .buffer_unordered((items.len() / ROWS_PER_CALL_IN_FLIGHT).clamp(1, IN_FLIGHT_MAX))
-        .try_collect()
-        .await
-}
-
-async fn listed(client: &SellerClient) -> Result<Listings, Error> {
-    let (items, _) = items::own(client, &Paging::default().whole()).await?;
-    let mut listings = Listings::default();
-    listings.extend(items.into_iter().map(|item| (item.item_id, item.into())));
-    Ok(listings)
 }

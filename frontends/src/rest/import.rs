@@ -1,9 +1,11 @@
 //! `POST /import-plan`: the spreadsheet reader of `seller import`, for clients that cannot link it.
 
-use agora_catalog::{self as catalog, Catalog, Condition, Listings, LongNames, import_key};
+use agora_catalog::{self as catalog, Condition, Import, ItemDetails, Listings, LongNames, Offer};
 use agora_proto::Cents;
-use agora_proto::limits::PAGE_ITEMS_MAX;
+use agora_proto::common::ItemId;
+use agora_proto::limits::{PAGE_ITEMS_MAX, UNITS_MAX};
 use agora_proto::product::{self, ListItemsOfSeller, query};
+use agora_proto::product_extension as extension;
 use axum::Json;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
@@ -15,15 +17,41 @@ use crate::databases::expected;
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::receive_up_to;
 use crate::rest::items::NewItem;
-use crate::rest::query::{RawQuery, single};
+use crate::rest::query::{RawQuery, number, single, string};
 
 const FILE_BYTES: usize = 4 << 20;
+/// Bounds the response, in which each variant repeats its product's description.
+const DETAILS_MEBIBYTES: usize = 16;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct ImportOptions {
     #[serde(deserialize_with = "boolean")]
     truncate: bool,
+    #[serde(deserialize_with = "boolean")]
+    skip_invalid: bool,
+    #[serde(deserialize_with = "quantity")]
+    default_quantity: Option<u64>,
+    #[serde(deserialize_with = "string")]
+    encoding: Option<String>,
+    map: Vec<String>,
+}
+
+impl From<ImportOptions> for catalog::ImportOptions {
+    fn from(query: ImportOptions) -> Self {
+        let mut options = Self::default();
+        options.long_names = if query.truncate { LongNames::Truncate } else { LongNames::Refuse };
+        options.skip_invalid = query.skip_invalid;
+        options.default_quantity = query.default_quantity;
+        options.encoding = query.encoding;
+        options.map = query.map;
+        options.details_mebibytes = DETAILS_MEBIBYTES;
+        options
+    }
+}
+
+fn quantity<'de, D: Deserializer<'de>>(field: D) -> Result<Option<u64>, D::Error> {
+    number::<_, _, 0, { UNITS_MAX as u32 }>(field).map(Some)
 }
 
 fn boolean<'de, D: Deserializer<'de>>(field: D) -> Result<bool, D::Error> {
@@ -33,7 +61,8 @@ fn boolean<'de, D: Deserializer<'de>>(field: D) -> Result<bool, D::Error> {
 /// The calls that would import a file.
 #[derive(Serialize, ToSchema)]
 pub struct ImportPlan {
-    /// The items to register, in the file's order. Empty if there are problems.
+    /// The items to register, in the file's order. Empty if there are problems, unless `skip_invalid` leaves
+    /// their rows out.
     pending: Vec<ImportStep>,
     /// How many of the file's items you already sell.
     skipped: usize,
@@ -42,13 +71,15 @@ pub struct ImportPlan {
     /// The first 1,000.
     problems: Vec<ImportProblem>,
     problem_count: usize,
+    /// Some rows have no stock count, and `default_quantity` was not given.
+    needs_default_quantity: bool,
 }
 
 /// One call of `POST /v1/items`.
 #[derive(Serialize, ToSchema)]
 pub struct ImportStep {
     #[schema(value_type = NewItem)]
-    item: catalog::NewItem,
+    item: Offer,
     /// If the response names an item that was removed since, repeat the call with `.ITEM_ID` appended to this key.
     idempotency_key: String,
 }
@@ -63,13 +94,21 @@ pub struct ImportProblem {
 
 /// Check a spreadsheet, and list the calls that would import it. Changes nothing.
 #[utoipa::path(post, path = "/v1/import-plan", tag = "items", security(("session" = [])),
-    params(("truncate" = Option<bool>, Query, description = "Cut names to 32 characters instead of refusing them")),
+    params(
+        ("truncate" = Option<bool>, Query, description = "Cut names to 32 characters instead of refusing them"),
+        ("skip_invalid" = Option<bool>, Query, description = "Plan the valid rows, and list the others as problems"),
+        ("default_quantity" = Option<u64>, Query, description = "The stock of rows that give none",
+            minimum = 0, maximum = 1_000_000_000),
+        ("encoding" = Option<String>, Query, description = "A label such as `windows-1250`, instead of detection"),
+        ("map" = Option<Vec<String>>, Query, description = "`FIELD=HEADER`: read a field from this column"),
+    ),
     request_body(content = String, content_type = "text/csv",
-        description = "At most 4 MiB. The delimiter, the encoding and the header row are detected.",
+        description = "At most 4 MiB: a price list, or a Shopify or WooCommerce export. \
+            The delimiter, the encoding and the header row are detected.",
         example = "name,category,keywords,condition,price,quantity\nDesk lamp,3,lamp light,new,24.90,10"),
     responses(
     (status = 200, description = "The plan, or the file's problems", body = ImportPlan),
-    (status = 400, description = "`malformed_request`: not CSV, or no header row", body = ProblemBody),
+    (status = 400, description = "`malformed_request`: not CSV, no header row, or a bad `map` or `encoding`", body = ProblemBody),
 ))]
 pub async fn plan_import(
     context: Context,
@@ -82,29 +121,32 @@ pub async fn plan_import(
         .and_then(|caller| Ok((caller, context.import_limit.try_acquire(context.address).ok_or_else(busy)?)));
     // A rejected upload is drained, so that its sender sees the response instead of a reset.
     let file = receive_up_to(body, if admitted.is_ok() { FILE_BYTES } else { 0 }).await;
-    let ((caller, permit), file, ImportOptions { truncate }) = (admitted?, file?, query.parse()?);
-    let long_names = if truncate { LongNames::Truncate } else { LongNames::Refuse };
+    let ((caller, permit), file, options) = (admitted?, file?, query.parse::<ImportOptions>()?.into());
     let listed = listed(&context.extend_deadline(), caller.user.id).await?;
     let planning = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        let catalog = Catalog::read(&file, long_names).map_err(Problem::malformed)?;
-        Ok(Json(ImportPlan::new(catalog, &listed)).into_response())
+        let import = Import::read(&file, &options).map_err(Problem::malformed)?;
+        Ok(Json(ImportPlan::new(import, &listed)).into_response())
     });
     planning.await.map_err(|_| Problem::internal())?
 }
 
 impl ImportPlan {
-    fn new(mut catalog: Catalog, listed: &Listings) -> Self {
-        let skipped = if catalog.problem_count == 0 { catalog.skip_listed(listed) } else { 0 };
-        let Catalog { items, notes, problems, problem_count, .. } = catalog;
-        let step = |item| ImportStep { idempotency_key: import_key(&item), item };
+    fn new(mut import: Import, listed: &Listings) -> Self {
+        let skipped = if import.is_usable() { import.skip_listed(listed) } else { 0 };
+        let step = |item: Offer| ImportStep { idempotency_key: item.idempotency_key(), item };
         let problem = |catalog::Problem { row, column, detail }| ImportProblem { row, column, detail };
         ImportPlan {
-            pending: items.into_iter().filter(|_| problem_count == 0).map(step).collect(),
             skipped,
-            notes,
-            problems: problems.into_iter().map(problem).collect(),
-            problem_count,
+            notes: import.notes(),
+            problems: import.take_problems().into_iter().map(problem).collect(),
+            problem_count: import.problem_count(),
+            needs_default_quantity: import.needs_default_quantity(),
+            pending: if import.is_usable() {
+                import.offers.into_iter().map(step).collect()
+            } else {
+                Vec::new()
+            },
         }
     }
 }
@@ -113,29 +155,50 @@ impl ImportPlan {
 async fn listed(context: &Context, seller_id: u64) -> Result<Listings, Problem> {
     let (mut listings, mut after) = (Listings::default(), None);
     loop {
-        let list =
-            query::Body::ListItemsOfSeller(ListItemsOfSeller { seller_id, limit: PAGE_ITEMS_MAX, after });
-        let page =
-            expected!(product::ItemPage, context.databases.query_product(context.deadline, list).await?)?;
-        listings.extend(page.items.into_iter().map(|item| (item.id.unwrap_or_default(), row(item))));
-        after = page.next_item;
+        let list = ListItemsOfSeller { seller_id, limit: PAGE_ITEMS_MAX, after };
+        let detailed = extension::query::Body::ListItemsOfSeller(list);
+        after = match context.databases.query_items(context.deadline, detailed).await {
+            Err(failure) if failure.is_unknown_call() => {
+                let page =
+                    context.databases.query_product(context.deadline, query::Body::ListItemsOfSeller(list));
+                let page = expected!(product::ItemPage, page.await?)?;
+                listings.extend(page.items.into_iter().map(row));
+                page.next_item
+            }
+            page => {
+                let page = expected!(product_extension::ItemPage, page?)?;
+                for listed in page.items {
+                    let (id, item) = row(listed.item.unwrap_or_default());
+                    listings.insert(
+                        id,
+                        &item,
+                        &details(listed.details.unwrap_or_default(), listed.category_name),
+                    );
+                }
+                page.next_item
+            }
+        };
         if after.is_none() {
             return Ok(listings);
         }
     }
 }
 
-fn row(item: product::Item) -> catalog::NewItem {
-    catalog::NewItem {
-        category: item.id.unwrap_or_default().category,
-        condition: if item.condition() == product::Condition::Used {
-            Condition::Used
-        } else {
-            Condition::New
-        },
-        name: item.name,
-        keywords: item.keywords,
-        price: Cents(item.price_cents),
-        quantity: item.quantity,
-    }
+fn row(item: product::Item) -> (ItemId, catalog::NewItem) {
+    let condition =
+        if item.condition() == product::Condition::Used { Condition::Used } else { Condition::New };
+    let product::Item { id, name, keywords, price_cents, quantity, .. } = item;
+    let (id, price) = (id.unwrap_or_default(), Cents(price_cents));
+    (id, catalog::NewItem { name, category: id.category, keywords, condition, price, quantity })
+}
+
+fn details(stored: extension::Details, category_name: String) -> ItemDetails {
+    let mut details = ItemDetails::default();
+    details.sku = stored.sku;
+    details.title = stored.title;
+    details.description = stored.description;
+    details.tags = stored.tags;
+    details.image_url = stored.image_url;
+    details.category_name = category_name;
+    details
 }

@@ -1,8 +1,8 @@
-//! Text search, item edits and sales.
+//! Text search, item edits, sales and imports.
 
 use serde_json::json;
 
-use crate::api::{User, card, category, lamp};
+use crate::api::{User, card, category, lamp, unique};
 use crate::cluster::shared;
 
 #[tokio::test]
@@ -58,4 +58,33 @@ async fn an_edit_applies_once_and_leaves_earlier_sales_as_they_were() {
     let sale = json!({"purchase_id": purchase["purchase_id"], "at": purchase["at"], "item_id": item, "name": "Lamp",
         "price": "12.50", "quantity": 2, "buyer_id": buyer.id, "buyer_name": "Somebody"});
     assert_eq!(seller.api.get("/sales").await.ok(200), json!({"sales": [sale], "next_cursor": null}));
+}
+
+#[tokio::test]
+async fn a_shop_export_is_planned_imported_and_then_skipped() {
+    let (seller, kind) = (User::seller(&shared()).await, unique("Coats"));
+    let file = format!(
+        "Handle,Title,Body (HTML),Type,Option1 Value,Code,Variant Inventory Qty,Variant Price\n\
+         coat,Coat,<p>Warm</p><p>Dry</p>,{kind},S,C1,2,98\ncoat,,,,M,C1,,98\ncoat,,,,L,C3,1,free"
+    );
+    let plan =
+        |query: &str| seller.api.call("POST", &format!("/import-plan?{query}")).body(file.clone()).send();
+    let strict = plan("").await.ok(200);
+    assert_eq!((&strict["pending"], &strict["problem_count"]), (&json!([]), &json!(2)));
+    assert_eq!(strict["needs_default_quantity"], true);
+    plan("encoding=polish").await.problem(400, "malformed_request");
+    plan("default_quantity=-1").await.at_fault("default_quantity");
+
+    let query = "skip_invalid=true&default_quantity=5&encoding=utf-8&map=sku%3DCode&map=tags%3D";
+    let first = plan(query).await.ok(200);
+    assert_eq!((&first["problems"][0]["row"], &first["needs_default_quantity"]), (&json!(4), &json!(false)));
+    for step in first["pending"].as_array().unwrap() {
+        let key = step["idempotency_key"].as_str().unwrap();
+        seller.api.call("POST", "/items").key(key).json(step["item"].clone()).send().await.ok(201);
+    }
+    let medium = &seller.api.get("/items").await.ok(200)["items"][1];
+    let fields = ["title", "sku", "description", "category_name", "quantity"].map(|field| &medium[field]);
+    assert_eq!(json!(fields), json!(["Coat - M", "C1", "Warm\n\nDry", kind, 5]));
+    let again = plan(query).await.ok(200);
+    assert_eq!((&again["pending"], &again["skipped"]), (&json!([]), &json!(2)));
 }

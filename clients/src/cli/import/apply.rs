@@ -1,0 +1,122 @@
+//! The calls of an import.
+//!
+//! Rerunning an import doubles no stock and needs no local state: it is planned against what the seller lists, and
+//! each call that adds stock has a key derived from its content, which covers calls that were still in flight. Such a
+//! key may also be on record from an import that has been undone since, so the outcome is checked in the listing.
+
+use std::collections::HashMap;
+
+use agora_catalog::{ItemDetails, Offer, Update};
+use futures::{StreamExt, TryStreamExt, stream};
+use indicatif::ProgressBar;
+
+use crate::cli::failure::CliError;
+use crate::cli::paging::Paging;
+use crate::model::{DetailsEdit, ItemEdit, NewItem};
+use crate::{Error, ItemId, SellerClient};
+
+const IN_FLIGHT_MAX: usize = 32;
+/// A small file goes row by row, so that its items are numbered in order.
+const ROWS_PER_CALL_IN_FLIGHT: usize = 50;
+/// How often the same change can be imported and undone again while its keys are on record.
+const ROUNDS_MAX: usize = 100;
+
+pub async fn listed(client: &SellerClient) -> Result<Vec<(ItemId, NewItem, ItemDetails)>, Error> {
+    let page = async |page| client.detailed_items(&page).await.map(|page| (page.items, page.next_cursor));
+    let (items, _) = Paging::default().whole().fetch(page).await?;
+    Ok(items.into_iter().map(|it| (it.item.item_id, it.item.into(), it.details)).collect())
+}
+
+/// Returns the items' ids. A key that is still on record gives the id of its first import.
+pub async fn register(client: &SellerClient, offers: &[Offer]) -> Result<Vec<ItemId>, CliError> {
+    let mut pending = Vec::from_iter(offers.iter().map(|offer| (offer, None::<ItemId>)));
+    let mut ids = Vec::new();
+    for _ in 0..ROUNDS_MAX {
+        if pending.is_empty() {
+            return Ok(ids);
+        }
+        let sent = each(pending.into_iter().map(|(offer, removed)| async move {
+            let key = offer.idempotency_key() + &removed.map(|id| format!(".{id}")).unwrap_or_default();
+            let client = client.with_key(key);
+            let registered = match offer.has_named_category {
+                true => client.register_in_named_category(&offer.item, &offer.details).await,
+                false => client.register_detailed_item(&offer.item, &offer.details).await,
+            };
+            Ok((offer, registered.map_err(stopped_at(offer.row))?.item_id))
+        }))
+        .await?;
+        // A replayed response may name an item that was removed since. That one is sent again under a new key.
+        let now = stock(client).await?;
+        let (listed, removed): (Vec<_>, _) = sent.into_iter().partition(|(_, id)| now.contains_key(id));
+        ids.extend(listed.into_iter().map(|(_, id)| id));
+        pending = removed.into_iter().map(|(offer, id)| (offer, Some(id))).collect();
+    }
+    Err(CliError::Local(format!("some items were imported and removed {ROUNDS_MAX} times in 24 hours")))
+}
+
+pub async fn update(client: &SellerClient, updates: &[Update]) -> Result<(), CliError> {
+    // An edit sets values, so it needs no derived key.
+    let edits = Vec::from_iter(updates.iter().filter(|update| update.has_edits()));
+    each(edits.into_iter().map(|update| edit(client, update.clone()))).await?;
+    let mut pending = Vec::from_iter(updates.iter().filter_map(|it| Some((it.row, it.id, it.quantity?))));
+    for round in 0..ROUNDS_MAX {
+        if pending.is_empty() {
+            return Ok(());
+        }
+        each(pending.iter().map(|&(row, id, (from, to))| async move {
+            let client = client.with_key(format!("import.{id}.{from}.{to}.{round}"));
+            client.update_units(id, to.cast_signed() - from.cast_signed()).await.map_err(stopped_at(row))
+        }))
+        .await?;
+        // Stock that has not moved got the replayed response of an earlier import.
+        let now = stock(client).await?;
+        pending.retain(|(_, id, (from, _))| now.get(id) == Some(from));
+    }
+    Err(CliError::Local(format!("some stock was updated and changed back {ROUNDS_MAX} times in 24 hours")))
+}
+
+async fn edit(client: &SellerClient, update: Update) -> Result<(), CliError> {
+    let Update {
+        name,
+        keywords,
+        condition,
+        price,
+        sku,
+        title,
+        description,
+        tags,
+        image_url,
+        category_name,
+        ..
+    } = update;
+    let item = ItemEdit { name, keywords, condition, price };
+    let details = DetailsEdit { sku, title, description, tags, image_url, category_name };
+    client.edit_detailed_item(update.id, &item, &details).await.map(drop).map_err(stopped_at(update.row))
+}
+
+/// Makes the calls concurrently, and stops at the first failure.
+async fn each<T>(
+    calls: impl ExactSizeIterator<Item = impl Future<Output = Result<T, CliError>>>,
+) -> Result<Vec<T>, CliError> {
+    let in_flight = (calls.len() / ROWS_PER_CALL_IN_FLIGHT).clamp(1, IN_FLIGHT_MAX);
+    let progress = ProgressBar::new(calls.len() as u64);
+    stream::iter(calls).buffer_unordered(in_flight).inspect(|_| progress.inc(1)).try_collect().await
+}
+
+async fn stock(client: &SellerClient) -> Result<HashMap<ItemId, u64>, CliError> {
+    let page = async |page| {
+        let page = client.items(&page).await?;
+        Ok((page.items.iter().map(|item| (item.item_id, item.quantity)).collect(), page.next_cursor))
+    };
+    let (items, _) = Paging::default().whole().fetch(page).await.map_err(CliError::Unfinished)?;
+    Ok(items.into_iter().collect())
+}
+
+fn stopped_at(row: usize) -> impl FnOnce(Error) -> CliError {
+    move |error| match &error {
+        Error::Refused { code, .. } if code.as_str() == "invalid_field" => CliError::Local(format!(
+            "the import stopped at row {row}: {error}. Correct the row and run it again; no stock is doubled"
+        )),
+        _ => CliError::Unfinished(error),
+    }
+}

@@ -1,0 +1,86 @@
+//! `seller import` against scripted servers: its calls, their keys and its report.
+
+use std::process::Stdio;
+
+use serde_json::{Value, json};
+use tokio::io::AsyncWriteExt;
+use tokio::process::Command;
+
+use crate::support::{Seen, Server, Step};
+
+fn mug(price: &str, quantity: u64) -> Value {
+    json!({"item_id": "3-1", "seller_id": 4, "name": "Mug", "category": 3, "keywords": ["mug"], "condition": "new",
+        "price": price, "quantity": quantity, "thumbs_up": 0, "thumbs_down": 0, "sku": "M", "title": "Mug"})
+}
+
+fn page(items: &[Value]) -> Step {
+    Step::ok(&json!({"items": items, "next_cursor": null}).to_string())
+}
+
+/// The exit code, the JSON output or error, and the requests that were not reads.
+async fn import(file: &[u8], flags: &[&str], steps: Vec<Step>) -> (i32, Value, Vec<Seen>) {
+    let (server, state) = (Server::playing(steps).await, tempfile::tempdir().unwrap());
+    let mut command = Command::new(env!("CARGO_BIN_EXE_seller"));
+    command.args(["import", "-", "--json", "--server", &server.url()]).args(flags);
+    command.env_clear().env("XDG_STATE_HOME", state.path()).kill_on_drop(true);
+    let mut child =
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    child.stdin.take().unwrap().write_all(file).await.unwrap();
+    let output = child.wait_with_output().await.unwrap();
+    let json = serde_json::from_slice(if output.status.success() { &output.stdout } else { &output.stderr });
+    let writes = server.seen().into_iter().filter(|request| request.method != "GET").collect();
+    (output.status.code().unwrap(), json.unwrap(), writes)
+}
+
+fn body(request: &Seen) -> Value {
+    serde_json::from_str(&request.body).unwrap()
+}
+
+#[tokio::test]
+async fn options_import_the_valid_rows_of_a_foreign_list() {
+    let file = b"Nazwa;Cena\n\xa3y\xbfka;4,50\nKubek;?\n";
+    let flags =
+        ["--map", "title=Nazwa", "--map", "price=Cena", "--encoding", "cp1250", "--default-quantity", "7"];
+    let (code, error, writes) = import(file, &flags, vec![page(&[])]).await;
+    assert_eq!((code, &error["error"]["problems"][0]["row"], writes.len()), (2, &json!(3), 0));
+
+    let steps =
+        vec![page(&[]), Step::status(201, r#"{"item_id":"3-1","quantity":7}"#), page(&[mug("4.50", 7)])];
+    let (code, report, writes) = import(file, &[&flags[..], &["--skip-invalid"]].concat(), steps).await;
+    assert_eq!((code, &report["imported"], &report["problems"][0]["row"]), (0, &json!(1), &json!(3)));
+    let expected = json!({"name": "Łyżka", "keywords": ["łyżka"], "condition": "new", "price": "4.50", "quantity": 7,
+        "title": "Łyżka", "category_name": "Uncategorized"});
+    assert_eq!(Vec::from_iter(writes.iter().map(body)), [expected]);
+}
+
+#[tokio::test]
+async fn an_update_is_sent_again_if_an_old_key_swallowed_it() {
+    let file = b"sku,price,quantity\nM,6,5";
+    let (units, edited) = (Step::ok(r#"{"item_id":"3-1","quantity":5}"#), mug("6.00", 2));
+    let steps = vec![
+        page(&[mug("5.00", 2)]),
+        Step::ok(&edited.to_string()),
+        units.clone(),
+        page(&[edited]),
+        units,
+        page(&[mug("6.00", 5)]),
+    ];
+    let (code, report, writes) = import(file, &["--update"], steps).await;
+    assert_eq!((code, &report["updated"]), (0, &json!(1)));
+    let bodies = Vec::from_iter(writes.iter().map(body));
+    assert_eq!(bodies, [json!({"price": "6.00"}), json!({"delta": 3}), json!({"delta": 3})]);
+    assert_ne!(writes[1].key, writes[2].key);
+
+    let (_, report, writes) = import(file, &["--update"], vec![page(&[mug("6.00", 5)])]).await;
+    assert_eq!((&report["updated"], &report["skipped"], writes.len()), (&json!(0), &json!(1), 0));
+    let (_, report, writes) = import(file, &["--update", "--dry-run"], vec![page(&[mug("5.00", 2)])]).await;
+    assert_eq!((&report["updated"], writes.len()), (&json!(1), 0));
+}
+
+#[tokio::test]
+async fn a_row_that_the_server_refuses_is_named() {
+    let steps = vec![page(&[]), Step::problem(422, "invalid_field", "category 3 has another name")];
+    let (code, error, _) = import(b"name,category,category_name,price,qty\nMug,3,Cups,5,1", &[], steps).await;
+    let detail = error["error"]["detail"].as_str().unwrap();
+    assert!(code == 2 && detail.contains("row 2") && detail.contains("another name"), "{detail}");
+}
