@@ -27,12 +27,12 @@ pub fn without_options<'a>(title: &'a str, options: &str) -> &'a str {
 /// The first words that can be keywords.
 pub fn keywords<'a>(texts: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     let mut keywords: Vec<String> = Vec::new();
-    for word in texts.into_iter().flat_map(str::unicode_words).map(str::to_lowercase) {
+    for word in texts.into_iter().flat_map(str::unicode_words).map(keyword::folded) {
         if (2..=KEYWORD_CHARS).contains(&word.chars().count())
-            && !STOP_WORDS.contains(&word.as_str())
-            && !keywords.iter().any(|other| keyword::are_same(other, &word))
+            && !STOP_WORDS.contains(&word.as_ref())
+            && !keywords.iter().any(|other| *other == word)
         {
-            keywords.push(word);
+            keywords.push(word.into_owned());
         }
         if keywords.len() == KEYWORDS {
             break;

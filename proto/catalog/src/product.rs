@@ -91,7 +91,8 @@ impl<'a> Products<'a> {
         let cell = |field| self.header.cell(row, field);
         let (category_name, tags) = self.category_and_tags(row);
         let title = match self.header.layout {
-            Layout::WooCommerce => unescape(cell(Field::Title)).replace("&amp;", "&"),
+            Layout::Classic => unescape(cell(Field::Title)),
+            _ if html::is_html(cell(Field::Title)) => html::to_text(&unescape(cell(Field::Title))),
             _ => unescape(cell(Field::Title)),
         };
         let mut details = ItemDetails {

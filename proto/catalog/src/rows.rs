@@ -99,9 +99,13 @@ impl<'a> RowReader<'a> {
             row.cells().enumerate().filter(|(at, cell)| !cell.is_empty() && !amounts.contains(&Some(*at)));
         let Some((_, label)) = texts.next() else { return false };
         let is_identified = |field| ![label, ""].contains(&self.header.cell(row, field));
+        // Spreadsheets sum a column of category numbers too.
+        let lacks_condition =
+            self.header.has(Field::Condition) && self.header.cell(row, Field::Condition).is_empty();
         TOTALS.contains(&normalized(label).as_str())
             && texts.all(|(_, cell)| typed::price(cell).is_ok())
-            && ![Field::Category, Field::Sku, Field::ItemId].into_iter().any(is_identified)
+            && (lacks_condition
+                || ![Field::Category, Field::Sku, Field::ItemId].into_iter().any(is_identified))
     }
 
     fn is_units(&self, row: &Row) -> bool {

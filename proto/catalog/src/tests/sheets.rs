@@ -130,7 +130,7 @@ fn numbers_are_read_as_spreadsheets_write_them() {
 #[test]
 fn totals_and_units_are_skipped_with_a_note() {
     for file in [
-        format!("{HEADER}\n,,,,USD,pcs\nMug,1,,new,5,2\nTotal,,,,5,2"),
+        format!("{HEADER}\n,,,,USD,pcs\nMug,1,,new,5,2\nTotal,1,,,5,2"),
         "Title,Price,Qty\n,($),(units)\nMug,5,2\nTOTAL:,5,2".into(),
     ] {
         let import = valid(file, &ImportOptions::default());
@@ -139,6 +139,14 @@ fn totals_and_units_are_skipped_with_a_note() {
         assert_noted(&import, "Totals left out: row 4.");
     }
     assert_eq!(summary(&read("name,category,price,quantity\nTotal,1,5,2")), ["Total||5.00|2"]);
+}
+
+#[test]
+fn a_title_loses_its_markup_and_gives_composed_keywords() {
+    let item =
+        read("Title,Price,Qty\n<b>Salt</b> &amp; Foc\u{327}ru\u{308}ve\u{301},5,1").offers.remove(0).item;
+    assert!(item.name.starts_with("Salt & Foc"));
+    assert_eq!(item.keywords, ["salt", "foçrüvé"]);
 }
 
 #[test]
