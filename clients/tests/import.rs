@@ -84,3 +84,17 @@ async fn a_row_that_the_server_refuses_is_named() {
     let detail = error["error"]["detail"].as_str().unwrap();
     assert!(code == 2 && detail.contains("row 2") && detail.contains("another name"), "{detail}");
 }
+
+#[tokio::test]
+async fn endless_files_are_refused_by_their_limits() {
+    let (server, state) = (Server::playing([page(&[])]).await, tempfile::tempdir().unwrap());
+    for (args, limit) in
+        [(&["import", "/dev/zero"][..], "64 MiB"), (&["items", "--session-file", "/dev/zero"], "64 KiB")]
+    {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_seller"));
+        command.args(args).args(["--server", &server.url()]).env_clear().env("XDG_STATE_HOME", state.path());
+        let output = command.output().await.unwrap();
+        let error = String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.code() == Some(2) && error.contains(limit), "{error}");
+    }
+}

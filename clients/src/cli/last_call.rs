@@ -8,7 +8,7 @@ use agora_proto::SessionPool;
 use agora_proto::system::Sequence;
 
 use super::program::Metadata;
-use super::session_file::{SessionFile, replace};
+use super::session_file::{SessionFile, read_state, replace};
 
 pub(super) struct LastCall {
     path: Option<PathBuf>,
@@ -24,9 +24,9 @@ impl LastCall {
         let path = self.path.as_ref()?;
         let taken = path.with_extension(std::process::id().to_string());
         fs::rename(path, &taken).ok()?;
-        let key = fs::read(&taken);
+        let key = read_state(&taken);
         drop(fs::remove_file(taken));
-        Sequence::of_key(&key.ok()?).map(SessionPool::resuming)
+        Sequence::of_key(key.ok()?.as_bytes()).map(SessionPool::resuming)
     }
 
     pub fn save(&self, sessions: &SessionPool) {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::program::Metadata;
-use super::session_file::{SessionFile, replace};
+use super::session_file::{SessionFile, read_state, replace};
 
 /// Best effort: I/O errors are ignored.
 pub(super) struct LastFrontend {
@@ -16,7 +16,7 @@ impl LastFrontend {
     }
 
     pub fn url(&self) -> Option<String> {
-        std::fs::read_to_string(self.path.as_ref()?).ok()
+        read_state(self.path.as_ref()?).ok()
     }
 
     pub fn save(&self, url: &str) {

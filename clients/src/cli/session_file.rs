@@ -5,7 +5,7 @@
 
 use std::cell::RefCell;
 use std::fs::{self, DirBuilder, OpenOptions};
-use std::io::{ErrorKind, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
@@ -66,7 +66,7 @@ impl SessionFile {
     }
 
     fn read(&self) -> Result<Option<StoredSession>, CliError> {
-        let text = match fs::read_to_string(&self.path) {
+        let text = match read_state(&self.path) {
             Ok(text) => text,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(self.error("can't be read", &error)),
@@ -115,6 +115,18 @@ impl SessionFile {
             self.path.display()
         ))
     }
+}
+
+/// Reads the session file or a sibling, which could be an endless device or pipe.
+pub(super) fn read_state(path: &Path) -> std::io::Result<String> {
+    const KIBIBYTES_MAX: u64 = 64;
+    let mut bytes = Vec::new();
+    if fs::File::open(path)?.take((KIBIBYTES_MAX << 10) + 1).read_to_end(&mut bytes)? as u64
+        > KIBIBYTES_MAX << 10
+    {
+        return Err(std::io::Error::other(format!("it exceeds the limit of {KIBIBYTES_MAX} KiB")));
+    }
+    std::io::read_to_string(&bytes[..])
 }
 
 /// Atomically replaces `path` with an owner-only file.

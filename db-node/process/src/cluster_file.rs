@@ -21,6 +21,7 @@ pub use network::{Http, Network, Tls};
 use raw::RawClusterFile;
 pub use settings::{Admission, Links, Log, LogStore};
 
+const FILE_MEBIBYTES: u64 = 1;
 /// The launcher's subdirectories of the data directory: for its lock and socket, and for process output.
 const RESERVED_NAMES: [&str; 2] = ["run", "logs"];
 
@@ -201,7 +202,7 @@ impl ClusterFile {
     /// # Errors
     /// It is unreadable, malformed or invalid.
     pub fn read(path: &Path) -> Result<Self, ClusterFileError> {
-        let text = std::fs::read_to_string(path)
+        let text = crate::read_text_file(path, FILE_MEBIBYTES)
             .map_err(|error| ClusterFileError::Read { path: path.to_owned(), error })?;
         let file = ClusterFile::parse_toml(&text)
             .map_err(|error| ClusterFileError::Parse { path: path.to_owned(), error: Box::new(error) })?;

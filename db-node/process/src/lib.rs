@@ -3,6 +3,7 @@
 //! It knows neither the databases nor the marketplace.
 
 mod allocator;
+mod bounded_read;
 mod cluster_file;
 mod free_ports;
 mod lifeline;
@@ -17,6 +18,7 @@ mod shutdown;
 mod timing;
 
 pub use allocator::allocator_setting;
+pub use bounded_read::{read_text, read_text_file};
 pub use cluster_file::{
     Accounts, Admission, ClusterFile, ClusterFileError, DATABASE_NODES_MAX, Endpoint, Financial, Http, Links,
     Log, LogStore, Network, Role, Seats, Shop, Tls, can_be_found_at, standard_cluster,

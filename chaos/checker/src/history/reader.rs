@@ -1,13 +1,14 @@
 //! Reads a saved history.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
 use super::{EVENTS_MAX, Event};
 
 /// A history can exceed `EVENTS_MAX` by the operations in flight at the limit and by the final reads.
 const READ_MAX: usize = 2 * EVENTS_MAX;
+const LINE_MEBIBYTES: u64 = 1;
 
 /// Why a history can't be read. A partial history is rejected, because the effect of a missing operation
 /// would look like a violation.
@@ -35,8 +36,21 @@ pub enum KeptError {
 /// The file is unreadable, malformed or too long.
 pub fn read(path: &Path) -> Result<Vec<Event>, KeptError> {
     let mut events = Vec::new();
-    for (line, number) in BufReader::new(File::open(path)?).lines().zip(1..) {
-        let event = serde_json::from_str(&line?).map_err(|error| KeptError::Line { line: number, error })?;
+    let (mut file, mut line, most) = (BufReader::new(File::open(path)?), Vec::new(), LINE_MEBIBYTES << 20);
+    for number in 1.. {
+        line.clear();
+        match file.by_ref().take(most + 1).read_until(b'\n', &mut line)? as u64 {
+            0 => break,
+            bytes if bytes > most => {
+                return Err(io::Error::other(format!(
+                    "line {number} exceeds the limit of {LINE_MEBIBYTES} MiB"
+                ))
+                .into());
+            }
+            _ => {}
+        }
+        let event = serde_json::from_slice(line.trim_ascii_end())
+            .map_err(|error| KeptError::Line { line: number, error })?;
         if events.len() == READ_MAX {
             return Err(KeptError::TooLong);
         }
@@ -67,5 +81,7 @@ mod tests {
         }
         assert!(read_back("").unwrap().is_empty());
         assert!(matches!(read(Path::new("/nowhere")), Err(KeptError::Io(_))));
+        let endless = read(Path::new("/dev/zero")).unwrap_err();
+        assert_eq!(endless.to_string(), "line 1 exceeds the limit of 1 MiB");
     }
 }

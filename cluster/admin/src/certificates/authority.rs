@@ -1,6 +1,6 @@
 //! A private CA. Its key is `ca.key`, next to its certificate.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::path::Path;
 
 use agora_net::{CertRole, PemFiles};
@@ -12,7 +12,7 @@ use rcgen::{
 use time::{Duration, OffsetDateTime};
 use x509_cert::TbsCertificate;
 
-use super::files::{issued_to, leaf, marker, public_key, record, write};
+use super::files::{issued_to, leaf, marker, public_key, read_pem, record, write};
 use super::revocation;
 
 /// The validity of a new CA.
@@ -41,7 +41,7 @@ impl Authority {
     pub fn open(ca: &Path) -> anyhow::Result<Self> {
         let path = ca.with_extension("key");
         let failed = || format!("can't sign with {}", path.display());
-        let text = fs::read_to_string(&path).with_context(failed)?;
+        let text = read_pem(&path).with_context(failed)?;
         let pem = text.strip_prefix(KEY_HEADER).context("Agora did not make this CA; use your own tools");
         let key = KeyPair::from_pem(pem.with_context(failed)?).with_context(failed)?;
         Ok(Authority(Issuer::new(ca_params(&key), key)))
@@ -70,7 +70,7 @@ impl Authority {
         params.serial_number = Some(rand::random::<u64>().into());
         let _lock = lock(&files.ca);
         // Release 97b8a18 recorded none.
-        record(&files.ca, name, &fs::read_to_string(&files.cert).unwrap_or_default())?;
+        record(&files.ca, name, &read_pem(&files.cert).unwrap_or_default())?;
         let pem = params.signed_by(&key_of(files, name)?, &self.0)?.pem();
         record(&files.ca, name, &pem)?;
         write(&files.cert, &pem, 0o644)
@@ -81,7 +81,7 @@ impl Authority {
         ensure!(files.cert != files.ca, "a CA can't revoke itself: rotate it");
         let (_lock, path) = (lock(&files.ca), files.cert.display());
         ensure!(leaf(&files.cert).is_none_or(|leaf| self.has_issued(&leaf)), "another CA issued {path}");
-        record(&files.ca, name, &fs::read_to_string(&files.cert).unwrap_or_default())?;
+        record(&files.ca, name, &read_pem(&files.cert).unwrap_or_default())?;
         let (own, foreign): (Vec<_>, Vec<_>) =
             issued_to(&files.ca, name)?.into_iter().partition(|it| self.has_issued(it));
         ensure!(!own.is_empty(), "there is no certificate {path}, and none is on record");
@@ -104,8 +104,7 @@ impl Authority {
 fn key_of(files: &PemFiles, name: &str) -> anyhow::Result<KeyPair> {
     if files.key.exists() {
         let failed = || format!("can't use the key {}", files.key.display());
-        let key =
-            KeyPair::from_pem(&fs::read_to_string(&files.key).with_context(failed)?).with_context(failed)?;
+        let key = KeyPair::from_pem(&read_pem(&files.key).with_context(failed)?).with_context(failed)?;
         if !revocation::lists_key(&files.ca, name, &key)? {
             return Ok(key);
         }

@@ -10,9 +10,16 @@ use anyhow::Context;
 use x509_cert::der::Decode;
 use x509_cert::{Certificate, TbsCertificate};
 
+/// The servers accept no more.
+const PEM_MEBIBYTES: u64 = 1;
+
+pub(super) fn read_pem(path: &Path) -> std::io::Result<String> {
+    agora_process::read_text_file(path, PEM_MEBIBYTES)
+}
+
 /// The first certificate in a PEM file, if it can be read.
 pub(super) fn leaf(path: &Path) -> Option<TbsCertificate> {
-    parse_leaf(&fs::read(path).ok()?)
+    parse_leaf(read_pem(path).ok()?.as_bytes())
 }
 
 fn parse_leaf(text: &[u8]) -> Option<TbsCertificate> {

@@ -31,7 +31,7 @@ impl CaFile {
             anyhow::Ok((section, crl.map(|crl| crl.tbs_cert_list)))
         };
         let read = || {
-            let text = std::fs::read_to_string(ca)?;
+            let text = super::files::read_pem(ca)?;
             let sections = pem::parse_many(&text)?;
             // The parser skips a truncated section, whose revocations would be lost.
             let is_whole = sections.len() == text.matches("-----BEGIN").count().max(1);

@@ -55,8 +55,11 @@ impl CompareArgs {
     }
 }
 
+const REPORT_MEBIBYTES: u64 = 16;
+
 fn read(path: &Path) -> Result<Figures> {
-    let text = std::fs::read_to_string(path).with_context(|| format!("can't read {}", path.display()))?;
+    let text = agora_process::read_text_file(path, REPORT_MEBIBYTES)
+        .with_context(|| format!("can't read {}", path.display()))?;
     serde_json::from_str(&text).and_then(Figures::read).with_context(|| {
         format!("{} is not JSON output of `agora bench scenarios` or `agora bench load`", path.display())
     })

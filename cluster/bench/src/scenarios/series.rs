@@ -121,9 +121,11 @@ fn write_line(file: &mut File, value: &impl Serialize) -> anyhow::Result<()> {
     Ok(file.write_all(line.as_bytes())?)
 }
 
+const SERIES_MEBIBYTES: u64 = 64;
+
 /// Loads the file and truncates a torn last line. `None` if the header is torn.
 fn read(mut file: File) -> anyhow::Result<Option<(Header, File, Report)>> {
-    let mut text = std::io::read_to_string(&mut file)?;
+    let mut text = agora_process::read_text(&mut file, SERIES_MEBIBYTES)?;
     text.truncate(text.rfind('\n').map_or(0, |end| end + 1));
     let invalid = |number, what| format!("line {number} is not a valid {what} for this version");
     let Some((header, runs)) = text.split_once('\n') else { return Ok(None) };
