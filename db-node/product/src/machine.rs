@@ -17,6 +17,7 @@ use crate::bounds::FORGET_ALONG;
 use crate::listing::Found;
 use crate::request::{self, Identity, Read, Request};
 use crate::rows::details::View;
+use crate::rows::item::ItemKey;
 use crate::state::ProductDb;
 use crate::sweep::ANSWER_KEPT_MS;
 use crate::validate;
@@ -178,7 +179,7 @@ impl ProductDb {
                 return Ok(encode_extension(extension::response::Body::Item(item)));
             }
             Request::ChangePrice { seller, item, price_cents } => {
-                self.change_price(*seller, *item, *price_cents)
+                return self.change_price(*seller, *item, *price_cents).map(|body| self.edited(*item, body));
             }
             Request::UpdateUnits { seller, item, delta } => self.update_units(*seller, *item, *delta),
             Request::Remove { seller, item } => self.remove_item(*seller, *item),
@@ -188,7 +189,9 @@ impl ProductDb {
             Request::Release(id) => self.release_reservation(now, *id),
             Request::ForgetSold(ids) => self.forget_sold(now, ids),
             Request::Return { line, returned } => self.return_line(*line, *returned),
-            Request::Edit { item, edit } => self.edit_item(*item, edit),
+            Request::Edit { item, edit } => {
+                return self.edit_item(*item, edit).map(|body| self.edited(*item, body));
+            }
             Request::Withdraw { seller } => self.withdraw_items(*seller),
             Request::ClaimKey => Ok(Body::Done(Done {})),
             Request::Sweep => {
@@ -197,6 +200,15 @@ impl ProductDb {
             }
         };
         answer.map(encode)
+    }
+
+    /// The response to a released edit. If the item has details or a category name, as it can from cluster version 8,
+    /// an extension response follows. Older frontends skip it as an unknown field.
+    fn edited(&self, key: ItemKey, released: Body) -> Bytes {
+        let is_plain = self.details.get(key).is_none() && self.category_names.name(key.category).is_empty();
+        let Some(item) = self.offered(key).filter(|_| !is_plain) else { return encode(released) };
+        let described = extension::response::Body::Item(self.with_details(key, item, View::Full));
+        [encode(released), encode_extension(described)].concat().into()
     }
 
     fn answer(&self, local_now: Timestamp, query: query::Body) -> Result<Body, Refusal> {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{FromRequest, Request};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, header};
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
@@ -19,7 +20,7 @@ use crate::problem::Problem;
 use crate::rest::fields::{Empty, Fields};
 use crate::rest::query::NoQuery;
 
-/// Largest body of a request.
+/// Largest body of a request, except for an item with details.
 pub const BODY_BYTES: usize = 64 * 1024;
 /// The largest integer that every JSON parser reads exactly.
 pub const EXACT_MAX: i64 = (1 << 53) - 1;
@@ -33,11 +34,15 @@ impl<S: Send + Sync> FromRequest<S> for Fields {
 
     async fn from_request(request: Request, _: &S) -> Result<Self, Problem> {
         let (parts, body) = request.into_parts();
-        let bytes = receive(body).await?;
-        NoQuery::of(&parts.uri)?;
-        check_media_type(&parts.headers)?;
-        parse_object(&bytes)
+        json_object(&parts, &receive(body).await?)
     }
+}
+
+/// The fields of a request that must have a JSON body and no query.
+pub fn json_object(parts: &Parts, body: &[u8]) -> Result<Fields, Problem> {
+    NoQuery::of(&parts.uri)?;
+    check_media_type(&parts.headers)?;
+    parse_object(body)
 }
 
 /// An optional body. An absent one counts as `{}`.

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use agora_proto::Cents;
 use agora_proto::common::ItemId;
 use agora_proto::customer::{self, AddToCart, ClearCart, GetCart, RemoveFromCart, command};
-use agora_proto::product::{self, GetItems};
+use agora_proto::product_extension::Item;
 use axum::Json;
 use axum::http::StatusCode;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -19,6 +19,7 @@ use crate::idempotency::IdempotencyKey;
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::{NoFields, arrived};
 use crate::rest::fields::{self, Fields};
+use crate::rest::items::lookup;
 use crate::rest::path::PathId;
 use crate::rest::query::{NoQuery, RawQuery, number};
 use crate::rest::search;
@@ -53,6 +54,12 @@ pub struct CartLine {
     pub quantity: u32,
     /// Units on sale now; 0 if it was taken off sale.
     pub available: u64,
+    /// The item's full name, if set.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub title: String,
+    /// The item's picture, if set.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub image_url: String,
 }
 
 /// Units to add to the cart.
@@ -125,7 +132,7 @@ pub async fn add(
         item: Some(addition.item_id),
         quantity: addition.quantity,
         // Sent even for a missing item, so that a retry gets the first response.
-        available: item.as_ref().map(|item| item.quantity),
+        available: item.as_ref().and_then(|found| found.item.as_ref()).map(|item| item.quantity),
     });
     let added = context.execute_as(&caller, idempotency, command).await?;
     changed(&context, expected!(customer::Cart, added)?, item).await
@@ -189,11 +196,7 @@ pub async fn clear(
 
 /// Renders the cart after a mutation. It has taken effect, so this waits out overload and never reports that
 /// nothing happened.
-async fn changed(
-    context: &Context,
-    cart: customer::Cart,
-    seen: Option<product::Item>,
-) -> Result<Json<Cart>, Problem> {
+async fn changed(context: &Context, cart: customer::Cart, seen: Option<Item>) -> Result<Json<Cart>, Problem> {
     with_items(context, &context.databases.patient(), cart, seen)
         .await
         .map(Json)
@@ -206,27 +209,29 @@ async fn with_items(
     context: &Context,
     databases: &Databases,
     cart: customer::Cart,
-    seen: Option<product::Item>,
+    seen: Option<Item>,
 ) -> Result<Cart, Problem> {
-    let mut items: Vec<product::Item> = seen.into_iter().collect();
-    let is_seen = |id: &ItemId| items.iter().any(|item| item.id.as_ref() == Some(id));
+    let mut items: Vec<Item> = seen.into_iter().collect();
+    let is_seen = |id: &ItemId| items.iter().any(|item| id_of(item) == Some(*id));
     let ids: Vec<ItemId> = cart.lines.iter().filter_map(|line| line.item).filter(|id| !is_seen(id)).collect();
     if !ids.is_empty() {
-        let query = product::query::Body::GetItems(GetItems { ids });
-        items.extend(
-            expected!(product::Items, databases.query_product(context.deadline, query).await?)?.items,
-        );
+        items.extend(lookup::by_ids(databases, context.deadline, ids).await?);
     }
     Ok(join(cart, items))
 }
 
-fn join(cart: customer::Cart, items: Vec<product::Item>) -> Cart {
-    let items: HashMap<ItemId, product::Item> =
-        items.into_iter().filter_map(|item| item.id.map(|id| (id, item))).collect();
+fn id_of(found: &Item) -> Option<ItemId> {
+    found.item.as_ref()?.id
+}
+
+fn join(cart: customer::Cart, items: Vec<Item>) -> Cart {
+    let mut items: HashMap<ItemId, Item> =
+        items.into_iter().filter_map(|item| Some((id_of(&item)?, item))).collect();
     let mut total = Cents(0);
     let lines = cart.lines.into_iter().map(|line| {
         let id = line.item.unwrap_or_default();
-        let item = items.get(&id);
+        let Item { item, details, .. } = items.remove(&id).unwrap_or_default();
+        let (item, details) = (item.as_ref(), details.unwrap_or_default());
         let price = item.map_or(Cents(0), |item| Cents(item.price_cents));
         total.0 = total.0.saturating_add(price.0.saturating_mul(line.quantity.into()));
         CartLine {
@@ -235,6 +240,8 @@ fn join(cart: customer::Cart, items: Vec<product::Item>) -> Cart {
             price: price.to_string(),
             quantity: line.quantity,
             available: item.map_or(0, |item| item.quantity),
+            title: details.title,
+            image_url: details.image_url,
         }
     });
     let lines = lines.collect();
@@ -243,6 +250,8 @@ fn join(cart: customer::Cart, items: Vec<product::Item>) -> Cart {
 
 #[cfg(test)]
 mod tests {
+    use agora_proto::{message, product};
+
     use super::*;
 
     #[test]
@@ -257,7 +266,7 @@ mod tests {
             quantity: 7,
             ..Default::default()
         };
-        let shown = serde_json::to_value(join(cart, vec![lamp])).unwrap();
+        let shown = serde_json::to_value(join(cart, vec![message!(Item { item: Some(lamp) })])).unwrap();
         assert_eq!(
             shown,
             serde_json::json!({

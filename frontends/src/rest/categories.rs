@@ -6,11 +6,12 @@ use axum::Json;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::app::{Caller, Context};
+use crate::app::Context;
 use crate::databases::expected;
 use crate::problem::Problem;
 use crate::rest::cursor::{self, Listing};
 use crate::rest::query::{Page, RawQuery};
+use crate::rest::search::Visitor;
 
 /// A category and its name.
 #[derive(Serialize, ToSchema)]
@@ -35,16 +36,23 @@ pub struct CategoryPage {
 ), responses((status = 200, description = "One page of results", body = CategoryPage)))]
 pub async fn list_categories(
     context: Context,
-    _: Caller,
+    visitor: Visitor,
     query: RawQuery,
 ) -> Result<Json<CategoryPage>, Problem> {
+    visitor.read(&context, page(&context, &query)).await.map(Json)
+}
+
+async fn page(context: &Context, query: &RawQuery) -> Result<CategoryPage, Problem> {
     let Page { limit, cursor } = query.parse()?;
     let after = cursor.map(|text| cursor::decode(Listing::Categories, b"", &text)).transpose()?;
     let after = after.map(|(category, _)| u32::try_from(category).unwrap_or(u32::MAX));
     let query = query::Body::ListCategories(message!(ListCategories { limit, after }));
-    let page = context.databases.query_items(context.deadline, query).await?;
-    let page = expected!(product_extension::CategoryPage, page)?;
+    let page = match context.databases.query_items(context.deadline, query).await {
+        // No category has a name while a node of an earlier release is left.
+        Err(failure) if failure.is_unknown_call() => Default::default(),
+        page => expected!(product_extension::CategoryPage, page?)?,
+    };
     let categories = page.categories.into_iter().map(|it| Category { category: it.category, name: it.name });
     let next_cursor = page.next.map(|last| cursor::encode(Listing::Categories, b"", (last.into(), 0)));
-    Ok(Json(CategoryPage { categories: categories.collect(), next_cursor }))
+    Ok(CategoryPage { categories: categories.collect(), next_cursor })
 }

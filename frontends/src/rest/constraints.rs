@@ -2,6 +2,7 @@
 //!
 //! A field means the same in every request, so they go by its name. Responses stay open to new fields.
 
+use agora_proto::limits::TAG_CHARS;
 use agora_proto::text::INVISIBLE_CLASS;
 use serde_json::{Value, json};
 
@@ -11,6 +12,10 @@ const CONTROL: &str = r"\x00-\x1f\x7f-\x9f";
 const AMOUNT: &str = r"^[0-9]{1,17}(\.[0-9]{1,2})?$";
 /// 0.01 to 100,000,000.
 const PRICE: &str = r"^0*([1-9][0-9]{0,7}(\.[0-9]{1,2})?|0\.(0[1-9]|[1-9][0-9]?)|100000000(\.00?)?)$";
+const DESCRIPTION: &str = r"^[^\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]*$";
+/// What an image URL starts with.
+const IMAGE_URL_START: &str =
+    r"/$|/[^/\\\x00-\x1f\x7f-\x9f]|[Hh][Tt][Tt][Pp][Ss]?://[^/\\?#\x00-\x20\x7f-\x9f]";
 /// A category up to 2^31 - 1, and a number from 1.
 const ITEM_ID: &str = "^(0|[1-9][0-9]{0,8}|1[0-9]{9}|20[0-9]{8}|21[0-3][0-9]{7}|214[0-6][0-9]{6}|\
     2147[0-3][0-9]{5}|21474[0-7][0-9]{4}|214748[0-2][0-9]{3}|2147483[0-5][0-9]{2}|21474836[0-3][0-9]|\
@@ -25,7 +30,7 @@ pub fn constrain(mut api: Value, min_password_length: usize) -> Value {
         }
         match name.as_str() {
             "Item" => constrain_field("condition", &mut schema["properties"]["condition"]),
-            "Keyword" => schema["pattern"] = visible(CONTROL),
+            "Keyword" => schema["pattern"] = visible(CONTROL).into(),
             "Login" => constrain_field("password", &mut schema["properties"]["username"]),
             "NewAccount" => schema["properties"]["password"]["minLength"] = min_password_length.into(),
             "NewPrice" => schema["minProperties"] = 1.into(),
@@ -33,7 +38,7 @@ pub fn constrain(mut api: Value, min_password_length: usize) -> Value {
                 schema["properties"]["new_password"]["minLength"] = min_password_length.into()
             }
             "PaymentCard" => {
-                schema["properties"]["name"]["pattern"] = visible(&format!(r"{CONTROL}\ufffe\uffff"))
+                schema["properties"]["name"]["pattern"] = visible(&format!(r"{CONTROL}\ufffe\uffff")).into()
             }
             _ => {}
         }
@@ -59,8 +64,13 @@ fn constrain_field(name: &str, schema: &mut Value) {
         "condition" => ("enum", json!(["new", "used"])),
         "vote" => ("enum", json!(["up", "down"])),
         "token_format" => ("enum", json!(["opaque", "jwt"])),
-        "name" | "username" | "display_name" => ("pattern", visible(CONTROL)),
+        "name" | "username" | "display_name" => ("pattern", visible(CONTROL).into()),
         "password" | "current_password" | "new_password" => ("pattern", format!("^[^{CONTROL}]+$").into()),
+        "sku" | "title" | "category_name" => ("pattern", format!("^$|{}", visible(CONTROL)).into()),
+        "description" => ("pattern", DESCRIPTION.into()),
+        "tags" => ("items", json!({"type": "string", "maxLength": TAG_CHARS, "pattern": visible(CONTROL)})),
+        "image_url" => ("pattern", format!("^$|^({IMAGE_URL_START})[^{CONTROL}]*$").into()),
+        "sort" => ("enum", json!(["price", "-price"])),
         "price" => ("pattern", PRICE.into()),
         "min_price" | "max_price" | "expected_total" => ("pattern", AMOUNT.into()),
         "item_id" => ("pattern", ITEM_ID.into()),
@@ -74,8 +84,8 @@ fn constrain_field(name: &str, schema: &mut Value) {
 }
 
 /// A text that is not blank, and has none of these characters.
-fn visible(banned: &str) -> Value {
-    format!("^[^{banned}]*[^{banned}{INVISIBLE_CLASS}][^{banned}]*$").into()
+fn visible(banned: &str) -> String {
+    format!("^[^{banned}]*[^{banned}{INVISIBLE_CLASS}][^{banned}]*$")
 }
 
 fn entries(object: &mut Value) -> impl Iterator<Item = (&String, &mut Value)> {

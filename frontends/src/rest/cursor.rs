@@ -25,6 +25,10 @@ pub enum Listing {
     Sales = 4,
     /// The named categories.
     Categories = 5,
+    /// A search from the lowest price.
+    CheapestFirst = 6,
+    /// A search from the highest price.
+    DearestFirst = 7,
 }
 
 /// A sort key, which each listing interprets.

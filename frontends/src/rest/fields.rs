@@ -94,6 +94,18 @@ pub fn name<'de, D: Deserializer<'de>, T: From<String>, const MAX: usize>(field:
     if is_blank(&text) { Err(Error::custom("must not be blank")) } else { Ok(text.into()) }
 }
 
+/// A list of at most `COUNT` [`name`]s.
+pub fn names<'de, D: Deserializer<'de>, T: From<Vec<String>>, const COUNT: usize, const MAX: usize>(
+    field: D,
+) -> Result<T, D::Error> {
+    let expected =
+        format_args!("a list of at most {COUNT} strings of 1 to {MAX} characters each, none of them blank");
+    convert(field, expected, |value| {
+        let values = value.as_array().filter(|values| values.len() <= COUNT)?;
+        values.iter().map(name::<_, String, MAX>).collect::<Result<_, _>>().ok().map(T::from)
+    })
+}
+
 pub fn integer<'de, D: Deserializer<'de>, T: TryFrom<i64>, const MIN: i64, const MAX: i64>(
     field: D,
 ) -> Result<T, D::Error> {

@@ -5,12 +5,16 @@ use agora_proto::limits::IDEMPOTENCY_KEY_CHARS;
 use utoipa::OpenApi as _;
 use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn};
 use utoipa::openapi::schema::{ObjectBuilder, Type};
-use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
+use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{ContentBuilder, OpenApi, Ref, RefOr, Required, ResponseBuilder};
 
 use crate::idempotency;
 use crate::problem::ProblemBody;
 use crate::rest::types::Keyword;
+
+/// What a buyer frontend with `public_catalog` serves to a `Visitor`.
+const CATALOG_PATHS: [&str; 4] =
+    ["/v1/items", "/v1/items/{item_id}", "/v1/categories", "/v1/sellers/{id}/rating"];
 
 #[derive(utoipa::OpenApi)]
 #[openapi(components(schemas(ProblemBody, Keyword)))]
@@ -32,7 +36,7 @@ pub fn describe(role: Role, operations: OpenApi) -> OpenApi {
         let bearer = HttpBuilder::new().scheme(HttpAuthScheme::Bearer).bearer_format("UUID or JWT").build();
         components.add_security_scheme("session", SecurityScheme::Http(bearer));
     }
-    for item in api.paths.paths.values_mut() {
+    for (path, item) in &mut api.paths.paths {
         let mutations = [&mut item.post, &mut item.put, &mut item.patch, &mut item.delete];
         for operation in mutations.into_iter().flatten() {
             add_idempotency_key(operation);
@@ -40,9 +44,22 @@ pub fn describe(role: Role, operations: OpenApi) -> OpenApi {
         }
         if let Some(operation) = &mut item.get {
             add_problems(operation);
+            if role == Role::Buyer && CATALOG_PATHS.contains(&path.as_str()) {
+                allow_anonymous(operation);
+            }
         }
     }
     api
+}
+
+fn allow_anonymous(operation: &mut Operation) {
+    operation.security.get_or_insert_default().push(SecurityRequirement::default());
+    let note = "Needs no session if the cluster file sets `public_catalog`; otherwise it answers 401 without one. \
+                A token that is sent is always checked.";
+    operation.description = Some(match &operation.description {
+        Some(description) => format!("{description}\n\n{note}"),
+        None => note.into(),
+    });
 }
 
 fn add_idempotency_key(operation: &mut Operation) {
@@ -114,7 +131,8 @@ mod tests {
         assert_eq!(
             paths(Role::Seller),
             expected(
-                "put /password, post /account/close, get /sales, post /import-plan, \
+                "put /password, post /account/close, get /categories, get /sales, post /import-plan, \
+                 post /sales/{purchase_id}/{item_id}/ship, post /sales/{purchase_id}/{item_id}/refund, \
                  post /sellers, post /sessions, delete /session, delete /sessions, get /rating, get /sellers/{id}/rating, post /items, \
                  get /items, patch /items/{item_id}, post /items/{item_id}/units, delete /items/{item_id}"
             )
@@ -122,7 +140,8 @@ mod tests {
         assert_eq!(
             paths(Role::Buyer),
             expected(
-                "put /password, post /account/close, \
+                "put /password, post /account/close, get /categories, get /saved-cart, \
+                 post /purchases/{purchase_id}/lines/{item_id}/cancel, \
                  post /buyers, post /sessions, delete /session, delete /sessions, get /items, get /items/{item_id}, get /cart, \
                  post /cart/items, delete /cart/items/{item_id}, put /saved-cart, delete /cart, post /purchases, \
                  get /purchases, put /items/{item_id}/feedback, get /sellers/{id}/rating"
@@ -198,6 +217,20 @@ mod tests {
         ] {
             let described = &api["components"]["schemas"][schema]["properties"][field];
             assert_eq!(bounds(described), (least, most), "{schema}.{field}: {described}");
+        }
+        for schema in ["NewItem", "NewPrice"] {
+            let limits = [
+                ("sku", SKU_CHARS),
+                ("title", TITLE_CHARS),
+                ("description", DESCRIPTION_CHARS),
+                ("tags", TAGS),
+                ("image_url", IMAGE_URL_CHARS),
+                ("category_name", CATEGORY_NAME_CHARS),
+            ];
+            for (field, most) in limits {
+                let described = &sellers["components"]["schemas"][schema]["properties"][field];
+                assert_eq!(bounds(described).1, most as f64, "{schema}.{field}: {described}");
+            }
         }
         for (api, method, path, parameter, least, most) in [
             (&sellers, "get", "/v1/items", "limit", 1.0, PAGE_ITEMS_MAX.into()),

@@ -8,11 +8,11 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::app::{Caller, Context};
-use crate::auth::token::Token;
 use crate::databases::expected;
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::path::PathId;
 use crate::rest::query::NoQuery;
+use crate::rest::search::Visitor;
 
 /// A seller's rating.
 #[derive(Serialize, ToSchema)]
@@ -45,7 +45,7 @@ pub async fn own(context: Context, caller: Caller, _: NoQuery) -> Result<Json<Ra
 ))]
 pub async fn of_seller(
     context: Context,
-    token: Token,
+    visitor: Visitor,
     path: PathId,
     query: Result<NoQuery, Problem>,
 ) -> Result<Json<Rating>, Problem> {
@@ -53,8 +53,7 @@ pub async fn of_seller(
         query?;
         rating(&context, path.seller()?).await
     };
-    let (_, rating) = context.user_and(&token, rating).await?;
-    Ok(Json(rating))
+    visitor.read(&context, rating).await.map(Json)
 }
 
 /// Only the customer database knows whether the seller exists. The product database returns a rating for any

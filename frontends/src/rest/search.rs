@@ -1,21 +1,24 @@
 //! Search by text, category and keywords, and lookup of one item.
 
-use agora_proto::Cents;
+mod visitor;
+
 use agora_proto::common::{Code, ItemId};
 use agora_proto::keyword::folded;
 use agora_proto::limits::{CATEGORY_MAX, KEYWORD_CHARS, KEYWORDS, PAGE_ITEMS_DEFAULT, PAGE_ITEMS_MAX};
-use agora_proto::product::{self, GetItems, Search, SearchCursor, TextSearch, query};
+use agora_proto::product::{Search, SearchCursor, TextSearch, query};
+use agora_proto::product_extension::{self as extension, PriceCursor, Sort, search::Search as Kind};
+use agora_proto::{Cents, message};
 use axum::Json;
 use serde::{Deserialize, Deserializer};
 
 use crate::app::Context;
-use crate::auth::token::Token;
-use crate::databases::expected;
 use crate::problem::{Problem, ProblemBody};
-use crate::rest::cursor::{self, Listing};
+use crate::rest::cursor::{self, Listing, Position};
+use crate::rest::items::lookup;
 use crate::rest::path::PathId;
 use crate::rest::query::{NoQuery, RawQuery, number, single, string};
 use crate::rest::types::{CONDITIONS, Item, ItemPage, Keyword};
+pub use visitor::Visitor;
 
 /// The database bounds each scan of a text search. An empty page is continued up to this many times.
 const SCANS_MAX: usize = 32;
@@ -34,6 +37,8 @@ struct SearchQuery {
     #[serde(deserialize_with = "number::<_, _, 0, CATEGORY_MAX>")]
     category: Option<u32>,
     keyword: Vec<String>,
+    #[serde(deserialize_with = "sort")]
+    sort: Sort,
     #[serde(deserialize_with = "number::<_, _, 1, PAGE_ITEMS_MAX>")]
     limit: Option<u32>,
     #[serde(deserialize_with = "string")]
@@ -49,53 +54,95 @@ fn condition<'de, D: Deserializer<'de>>(field: D) -> Result<Option<i32>, D::Erro
     single(field, "new or used", find).map(|(_, condition)| Some(condition.into()))
 }
 
+fn sort<'de, D: Deserializer<'de>>(field: D) -> Result<Sort, D::Error> {
+    single(field, "price or -price", |text| match text {
+        "price" => Some(Sort::PriceAscending),
+        "-price" => Some(Sort::PriceDescending),
+        _ => None,
+    })
+}
+
 /// Search for items on sale.
 ///
 /// Returns the category's items with any of the keywords: most matches first, then newest. With `q`, a price
-/// or a condition, keywords only filter, and the best text match comes first.
+/// or a condition, keywords only filter, and the best text match comes first. A page may be short: follow
+/// `next_cursor`.
 #[utoipa::path(get, path = "/v1/items", operation_id = "search_items", tag = "search", security(("session" = [])), params(
     ("q" = Option<String>, Query, max_length = 128,
-        description = "Words or word prefixes that must all occur in the name or the keywords"),
+        description = "Words or word prefixes that must all occur in the name, title, keywords, tags or SKU"),
     ("min_price" = Option<String>, Query, description = "In dollars, inclusive"),
     ("max_price" = Option<String>, Query, description = "In dollars, inclusive; not below `min_price`"),
     ("condition" = Option<String>, Query),
     ("category" = Option<u32>, Query, description = "Only in this category", maximum = 2_147_483_647),
     ("keyword" = Option<Vec<Keyword>>, Query, description = "Up to five, case-insensitive; if omitted, every item of the category matches",
         max_items = 5),
+    ("sort" = Option<String>, Query, description = "`price` for the cheapest first, `-price` for the dearest"),
     ("limit" = Option<u32>, Query, description = "Page size, 1 to 100", maximum = 100, minimum = 1),
     ("cursor" = Option<String>, Query, description = "The previous page's `next_cursor`"),
 ), responses((status = 200, description = "One page of results", body = ItemPage)))]
-pub async fn search(context: Context, token: Token, query: RawQuery) -> Result<Json<ItemPage>, Problem> {
-    let (_, page) = context.user_and(&token, find(&context, &query)).await?;
-    Ok(Json(page))
+pub async fn search(context: Context, visitor: Visitor, query: RawQuery) -> Result<Json<ItemPage>, Problem> {
+    visitor.read(&context, find(&context, &query)).await.map(Json)
 }
 
 async fn find(context: &Context, query: &RawQuery) -> Result<ItemPage, Problem> {
-    let (mut query, cursor_filter) = read(query)?;
-    let mut page = product::ItemPage::default();
+    let (request, mut position) = read(query)?;
+    let mut items = Vec::new();
     for _ in 0..SCANS_MAX {
-        page = expected!(
-            product::ItemPage,
-            context.databases.query_product(context.deadline, query.clone()).await?
-        )?;
-        match &mut query {
-            query::Body::TextSearch(TextSearch { search: Some(search), .. })
-                if page.items.is_empty() && page.next_search.is_some() =>
-            {
-                search.after = page.next_search
-            }
-            _ => break,
+        let page = lookup::page(&context.databases, context.deadline, &request.query(position)?).await?;
+        let by_rank = page.next_search.map(|at| (at.matched.into(), at.created));
+        (items, position) = (page.items, by_rank.or(page.next_price.map(|at| (at.price_cents, at.created))));
+        if !items.is_empty() || position.is_none() {
+            break;
         }
     }
-    let next = page
-        .next_search
-        .map(|at| cursor::encode(Listing::Search, &cursor_filter, (at.matched.into(), at.created)));
-    Ok(ItemPage { items: page.items.into_iter().map(Item::from).collect(), next_cursor: next })
+    let next_cursor = position.map(|at| cursor::encode(request.listing(), &request.cursor_filter, at));
+    Ok(ItemPage { items: items.into_iter().map(Item::from).collect(), next_cursor })
 }
 
-/// Returns the database query, and the filter that its cursors are bound to.
-fn read(query: &RawQuery) -> Result<(query::Body, Vec<u8>), Problem> {
-    let SearchQuery { q, min_price, max_price, condition, category, keyword: keywords, limit, cursor } =
+/// A validated search.
+struct Request {
+    search: Search,
+    text: Option<TextSearch>,
+    sort: Sort,
+    /// What its cursors are bound to.
+    cursor_filter: Vec<u8>,
+}
+
+impl Request {
+    fn listing(&self) -> Listing {
+        match self.sort {
+            Sort::PriceAscending => Listing::CheapestFirst,
+            Sort::PriceDescending => Listing::DearestFirst,
+            _ => Listing::Search,
+        }
+    }
+
+    fn query(&self, position: Option<Position>) -> Result<extension::query::Body, Problem> {
+        let (mut search, mut after) = (self.search.clone(), None);
+        match position {
+            Some((matched, created)) if self.sort == Sort::Relevance => {
+                let matched =
+                    u32::try_from(matched).map_err(|_| Problem::field("cursor", "invalid cursor"))?;
+                search.after = Some(SearchCursor { matched, created });
+            }
+            Some((price_cents, created)) => after = Some(message!(PriceCursor { price_cents, created })),
+            None => {}
+        }
+        let search = Some(match self.text.clone() {
+            Some(text) => Kind::Text(TextSearch { search: Some(search), ..text }),
+            None => Kind::Keywords(search),
+        });
+        Ok(extension::query::Body::Search(message!(extension::Search {
+            search,
+            sort: self.sort.into(),
+            after
+        })))
+    }
+}
+
+/// Returns the search, and the position to continue from.
+fn read(query: &RawQuery) -> Result<(Request, Option<Position>), Problem> {
+    let SearchQuery { q, min_price, max_price, condition, category, keyword: keywords, sort, limit, cursor } =
         query.parse()?;
     if keywords.len() > KEYWORDS {
         return Err(Problem::field("keyword", format!("keyword may be given up to {KEYWORDS} times")));
@@ -118,14 +165,10 @@ fn read(query: &RawQuery) -> Result<(query::Body, Vec<u8>), Problem> {
     if let Some(text) = &text {
         query::Body::TextSearch(text.clone()).encode(&mut cursor_filter);
     }
-    let limit = limit.unwrap_or(PAGE_ITEMS_DEFAULT);
-    let after = cursor.map(|text| position(&cursor_filter, &text)).transpose()?;
-    let search = Search { category, keywords, limit, after };
-    let query = match text {
-        Some(text) => query::Body::TextSearch(TextSearch { search: Some(search), ..text }),
-        None => query::Body::Search(search),
-    };
-    Ok((query, cursor_filter))
+    let search = Search { category, keywords, limit: limit.unwrap_or(PAGE_ITEMS_DEFAULT), after: None };
+    let request = Request { search, text, sort, cursor_filter };
+    let position = cursor.map(|text| cursor::decode(request.listing(), &request.cursor_filter, &text));
+    Ok((request, position.transpose()?))
 }
 
 fn cursor_filter(category: Option<u32>, keywords: &[String]) -> Vec<u8> {
@@ -133,12 +176,6 @@ fn cursor_filter(category: Option<u32>, keywords: &[String]) -> Vec<u8> {
     keywords.sort();
     keywords.dedup();
     format!("{category:?} {keywords:?}").into_bytes()
-}
-
-fn position(cursor_filter: &[u8], text: &str) -> Result<SearchCursor, Problem> {
-    let (matched, created) = cursor::decode(Listing::Search, cursor_filter, text)?;
-    let matched = u32::try_from(matched).map_err(|_| Problem::field("cursor", "invalid cursor"))?;
-    Ok(SearchCursor { matched, created })
 }
 
 /// Show one item.
@@ -149,7 +186,7 @@ fn position(cursor_filter: &[u8], text: &str) -> Result<SearchCursor, Problem> {
 ))]
 pub async fn show(
     context: Context,
-    token: Token,
+    visitor: Visitor,
     path: PathId,
     query: Result<NoQuery, Problem>,
 ) -> Result<Json<Item>, Problem> {
@@ -158,15 +195,12 @@ pub async fn show(
         let id = path.item()?;
         item(&context, id).await?.ok_or_else(|| not_on_sale(id))
     };
-    let (_, item) = context.user_and(&token, item).await?;
-    Ok(Json(item.into()))
+    Ok(Json(visitor.read(&context, item).await?.into()))
 }
 
 /// Returns the item if it is on sale.
-pub async fn item(context: &Context, id: ItemId) -> Result<Option<product::Item>, Problem> {
-    let query = query::Body::GetItems(GetItems { ids: vec![id] });
-    let found = context.databases.query_product(context.deadline, query).await?;
-    Ok(expected!(product::Items, found)?.items.into_iter().next())
+pub async fn item(context: &Context, id: ItemId) -> Result<Option<extension::Item>, Problem> {
+    Ok(lookup::by_ids(&context.databases, context.deadline, vec![id]).await?.pop())
 }
 
 pub fn not_on_sale(id: ItemId) -> Problem {

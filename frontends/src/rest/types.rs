@@ -3,7 +3,8 @@
 use agora_proto::Cents;
 use agora_proto::common::ItemId;
 use agora_proto::limits::KEYWORD_CHARS;
-use agora_proto::product::{self, Condition};
+use agora_proto::product::Condition;
+use agora_proto::product_extension::{self, Details};
 use serde::Serialize;
 use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::{ObjectBuilder, Schema, Type};
@@ -24,7 +25,7 @@ impl PartialSchema for Keyword {
 
 impl ToSchema for Keyword {}
 
-/// An item on sale.
+/// An item on sale. Details that are not set are absent.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Item {
     /// The item id.
@@ -50,10 +51,30 @@ pub struct Item {
     pub thumbs_up: u64,
     /// The number of down votes.
     pub thumbs_down: u64,
+    /// The seller's own id.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub sku: String,
+    /// The full name.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub title: String,
+    /// Plain text. Search results omit it.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub description: String,
+    /// More words for text search.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tags: Vec<String>,
+    /// An http or https URL, or a path.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub image_url: String,
+    /// The category's name.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub category_name: String,
 }
 
-impl From<product::Item> for Item {
-    fn from(item: product::Item) -> Self {
+impl From<product_extension::Item> for Item {
+    fn from(described: product_extension::Item) -> Self {
+        let item = described.item.unwrap_or_default();
+        let Details { sku, title, description, tags, image_url, .. } = described.details.unwrap_or_default();
         let id = item.id.unwrap_or_default();
         Item {
             item_id: id.to_string(),
@@ -66,6 +87,12 @@ impl From<product::Item> for Item {
             quantity: item.quantity,
             thumbs_up: item.thumbs_up,
             thumbs_down: item.thumbs_down,
+            sku,
+            title,
+            description,
+            tags,
+            image_url,
+            category_name: described.category_name,
         }
     }
 }

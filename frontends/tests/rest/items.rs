@@ -1,5 +1,7 @@
 //! A seller's operations on items.
 
+mod catalog;
+
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};

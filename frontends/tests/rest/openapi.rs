@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::server::text;
-use crate::api::{Api, User, card, category, lamp, unique};
+use crate::api::{Api, User, address, card, category, lamp, unique};
 use crate::cluster::shared;
 
 /// A client that validates each response against the document.
@@ -112,6 +112,14 @@ fn conforms(description: &Value, schema: &Value, value: &Value) -> Result<(), St
     }
 }
 
+fn with_details(mut item: Value) -> Value {
+    for field in ["sku", "title", "description", "image_url", "category_name"] {
+        item[field] = unique("/text").into();
+    }
+    item["tags"] = json!(["brass"]);
+    item
+}
+
 #[test]
 fn the_validator_detects_mismatches() {
     let description = json!({"n": {"type": "integer"}});
@@ -142,7 +150,8 @@ async fn seller_responses_conform() {
     let item = described.call("POST", "/items", lamp(category), 201).await["item_id"].clone();
     let path = format!("/items/{}", item.as_str().unwrap());
     described.call("POST", "/items", lamp(category), 200).await;
-    described.call("POST", "/items", lamp(other), 201).await;
+    described.call("POST", "/items", with_details(lamp(other)), 201).await;
+    described.call("GET", "/categories", Value::Null, 200).await;
     described.call("POST", "/items", json!({"name": ""}), 422).await;
     let page = described.call("GET", "/items?limit=1", Value::Null, 200).await;
     assert!(page["next_cursor"].is_string());
@@ -156,6 +165,11 @@ async fn seller_responses_conform() {
     assert_eq!((&plan["pending"], &plan["problems"][0]["row"]), (&json!([]), &json!(3)));
     described.call("POST", "/import-plan", json!("no header"), 400).await;
     described.call("POST", "/import-plan", sheet(&"x".repeat(4 << 20)), 413).await;
+    let id = item.as_str().unwrap();
+    let sale = format!("/sales/{}/{id}", User::buyer(&cluster).await.order(id, 1).await);
+    described.call("POST", &format!("{sale}/ship"), json!({"tracking": "1Z"}), 200).await;
+    described.call("POST", &format!("{sale}/refund"), json!({}), 200).await;
+    described.call("POST", &format!("{sale}/ship"), json!({}), 409).await;
     described.call("GET", "/sales", Value::Null, 200).await;
     described.call("PATCH", &path, json!({"price": "9.90"}), 200).await;
     described.call("POST", &format!("{path}/units"), json!({"delta": 3}), 200).await;
@@ -176,13 +190,14 @@ async fn buyer_responses_conform() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
     let category = category();
-    let item = seller.sell(lamp(category)).await;
+    let item = seller.sell(with_details(lamp(category))).await;
     let mut described = Validator::new(&buyer.api, &cluster.buyers[0]).await;
     let account = json!({"username": unique("ada"), "password": "p", "display_name": "Ada"});
     described.call("POST", "/buyers", account, 201).await;
     let login = json!({"username": buyer.username, "password": "secret"});
     described.call("POST", "/sessions", login, 201).await;
     described.call("GET", &format!("/sellers/{}/rating", seller.id), Value::Null, 200).await;
+    described.call("GET", "/categories", Value::Null, 200).await;
     let search = format!("/items?category={category}&keyword=desk&keyword=light");
     let found = described.call("GET", &search, Value::Null, 200).await;
     assert_eq!(found["items"][0]["item_id"], item);
@@ -195,7 +210,11 @@ async fn buyer_responses_conform() {
     described.call("PUT", "/saved-cart", json!({}), 200).await;
     described.call("PUT", "/saved-cart", json!({"expected_version": 9}), 409).await;
     described.call("GET", "/cart", Value::Null, 200).await;
-    described.call("POST", "/purchases", card(), 201).await;
+    described.call("GET", "/saved-cart", Value::Null, 200).await;
+    let order = json!({"card": card()["card"], "ship_to": address()});
+    let purchase = described.call("POST", "/purchases", order, 201).await["purchase_id"].clone();
+    let cancel = format!("/purchases/{}/lines/{item}/cancel", purchase.as_str().unwrap());
+    described.call("POST", &cancel, json!({}), 200).await;
     described.call("GET", "/purchases", Value::Null, 200).await;
     described.call("PUT", &format!("/items/{item}/feedback"), json!({"vote": "up"}), 200).await;
     described.call("DELETE", "/cart", Value::Null, 204).await;
