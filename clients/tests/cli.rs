@@ -1,6 +1,8 @@
 //! The `buyer` and `seller` binaries against scripted servers: exit codes, output, the stored session and the
 //! shell.
 
+mod orders;
+
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::process::{Output, Stdio};

@@ -49,6 +49,10 @@ fn main() -> ExitCode {
         let shop = Users { state: &directory.path().join("shop"), endpoints: cluster.endpoints() };
         imports(&shop).await;
         edits_and_closes(&shop, &users).await;
+        println!("described goods are ordered, shipped, cancelled and refunded");
+        let traders = Users { state: &directory.path().join("orders"), endpoints: cluster.endpoints() };
+        let goods = describes(&traders).await;
+        fulfills(&traders, &goods).await;
         println!("a session outlives all frontends but one of each kind, leaders and a sequencer");
         outlives(&cluster, &users, &item).await;
         println!("without any frontend the programs say so");
@@ -212,8 +216,12 @@ async fn buys_in_a_shell(users: &Users<'_>, item: &str) {
 
 /// Retries until the card is accepted.
 async fn pay(users: &Users<'_>) -> Value {
+    pay_with(users, &[]).await
+}
+
+async fn pay_with(users: &Users<'_>, more: &[&str]) -> Value {
     for _ in 0..CARD_TRIES {
-        let (code, json) = users.run("buyer", &[&["buy"][..], &CARD].concat()).await;
+        let (code, json) = users.run("buyer", &[&["buy"][..], &CARD, more].concat()).await;
         if code == 0 {
             return json;
         }
@@ -296,4 +304,57 @@ async fn edits_and_closes(shop: &Users<'_>, users: &Users<'_>) {
     shop.done("seller", &["change-password", "--new-password", "other"]).await;
     shop.done("seller", &["close-account", "--password", "other"]).await;
     assert_eq!(shop.refused("seller", &["login", "cleo", "--password", "other"]).await, "bad_credentials");
+}
+
+/// Lists three items of five units, which only their details and prices tell apart.
+async fn describes(users: &Users<'_>) -> [String; 3] {
+    for program in ["seller", "buyer"] {
+        users.done(program, &["create-account", "dora"]).await;
+        users.done(program, &["login", "dora"]).await;
+    }
+    let mut goods = Vec::new();
+    for (sku, price) in [("T-1", "2"), ("T-2", "3"), ("T-3", "1")] {
+        let sell = ["sell", "Teapot", "-q", "5", "-p", price, "--sku", sku, "--category-name", "Kitchen"];
+        goods.push(users.done("seller", &sell).await["item_id"].as_str().unwrap().to_owned());
+    }
+    let edit = ["edit", &goods[0], "--title", "Cast iron teapot", "--description", "Heavy.", "--tag", "tea"];
+    let edited = users.done("seller", &edit).await;
+    assert_eq!((&edited["sku"], &edited["description"]), (&"T-1".into(), &"Heavy.".into()));
+    assert_eq!(users.done("buyer", &["item", &goods[0]]).await, edited);
+    assert_eq!(users.done("buyer", &["categories"]).await["categories"][0]["name"], "Kitchen");
+    for (sort, first) in [("price", "T-3"), ("-price", "T-2")] {
+        let found = users.done("buyer", &["search", "--text", "teapot", "--sort", sort]).await;
+        assert_eq!(found["items"][0]["sku"], first);
+    }
+    goods.try_into().unwrap()
+}
+
+async fn fulfills(users: &Users<'_>, goods: &[String; 3]) {
+    let [shipped, cancelled, refunded] = goods;
+    for item in goods {
+        assert_eq!(users.done("buyer", &["add", item, "2"]).await["lines"][0]["title"], "Cast iron teapot");
+    }
+    let address = ["--ship-name=Dora", "--ship-street=1 Main St", "--ship-city=Leeds", "--ship-country=UK"];
+    let bought = pay_with(users, &address).await;
+    let id = bought["purchase_id"].as_str().unwrap();
+    assert_eq!(
+        users.done("seller", &["ship", id, shipped, "--tracking", "DHL 7"]).await["status"],
+        "shipped"
+    );
+    assert_eq!(users.refused("buyer", &["cancel", id, shipped]).await, "status_conflict");
+    assert_eq!(users.refused("buyer", &["cancel", id, "3-999"]).await, "purchase_not_found");
+    for _ in 0..2 {
+        let cancel = ["cancel", id, cancelled, "--idempotency-key", "once"];
+        assert_eq!(users.done("buyer", &cancel).await["status"], "cancelled");
+    }
+    let to_ship = users.done("seller", &["sales", "--status", "paid", "--all"]).await;
+    let [sale] = &to_ship["sales"].as_array().unwrap()[..] else { panic!("{to_ship}") };
+    assert_eq!((&sale["item_id"], &sale["ship_to"]["city"]), (&refunded.as_str().into(), &"Leeds".into()));
+    let order = &users.done("buyer", &["purchases"]).await["purchases"][0];
+    assert_eq!((&order["ship_to"], &order["lines"][0]["tracking"]), (&sale["ship_to"], &"DHL 7".into()));
+    assert_eq!(users.done("seller", &["refund", id, refunded, "--restock"]).await["status"], "refunded");
+    assert_eq!(users.done("seller", &["refund", id, shipped]).await["status"], "refunded");
+    for (item, units) in goods.iter().zip([3, 5, 5]) {
+        assert_eq!(users.done("buyer", &["item", item]).await["quantity"], units);
+    }
 }

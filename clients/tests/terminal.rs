@@ -94,6 +94,7 @@ async fn the_shell_prompts_completes_and_remembers_no_secrets() {
         Step::status(201, BOUGHT),
         Step::status(201, BOUGHT),
         Step::status(201, LOGIN),
+        Step::ok(CART),
     ])
     .await;
     let state = tempfile::tempdir().unwrap();
@@ -137,6 +138,10 @@ async fn the_shell_prompts_completes_and_remembers_no_secrets() {
     shell.types("login ada --password hunter2\r");
     shell.shows("Logged in as ada");
     shell.shows("buyer ada> ");
+    shell.types("buy --ship-street 'Elm Row'\r");
+    shell.shows("name on the card: ");
+    shell.types("\x03");
+    shell.shows("buyer ada> ");
     shell.types("exit\r");
     let screen = shell.ends();
     assert!(!screen.contains("s3cret") && !screen.contains("4111") && !screen.contains("737"), "{screen:?}");
@@ -153,7 +158,7 @@ async fn the_shell_prompts_completes_and_remembers_no_secrets() {
     for line in ["login ada", "cart", "feedback 3-17 down", "buyer buy", "exit"] {
         assert!(history.lines().any(|kept| kept.trim_end() == line), "no {line:?} in {history}");
     }
-    for secret in ["s3cret", "hunter2", "Ada Example", "4111", "12/2099", "737"] {
+    for secret in ["s3cret", "hunter2", "Ada Example", "4111", "12/2099", "737", "Elm Row"] {
         assert!(!history.contains(secret), "{secret} in {history}");
     }
 }

@@ -69,8 +69,19 @@ fn argument_name(field: &str) -> String {
         "card.number" => "--card-number".to_owned(),
         "card.expiry" => "--expiry".to_owned(),
         "card.security_code" => "--security-code".to_owned(),
-        field => format!("`{field}`"),
+        "tags" => "--tag".to_owned(),
+        "sku" | "title" | "description" | "image_url" | "category_name" | "tracking" => {
+            format!("--{}", field.replace('_', "-"))
+        }
+        field => match field.strip_prefix("ship_to.") {
+            Some(part) => format!("--ship-{}", part.replace('_', "-")),
+            None => format!("`{field}`"),
+        },
     }
+}
+
+fn list_orders(name: &str) -> &'static str {
+    if name == "buyer" { "agora buyer purchases" } else { "agora seller sales" }
 }
 
 fn refusal(code: &str, field: Option<&str>, name: &str) -> Option<String> {
@@ -99,6 +110,14 @@ fn refusal(code: &str, field: Option<&str>, name: &str) -> Option<String> {
                 .to_owned()
         }
         "purchase_conflict" => "Another purchase of this session is in flight. Check its outcome: agora buyer purchases".to_owned(),
+        "purchase_not_found" => format!("Check the purchase's id and the item's: {}", list_orders(name)),
+        "status_conflict" if name == "buyer" => {
+            format!("Only a paid line can be cancelled; its seller can refund a shipped one. See its status: {}", list_orders(name))
+        }
+        "status_conflict" => {
+            format!("Only a paid line can be shipped, and only a paid or shipped one refunded. See its status: {}", list_orders(name))
+        }
+        "purchase_required" => "This marketplace takes feedback only on items that you bought.".to_owned(),
         "purchase_failed" => "Nothing was bought, and the cart is unchanged. Try again later, without --idempotency-key.".to_owned(),
         "price_changed" => "The cart is unchanged. Check the new total, then buy again: agora buyer cart".to_owned(),
         "payment_declined" => "Nothing was bought, and the cart is unchanged. Try again, or use another card.".to_owned(),
@@ -106,7 +125,7 @@ fn refusal(code: &str, field: Option<&str>, name: &str) -> Option<String> {
             "Is the server one of the marketplace's {name} frontends? See --server. If it is, log in as a {name}: agora {name} login USERNAME"
         ),
         "idempotency_key_reused" => "This key was used with different parameters (for a purchase, maybe another name or number on the \
-         card). Repeat that call exactly to get its outcome; for a new call, omit --idempotency-key."
+         card, or another address). Repeat that call exactly to get its outcome; for a new call, omit --idempotency-key."
                 .to_owned(),
         "idempotency_key_expired" => "Check whether the first call took effect before you run the command without --idempotency-key.".to_owned(),
         "invalid_field" => format!("Fix {} and try again.", argument_name(field?)),

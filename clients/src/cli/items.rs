@@ -1,4 +1,4 @@
-//! Item and rating output, shared by both roles.
+//! Item, category and rating output, shared by both roles.
 
 use serde_json::json;
 
@@ -6,21 +6,23 @@ use super::failure::CliError;
 use super::key_values::key_values;
 use super::output::Output;
 use super::paging::{Paging, more};
-use super::table::{Column, table};
-use crate::model::{Item, Rating};
-use crate::{Error, SellerClient};
+use super::table::{Column, printable, table};
+use crate::model::{DetailedItem, Rating};
+use crate::{Client, Error, Role, SellerClient};
 
-/// Fetches the seller's items and the next cursor.
+/// Fetches the seller's items with their details, and the next cursor.
 pub(super) async fn own(
     client: &SellerClient,
     paging: &Paging,
-) -> Result<(Vec<Item>, Option<String>), Error> {
-    paging.fetch(async |page| client.items(&page).await.map(|page| (page.items, page.next_cursor))).await
+) -> Result<(Vec<DetailedItem>, Option<String>), Error> {
+    paging
+        .fetch(async |page| client.detailed_items(&page).await.map(|page| (page.items, page.next_cursor)))
+        .await
 }
 
-pub(super) fn items(items: &[Item], next: Option<&str>) -> Result<Output, CliError> {
+pub(super) fn items(items: &[DetailedItem], next: Option<&str>) -> Result<Output, CliError> {
     use Column::{Left, Right};
-    let columns = [
+    let mut columns = vec![
         Left("item"),
         Left("name"),
         Left("keywords"),
@@ -30,24 +32,29 @@ pub(super) fn items(items: &[Item], next: Option<&str>) -> Result<Output, CliErr
         Right("feedback"),
         Right("seller"),
     ];
-    let rows = items.iter().map(|item| {
-        vec![
+    let has_skus = items.iter().any(|item| !item.details.sku.is_empty());
+    columns.extend(has_skus.then_some(Left("sku")));
+    let rows = items.iter().map(|DetailedItem { item, details }| {
+        let mut row = vec![
             item.item_id.to_string(),
-            item.name.clone(),
+            if details.title.is_empty() { item.name.clone() } else { details.title.clone() },
             item.keywords.join(" "),
             item.condition.as_str().to_owned(),
             item.price.to_string(),
             item.quantity.to_string(),
             thumbs(item.thumbs_up, item.thumbs_down),
             item.seller_id.to_string(),
-        ]
+        ];
+        row.extend(has_skus.then(|| details.sku.clone()));
+        row
     });
     let human = if items.is_empty() { "No items.".to_owned() } else { table(&columns, rows) };
     Output::new(human + &more(next), &json!({ "items": items, "next_cursor": next }))
 }
 
-pub(super) fn item(item: &Item) -> Result<Output, CliError> {
-    let human = key_values(&[
+pub(super) fn item(detailed: &DetailedItem) -> Result<Output, CliError> {
+    let DetailedItem { item, details } = detailed;
+    let mut fields = vec![
         ("item", item.item_id.to_string()),
         ("name", item.name.clone()),
         ("category", item.category.to_string()),
@@ -57,8 +64,30 @@ pub(super) fn item(item: &Item) -> Result<Output, CliError> {
         ("units", item.quantity.to_string()),
         ("feedback", thumbs(item.thumbs_up, item.thumbs_down)),
         ("seller", item.seller_id.to_string()),
-    ]);
-    Output::new(human, item)
+    ];
+    let optional = [
+        ("title", details.title.clone()),
+        ("sku", details.sku.clone()),
+        ("category name", details.category_name.clone()),
+        ("tags", details.tags.join(", ")),
+        ("image", details.image_url.clone()),
+    ];
+    fields.extend(optional.into_iter().filter(|(_, value)| !value.is_empty()));
+    // Indented, so that a description can't pass for more fields.
+    let lines =
+        details.description.lines().map(|line| format!("\n  {}", printable(&line.replace('\t', " "))));
+    Output::new(key_values(&fields) + &lines.collect::<String>(), detailed)
+}
+
+pub(super) async fn categories<R: Role>(client: &Client<R>, paging: &Paging) -> Result<Output, CliError> {
+    let fetch = async |page| client.categories(&page).await.map(|page| (page.categories, page.next_cursor));
+    let (categories, next) = paging.fetch(fetch).await?;
+    let rows = categories.iter().map(|it| vec![it.category.to_string(), it.name.clone()]);
+    let human = match categories.is_empty() {
+        true => "No category has a name.".to_owned(),
+        false => table(&[Column::Right("category"), Column::Left("name")], rows),
+    };
+    Output::new(human + &more(next.as_deref()), &json!({ "categories": categories, "next_cursor": next }))
 }
 
 pub(super) fn rating(rating: &Rating) -> Result<Output, CliError> {

@@ -11,6 +11,7 @@ mod items;
 mod key_values;
 mod last_call;
 mod last_frontend;
+mod orders;
 mod output;
 mod paging;
 mod program;

@@ -20,12 +20,19 @@ use super::output::note;
 use super::program::Program;
 use super::prompt::terminal_config;
 use super::report;
-use completion::{ItemIds, ShellHelper, Words};
+use completion::{RecentIds, ShellHelper, Words};
 
 const HISTORY_LINES: usize = 1_000;
 /// Lines with these options are kept out of the history.
-const SECRETS: [&str; 6] =
-    ["--password", "--new-password", "--card-name", "--card-number", "--security-code", "--expiry"];
+const SECRETS: [&str; 7] = [
+    "--password",
+    "--new-password",
+    "--card-name",
+    "--card-number",
+    "--security-code",
+    "--expiry",
+    "--ship-",
+];
 
 /// Runs until `exit` or end of input. Returns 0 if interactive, and otherwise the exit code of the first
 /// failed command.
@@ -53,7 +60,7 @@ fn run_lines<P: Program>(
     let command = line_command::<P>();
     let mut lines = Lines {
         words: Arc::new(Words::of(&command)),
-        items: ItemIds::default(),
+        ids: RecentIds::default(),
         pasted: VecDeque::new(),
         interactive,
         // History is for interactive use only, and best effort.
@@ -84,7 +91,7 @@ fn run_lines<P: Program>(
                     InShell::Exit => break,
                 };
                 match executor.execute(invocation, &per_call) {
-                    Ok(output) => lines.items.note(&output),
+                    Ok(output) => lines.ids.note(&output),
                     Err(error) => {
                         let code = report::error(&error, &P::METADATA, per_call.json);
                         if matches!(error, CliError::Interrupted { .. }) {
@@ -107,7 +114,7 @@ fn run_lines<P: Program>(
 
 struct Lines {
     words: Arc<Words>,
-    items: ItemIds,
+    ids: RecentIds,
     /// The remaining lines of a multi-line paste.
     pasted: VecDeque<String>,
     interactive: bool,
@@ -130,7 +137,7 @@ impl Lines {
             .completion_type(CompletionType::List)
             .build();
         let mut editor = Editor::<ShellHelper, FileHistory>::with_config(config)?;
-        editor.set_helper(Some(ShellHelper { words: Arc::clone(&self.words), items: self.items.clone() }));
+        editor.set_helper(Some(ShellHelper { words: Arc::clone(&self.words), ids: self.ids.clone() }));
         if let Some(history) = &self.history {
             // The file does not exist on first use.
             drop(editor.load_history(history));

@@ -54,3 +54,22 @@ pub(crate) struct SaveCart {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expected_version: Option<u64>,
 }
+
+/// A [`Cart`] whose lines have their items' titles.
+#[cfg(feature = "cli")]
+#[derive(Serialize, Deserialize)]
+pub(crate) struct TitledCart {
+    pub lines: Vec<TitledLine>,
+    #[serde(with = "text")]
+    pub total: Cents,
+    pub saved_version: u64,
+}
+
+#[cfg(feature = "cli")]
+#[derive(Serialize, Deserialize)]
+pub(crate) struct TitledLine {
+    #[serde(flatten)]
+    pub line: CartLine,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
+}

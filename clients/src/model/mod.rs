@@ -18,6 +18,8 @@ pub use account::{NewAccount, Session};
 pub use agora_catalog::{Condition, ItemDetails, NewItem};
 pub(crate) use cart::{AddToCart, SaveCart};
 pub use cart::{Cart, CartLine, SavedCart};
+#[cfg(feature = "cli")]
+pub(crate) use cart::{TitledCart, TitledLine};
 pub use details::{Category, CategoryPage, DetailedItem, DetailedItemPage, DetailsEdit};
 pub(crate) use details::{Uncategorized, WithDetails};
 pub(crate) use item::{ChangePrice, UpdateUnits};

@@ -6,18 +6,18 @@ use crate::Error;
 use crate::cli::failure::CliError;
 use crate::cli::output::Output;
 use crate::cli::table::{Column, table};
-use crate::model::{Cart, SavedCart};
+use crate::model::{SavedCart, TitledCart, TitledLine};
 
-pub(super) fn show(cart: &Cart) -> Result<Output, CliError> {
+pub(super) fn show(cart: &TitledCart) -> Result<Output, CliError> {
     use Column::{Left, Right};
     if cart.lines.is_empty() {
         return Output::new(format!("The cart is empty.{}", version(cart.saved_version)), cart);
     }
     let columns = [Left("item"), Left("name"), Right("price"), Right("quantity"), Right("on sale")];
-    let rows = cart.lines.iter().map(|line| {
+    let rows = cart.lines.iter().map(|TitledLine { line, title }| {
         vec![
             line.item_id.to_string(),
-            line.name.clone(),
+            title.as_ref().unwrap_or(&line.name).clone(),
             line.price.to_string(),
             line.quantity.to_string(),
             line.available.to_string(),
@@ -28,7 +28,7 @@ pub(super) fn show(cart: &Cart) -> Result<Output, CliError> {
 }
 
 /// Shows the cart before a purchase. An empty cart fails here, before the card prompts.
-pub(super) fn to_buy(cart: &Cart) -> Result<Output, CliError> {
+pub(super) fn to_buy(cart: &TitledCart) -> Result<Output, CliError> {
     if cart.lines.is_empty() {
         let (code, detail) = ("cart_empty".to_owned(), "the cart is empty".to_owned());
         return Err(Error::Refused { status: 409, code, detail, field: None, repeated: None }.into());

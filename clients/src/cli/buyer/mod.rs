@@ -1,6 +1,8 @@
 //! The buyer's commands.
 
+mod address;
 mod cart;
+mod payment;
 mod purchases;
 mod search;
 
@@ -8,15 +10,19 @@ use clap::Subcommand;
 
 use super::failure::CliError;
 use super::items;
+use super::orders::LineArguments;
 use super::output::Output;
+use super::paging::Paging;
 use super::program::{Metadata, Program};
-use crate::model::Vote;
+use crate::model::{TitledCart, Vote};
 use crate::{Buyer, BuyerClient, ItemId};
 
 #[derive(Subcommand)]
 pub(in crate::cli) enum BuyerCommand {
     /// Search items on sale, by keywords or text
     Search(search::SearchArguments),
+    /// List the categories that have names
+    Categories(Paging),
     /// Show one item
     Item {
         /// The item's id, as in 3-17
@@ -49,9 +55,11 @@ pub(in crate::cli) enum BuyerCommand {
     /// Empty the cart and the saved cart
     Clear,
     /// Buy everything in the cart
-    Buy(purchases::PaymentArguments),
-    /// List purchases, newest first
-    Purchases(super::paging::Paging),
+    Buy(Box<payment::PaymentArguments>),
+    /// List purchases and the status of each line, newest first
+    Purchases(Paging),
+    /// Cancel a line of a purchase that has not been shipped, and get its money back
+    Cancel(LineArguments),
     /// Give an item a thumbs-up or a thumbs-down; it replaces an earlier one
     Feedback {
         /// The item's id, as in 3-17
@@ -78,7 +86,7 @@ impl Program for Buyer {
                    agora buyer search lamp desk --category 3\n  \
                    agora buyer add 3-17 2\n  \
                    agora buyer cart\n  \
-                   agora buyer buy --card-name \"Ada Example\" --expiry 12/2031\n  \
+                   agora buyer buy --card-name \"Ada Example\" --expiry 12/2031 --ship\n  \
                    agora buyer purchases --json\n  \
                    agora buyer shell",
         servers_variable: "AGORA_BUYER_SERVERS",
@@ -89,7 +97,7 @@ impl Program for Buyer {
     async fn preview(client: &BuyerClient, command: &mut BuyerCommand) -> Result<Option<Output>, CliError> {
         match command {
             BuyerCommand::Buy(payment) if !payment.is_complete() => {
-                let cart = client.cart().await?;
+                let cart: TitledCart = client.cart_as().await?;
                 payment.expected_total = payment.expected_total.or(Some(cart.total));
                 cart::to_buy(&cart).map(Some)
             }
@@ -109,7 +117,7 @@ impl Program for Buyer {
 
     fn prepare(command: BuyerCommand) -> Result<BuyerCommand, CliError> {
         match command {
-            BuyerCommand::Buy(payment) => Ok(BuyerCommand::Buy(payment.prompt()?)),
+            BuyerCommand::Buy(payment) => Ok(BuyerCommand::Buy(Box::new(payment.prompt()?))),
             command => Ok(command),
         }
     }
@@ -121,27 +129,31 @@ impl Program for Buyer {
     }
 
     fn is_write(command: &BuyerCommand) -> bool {
-        use BuyerCommand::{Cart, Item, Purchases, Rating, Search};
-        !matches!(command, Search(_) | Item { .. } | Cart | Purchases(_) | Rating { .. })
+        use BuyerCommand::{Cart, Categories, Item, Purchases, Rating, Search};
+        !matches!(command, Search(_) | Categories(_) | Item { .. } | Cart | Purchases(_) | Rating { .. })
     }
 
     async fn run(client: &BuyerClient, command: BuyerCommand) -> Result<Output, CliError> {
         match command {
             BuyerCommand::Search(search) => search::search(client, &search).await,
-            BuyerCommand::Item { item_id } => items::item(&client.item(item_id).await?),
-            BuyerCommand::Cart => cart::show(&client.cart().await?),
+            BuyerCommand::Categories(paging) => items::categories(client, &paging).await,
+            BuyerCommand::Item { item_id } => items::item(&client.detailed_item(item_id).await?),
+            BuyerCommand::Cart => cart::show(&client.cart_as().await?),
             BuyerCommand::Add { item_id, quantity } => {
-                cart::show(&client.add_to_cart(item_id, quantity).await?)
+                cart::show(&client.add_to_cart_as(item_id, quantity).await?)
             }
             BuyerCommand::Remove { item_id, quantity } => {
-                cart::show(&client.remove_from_cart(item_id, quantity).await?)
+                cart::show(&client.remove_from_cart_as(item_id, quantity).await?)
             }
             BuyerCommand::Save { expected_version } => cart::saved(client.save_cart(expected_version).await?),
             BuyerCommand::Clear => cart::cleared(client.clear_cart().await?),
             BuyerCommand::Buy(payment) => {
-                let expected_total = payment.expected_total;
-                purchases::bought(&client.purchase_for(&payment.card()?, expected_total).await?)
+                let (ship_to, expected_total) = (payment.ship_to.address(), payment.expected_total);
+                purchases::bought(
+                    &client.place_order(&payment.card()?, ship_to.as_ref(), expected_total).await?,
+                )
             }
+            BuyerCommand::Cancel(line) => line.changed(client.cancel(&line.purchase_id, line.item_id).await?),
             BuyerCommand::Purchases(paging) => purchases::list(client, &paging).await,
             BuyerCommand::Feedback { item_id, vote } => {
                 purchases::feedback(item_id, client.give_feedback(item_id, vote).await?)

@@ -1,110 +1,16 @@
-//! `buyer buy`, `purchases` and `feedback`.
+//! The output of `buyer buy`, `purchases` and `feedback`.
 
-use agora_catalog::typed;
-use agora_proto::system::Sequence;
-use clap::Args;
 use serde_json::json;
 
 use crate::cli::failure::CliError;
 use crate::cli::items::thumbs;
+use crate::cli::key_values::key_values;
+use crate::cli::orders::{ship_to, state_cells};
 use crate::cli::output::Output;
 use crate::cli::paging::{Paging, more};
-use crate::cli::prompt::{ask_line, secret, until_valid};
 use crate::cli::table::{Column, table};
-use crate::model::{Card, Feedback, Purchase, PurchaseLine};
-use crate::{BuyerClient, Cents, ItemId};
-
-/// Separates the unique part of a purchase's idempotency key from the expected total.
-const TOTAL_SEPARATOR: &str = "-for-";
-
-/// Missing card details are prompted for, which keeps them out of the shell's history.
-#[derive(Args)]
-pub(in crate::cli) struct PaymentArguments {
-    /// The name on the card [default: prompt]
-    #[arg(long, value_name = "NAME", env = "AGORA_CARD_NAME", hide_env_values = true)]
-    card_name: Option<String>,
-    /// 13 to 19 digits [default: prompt]
-    #[arg(long, value_name = "DIGITS", env = "AGORA_CARD_NUMBER", hide_env_values = true)]
-    card_number: Option<String>,
-    /// The expiry month [default: prompt]
-    #[arg(long, value_name = "MM/YYYY", env = "AGORA_CARD_EXPIRY", hide_env_values = true)]
-    expiry: Option<String>,
-    /// 3 or 4 digits [default: prompt]
-    #[arg(long, value_name = "DIGITS", env = "AGORA_CARD_SECURITY_CODE", hide_env_values = true)]
-    security_code: Option<String>,
-    /// Buy only if the total is this amount [default: the total shown before the card prompt]
-    #[arg(long, value_name = "DOLLARS", value_parser = typed::price)]
-    pub(super) expected_total: Option<Cents>,
-    /// A retry may name a card that has expired since.
-    #[arg(skip)]
-    is_retry: bool,
-}
-
-impl PaymentArguments {
-    pub(super) fn is_complete(&self) -> bool {
-        let PaymentArguments { card_name, card_number, expiry, security_code, .. } = self;
-        [card_name, card_number, expiry, security_code].iter().all(|given| given.is_some())
-    }
-
-    pub(super) fn prompt(self) -> Result<Self, CliError> {
-        let name = |name: &str| {
-            require((1..=64).contains(&name.trim().chars().count()), "Enter 1 to 64 characters.")
-        };
-        let number = |number: &str| digits(&number.replace([' ', '-'], ""), 13, 19);
-        let code = |code: &str| digits(code.trim(), 3, 4);
-        let expiry = |text: &str| {
-            let (year, month) = typed::expiry(text).ok_or("Enter a month and a year, as in 12/40.")?;
-            let now = time::OffsetDateTime::now_utc();
-            require(
-                self.is_retry || (i32::from(year), month) >= (now.year(), now.month().into()),
-                "That month is past.",
-            )
-        };
-        Ok(PaymentArguments {
-            card_name: Some(until_valid(self.card_name, "name on the card", ask_line, name)?),
-            card_number: Some(until_valid(self.card_number, "card number", secret, number)?),
-            expiry: Some(until_valid(self.expiry, "expiry (MM/YYYY)", ask_line, expiry)?),
-            security_code: Some(until_valid(self.security_code, "security code", secret, code)?),
-            ..self
-        })
-    }
-
-    /// A retry shows no cart but must expect the same total, so the total travels in the key.
-    pub(super) fn key_suffix(&self) -> String {
-        self.expected_total.map(|total| format!("{TOTAL_SEPARATOR}{total}")).unwrap_or_default()
-    }
-
-    /// Restores the expected total from a key that this CLI generated.
-    pub(super) fn restore_from_key(&mut self, key: &str) {
-        self.is_retry = true;
-        let is_ours =
-            |key: &str| Sequence::of_key(key.as_bytes()).is_some() || uuid::Uuid::try_parse(key).is_ok();
-        let parts = key.split_once(TOTAL_SEPARATOR).filter(|(unique, _)| is_ours(unique));
-        self.expected_total = self.expected_total.or_else(|| parts?.1.parse().ok());
-    }
-
-    pub(super) fn card(self) -> Result<Card, CliError> {
-        let missing =
-            || CliError::Local("the card details are incomplete; see `agora buyer buy --help`".into());
-        let expiry = self.expiry.ok_or_else(missing)?;
-        Ok(Card {
-            // Surrounding spaces are invisible, and a retry must send an identical card.
-            name: self.card_name.ok_or_else(missing)?.trim().to_owned(),
-            number: self.card_number.ok_or_else(missing)?.replace([' ', '-'], ""),
-            expiry: typed::expiry(&expiry).map_or(expiry, |(year, month)| format!("{month:02}/{year:04}")),
-            security_code: self.security_code.ok_or_else(missing)?.trim().to_owned(),
-        })
-    }
-}
-
-fn digits(text: &str, least: usize, most: usize) -> Result<(), String> {
-    let fits = (least..=most).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit());
-    require(fits, &format!("Enter {least} to {most} digits."))
-}
-
-fn require(holds: bool, otherwise: &str) -> Result<(), String> {
-    if holds { Ok(()) } else { Err(otherwise.into()) }
-}
+use crate::model::{Feedback, Order, OrderLine, Purchase, PurchaseLine};
+use crate::{BuyerClient, ItemId};
 
 pub(super) fn bought(purchase: &Purchase) -> Result<Output, CliError> {
     let human =
@@ -115,14 +21,17 @@ pub(super) fn bought(purchase: &Purchase) -> Result<Output, CliError> {
 pub(super) async fn list(client: &BuyerClient, paging: &Paging) -> Result<Output, CliError> {
     let mut items_purchased = 0;
     let fetch = async |page| {
-        let page = client.purchases(&page).await?;
+        let page = client.orders(&page).await?;
         items_purchased = page.items_purchased;
-        Ok((page.purchases, page.next_cursor))
+        Ok((page.orders, page.next_cursor))
     };
     let (purchases, next) = paging.fetch(fetch).await?;
     let human = match purchases.is_empty() {
         true => "No purchases yet.".to_owned(),
-        false => format!("{}\nTotal units bought: {items_purchased}", history(&purchases)),
+        false => {
+            let orders: Vec<String> = purchases.iter().map(order).collect();
+            format!("{}\nTotal units bought: {items_purchased}", orders.join("\n\n"))
+        }
     };
     let json = json!({ "purchases": purchases, "next_cursor": next, "items_purchased": items_purchased });
     Output::new(human + &more(next.as_deref()), &json)
@@ -139,29 +48,26 @@ fn lines(purchase: &Purchase) -> String {
     table(&columns, purchase.lines.iter().map(line))
 }
 
-/// A purchase's id, time and total appear on its first row only.
-fn history(purchases: &[Purchase]) -> String {
+/// The id stays outside the table, where a narrow terminal would split it.
+fn order(order: &Order) -> String {
     use Column::{Left, Right};
+    let mut heading = vec![
+        ("purchase", order.purchase_id.clone()),
+        ("at", order.at.clone().unwrap_or_default()),
+        ("total", order.total.to_string()),
+    ];
+    heading.extend(order.ship_to.as_ref().map(ship_to));
     let columns = [
-        Left("purchase"),
-        Left("at"),
         Left("item"),
         Left("name"),
         Right("seller"),
         Right("price"),
         Right("quantity"),
-        Right("total"),
+        Left("status"),
+        Left("tracking"),
     ];
-    let rows = purchases.iter().flat_map(|purchase| {
-        purchase.lines.iter().enumerate().map(|(index, bought)| {
-            let once = |text: &str| if index == 0 { text.to_owned() } else { String::new() };
-            let mut row = vec![once(&purchase.purchase_id), once(purchase.at.as_deref().unwrap_or_default())];
-            row.extend(line(bought));
-            row.push(once(&purchase.total.to_string()));
-            row
-        })
-    });
-    table(&columns, rows)
+    let row = |it: &OrderLine| line(&it.line).into_iter().chain(state_cells(&it.state)).collect();
+    key_values(&heading) + &table(&columns, order.lines.iter().map(row))
 }
 
 fn line(line: &PurchaseLine) -> Vec<String> {

@@ -2,12 +2,13 @@
 
 use agora_catalog::typed;
 use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 use crate::cli::failure::CliError;
 use crate::cli::items::items;
 use crate::cli::output::Output;
 use crate::cli::paging::Paging;
-use crate::model::{Condition, Item, Search, TextSearch};
+use crate::model::{Condition, DetailedItem, Search, Sort, TextSearch};
 use crate::{BuyerClient, Cents, Error};
 
 #[derive(Args)]
@@ -18,7 +19,7 @@ pub(in crate::cli) struct SearchArguments {
     /// Only in this category
     #[arg(long, short, value_name = "N")]
     category: Option<u32>,
-    /// Search names and keywords for all of the words, or words that begin with them
+    /// Search names, keywords, titles, tags and SKUs for all of the words, or words that begin with them
     #[arg(long, short)]
     text: bool,
     /// Only at this price or more
@@ -30,6 +31,9 @@ pub(in crate::cli) struct SearchArguments {
     /// Only in this condition
     #[arg(long, ignore_case = true)]
     condition: Option<Condition>,
+    /// Cheapest first, or most expensive first [default: best match first]
+    #[arg(long, value_name = "ORDER", allow_hyphen_values = true, value_parser = sort())]
+    sort: Option<Sort>,
     #[command(flatten)]
     paging: Paging,
     /// Never fall back to text.
@@ -37,8 +41,13 @@ pub(in crate::cli) struct SearchArguments {
     pub(super) is_exact: bool,
 }
 
+fn sort() -> impl TypedValueParser<Value = Sort> {
+    let orders = PossibleValuesParser::new(["price", "-price"]);
+    orders.map(|order| if order == "price" { Sort::PriceAscending } else { Sort::PriceDescending })
+}
+
 pub(super) async fn search(client: &BuyerClient, arguments: &SearchArguments) -> Result<Output, CliError> {
-    let show = |(found, next): (Vec<Item>, Option<String>)| items(&found, next.as_deref());
+    let show = |(found, next): (Vec<DetailedItem>, Option<String>)| items(&found, next.as_deref());
     let (text, keywords) = (arguments.keywords.join(" "), typed::keywords(&arguments.keywords));
     if arguments.text {
         return show(arguments.fetch(client, &text, &[]).await?);
@@ -77,12 +86,13 @@ impl SearchArguments {
         client: &BuyerClient,
         text: &str,
         keywords: &[String],
-    ) -> Result<(Vec<Item>, Option<String>), Error> {
+    ) -> Result<(Vec<DetailedItem>, Option<String>), Error> {
         let SearchArguments { category, min_price, max_price, condition, .. } = *self;
         let fetch = async |page| {
             let within = Search { category, keywords: keywords.to_vec(), page };
             let search = TextSearch { text: text.into(), min_price, max_price, condition, within };
-            client.search_text(&search).await.map(|page| (page.items, page.next_cursor))
+            let page = client.search_detailed(&search, self.sort.unwrap_or_default()).await?;
+            Ok((page.items, page.next_cursor))
         };
         self.paging.fetch(fetch).await
     }

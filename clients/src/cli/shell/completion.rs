@@ -1,4 +1,4 @@
-//! Tab completion of commands, options, enumerated values and recently shown item ids.
+//! Tab completion of commands, options, enumerated values and recently shown ids.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,31 +10,36 @@ use serde_json::Value;
 #[derive(Helper, Highlighter, Hinter, Validator)]
 pub(super) struct ShellHelper {
     pub words: Arc<Words>,
-    pub items: ItemIds,
+    pub ids: RecentIds,
 }
 
-/// The item ids of the last list, and of single items shown since.
+/// The ids of the last list, and of single entries shown since.
 #[derive(Clone, Default)]
-pub(super) struct ItemIds(BTreeSet<String>);
+pub(super) struct RecentIds {
+    items: BTreeSet<String>,
+    purchases: BTreeSet<String>,
+}
 
-impl ItemIds {
+impl RecentIds {
     /// Records the ids in a command's JSON output.
     pub fn note(&mut self, output: &Value) {
-        let ids = item_ids(output);
-        let is_list = output.get("item_id").is_none() && !ids.is_empty();
-        if is_list {
-            self.0.clear();
+        for (field, recent) in [("item_id", &mut self.items), ("purchase_id", &mut self.purchases)] {
+            let ids = values_of(field, output);
+            let is_list = output.get(field).is_none() && !ids.is_empty();
+            if is_list {
+                recent.clear();
+            }
+            recent.extend(ids);
         }
-        self.0.extend(ids);
     }
 }
 
-fn item_ids(output: &Value) -> Vec<String> {
+fn values_of(field: &str, output: &Value) -> Vec<String> {
     match output {
-        Value::Array(entries) => entries.iter().flat_map(item_ids).collect(),
+        Value::Array(entries) => entries.iter().flat_map(|entry| values_of(field, entry)).collect(),
         Value::Object(fields) => {
-            let own = fields.get("item_id").and_then(Value::as_str).map(str::to_owned);
-            own.into_iter().chain(fields.values().flat_map(item_ids)).collect()
+            let own = fields.get(field).and_then(Value::as_str).map(str::to_owned);
+            own.into_iter().chain(fields.values().flat_map(|value| values_of(field, value))).collect()
         }
         _ => Vec::new(),
     }
@@ -66,6 +71,7 @@ enum Values {
     /// Empty for free-form values.
     Words(Vec<String>),
     ItemId,
+    PurchaseId,
 }
 
 impl Argument {
@@ -77,6 +83,7 @@ impl Argument {
             takes_value: argument.get_action().takes_values(),
             values: match argument.get_id().as_str() {
                 "item_id" => Values::ItemId,
+                "purchase_id" => Values::PurchaseId,
                 _ => Values::Words(words.collect()),
             },
         }
@@ -86,17 +93,18 @@ impl Argument {
         self.long == word || self.short.as_deref() == Some(word)
     }
 
-    fn values<'a>(&'a self, items: &'a ItemIds) -> Vec<&'a str> {
+    fn values<'a>(&'a self, ids: &'a RecentIds) -> Vec<&'a str> {
         match &self.values {
             Values::Words(words) => words.iter().map(String::as_str).collect(),
-            Values::ItemId => items.0.iter().map(String::as_str).collect(),
+            Values::ItemId => ids.items.iter().map(String::as_str).collect(),
+            Values::PurchaseId => ids.purchases.iter().map(String::as_str).collect(),
         }
     }
 }
 
 impl Command {
     /// Returns the candidates for the word after `given`.
-    fn next<'a>(&'a self, given: &[String], items: &'a ItemIds) -> Vec<&'a str> {
+    fn next<'a>(&'a self, given: &[String], ids: &'a RecentIds) -> Vec<&'a str> {
         let mut positionals = self.positionals.iter();
         let mut open = None;
         for word in given {
@@ -110,9 +118,9 @@ impl Command {
             }
         }
         if let Some(option) = open {
-            return option.values(items);
+            return option.values(ids);
         }
-        let values = positionals.next().map(|positional| positional.values(items)).unwrap_or_default();
+        let values = positionals.next().map(|positional| positional.values(ids)).unwrap_or_default();
         values.into_iter().chain(self.options.iter().map(|option| option.long.as_str())).collect()
     }
 }
@@ -142,7 +150,7 @@ impl Words {
     }
 
     /// Returns the offset of the last word of `text`, and its completions.
-    fn candidates<'a>(&'a self, text: &str, items: &'a ItemIds) -> (usize, Vec<&'a str>) {
+    fn candidates<'a>(&'a self, text: &str, ids: &'a RecentIds) -> (usize, Vec<&'a str>) {
         let start = text
             .rfind(char::is_whitespace)
             .map_or(0, |space| space + text[space..].chars().next().map_or(1, char::len_utf8));
@@ -157,7 +165,7 @@ impl Words {
             }
             Some((first, given)) => {
                 let command = self.commands.iter().find(|command| command.name == *first);
-                command.map(|command| command.next(given, items)).unwrap_or_default()
+                command.map(|command| command.next(given, ids)).unwrap_or_default()
             }
         };
         let candidates: Vec<&str> = candidates;
@@ -174,7 +182,7 @@ impl Completer for ShellHelper {
         position: usize,
         _: &Context<'_>,
     ) -> rustyline::Result<(usize, Vec<Pair>)> {
-        let (start, candidates) = self.words.candidates(line.get(..position).unwrap_or(line), &self.items);
+        let (start, candidates) = self.words.candidates(line.get(..position).unwrap_or(line), &self.ids);
         let pair =
             |candidate: &str| Pair { display: candidate.to_owned(), replacement: format!("{candidate} ") };
         Ok((start, candidates.into_iter().map(pair).collect()))
@@ -203,7 +211,7 @@ mod tests {
     }
 
     fn candidates(text: &str) -> (usize, Vec<String>) {
-        let mut items = ItemIds::default();
+        let mut items = RecentIds::default();
         items.note(&json!({"items": [{"item_id": "3-1"}, {"item_id": "4-2"}]}));
         let words = words();
         let (start, candidates) = words.candidates(text, &items);
@@ -244,11 +252,21 @@ mod tests {
     }
 
     #[test]
+    fn completes_the_line_of_a_recent_purchase() {
+        let cancel = Command::new("cancel").args([Arg::new("purchase_id"), Arg::new("item_id")]);
+        let words = Words::of(&Command::new("shop").subcommand(cancel.disable_help_flag(true)));
+        let mut ids = RecentIds::default();
+        ids.note(&json!({"purchases": [{"purchase_id": "ab-12", "lines": [{"item_id": "9-1"}]}]}));
+        assert_eq!(words.candidates("cancel ", &ids).1, ["ab-12"]);
+        assert_eq!(words.candidates("cancel ab-12 ", &ids).1, ["9-1"]);
+    }
+
+    #[test]
     fn list_replaces_recent_ids_and_single_item_extends_them() {
-        let mut items = ItemIds::default();
+        let mut items = RecentIds::default();
         let mut noted = |output: Value| {
             items.note(&output);
-            items.0.iter().cloned().collect::<Vec<_>>().join(" ")
+            items.items.iter().cloned().collect::<Vec<_>>().join(" ")
         };
         assert_eq!(noted(json!({"lines": [{"item_id": "3-1", "price": "1.00"}], "total": "1.00"})), "3-1");
         assert_eq!(noted(json!({"item_id": "5-7", "quantity": 2})), "3-1 5-7");

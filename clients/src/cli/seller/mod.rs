@@ -1,26 +1,29 @@
 //! The seller's commands.
 
+mod listing;
+mod sales;
+
 use agora_catalog::typed;
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use serde_json::json;
 
 use super::failure::CliError;
 use super::import::ImportArguments;
 use super::items;
+use super::orders::LineArguments;
 use super::output::Output;
-use super::paging::{Paging, more};
+use super::paging::Paging;
 use super::program::{Metadata, Program};
-use super::table::{Column, table};
-use crate::model::{Condition, ItemEdit, NewItem};
+use crate::model::{DetailsEdit, ItemEdit, LineStatus, NewItem, Restock};
 use crate::{Cents, ItemId, Seller, SellerClient};
 
 #[derive(Subcommand)]
 pub(super) enum SellerCommand {
     /// Put an item on sale; if you already sell an identical item, the units are added to it
     ///
-    /// Two items are identical when their names, categories, keywords (whatever their case and order), conditions and prices match.
+    /// Two items are identical when their names, categories, keywords (whatever their case and order), conditions, prices and details match.
     #[command(visible_alias = "register")]
-    Sell(SellArguments),
+    Sell(listing::SellArguments),
     /// Show your items, including sold-out ones
     Items {
         /// Write all of them as CSV, for a spreadsheet or for `import`
@@ -31,17 +34,42 @@ pub(super) enum SellerCommand {
     },
     /// Put the items of a CSV file on sale
     ///
-    /// The columns are name, category, keywords, condition, price and quantity, in any order. Nothing is imported if
-    /// any row has a problem. Items that you already sell are left as they are, so an import can be repeated.
+    /// Reads Shopify and WooCommerce exports, the output of `items --csv`, and other files by their headers or --map.
+    /// Nothing is imported if any row has a problem, unless --skip-invalid is given. Without --update, items that you
+    /// already sell are left as they are, so an import can be repeated.
     Import(ImportArguments),
     /// Show what you sold and to whom, newest first
-    Sales(Paging),
-    /// Change an item's name, keywords, condition or price
+    Sales {
+        /// Only lines with this status; `paid` lists what is still to ship
+        #[arg(long, ignore_case = true)]
+        status: Option<LineStatus>,
+        #[command(flatten)]
+        paging: Paging,
+    },
+    /// Mark a paid line of a purchase as shipped
+    Ship {
+        #[command(flatten)]
+        line: LineArguments,
+        /// A note for the buyer, such as the carrier and the parcel's number
+        #[arg(long, value_name = "TEXT")]
+        tracking: Option<String>,
+    },
+    /// Pay back a paid or shipped line of a purchase
+    Refund {
+        #[command(flatten)]
+        line: LineArguments,
+        /// Also put its units back on sale
+        #[arg(long)]
+        restock: bool,
+    },
+    /// List the categories that have names
+    Categories(Paging),
+    /// Change an item's name, keywords, condition, price or details; "" clears a detail
     Edit {
         /// The item's id, as in 3-17
         item_id: ItemId,
         #[command(flatten)]
-        edit: EditArguments,
+        edit: listing::EditArguments,
     },
     /// Change the unit price
     Price {
@@ -71,44 +99,6 @@ pub(super) enum SellerCommand {
     },
 }
 
-#[derive(Args)]
-pub(super) struct SellArguments {
-    /// The item's name (at most 32 characters)
-    name: String,
-    /// Any number from 0
-    #[arg(long, short, value_name = "N")]
-    category: u32,
-    /// Search keywords: at most five, of at most eight characters each; comma-separated or repeated
-    #[arg(long = "keyword", short, value_name = "WORD")]
-    keywords: Vec<String>,
-    /// New or used
-    #[arg(long, default_value = "new", ignore_case = true)]
-    condition: Condition,
-    /// The unit price, in dollars, as in 12.34
-    #[arg(long, short, value_name = "DOLLARS", value_parser = typed::price)]
-    price: Cents,
-    /// How many units
-    #[arg(long, short, value_name = "N", default_value_t = 1)]
-    quantity: u64,
-}
-
-#[derive(Args)]
-#[group(required = true)]
-pub(super) struct EditArguments {
-    /// The new name
-    #[arg(long, short)]
-    name: Option<String>,
-    /// Replace all keywords: comma-separated or repeated; "" for none
-    #[arg(long = "keyword", short, value_name = "WORD")]
-    keywords: Option<Vec<String>>,
-    /// The new condition
-    #[arg(long, ignore_case = true)]
-    condition: Option<Condition>,
-    /// The new unit price
-    #[arg(long, short, value_name = "DOLLARS", value_parser = typed::price)]
-    price: Option<Cents>,
-}
-
 fn delta(text: &str) -> Result<i64, String> {
     match text.parse() {
         Ok(0) => Err("the change must not be 0".into()),
@@ -129,6 +119,7 @@ impl Program for Seller {
                    agora seller price 3-17 17.50\n  \
                    agora seller units 3-17 -2\n  \
                    agora seller items --all --json\n  \
+                   agora seller sales --status paid\n  \
                    agora seller shell",
         servers_variable: "AGORA_SELLER_SERVERS",
         session_variable: "AGORA_SELLER_SESSION",
@@ -136,10 +127,8 @@ impl Program for Seller {
     };
 
     fn is_write(command: &SellerCommand) -> bool {
-        !matches!(
-            command,
-            SellerCommand::Items { .. } | SellerCommand::Sales(_) | SellerCommand::Rating { .. }
-        )
+        use SellerCommand::{Categories, Items, Rating, Sales};
+        !matches!(command, Items { .. } | Sales { .. } | Categories(_) | Rating { .. })
     }
 
     fn is_bulk(command: &SellerCommand) -> bool {
@@ -155,25 +144,26 @@ impl Program for Seller {
 
     async fn run(client: &SellerClient, command: SellerCommand) -> Result<Output, CliError> {
         match command {
-            SellerCommand::Sell(item) => sell(client, item).await,
+            SellerCommand::Sell(item) => listing::sell(client, item).await,
             SellerCommand::Items { csv: false, paging } => {
                 let (found, next) = items::own(client, &paging).await?;
                 items::items(&found, next.as_deref())
             }
-            SellerCommand::Items { csv: true, paging } => {
-                let (items, _) = items::own(client, &paging.whole()).await?;
-                let csv = agora_catalog::write(&Vec::from_iter(items.into_iter().map(NewItem::from)));
-                Output::new(&csv, &json!({ "csv": csv }))
-            }
+            SellerCommand::Items { csv: true, paging } => csv(client, paging).await,
             SellerCommand::Import(import) => import.run(client).await,
-            SellerCommand::Sales(paging) => sales(client, &paging).await,
-            SellerCommand::Edit { item_id, edit: EditArguments { name, keywords, condition, price } } => {
-                let edit =
-                    ItemEdit { name, keywords: keywords.as_deref().map(typed::keywords), condition, price };
-                items::item(&client.edit_item(item_id, &edit).await?)
+            SellerCommand::Sales { status, paging } => sales::list(client, status, &paging).await,
+            SellerCommand::Ship { line, tracking } => {
+                line.changed(client.ship(&line.purchase_id, line.item_id, tracking.as_deref()).await?)
             }
+            SellerCommand::Refund { line, restock } => {
+                let restock = if restock { Restock::Yes } else { Restock::No };
+                line.changed(client.refund(&line.purchase_id, line.item_id, restock).await?)
+            }
+            SellerCommand::Categories(paging) => items::categories(client, &paging).await,
+            SellerCommand::Edit { item_id, edit } => listing::edit(client, item_id, edit).await,
             SellerCommand::Price { item_id, price } => {
-                items::item(&client.change_price(item_id, price).await?)
+                let edit = ItemEdit { price: Some(price), ..ItemEdit::default() };
+                items::item(&client.edit_detailed_item(item_id, &edit, &DetailsEdit::default()).await?)
             }
             SellerCommand::Units { item_id, delta } => {
                 let units = client.update_units(item_id, delta).await?;
@@ -189,32 +179,10 @@ impl Program for Seller {
     }
 }
 
-async fn sell(client: &SellerClient, item: SellArguments) -> Result<Output, CliError> {
-    let SellArguments { name, category, keywords, condition, price, quantity } = item;
-    let item = NewItem { name, category, keywords: typed::keywords(&keywords), condition, price, quantity };
-    let registered = client.register_item(&item).await?;
-    let what = if registered.merged { "Added to your identical item" } else { "On sale as" };
-    Output::new(
-        format!("{what} {}. Units on sale now: {}.", registered.item_id, registered.quantity),
-        &registered,
-    )
-}
-
-async fn sales(client: &SellerClient, paging: &Paging) -> Result<Output, CliError> {
-    use Column::{Left, Right};
-    let fetch = async |page| client.sales(&page).await.map(|page| (page.sales, page.next_cursor));
-    let (sales, next) = paging.fetch(fetch).await?;
-    let columns = [Left("at"), Left("item"), Left("name"), Right("price"), Right("quantity"), Left("buyer")];
-    let rows = sales.iter().map(|sale| {
-        vec![
-            sale.at.clone(),
-            sale.item_id.to_string(),
-            sale.name.clone(),
-            sale.price.to_string(),
-            sale.quantity.to_string(),
-            format!("{} ({})", sale.buyer_name, sale.buyer_id),
-        ]
-    });
-    let human = if sales.is_empty() { "No sales yet.".to_owned() } else { table(&columns, rows) };
-    Output::new(human + &more(next.as_deref()), &json!({ "sales": sales, "next_cursor": next }))
+async fn csv(client: &SellerClient, paging: Paging) -> Result<Output, CliError> {
+    let (items, _) = items::own(client, &paging.whole()).await?;
+    let rows =
+        Vec::from_iter(items.into_iter().map(|it| (it.item.item_id, NewItem::from(it.item), it.details)));
+    let csv = agora_catalog::write_detailed(rows.iter().map(|(id, item, details)| (*id, item, details)));
+    Output::new(&csv, &json!({ "csv": csv }))
 }

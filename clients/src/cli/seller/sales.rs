@@ -1,0 +1,55 @@
+//! `seller sales`.
+
+use serde_json::json;
+
+use crate::SellerClient;
+use crate::cli::failure::CliError;
+use crate::cli::key_values::key_values;
+use crate::cli::orders::{ship_to, state_cells};
+use crate::cli::output::Output;
+use crate::cli::paging::{Paging, more};
+use crate::cli::table::{Column, table};
+use crate::model::{DetailedSale, LineStatus};
+
+pub(super) async fn list(
+    client: &SellerClient,
+    status: Option<LineStatus>,
+    paging: &Paging,
+) -> Result<Output, CliError> {
+    let fetch =
+        async |page| client.detailed_sales(status, &page).await.map(|page| (page.sales, page.next_cursor));
+    let (sales, next) = paging.fetch(fetch).await?;
+    let human = match status {
+        // A filtered page may be empty although later ones are not.
+        Some(status) if sales.is_empty() && next.is_some() => {
+            format!("No {} sales on this page.", status.as_str())
+        }
+        Some(status) if sales.is_empty() => format!("No {} sales.", status.as_str()),
+        None if sales.is_empty() => "No sales yet.".to_owned(),
+        _ => {
+            let orders = sales.chunk_by(|a, b| a.sale.purchase_id == b.sale.purchase_id);
+            orders.map(order).collect::<Vec<_>>().join("\n\n")
+        }
+    };
+    Output::new(human + &more(next.as_deref()), &json!({ "sales": sales, "next_cursor": next }))
+}
+
+/// The lines of one purchase. Its id stays outside the table, where a narrow terminal would split it.
+fn order(lines: &[DetailedSale]) -> String {
+    use Column::{Left, Right};
+    let Some(DetailedSale { sale, ship_to: address, .. }) = lines.first() else { return String::new() };
+    let mut heading = vec![
+        ("purchase", sale.purchase_id.clone()),
+        ("at", sale.at.clone()),
+        ("buyer", format!("{} ({})", sale.buyer_name, sale.buyer_id)),
+    ];
+    heading.extend(address.as_ref().map(ship_to));
+    let columns =
+        [Left("item"), Left("name"), Right("price"), Right("quantity"), Left("status"), Left("tracking")];
+    let rows = lines.iter().map(|DetailedSale { sale, state, .. }| {
+        let sold =
+            [sale.item_id.to_string(), sale.name.clone(), sale.price.to_string(), sale.quantity.to_string()];
+        sold.into_iter().chain(state_cells(state)).collect()
+    });
+    key_values(&heading) + &table(&columns, rows)
+}

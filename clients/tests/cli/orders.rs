@@ -1,0 +1,139 @@
+//! Orders and item details: what is sent, and how the answers are shown.
+
+use serde_json::{Value, json};
+
+use super::{Home, code, stderr, stdout};
+use crate::support::{Server, Step};
+
+const CARD: &str = "Ada Example\n4111111111111111\n12/2099\n737\n";
+const ESCAPE: &str = "\u{1b}[2J";
+
+/// Runs a command that must succeed. Returns its request, as "METHOD path" and body, and its output.
+async fn run(program: &str, args: &[&str], input: &str, answer: &Value) -> (String, Value, String) {
+    let server = Server::playing([Step::ok(&answer.to_string())]).await;
+    let output = Home::new().run_with_input(program, &server.url(), args, input).await;
+    assert_eq!(code(&output), 0, "{args:?}: {}", stderr(&output));
+    let seen = server.seen().remove(0);
+    let body = serde_json::from_str(&seen.body).unwrap_or_default();
+    (format!("{} {}", seen.method, seen.path), body, stdout(&output))
+}
+
+/// Checks that `--json` repeats the answer, and that the text has these words and no escape sequence.
+async fn shows(program: &str, args: &[&str], answer: &Value, words: &[&str]) {
+    let (.., json) = run(program, &[args, &["--json"]].concat(), "", answer).await;
+    assert_eq!(serde_json::from_str::<Value>(&json).unwrap(), *answer);
+    let (.., text) = run(program, args, "", answer).await;
+    assert!(words.iter().all(|word| text.contains(word)) && !text.contains('\u{1b}'), "{text}");
+}
+
+fn address() -> Value {
+    json!({ "name": "Ada", "street": "1 Main St", "city": "Leeds", "postal_code": "", "country": "UK" })
+}
+
+fn item() -> Value {
+    json!({
+        "item_id": "3-17", "seller_id": 4, "name": "Lamp", "category": 3, "keywords": [], "condition": "new",
+        "price": "1.00", "quantity": 5, "thumbs_up": 0, "thumbs_down": 0, "sku": "LM-1", "tags": ["brass"],
+        "title": format!("Brass lamp{ESCAPE}"), "description": format!("Heavy.{ESCAPE}\r\nBright."),
+        "image_url": "https://example.com/1.png", "category_name": "Lighting",
+    })
+}
+
+#[tokio::test]
+async fn sell_and_edit_send_only_the_details_given() {
+    let registered = json!({ "item_id": "3-17", "quantity": 1 });
+    let sell = ["sell", "Lamp", "-p", "1", "--category-name", "Lighting", "--tag", "brass, desk lamp"];
+    let expected = json!({
+        "name": "Lamp", "keywords": [], "condition": "new", "price": "1.00", "quantity": 1,
+        "category_name": "Lighting", "tags": ["brass", "desk lamp"],
+    });
+    assert_eq!(run("seller", &sell, "", &registered).await.1, expected);
+    assert_eq!(run("seller", &[&sell[..], &["-c", "0"]].concat(), "", &registered).await.1["category"], 0);
+    let (_, body, _) = run("seller", &["edit", "3-17", "--sku", "", "--tag", ""], "", &item()).await;
+    assert_eq!(body, json!({ "sku": "", "tags": [] }));
+}
+
+#[tokio::test]
+async fn details_are_shown_as_plain_text() {
+    shows("buyer", &["item", "3-17"], &item(), &["Brass lamp", "Lighting", "\n  Heavy.", "\n  Bright."])
+        .await;
+    let page = json!({ "items": [item()], "next_cursor": null });
+    shows("seller", &["items"], &page, &["Brass lamp", "LM-1"]).await;
+    let line = json!({ "item_id": "3-17", "name": "L", "title": "Brass", "price": "1.00", "quantity": 1, "available": 5 });
+    shows("buyer", &["cart"], &json!({ "lines": [line], "total": "1.00", "saved_version": 0 }), &["Brass"])
+        .await;
+    let categories = json!({ "categories": [{ "category": 3, "name": "Lighting" }], "next_cursor": null });
+    shows("buyer", &["categories"], &categories, &["Lighting"]).await;
+    let (request, ..) = run("buyer", &["search", "lamp", "--sort", "-price"], "", &page).await;
+    assert_eq!(request, "GET /v1/items?keyword=lamp&sort=-price");
+}
+
+#[tokio::test]
+async fn buy_prompts_for_the_missing_parts_of_an_address() {
+    let bought = json!({ "purchase_id": "p-1", "lines": [], "total": "1.00" });
+    let partial = ["buy", "--ship-name", " Ada ", "--ship-city", "Leeds"];
+    for (args, input) in
+        [(&partial[..], "1 Main St\nUK\n"), (&["buy", "--ship"], "Ada\n1 Main St\nLeeds\n\n\nUK\n\n")]
+    {
+        assert_eq!(run("buyer", args, &format!("{CARD}{input}"), &bought).await.1["ship_to"], address());
+    }
+}
+
+#[tokio::test]
+async fn both_parties_see_the_status_and_the_address() {
+    let line = json!({
+        "item_id": "3-17", "name": "Lamp", "price": "1.00", "quantity": 2,
+        "status": "refunded", "tracking": format!("DHL 7{ESCAPE}"), "refund_pending": true,
+    });
+    let with = |fields: Value| {
+        let mut all = line.clone();
+        all.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+        all
+    };
+    let words = ["p-1", "refunded (refund pending)", "DHL 7", "Ada, 1 Main St, Leeds, UK"];
+    let lines = [with(json!({ "seller_id": 4 }))];
+    let order =
+        json!({ "purchase_id": "p-1", "at": "noon", "total": "2.00", "ship_to": address(), "lines": lines });
+    let page = json!({ "purchases": [order], "next_cursor": null, "items_purchased": 2 });
+    shows("buyer", &["purchases"], &page, &words).await;
+    let sale = with(
+        json!({ "purchase_id": "p-1", "at": "noon", "buyer_id": 7, "buyer_name": "A", "ship_to": address() }),
+    );
+    let page = json!({ "sales": [sale], "next_cursor": null });
+    shows("seller", &["sales"], &page, &words).await;
+    assert_eq!(run("seller", &["sales", "--status", "paid"], "", &page).await.0, "GET /v1/sales?status=paid");
+}
+
+#[tokio::test]
+async fn incomplete_commands_and_malformed_purchase_ids_send_nothing() {
+    let server = Server::playing([Step::ok("{}")]).await;
+    for (program, args, cause) in [
+        ("buyer", &["cancel", "../cart", "3-17"][..], "is not a purchase id"),
+        ("seller", &["ship", "..", "3-17"], "is not a purchase id"),
+        ("seller", &["refund", "", "3-17"], "is not a purchase id"),
+        ("seller", &["refund", "p?x", "3-17"], "is not a purchase id"),
+        ("seller", &["sell", "Lamp", "-p", "1"], "--category"),
+        ("seller", &["edit", "3-17"], "--title"),
+        ("buyer", &["search", "--sort", "name"], "-price"),
+        ("buyer", &["buy", "--ship-name", "Ada"], "street is missing"),
+    ] {
+        let output = Home::new().run_with_input(program, &server.url(), args, CARD).await;
+        assert!(code(&output) == 2 && stderr(&output).contains(cause), "{args:?}: {}", stderr(&output));
+    }
+    assert_eq!(server.seen(), []);
+}
+
+#[tokio::test]
+async fn refusals_have_hints() {
+    let bad_field = r#"{"code":"invalid_field","detail":"too long","field":"ship_to.postal_code"}"#;
+    for (step, hint) in [
+        (Step::problem(409, "status_conflict", "no"), "Only a paid line can be cancelled"),
+        (Step::problem(404, "purchase_not_found", "no"), "agora buyer purchases"),
+        (Step::problem(403, "purchase_required", "no"), "items that you bought"),
+        (Step::status(422, bad_field), "Fix --ship-postal-code"),
+    ] {
+        let server = Server::playing([step]).await;
+        let output = Home::new().run("buyer", &server.url(), &["cancel", "p-1", "3-17"]).await;
+        assert!(code(&output) == 1 && stderr(&output).contains(hint), "{}", stderr(&output));
+    }
+}
