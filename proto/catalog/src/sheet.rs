@@ -57,7 +57,15 @@ struct Rows<'a> {
 impl Rows<'_> {
     /// Reads one row into `text` and `ends`, and returns the length of its text.
     fn read(&mut self) -> Result<usize, String> {
-        self.number += 1 + self.rest.iter().take_while(|byte| **byte == b'\n').count();
+        self.number += 1;
+        // Spreadsheets append rows of bare delimiters by the thousand, which need no parser.
+        while let Some(end) =
+            self.rest.iter().take(COLUMNS_MAX).position(|byte| *byte != self.dialect.delimiter)
+            && self.rest[end] == b'\n'
+        {
+            self.rest = &self.rest[end + 1..];
+            self.number += 1;
+        }
         if self.number > ROWS_MAX + 2 {
             return Err(format!("the limit is {ROWS_MAX} rows, empty ones included"));
         }
