@@ -4,21 +4,24 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use agora_checker::history::{ItemSeen, PurchaseSeen};
-use agora_checker::people::People;
+use agora_checker::people::{People, Person};
 use agora_checker::readings::{
-    Books, Ledger, Part, Readings, ReplicaReading, ReplicaState, SellerReading, Totals,
+    Books, Ledger, OrderReadings, Part, Readings, ReplicaReading, ReplicaState, SellerReading, Sum, Totals,
 };
 use agora_clients::model::Page;
 use agora_clients::{BuyerClient, SellerClient};
 use agora_cluster::{Checksums, ClusterStatus, Verdict, compare};
-use agora_db_client::{Customer, Database, Product};
+use agora_db_client::{Commands, Customer, Database, Product, Schema};
 use agora_net::Dialer;
 use agora_process::{Role, Tls};
+use agora_proto::common::Refusal;
 use agora_proto::customer::{self, GetUnfinished};
 use agora_proto::product::{GetTotals, Query, query, response};
+use agora_proto::{message, orders};
 use agora_workload::canary::connect;
 use anyhow::{Context, bail};
 use futures::future::join_all;
+use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
 use crate::subject::Subject;
@@ -31,6 +34,55 @@ const TRIES: u32 = 5;
 const TRY_AGAIN_AFTER: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const CALL_WITHIN: Duration = Duration::from_secs(20);
+
+/// The final state.
+#[derive(Default)]
+pub struct FinalState {
+    pub readings: Readings,
+    pub orders: OrderReadings,
+}
+
+/// Stock, payment and refund totals at one time.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct Balances {
+    books: Books,
+    refunded: Sum,
+}
+
+impl FinalState {
+    /// Subtracts the totals from before the run.
+    pub fn since(mut self, before: &Balances) -> Self {
+        // A decrease leaves a total that no run explains, which the check then reports.
+        self.orders.refunded = self.orders.refunded.since(before.refunded).unwrap_or(self.orders.refunded);
+        FinalState { readings: self.readings.since(&before.books), ..self }
+    }
+}
+
+/// The body of `GET /ledger`.
+#[derive(Deserialize)]
+struct Payments {
+    approved: Sum,
+    voided: Sum,
+    refunded: Sum,
+}
+
+/// The customer database's calls on orders.
+enum Orders {}
+
+impl Schema for Orders {
+    const DATABASE: &'static str = Customer::DATABASE;
+    const COMMANDS: Commands = Customer::COMMANDS;
+    type Command = orders::Command;
+    type Query = orders::Query;
+    type Response = orders::Response;
+
+    fn refusal(response: &Self::Response) -> Option<&Refusal> {
+        match &response.body {
+            Some(orders::response::Body::Refusal(refusal)) => Some(refusal),
+            _ => None,
+        }
+    }
+}
 
 pub struct Collector {
     cluster: Subject,
@@ -46,11 +98,13 @@ impl Collector {
         Ok(Collector { cluster, customer, product, converge_within })
     }
 
-    /// Waits until no stock is reserved and no purchase is unfinished, since a failed one may still have a
+    /// Waits until no stock is reserved and no purchase or refund is unfinished; a failed purchase may still have a
     /// payment to void. A timeout is not an error: leftover reservations show in the totals.
     pub async fn settle(&self) -> anyhow::Result<()> {
         let deadline = Instant::now() + RESERVATIONS_WITHIN;
-        while (self.totals().await?.reservations_held > 0 || self.unfinished().await? > 0)
+        while (self.totals().await?.reservations_held > 0
+            || self.unfinished().await? > 0
+            || self.unfinished_refunds().await? > 0)
             && Instant::now() < deadline
         {
             sleep(POLL_INTERVAL).await;
@@ -68,52 +122,66 @@ impl Collector {
         }
     }
 
-    pub async fn books(&self) -> anyhow::Result<Books> {
-        Ok(Books { totals: self.totals().await?, ledger: self.ledger().await? })
+    async fn unfinished_refunds(&self) -> anyhow::Result<u64> {
+        let body = Some(orders::query::Body::GetUnfinishedRefunds(GetUnfinished {}));
+        let deadline = std::time::Instant::now() + CALL_WITHIN;
+        let response =
+            self.customer.cast::<Orders>().query(&message!(orders::Query { body }), deadline).await;
+        match response.context("can't read the customer database's refunds")?.body {
+            Some(orders::response::Body::Unfinished(unfinished)) => Ok(unfinished.purchases),
+            other => bail!("unexpected response to the customer database's refunds query: {other:?}"),
+        }
     }
 
-    /// Waits for purchases to settle, then reads as much as possible.
-    pub async fn read(&self, people: &People) -> Readings {
-        let mut readings = match self.settle().await {
+    pub async fn balances(&self) -> anyhow::Result<Balances> {
+        let totals = self.totals().await?;
+        let Payments { approved, voided, refunded } = self.ledger().await?;
+        Ok(Balances { books: Books { totals, ledger: Ledger { approved, voided } }, refunded })
+    }
+
+    /// Waits for purchases and refunds to settle, then reads as much as possible.
+    pub async fn read(&self, people: &People) -> FinalState {
+        let mut state = match self.settle().await {
             Ok(()) => self.read_stable(people).await,
             Err(error) => {
-                let mut readings = Readings::default();
-                readings.miss(Part::Books, format!("{error:#}"));
-                self.read_accounts(people, &mut readings).await;
-                readings
+                let mut state = FinalState::default();
+                state.readings.miss(Part::Books, format!("{error:#}"));
+                self.read_accounts(people, &mut state).await;
+                state
             }
         };
         let has_lone_ledger = self.cluster.file().endpoints(Role::Financial).len() == 1;
         let groups = Role::GROUPS.into_iter().filter(|role| *role != Role::Financial || !has_lone_ledger);
-        readings.replicas = join_all(groups.map(|role| self.replicas(role))).await;
-        readings
+        state.readings.replicas = join_all(groups.map(|role| self.replicas(role))).await;
+        state
     }
 
     /// Rereads until the totals are stable, because abandoned calls may still take effect.
-    async fn read_stable(&self, people: &People) -> Readings {
+    async fn read_stable(&self, people: &People) -> FinalState {
         let mut tries = 0;
         loop {
             tries += 1;
-            let before = self.books().await;
-            let mut readings = Readings::default();
-            self.read_accounts(people, &mut readings).await;
-            match (before, self.books().await) {
+            let before = self.balances().await;
+            let mut state = FinalState::default();
+            self.read_accounts(people, &mut state).await;
+            match (before, self.balances().await) {
                 (Ok(before), Ok(now)) if before == now || tries == TRIES => {
-                    (readings.totals, readings.ledger) = (now.totals, now.ledger);
-                    return readings;
+                    (state.readings.totals, state.readings.ledger) = (now.books.totals, now.books.ledger);
+                    state.orders.refunded = now.refunded;
+                    return state;
                 }
                 (Ok(_), Ok(_)) => sleep(TRY_AGAIN_AFTER).await,
                 (Err(error), _) | (_, Err(error)) => {
-                    readings.miss(Part::Books, format!("{error:#}"));
-                    return readings;
+                    state.readings.miss(Part::Books, format!("{error:#}"));
+                    return state;
                 }
             }
         }
     }
 
-    async fn read_accounts(&self, people: &People, readings: &mut Readings) {
-        if let Err(error) = accounts(&self.cluster, people, readings).await {
-            readings.miss(Part::Accounts, format!("{error:#}"));
+    async fn read_accounts(&self, people: &People, state: &mut FinalState) {
+        if let Err(error) = accounts(&self.cluster, people, state).await {
+            state.readings.miss(Part::Accounts, format!("{error:#}"));
         }
     }
 
@@ -135,7 +203,7 @@ impl Collector {
         })
     }
 
-    async fn ledger(&self) -> anyhow::Result<Ledger> {
+    async fn ledger(&self) -> anyhow::Result<Payments> {
         let url = format!("{}/ledger", self.cluster.endpoints().financial.trim_end_matches('/'));
         let credentials = self.cluster.file().credentials(Tls::ADMIN)?;
         let http =
@@ -184,14 +252,15 @@ fn positions(status: &ClusterStatus, role: Role) -> String {
 }
 
 /// Stops at the first account that can't be read.
-async fn accounts(cluster: &Subject, people: &People, readings: &mut Readings) -> anyhow::Result<()> {
+async fn accounts(cluster: &Subject, people: &People, state: &mut FinalState) -> anyhow::Result<()> {
+    let FinalState { readings, orders } = state;
     for seller in &people.sellers {
         let reading = seller_reading(cluster, &seller.username).await;
         let reading = reading.with_context(|| format!("can't read the items of {}", seller.username))?;
         readings.sellers.insert(seller.user_id, reading);
     }
     for buyer in &people.buyers {
-        let purchases = purchases(cluster, &buyer.username).await;
+        let purchases = purchases(cluster, buyer, orders).await;
         let purchases =
             purchases.with_context(|| format!("can't read the purchases of {}", buyer.username))?;
         readings.purchases.insert(buyer.user_id, purchases);
@@ -219,15 +288,24 @@ async fn seller_reading(cluster: &Subject, username: &str) -> anyhow::Result<Sel
     Ok(SellerReading { items, rating: client.rating().await? })
 }
 
-async fn purchases(cluster: &Subject, username: &str) -> anyhow::Result<Vec<PurchaseSeen>> {
+async fn purchases(
+    cluster: &Subject,
+    buyer: &Person,
+    orders: &mut OrderReadings,
+) -> anyhow::Result<Vec<PurchaseSeen>> {
     let client =
         BuyerClient::with_ca_cert(cluster.endpoints().buyer, client_options(), cluster.ca_cert().as_deref())?;
-    client.login(username, PASSWORD).await?;
+    client.login(&buyer.username, PASSWORD).await?;
     let mut purchases = Vec::new();
     let mut page = Page { limit: Some(100), cursor: None };
     loop {
-        let found = client.purchases(&page).await?;
-        purchases.extend(found.purchases.iter().map(PurchaseSeen::from));
+        let found = client.orders(&page).await?;
+        orders.add(buyer.user_id, &found);
+        purchases.extend(found.orders.into_iter().map(|order| PurchaseSeen {
+            purchase_id: order.purchase_id,
+            total: order.total,
+            lines: order.lines.into_iter().map(|it| it.line).collect(),
+        }));
         match found.next_cursor {
             Some(cursor) => page.cursor = Some(cursor),
             None => return Ok(purchases),

@@ -6,10 +6,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_checker::check::{Check, check_history, check_readings};
+use agora_checker::check::{Check, check_final_state, check_history};
 use agora_checker::history::Recorder;
 use agora_checker::people::People;
-use agora_checker::readings::Readings;
 use agora_process::{ClusterFile, Shutdown};
 use agora_workload::canary::connect;
 use anyhow::Context;
@@ -17,7 +16,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::arguments::RunArguments;
-use crate::collect::Collector;
+use crate::collect::{Collector, FinalState};
 use crate::faults::{
     Bar, Happening, Injector, Kind, Plan, PlanName, Reach, Schedule, Timeline, bars, observe,
 };
@@ -214,7 +213,7 @@ async fn record_phases(
         writes: canaries.stop(),
         checks,
         backups,
-        readings: None,
+        state: None,
         failure,
         from_ns,
         until_ns,
@@ -239,7 +238,7 @@ struct Recording {
     /// Checks made during the run.
     checks: Vec<Check>,
     backups: Option<Backups>,
-    readings: Option<Readings>,
+    state: Option<FinalState>,
     /// The chaos tool's own failure.
     failure: Option<String>,
     /// The interval of the fault phase.
@@ -264,7 +263,7 @@ impl Recording {
             writes: Vec::new(),
             checks: Vec::new(),
             backups: None,
-            readings: None,
+            state: None,
             failure: Some(format!("{why:#}")),
             from_ns: now_ns,
             until_ns: now_ns,
@@ -288,25 +287,28 @@ impl Recording {
         }
         let converge_within =
             if is_broken || unhealthy.is_some() { CONVERGE_BROKEN_WITHIN } else { CONVERGE_WITHIN };
-        let readings = match Collector::new(testbed.cluster.clone(), converge_within) {
+        let state = match Collector::new(testbed.cluster.clone(), converge_within) {
             Ok(collector) => collector.read(&self.people).await,
             Err(error) => {
                 self.failure = Some(format!("{error:#}"));
                 return;
             }
         };
-        let unread =
-            readings.unread.iter().map(|unread| format!("{} can't be read: {}", unread.part, unread.why));
+        let unread = state
+            .readings
+            .unread
+            .iter()
+            .map(|unread| format!("{} can't be read: {}", unread.part, unread.why));
         let violations: Vec<String> = unhealthy.into_iter().chain(unread).collect();
         if !violations.is_empty() {
             let guarantee = "the marketplace is available again after the faults";
             self.checks.push(Check::told("recovery", guarantee, 1, &violations));
         }
-        let readings = readings.since(&testbed.before);
+        let state = state.since(&testbed.before);
         if violations.is_empty() {
-            self.failure = readings.unread.first().map(|unread| unread.why.clone());
+            self.failure = state.readings.unread.first().map(|unread| unread.why.clone());
         }
-        self.readings = Some(readings);
+        self.state = Some(state);
     }
 
     /// Records bad exits after the fault phase.
@@ -326,7 +328,7 @@ impl Recording {
             mut writes,
             mut checks,
             backups,
-            readings,
+            state,
             mut failure,
             from_ns,
             until_ns,
@@ -343,9 +345,10 @@ impl Recording {
         }
         checks.extend(backups.map(|backups| backups.check(&history)));
         checks.extend(check_history(&history));
-        if let Some(readings) = &readings {
-            checks.extend(check_readings(&history, readings, &people));
+        if let Some(FinalState { readings, orders }) = &state {
+            checks.extend(check_final_state(&history, readings, orders, &people));
         }
+        let readings = state.map(|state| state.readings);
         let timeline = timeline.entries();
         let ends = history.iter().filter_map(|event| event.end_ns);
         let end_ns = ends.chain(timeline.last().map(|entry| entry.at_ns)).max().unwrap_or_default();

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use agora_clients::model::Rating;
+use agora_clients::model::{LineStatus, OrderPage, Rating};
 use serde::Serialize;
 
-use crate::history::{ItemSeen, PurchaseSeen};
+use crate::history::{ItemSeen, LineId, LineSeen, PurchaseSeen};
 
 /// The checked parts of the final state.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
@@ -25,6 +25,36 @@ pub struct Readings {
     pub replicas: Vec<ReplicaReading>,
     /// The parts that could not be read.
     pub unread: Vec<Unread>,
+}
+
+/// The final state of orders, for which [`Readings`] has no fields.
+#[derive(Clone, Debug, Default)]
+pub struct OrderReadings {
+    /// The financial service's refunds during the run. It belongs to [`Part::Books`].
+    pub refunded: Sum,
+    pub(crate) lines: BTreeMap<LineId, LineSeen>,
+    /// The lines whose money is not back yet.
+    pub(crate) pending: Vec<LineId>,
+    /// Each buyer's count of units bought.
+    pub(crate) items_purchased: BTreeMap<u64, u64>,
+}
+
+impl OrderReadings {
+    /// Records a page of a buyer's orders.
+    pub fn add(&mut self, buyer_id: u64, page: &OrderPage) {
+        self.items_purchased.insert(buyer_id, page.items_purchased);
+        for order in &page.orders {
+            for line in &order.lines {
+                let id = LineId::new(&order.purchase_id, line.line.item_id);
+                self.pending.extend(line.state.refund_pending.then(|| id.clone()));
+                self.lines.insert(id, LineSeen::new(&line.state, order.ship_to.as_ref()));
+            }
+        }
+    }
+
+    pub(crate) fn status(&self, line: &LineId) -> Option<LineStatus> {
+        self.lines.get(line).map(|seen| seen.status)
+    }
 }
 
 /// A part of the final state.
@@ -122,13 +152,9 @@ pub struct Ledger {
 
 impl Ledger {
     fn since(&self, before: &Ledger) -> Option<Ledger> {
-        let since = |now: Sum, before: Sum| {
-            let (count, cents) = (now.count.checked_sub(before.count)?, now.cents.checked_sub(before.cents)?);
-            Some(Sum { count, cents })
-        };
         Some(Ledger {
-            approved: since(self.approved, before.approved)?,
-            voided: since(self.voided, before.voided)?,
+            approved: self.approved.since(before.approved)?,
+            voided: self.voided.since(before.voided)?,
         })
     }
 }
@@ -157,6 +183,17 @@ pub struct Sum {
     pub count: u64,
     /// Their total amount.
     pub cents: u128,
+}
+
+impl Sum {
+    /// Returns the increase since `before`, or `None` if it has decreased.
+    #[must_use]
+    pub fn since(self, before: Sum) -> Option<Sum> {
+        Some(Sum {
+            count: self.count.checked_sub(before.count)?,
+            cents: self.cents.checked_sub(before.cents)?,
+        })
+    }
 }
 
 /// A seller's final state.

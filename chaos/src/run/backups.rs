@@ -81,7 +81,7 @@ impl Backups {
         }
     }
 
-    /// Audits all backups, and restores the one with the most purchases in flight.
+    /// Audits all backups, and restores the one with the most purchases and refunds in flight.
     pub async fn verify(&mut self, arguments: &RunArguments, shutdown: &Shutdown) {
         if let Err(error) = self.try_verify(arguments, shutdown).await
             && !shutdown.stop.is_cancelled()
@@ -97,8 +97,11 @@ impl Backups {
         }
         let busiest = self.taken.iter().zip(&self.findings).max_by_key(|(_, found)| found.audit.in_flight);
         let Some(((began_ns, path), found)) = busiest else { return Ok(()) };
-        let which =
-            format!("1 of {} backups, with {} purchases in flight", self.taken.len(), found.audit.in_flight);
+        let which = format!(
+            "1 of {} backups, with {} purchases and refunds in flight",
+            self.taken.len(),
+            found.audit.in_flight
+        );
         say!("Restoring {which}");
         let cluster = start_restored(path, arguments, shutdown).await?;
         let settled = shutdown.stop.run_until_cancelled(settle(&cluster.file(), *began_ns)).await;
@@ -149,7 +152,7 @@ async fn start_restored(
     Cluster::start(options).await.context("can't start the restored cluster")
 }
 
-/// The books once no purchase is in flight, or as soon as they do not balance.
+/// The books once no purchase or refund is in flight, or as soon as they do not balance.
 async fn settle(cluster: &ClusterFile, began_ns: u64) -> anyhow::Result<Finding> {
     let started = Instant::now();
     loop {
@@ -161,7 +164,7 @@ async fn settle(cluster: &ClusterFile, began_ns: u64) -> anyhow::Result<Finding>
         }
         anyhow::ensure!(
             started.elapsed() < SETTLE_WITHIN,
-            "the restored cluster leaves {in_flight} purchases unfinished"
+            "the restored cluster leaves {in_flight} purchases and refunds unfinished"
         );
         sleep(POLL_EVERY).await;
     }

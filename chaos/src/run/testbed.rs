@@ -3,13 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use agora_checker::readings::Books;
 use agora_cluster::{Cluster, Endpoints, Ports, RunningCluster, StartOptions};
 use agora_process::Shutdown;
 use anyhow::Context;
 
 use crate::arguments::RunArguments;
-use crate::collect::Collector;
+use crate::collect::{Balances, Collector};
 use crate::faults::disks::Mounted;
 use crate::faults::{Network, Plan, PlanName};
 use crate::subject::Subject;
@@ -68,7 +67,7 @@ pub(super) struct Testbed {
     /// Makes this run's usernames unique.
     pub run: String,
     /// The totals before the run.
-    pub before: Books,
+    pub before: Balances,
 }
 
 impl Testbed {
@@ -105,7 +104,7 @@ impl Testbed {
         }
         let cluster = Cluster::start(options).await.context("can't start the cluster")?;
         let (cluster, run) = (Subject::Own(cluster), plan.seed.to_string());
-        Ok(Testbed { cluster, network, endpoints, mounted, run, before: Books::default() })
+        Ok(Testbed { cluster, network, endpoints, mounted, run, before: Balances::default() })
     }
 
     /// Attaches to the cluster running on this data directory, which must be healthy.
@@ -114,7 +113,7 @@ impl Testbed {
         cluster.wait_ready(READY_WITHIN).await.context("the cluster is unhealthy")?;
         let collector = Collector::new(cluster.clone(), READY_WITHIN)?;
         collector.settle().await?;
-        let before = collector.books().await?;
+        let before = collector.balances().await?;
         // An earlier run may have had the same seed, so usernames use the time.
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let (endpoints, mounted) = (cluster.endpoints(), Mounted::default());

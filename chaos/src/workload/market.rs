@@ -1,15 +1,17 @@
-//! The registry through which sellers announce items to buyers.
+//! The registry through which sellers announce items to buyers, and buyers their purchases to sellers.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use agora_clients::ItemId;
 use agora_clients::model::{Page, Search};
 use agora_workload::shoppers::Catalog;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
+
+use super::fulfillment::Sold;
 
 /// Bound on announced items. Later ones are still found by search.
 const KNOWN_MAX: usize = 10_000;
@@ -24,6 +26,8 @@ pub(super) const KEYWORDS: [&str; 4] = ["lamp", "chair", "book", "cup"];
 pub(super) struct Market {
     items: RwLock<Vec<Known>>,
     sellers: RwLock<BTreeSet<u64>>,
+    /// Each seller's latest sale, until it is taken. Earlier ones stay paid.
+    sales: Mutex<BTreeMap<u64, Sold>>,
     next: AtomicU64,
 }
 
@@ -69,6 +73,14 @@ impl Market {
         let items = self.items.read();
         let plenty: Vec<&Known> = items.iter().filter(|item| item.supply == Supply::Plenty).collect();
         plenty.choose(rng).map(|item| **item)
+    }
+
+    pub fn announce_sale(&self, seller_id: u64, sold: Sold) {
+        self.sales.lock().insert(seller_id, sold);
+    }
+
+    pub fn take_sale(&self, seller_id: u64) -> Option<Sold> {
+        self.sales.lock().remove(&seller_id)
     }
 
     /// A number that is unique in the run.

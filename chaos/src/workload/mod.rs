@@ -1,10 +1,11 @@
 //! A closed-loop workload of buyers and sellers, through the client library.
 //!
 //! As in real use, most objects have one writer: a price its seller, a cart its buyer. Contention comes from
-//! purchases of the same stock, and from rivals, which share accounts.
+//! purchases of the same stock, from the buyer and the seller of an order, and from rivals, which share accounts.
 
 mod account;
 mod driver;
+mod fulfillment;
 mod idler;
 mod market;
 mod rivals;
@@ -126,8 +127,11 @@ impl Workload {
             visitors: Vec::new(),
             give_up: give_up.clone(),
         };
-        for _ in 0..size.sellers {
-            workload.sellers.push(seller::Seller::set_up(driver(), place, Arc::clone(&market)).await?);
+        // Consecutive numbers spread the sellers over the frontends.
+        for selling in Vec::from_iter((0..size.sellers).map(|_| driver())) {
+            workload
+                .sellers
+                .push(seller::Seller::set_up(selling, driver(), place, Arc::clone(&market)).await?);
         }
         for _ in 0..size.shoppers {
             workload.shoppers.push(shopper::Shopper::set_up(driver(), place, Arc::clone(&market)).await?);

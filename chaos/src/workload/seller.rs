@@ -1,15 +1,18 @@
-//! A seller that registers and updates items, and reads its list and rating.
+//! A seller that registers and updates items, fulfills orders, and reads its list and rating.
 
 use std::sync::Arc;
 
 use agora_checker::history::{Action, Answer, ItemSeen, LISTED_MAX, Offer};
-use agora_clients::model::{Condition, ItemEdit, ItemPage, NewItem, Page};
+use agora_clients::model::{
+    Condition, DetailedItemPage, DetailsEdit, ItemDetails, ItemEdit, ItemPage, NewItem, Page,
+};
 use agora_clients::{Cents, ItemId, SellerClient};
 use rand::Rng;
 use rand::seq::IndexedRandom;
 use tokio_util::sync::CancellationToken;
 
 use super::driver::{Done, Driver};
+use super::fulfillment::fulfill;
 use super::market::{CATEGORIES, KEYWORDS, Known, Market, SCRATCH_CATEGORY, Supply};
 use super::{Person, Place, account};
 
@@ -17,12 +20,16 @@ use super::{Person, Place, account};
 const FIRST_ITEMS: usize = 6;
 const ITEMS_MAX: usize = 60;
 const PLENTY: u64 = 1_000_000;
+/// The chance that a step attends to a sale, if one is waiting.
+const FULFILLING: f64 = 0.2;
 
 #[derive(Debug)]
 pub(super) struct Seller {
     pub person: Person,
     driver: Driver,
     client: SellerClient,
+    /// Makes the buyers' calls on this seller's sales.
+    buying: Driver,
     market: Arc<Market>,
     items: Vec<Listing>,
 }
@@ -31,14 +38,20 @@ pub(super) struct Seller {
 struct Listing {
     id: ItemId,
     item: NewItem,
+    details: ItemDetails,
     supply: Supply,
 }
 
 impl Seller {
-    pub async fn set_up(mut driver: Driver, place: &Place, market: Arc<Market>) -> anyhow::Result<Self> {
+    pub async fn set_up(
+        mut driver: Driver,
+        buying: Driver,
+        place: &Place,
+        market: Arc<Market>,
+    ) -> anyhow::Result<Self> {
         let (person, client) = account::seller(&mut driver, place).await?;
         market.join(person.user_id);
-        let mut seller = Seller { person, driver, client, market, items: Vec::new() };
+        let mut seller = Seller { person, driver, client, buying, market, items: Vec::new() };
         for n in 0..FIRST_ITEMS {
             let supply = if n % 2 == 0 { Supply::Plenty } else { Supply::Scarce };
             seller.offer(supply).await;
@@ -57,6 +70,12 @@ impl Seller {
                 account::login_seller(&mut self.driver, &self.person, &self.client).await;
                 continue;
             }
+            if self.driver.rng.random_bool(FULFILLING)
+                && let Some(sold) = self.market.take_sale(self.person.user_id)
+            {
+                fulfill(&sold, &self.driver, &self.client, &mut self.buying).await;
+                continue;
+            }
             match self.driver.rng.random_range(0..100) {
                 0..30 => self.change_price().await,
                 30..55 => self.change_units().await,
@@ -73,11 +92,15 @@ impl Seller {
         }
     }
 
-    async fn register(&self, item: &NewItem) -> Done<agora_clients::model::RegisteredItem> {
+    async fn register(
+        &self,
+        item: &NewItem,
+        details: &ItemDetails,
+    ) -> Done<agora_clients::model::RegisteredItem> {
         let NewItem { name, category, price, quantity, .. } = item.clone();
         let action = Action::AddItem(Offer { name, category, price, quantity });
         let client = &self.client;
-        let call = |key| async move { client.with_key(key).register_item(item).await };
+        let call = |key| async move { client.with_key(key).register_detailed_item(item, details).await };
         self.driver
             .write(action, format!("seller:{}", self.person.user_id), call, |item| {
                 Answer::Registered(item.clone())
@@ -101,17 +124,30 @@ impl Seller {
                 Supply::Scarce => rng.random_range(1..20),
             },
         };
-        if let Done::Ok(registered) = self.register(&item).await {
+        let details = self.draw_details(&item);
+        if let Done::Ok(registered) = self.register(&item, &details).await {
             self.market.announce(Known { id: registered.item_id, seller_id: self.person.user_id, supply });
-            self.items.push(Listing { id: registered.item_id, item, supply });
+            self.items.push(Listing { id: registered.item_id, item, details, supply });
         }
+    }
+
+    /// Half of the items have no details, which takes another code path.
+    fn draw_details(&mut self, item: &NewItem) -> ItemDetails {
+        let mut details = ItemDetails::default();
+        if self.driver.rng.random() {
+            details.sku = item.name.replace(' ', "-");
+            details.title = format!("A fine {}", item.name);
+            details.description = "Hardly used.\nComes in its box.".into();
+            details.tags = vec!["home".into(), "gift idea".into()];
+        }
+        details
     }
 
     /// Registers an existing item again, which merges unless a price change in doubt took effect.
     async fn offer_again(&mut self) {
         let Some(listing) = self.items.choose(&mut self.driver.rng).cloned() else { return };
         let quantity = self.driver.rng.random_range(1..10);
-        self.register(&NewItem { quantity, ..listing.item }).await;
+        self.register(&NewItem { quantity, ..listing.item }, &listing.details).await;
     }
 
     /// Registers, edits and removes an item without announcing it to buyers.
@@ -124,9 +160,13 @@ impl Seller {
             price: Cents(100),
             quantity: self.driver.rng.random_range(0..50),
         };
-        if let Done::Ok(registered) = self.register(&item).await {
+        let details = self.draw_details(&item);
+        if let Done::Ok(registered) = self.register(&item, &details).await {
             let id = registered.item_id;
             self.edit(id).await;
+            if self.driver.rng.random() {
+                self.edit_details(id, details).await;
+            }
             let client = &self.client;
             let call = |key| async move { client.with_key(key).remove_item(id).await };
             self.driver.write(Action::RemoveItem, id.to_string(), call, |()| Answer::Nothing).await;
@@ -147,6 +187,29 @@ impl Seller {
         };
         let page = Page { limit: Some(LISTED_MAX), cursor: None };
         self.driver.read(Action::GetKeyword, register, client.items(&page), answer).await;
+    }
+
+    /// Sets the title, clears the tags, and reads all details back: the others must still be as registered.
+    async fn edit_details(&self, id: ItemId, mut details: ItemDetails) {
+        let (client, register) = (&self.client, &format!("details:{id}"));
+        let text = |details: &ItemDetails| serde_json::json!(details).to_string();
+        (details.title, details.tags) = (format!("Found as {id}"), Vec::new());
+        let mut edit = DetailsEdit::default();
+        (edit.title, edit.tags) = (Some(details.title.clone()), Some(Vec::new()));
+        let (unchanged, edit) = (&ItemEdit::default(), &edit);
+        let call = |key| async move { client.with_key(key).edit_detailed_item(id, unchanged, edit).await };
+        self.driver.write(Action::SetKeyword(text(&details)), register, call, |_| Answer::Nothing).await;
+        let answer = |page: &DetailedItemPage| {
+            let Some(found) = page.items.iter().find(|it| it.item.item_id == id) else {
+                return Answer::Nothing;
+            };
+            // On an existing cluster, the category may have a name.
+            let mut seen = found.details.clone();
+            seen.category_name.clear();
+            Answer::Keywords(vec![text(&seen)])
+        };
+        let page = Page { limit: Some(LISTED_MAX), cursor: None };
+        self.driver.read(Action::GetKeyword, register, client.detailed_items(&page), answer).await;
     }
 
     async fn change_price(&mut self) {

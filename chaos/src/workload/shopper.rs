@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use agora_checker::history::{Action, Answer, CartSeen, ItemSeen, Units};
+use agora_checker::history::{Action, Answer, CartSeen, ItemSeen, Units, address_for};
 use agora_clients::BuyerClient;
-use agora_clients::model::Search;
-use agora_workload::shoppers::{BuyerCall, Function, Reply};
+use agora_clients::model::{Purchase, Search};
+use agora_workload::shoppers::{BuyerCall, Function, Reply, card};
 use rand::Rng;
 use tokio_util::sync::CancellationToken;
 
 use super::driver::{Done, Driver};
+use super::fulfillment::Sold;
 use super::market::Market;
 use super::{Person, Place, account};
 
@@ -58,6 +59,13 @@ impl Shopper {
         };
         let ((action, key), client) = (self.describe(call), &self.client);
         let answer = |reply: &Reply| self.answer(reply);
+        if let Action::MakePurchase(cart) = &action {
+            let address = &address_for(self.driver.client, cart);
+            let send = |key| async move {
+                client.with_key(key).place_order(&card(), address.as_ref(), None).await.map(Reply::Purchase)
+            };
+            return self.driver.write(action, key, send, answer).await;
+        }
         if action.is_change() {
             let send = |key| async move { call.send(&client.with_key(key)).await };
             return self.driver.write(action, key, send, answer).await;
@@ -116,7 +124,11 @@ impl Shopper {
         if self.cart.as_ref().is_some_and(|cart| cart.lines.is_empty()) {
             return self.add_to_cart().await;
         }
-        match self.call(Function::MakePurchase).await {
+        let done = self.call(Function::MakePurchase).await;
+        if let Done::Ok(Reply::Purchase(purchase)) = &done {
+            self.tell_sellers(purchase);
+        }
+        match done {
             Done::Ok(_) if self.cart.is_some() => self.cart = Some(CartSeen::default()),
             Done::Ok(_) => self.reset_cart().await,
             // The cart may hold items that never come back in stock.
@@ -129,6 +141,17 @@ impl Shopper {
                 self.cart = None;
                 self.reset_cart().await;
             }
+        }
+    }
+
+    fn tell_sellers(&self, purchase: &Purchase) {
+        for line in &purchase.lines {
+            // Not a clone, whose session would change with this shopper's next login.
+            let buyer = self.client.sibling();
+            buyer.set_token(self.client.token());
+            let (purchase_id, session) = (purchase.purchase_id.clone(), self.driver.session);
+            self.market
+                .announce_sale(line.seller_id, Sold { purchase_id, item: line.item_id, buyer, session });
         }
     }
 

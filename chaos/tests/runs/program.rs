@@ -66,7 +66,7 @@ fn guarantees_hold_while_frontends_and_product_nodes_are_killed() {
     assert!(happened("began") > 0 && happened("began") == happened("ready"), "{report:#}");
     let checks = report["checks"].as_array().unwrap();
     assert!(
-        checks.len() == 14 && checks.iter().all(|check| check["examined"].as_u64().unwrap() > 0),
+        checks.len() == 16 && checks.iter().all(|check| check["examined"].as_u64().unwrap() > 0),
         "{checks:#?}"
     );
 
@@ -90,6 +90,8 @@ fn guarantees_hold_while_frontends_and_product_nodes_are_killed() {
         assert!(event["client"].is_u64() && event["op"].is_string() && event["key"].is_string(), "{line}");
         operations += 1;
     }
+    // On a starved machine, a run may end before a seller attends to a sale.
+    assert!(operations < 1_000 || lines.contains(r#""key":"line:"#), "no order was fulfilled");
     assert!(operations > 100 && operations >= report["availability"]["operations"].as_u64().unwrap());
 
     let program = &report["program"];

@@ -1,17 +1,17 @@
-//! Edits of keywords and passwords, and closed or disabled accounts.
+//! Edits of keywords, details and passwords, and closed or disabled accounts.
 //!
 //! Each is a register with one sequential client. After a write of unknown outcome it is no longer checked.
 
 use std::collections::BTreeMap;
 
 use super::Check;
-use crate::history::{Action, Answer, Event, Outcome};
+use crate::history::{Action, Answer, Event, LineId, Outcome};
 
 pub(super) fn check(history: &[Event]) -> Check {
     let mut check =
         Check::new("edits", "item edits, password changes and account closures take effect exactly once");
     let mut registers: BTreeMap<&str, Vec<&Event>> = BTreeMap::new();
-    for event in history {
+    for event in history.iter().filter(|event| LineId::of(event).is_none()) {
         if written(event).is_some() || matches!(event.action, Action::GetKeyword | Action::TryPassword(_)) {
             registers.entry(&event.key).or_default().push(event);
         }

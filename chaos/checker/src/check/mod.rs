@@ -9,11 +9,14 @@ mod edits;
 mod feedback;
 mod items;
 mod linear;
+mod orders;
 mod prices;
 mod purchases;
 mod range;
+mod refunds;
 mod registers;
 mod replicas;
+mod restocks;
 #[cfg(test)]
 mod scale;
 mod sellers;
@@ -30,7 +33,7 @@ use serde::Serialize;
 
 use crate::history::Event;
 use crate::people::People;
-use crate::readings::{Part, Readings};
+use crate::readings::{OrderReadings, Part, Readings};
 
 /// Further violations of a check are only counted.
 const VIOLATIONS_MAX: usize = 20;
@@ -178,15 +181,36 @@ fn shortened<'a>(mut evidence: Vec<&'a Event>, failing: Option<&Event>) -> (Vec<
 
 /// Runs the checks of the final state, skipping those whose readings are missing.
 #[must_use]
+pub fn check_final_state(
+    history: &[Event],
+    readings: &Readings,
+    orders: &OrderReadings,
+    people: &People,
+) -> Vec<Check> {
+    let sold = refunds::without_restocked(history, readings, orders);
+    let mut checks = check_accounts(history, readings, &sold, people);
+    checks.extend(readings.has(Part::Accounts).then(|| refunds::check(history, readings, &sold, orders)));
+    checks
+}
+
+/// Like [`check_final_state`], without the final state of orders. It takes a cancellation or refund of unknown
+/// outcome to have had no effect, so use it only on histories that have none.
+#[must_use]
 pub fn check_readings(history: &[Event], readings: &Readings, people: &People) -> Vec<Check> {
+    let sold = refunds::without_restocked(history, readings, &OrderReadings::default());
+    check_accounts(history, readings, &sold, people)
+}
+
+/// The checks that count units get `sold`, which lacks the restocked lines.
+fn check_accounts(history: &[Event], readings: &Readings, sold: &Readings, people: &People) -> Vec<Check> {
     let mut checks = Vec::new();
     if readings.has(Part::Books) && readings.has(Part::Accounts) {
-        checks.push(books::check(history, readings));
+        checks.push(books::check(history, sold));
     }
     if readings.has(Part::Accounts) {
-        checks.push(items::check(history, readings, people));
+        checks.push(items::check(history, sold, people));
         checks.push(purchases::check(history, readings, people));
-        checks.push(feedback::check(history, readings));
+        checks.push(feedback::check(history, sold));
     }
     checks.push(replicas::check(readings));
     checks
@@ -203,6 +227,7 @@ pub fn check_history(history: &[Event]) -> Vec<Check> {
         sellers::check(history),
         sessions::check(history),
         edits::check(history),
+        orders::check(history),
     ]
 }
 

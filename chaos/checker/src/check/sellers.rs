@@ -1,17 +1,18 @@
 //! Checks that a seller's list has every acknowledged item not yet removed, including sold-out ones, and that
-//! units sold never decrease.
+//! units sold decrease only by restocks.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use agora_clients::ItemId;
 
 use super::Check;
+use super::restocks::Restocks;
 use crate::history::{Action, Answer, Event, LISTED_MAX};
 
 pub(super) fn check(history: &[Event]) -> Check {
     let mut check = Check::new(
         "sellers",
-        "a seller's list has every item that was put on sale and not removed; units sold never decrease",
+        "a seller's list has every item that was put on sale and not removed; only restocks lower units sold",
     );
     lists(&mut check, history);
     ratings(&mut check, history);
@@ -85,18 +86,22 @@ fn ratings(check: &mut Check, history: &[Event]) {
             sellers.entry(rating.seller_id).or_default().push((rating.items_sold, event));
         }
     }
+    let restocks = Restocks::by(history, |line| line.seller_id);
     for (seller, mut reads) in sellers {
+        // Bounds on the units ever sold, which never decrease.
+        let at_least = |(sold, event): (u64, &Event)| sold.saturating_add(restocks.fewest(event, &seller));
+        let at_most = |(sold, event): (u64, &Event)| sold.saturating_add(restocks.most(event, &seller));
         let mut ended = reads.clone();
         ended.sort_by_key(|(_, event)| event.end_ns);
         reads.sort_by_key(|(_, event)| event.start_ns);
         let mut ended = ended.into_iter().peekable();
-        // The highest count returned before the current read began.
+        // The read with the highest lower bound that ended before the current read began.
         let mut most: Option<(u64, &Event)> = None;
         for (sold, event) in reads {
             while let Some(before) = ended.next_if(|(_, before)| before.end_ns < Some(event.start_ns)) {
-                most = most.filter(|most| most.0 >= before.0).or(Some(before));
+                most = most.filter(|most| at_least(*most) >= at_least(before)).or(Some(before));
             }
-            let fell = most.filter(|most| most.0 > sold);
+            let fell = most.filter(|most| at_least(*most) > at_most((sold, event)));
             let what = || {
                 format!("seller {seller} had sold {} units, and then {sold}", most.unwrap_or((0, event)).0)
             };

@@ -1,4 +1,4 @@
-//! Bounds on the units that purchases have reserved or bought.
+//! Bounds on the units that purchases have reserved or bought, less those that were restocked.
 //!
 //! A purchase reserves its units during its call, and may release and reserve them again. After a success
 //! they are sold, and after a business-rule refusal they are released. After any other outcome, recovery may
@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use agora_clients::ItemId;
 
+use super::restocks::Restocks;
 use super::tally::{Sums, Tally};
 use crate::history::{Action, Answer, Event, Outcome};
 
@@ -20,7 +21,10 @@ const SETTLED: [&str; 5] =
 
 /// What purchases took, by item.
 #[derive(Debug, Default)]
-pub(super) struct Taken(HashMap<ItemId, Item>);
+pub(super) struct Taken {
+    items: HashMap<ItemId, Item>,
+    restocks: Restocks<ItemId>,
+}
 
 #[derive(Debug, Default)]
 struct Item {
@@ -35,9 +39,9 @@ struct Item {
 /// Bounds on an item's units taken during an interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Gone {
-    /// Units bought before the interval.
+    /// Units bought before the interval, and not restocked by its end.
     pub certainly: u64,
-    /// Further units that purchases in flight or in doubt may hold.
+    /// Further units that purchases or restocks in flight or in doubt may hold.
     pub perhaps: u64,
 }
 
@@ -70,16 +74,18 @@ impl Taken {
             decided: decided.sums(),
             bought: bought.sums(),
         };
-        Taken(tallies.into_iter().map(|(id, tallies)| (id, item(tallies))).collect())
+        let items = tallies.into_iter().map(|(id, tallies)| (id, item(tallies))).collect();
+        Taken { items, restocks: Restocks::by(history, |line| line.item_id) }
     }
 
-    pub fn during(&self, event: &Event, item: ItemId) -> Gone {
-        let Some(item) = self.0.get(&item) else { return Gone::default() };
+    pub fn during(&self, event: &Event, id: ItemId) -> Gone {
+        let Some(item) = self.items.get(&id) else { return Gone::default() };
         let begun = item.begun.until(event.end_ns.unwrap_or(u64::MAX));
-        Gone {
-            certainly: item.bought.before(event.start_ns),
-            perhaps: begun.saturating_sub(item.decided.before(event.start_ns)),
-        }
+        let held = begun.saturating_sub(item.decided.before(event.start_ns));
+        let bought = item.bought.before(event.start_ns);
+        let certainly = bought.saturating_sub(self.restocks.most(event, &id));
+        let most = bought.saturating_add(held).saturating_sub(self.restocks.fewest(event, &id));
+        Gone { certainly, perhaps: most.saturating_sub(certainly) }
     }
 }
 

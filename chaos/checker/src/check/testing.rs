@@ -2,10 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use agora_clients::model::{Feedback, PurchaseLine, Rating, RegisteredItem, SavedCart, UnitsOnSale, Vote};
+use agora_clients::model::{
+    Feedback, LineStatus, PurchaseLine, Rating, RegisteredItem, SavedCart, UnitsOnSale, Vote,
+};
 use agora_clients::{Cents, ItemId};
 
-use crate::history::{Action, Answer, CartSeen, Event, ItemSeen, Offer, Outcome, PurchaseSeen, Units};
+use crate::history::{
+    Action, Answer, CartSeen, Event, ItemSeen, LineChange, LineId, LineSeen, Offer, Outcome, PurchaseSeen,
+    Units, address_for, address_text,
+};
 use crate::people::{People, Person};
 use crate::readings::SellerReading;
 
@@ -190,6 +195,24 @@ impl History {
         self.cart(client, Action::MakePurchase(cart), Answer::Purchase(purchase.clone()))
     }
 
+    /// Ten lamps at 1.00, of which client 1 has bought two in purchase `p1`.
+    pub fn with_order() -> Self {
+        let mut history = History::default();
+        history.add_item(0, item(1), "lamp", 100, 10).ok();
+        history.buy(1, &[(item(1), 2)], &purchase("p1", &[(item(1), 100, 2)])).ok();
+        history
+    }
+
+    /// Changes the line of [`History::with_order`].
+    pub fn change_line(&mut self, change: &LineChange) -> Open<'_> {
+        let client = u32::from(*change == LineChange::Cancel);
+        self.open(client, change.action(), LineId::new("p1", item(1)).key(), Answer::Nothing)
+    }
+
+    pub fn see_line(&mut self, seen: &LineSeen) -> Open<'_> {
+        self.open(1, Action::GetKeyword, LineId::new("p1", item(1)).key(), seen.answer())
+    }
+
     pub fn list_purchases(&mut self, client: u32, ids: &[&str]) -> Open<'_> {
         let ids = ids.iter().map(|id| (*id).to_owned()).collect();
         self.open(client, Action::ListPurchases, format!("buyer:{client}"), Answer::Purchases(ids))
@@ -290,6 +313,12 @@ pub(super) fn purchase(id: &str, lines: &[(ItemId, u64, u32)]) -> PurchaseSeen {
     };
     let total = Cents(lines.iter().map(|(_, cents, quantity)| cents * u64::from(*quantity)).sum());
     PurchaseSeen { purchase_id: id.into(), total, lines: lines.iter().map(line).collect() }
+}
+
+/// The line of [`History::with_order`], with the address that its buyer gave.
+pub(super) fn line_seen(status: LineStatus, tracking: &str) -> LineSeen {
+    let address = address_for(1, &[Units { item_id: item(1), quantity: 2 }]).unwrap();
+    LineSeen { status, tracking: tracking.into(), address: address_text(Some(&address)) }
 }
 
 /// A seller, client 0 with the id 100, and a buyer, client 1 with the id 200.

@@ -1,7 +1,7 @@
 //! Checks that each item's stock is a linearizable counter.
 //!
 //! Only sellers' changes are linearized. Every response reports the stock, so a lost or duplicated change
-//! contradicts the next one. Purchases enter as bounds, from `taken`.
+//! contradicts the next one. Purchases and restocks enter as bounds, from `taken`.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -12,7 +12,7 @@ use super::prices::registered;
 use super::registers::{Parts, check_parts_with, operation, refusal};
 use super::taken::{Added, Gone, Taken};
 use super::{Check, shortage};
-use crate::history::{Action, Answer, Event, Outcome};
+use crate::history::{Action, Answer, Event, LineChange, Outcome};
 
 struct Units;
 
@@ -139,7 +139,7 @@ fn operations(event: &Event, taken: &Taken, by_name: &ByName<'_>) -> Vec<(ItemId
     }
 }
 
-/// Context for a violation: the units bought, and the purchases concurrent with `last`.
+/// Context for a violation: the units bought, and the purchases and restocks concurrent with `last`.
 fn purchase_context<'a>(
     history: &'a [Event],
     taken: &Taken,
@@ -156,7 +156,7 @@ fn purchase_context<'a>(
     };
     let takes = |event: &&Event| match &event.action {
         Action::MakePurchase(cart) => cart.is_empty() || cart.iter().any(|line| line.item_id == item),
-        _ => false,
+        _ => LineChange::of(event).is_some_and(|(line, change)| line.item == item && change.restocks()),
     };
     let what =
         format!("; by the last of them {} were bought, and perhaps {} more", gone.certainly, gone.perhaps);

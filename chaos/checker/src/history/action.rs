@@ -43,8 +43,10 @@ pub enum Action {
     MakePurchase(Vec<Units>),
     GiveFeedback(Vote),
     ListPurchases,
-    /// An edit that makes this the item's only keyword.
+    /// A write of text to the object that the key names: an item's only keyword (`keywords:`), its details
+    /// (`details:`), or [the status of an order's line](super::LineChange) (`line:`).
     SetKeyword(String),
+    /// A read of such an object.
     GetKeyword,
     /// Creates a short-lived account with this password.
     OpenAccount(String),

@@ -43,7 +43,7 @@ pub enum Answer {
     Purchases(Vec<String>),
     /// The votes on an item.
     Feedback(Feedback),
-    /// The keywords of an item.
+    /// The response to [`Action::GetKeyword`].
     Keywords(Vec<String>),
     /// The server refused the call.
     Refused {
