@@ -32,6 +32,9 @@ pub struct InitArgs {
     /// An existing CA is kept. Passwords then need 8 characters.
     #[arg(long, value_name = "DIR")]
     tls: Option<PathBuf>,
+    /// Turn both shop settings on: anyone can browse, and only those who bought an item can rate it.
+    #[arg(long)]
+    shop: bool,
 }
 
 /// The port is assigned later.
@@ -49,6 +52,9 @@ pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
         file.accounts.min_password_length = 8;
         assign_metrics(&mut file, args.base_port + METRICS_OFFSET);
     }
+    if args.shop {
+        open_shop(&mut file);
+    }
     file.listen = file
         .host_ports()
         .filter_map(|(_, name, at)| Some((name.to_owned(), Address(wildcard(&at)?))))
@@ -58,6 +64,13 @@ pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
     out::line("# addresses belong to that machine.");
     out::line(&file.to_toml()?);
     Ok(ExitCode::SUCCESS)
+}
+
+/// Turns both `[shop]` settings on.
+pub(super) fn open_shop(file: &mut ClusterFile) {
+    let mut shop = file.shop();
+    (shop.public_catalog, shop.feedback_needs_purchase) = (true, true);
+    file.set_shop(shop);
 }
 
 /// Metrics bind the same interface as their process, so that a scraper on another machine reaches them.

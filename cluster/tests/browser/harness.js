@@ -22,15 +22,19 @@ export async function startAgora(args, ready) {
   const exited = once(child, "exit");
   process.once("exit", () => child.kill());
   process.once("SIGTERM", () => process.exit(1));
+  const lines = [];
   const line = await new Promise((resolve, reject) => {
-    createInterface(child.stdout).on("line", (text) => ready.test(text) && resolve(text));
+    createInterface(child.stdout).on("line", (text) => {
+      lines.push(text);
+      if (ready.test(text)) resolve(text);
+    });
     exited.then(([status]) => reject(new Error(`agora ${args.join(" ")} exited with ${status}`)), reject);
   });
   const stop = async () => {
     child.kill();
     await exited;
   };
-  return { line, child, stop };
+  return { line, lines, child, stop };
 }
 
 /** Free ports below the ephemeral range, so that no connection takes one while its server is down. */
@@ -52,7 +56,10 @@ export function launchBrowser() {
   );
   const executablePath = process.env.CHROMIUM ?? candidates.find(existsSync);
   assert(executablePath, "no Chromium on PATH: set CHROMIUM, or use `run install`");
-  return chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"] });
+  // Items may name pictures on any host, and the tests' clusters are all on loopback.
+  const offline = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost";
+  const args = ["--disable-gpu", "--disable-quic", "--no-proxy-server", offline];
+  return chromium.launch({ executablePath, args });
 }
 
 /** A page in a context of its own. An uncaught exception or a CSP violation in it fails the test `t`. */

@@ -13,7 +13,7 @@ import { AGORA, eventually, freePorts, startAgora } from "./harness.js";
 export const PASSWORD = "correct horse";
 const NAMES = ["customer-1", "product-1", "buyer-1", "buyer-2", "seller-1", "financial"];
 
-export async function startShop({ tls = false, approvalRate = 1 } = {}) {
+export async function startShop({ tls = false, approvalRate = 1, isPublic = false } = {}) {
   const directory = await mkdtemp(join(tmpdir(), "agora-shop-"));
   const [config, data] = ["cluster.toml", "data"].map((name) => join(directory, name));
   const agora = (...args) => promisify(execFile)(AGORA, [...args, "--data", data]);
@@ -27,6 +27,7 @@ export async function startShop({ tls = false, approvalRate = 1 } = {}) {
   });
   if (tls)
     tables.push((await agora("init", "--tls", join(directory, "tls"))).stdout.match(/\[tls]\n(.+\n)+/)[0]);
+  if (isPublic) tables.push((await agora("init", "--shop")).stdout.match(/\[shop]\n(.+\n)+/)[0]);
   await writeFile(config, ['cluster = "shop"', `data = "${data}"`, ...tables].join("\n"));
   const launcher = await startAgora(["up", "--json", "--config", config], /"ready"/);
   const urls = JSON.parse(launcher.line);

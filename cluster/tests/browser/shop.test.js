@@ -5,6 +5,7 @@ import { createServer, request } from "node:http";
 import { after, before, test } from "node:test";
 import { eventually, launchBrowser, openPage } from "./harness.js";
 import { PASSWORD, startShop } from "./shop-cluster.js";
+import { ADDRESS, enter, expire, follow, pay, press, see, signIn } from "./shop-page.js";
 
 let browser;
 let shop;
@@ -13,21 +14,6 @@ before(async () => {
   shop = await startShop();
 });
 after(() => Promise.all([browser?.close(), shop?.stop()]));
-
-const press = (page, name) => page.getByRole("button", { name, exact: true }).press("Enter");
-const follow = (page, name) => page.getByRole("link", { name, exact: true }).press("Enter");
-const see = (page, text) => page.locator("main").getByText(text).first().waitFor();
-
-/** Fills in a form by its labels, and submits it from the keyboard. */
-async function enter(page, fields) {
-  for (const [label, text] of Object.entries(fields))
-    await page.getByLabel(label, { exact: true }).fill(text);
-  await page.keyboard.press("Enter");
-}
-
-const signIn = (page, user) => enter(page, { Username: user.username, Password: PASSWORD });
-const pay = (page, number = "4111 1111 1111 1111") =>
-  enter(page, { "Name on card": "Ada", "Card number": number, Expiry: "1/60", "Security code": "737" });
 
 async function offer(seller, name) {
   const item = { name, category: 1, keywords: ["<i>"], condition: "new", price: "24.90", quantity: 5 };
@@ -114,18 +100,36 @@ test("killing the page's frontend during checkout leaves exactly one purchase", 
   await shop.agora("audit");
 });
 
-test("a reload during checkout resumes the payment with its key, and stores no card", async (t) => {
+test("a reload during checkout resumes the payment with its key, and stores no card or address", async (t) => {
   const checkout = await atCheckout(t);
   const { page } = checkout;
   await duringPayment(checkout, async () => {
     await page.reload();
     await see(page, "Your last payment was interrupted");
-    assert.doesNotMatch(await page.evaluate(() => JSON.stringify(localStorage)), /1111 ?1111|Ada/);
+    assert.doesNotMatch(
+      await page.evaluate(() => JSON.stringify(localStorage)),
+      /1111 ?1111|Ada|Harbour|Hopper/,
+    );
   });
   await pay(page, "5555 5555 5555 4444");
   await see(page, "used another card");
   await pay(page);
   await assertBoughtOnce(checkout);
+});
+
+test("another address can't turn an interrupted payment into a second one", async (t) => {
+  const checkout = await atCheckout(t);
+  const { page } = checkout;
+  await duringPayment(checkout, async () => {
+    await page.reload();
+    await pay(page, undefined, { ...ADDRESS, City: "Perth" });
+    await see(page, "used another card or address");
+    await press(page, "Start a new payment");
+    await page.getByText("may still go through").waitFor();
+  });
+  await pay(page);
+  await assertBoughtOnce(checkout);
+  assert.equal((await checkout.purchases())[0].ship_to.city, ADDRESS.City);
 });
 
 test("behind a load balancer, lost responses and a reload end in one receipt", async (t) => {
@@ -149,19 +153,16 @@ test("behind a load balancer, lost responses and a reload end in one receipt", a
   assert.equal(checkout.distinct("origin"), 1);
 });
 
-test("a changed price needs consent, and an expired session keeps the cart", async (t) => {
+test("a changed price needs consent, and an expired session keeps the cart and the form", async (t) => {
   const { page, seller, buyer, id, purchases } = await atCheckout(t);
-  // The API gives the same response to a session that ended and to one that idled for five minutes.
-  const { token } = await page.evaluate(() => JSON.parse(localStorage.getItem("agora:/:session")));
-  await page.request.delete(`${shop.urls.buyer[1]}/v1/session`, {
-    headers: { Authorization: `Bearer ${token}` },
-  });
+  await expire(page);
   await pay(page);
   await see(page, "Your session has expired");
   await signIn(page, buyer);
   await see(page, "Pay $49.80");
+  assert.equal(await page.getByLabel("Street address").inputValue(), ADDRESS["Street address"]);
   await seller.call("PATCH", `/items/${id}`, { price: "30" });
-  await pay(page);
+  await press(page, "Pay $49.80");
   await see(page, "The price changed from $49.80 to $60.00");
   assert.deepEqual(await purchases(), []);
   await press(page, "Pay $60.00");

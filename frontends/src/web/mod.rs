@@ -3,35 +3,46 @@
 mod assets;
 mod origins;
 
+use std::sync::Arc;
+
+use agora_process::Shop;
 use agora_proto::common::Role;
 use axum::Router;
+use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::get;
 
+use crate::app::App;
 use crate::handler::erase;
 pub use origins::Origins;
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; base-uri 'none'; \
                       form-action 'none'; frame-ancestors 'none'";
+/// Sellers' pictures may be on any host.
+const SHOP_POLICY: &str =
+    "img-src 'self' http: https:; require-trusted-types-for 'script'; connect-src 'self'";
 
-pub fn router<S: Clone + Send + Sync + 'static>(role: Role, origins: Origins) -> Router<S> {
+pub fn router(role: Role, origins: Origins) -> Router<Arc<App>> {
+    let home = async move |app: State<Arc<App>>, headers: HeaderMap| shop(role, app.shop, &origins, &headers);
     Router::new()
-        .route("/", get(erase(async move |headers: HeaderMap| shop(role, &origins, &headers))))
+        .route("/", get(erase(home)))
         .route("/docs", get(erase(docs)))
         .route("/docs/", get(erase(async || Redirect::permanent("../docs"))))
         .merge(assets::router())
 }
 
-fn shop(role: Role, origins: &Origins, headers: &HeaderMap) -> Response {
+fn shop(role: Role, settings: Shop, origins: &Origins, headers: &HeaderMap) -> Response {
     let site = origins.seen_by(headers);
     // Addresses are IPs or DNS names, so they need no escaping.
     let html = include_str!("../../web/index.html")
         .replace("{role}", if role == Role::Buyer { "buyer" } else { "seller" })
+        .replace("{public_catalog}", &settings.public_catalog.to_string())
+        .replace("{feedback_needs_purchase}", &settings.feedback_needs_purchase.to_string())
         .replace("{frontends}", &site.siblings.join(" "))
         .replace("{counterpart}", &site.counterpart);
     let siblings = site.csp_sources();
-    page(html, &format!("img-src 'self'; require-trusted-types-for 'script'; connect-src 'self'{siblings}"))
+    page(html, &format!("{SHOP_POLICY}{siblings}"))
 }
 
 async fn docs() -> Response {

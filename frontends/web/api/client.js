@@ -7,7 +7,7 @@ import { Stored, session } from "./storage.js";
 /** `crypto.randomUUID` is missing over plain HTTP. */
 export const newKey = () => `web.${crypto.getRandomValues(new Uint32Array(4)).join("-")}`;
 
-/** The last mutation, if its outcome is unknown: a user who tries it again reuses its key. */
+/** The last mutation without a key of its own, if its outcome is unknown: a user who tries it again reuses its key. */
 let unresolved = { request: "", key: "" };
 
 /**
@@ -19,22 +19,25 @@ let unresolved = { request: "", key: "" };
 export async function call(method, path, content, key) {
   const token = session.get()?.token;
   const body = content instanceof Blob ? content : JSON.stringify(content);
-  const request = `${method} ${path} ${body}`;
+  const request = `${token} ${method} ${path} ${body}`;
   const headers = new Headers();
   if (token) headers.set("Authorization", `Bearer ${token}`);
   if (body) headers.set("Content-Type", body instanceof Blob ? "text/csv" : "application/json");
-  if (method !== "GET") {
-    key ??= unresolved.request === request ? unresolved.key : newKey();
+  const needsKey = method !== "GET" && !key;
+  if (needsKey) {
+    key = unresolved.request === request ? unresolved.key : newKey();
     unresolved = { request: "", key: "" };
-    headers.set("Idempotency-Key", key);
   }
+  if (key) headers.set("Idempotency-Key", key);
   try {
     return await send(`v1${path}`, { method, headers, body });
   } catch (error) {
-    if (key && error instanceof Problem && (error.uncertain || !error.status)) unresolved = { request, key };
-    if (codeOf(error) === "invalid_session" && session.get()?.token === token) {
-      session.clear();
-      dispatchEvent(new Event("sessionexpired"));
+    if (needsKey && key && error instanceof Problem && (error.uncertain || !error.status))
+      unresolved = { request, key };
+    const user = session.get();
+    if (codeOf(error) === "invalid_session" && user && user.token === token) {
+      session.set({ ...user, token: "" });
+      dispatchEvent(new Event("sessionchange"));
     }
     throw error;
   }
@@ -70,7 +73,7 @@ export async function postOnce(path, content) {
 /**
  * One page of a listing.
  * @template T
- * @param {"items" | "purchases" | "sales"} resource
+ * @param {"items" | "categories" | "purchases" | "sales"} resource
  * @param {Record<string, string>} query empty values are left out
  * @returns {Promise<{entries: T[], cursor: string}>} the cursor is empty on the last page
  */
@@ -80,4 +83,17 @@ export async function list(resource, query) {
     `/${resource}?${new URLSearchParams(Object.entries(query).filter(([, value]) => value))}`,
   );
   return { entries: page[resource], cursor: page.next_cursor ?? "" };
+}
+
+/**
+ * A whole listing. Each page is read when its first entry is wanted.
+ * @param {"items" | "categories"} resource
+ */
+export async function* entriesOf(resource) {
+  let cursor = "";
+  do {
+    const page = await list(resource, { cursor, limit: "100" });
+    yield* page.entries;
+    cursor = page.cursor;
+  } while (cursor);
 }

@@ -14,3 +14,6 @@ export class Problem extends Error {
 
 /** @param {unknown} error */
 export const codeOf = (error) => (error instanceof Problem ? error.code : "");
+
+/** @param {unknown} error */
+export const endsSession = (error) => ["invalid_session", "missing_token"].includes(codeOf(error));

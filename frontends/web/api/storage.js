@@ -22,5 +22,10 @@ export class Stored {
   }
 }
 
-/** @type {Stored<{token: string, id: number, username: string}>} */
+/**
+ * An expired session keeps its user, with an empty token.
+ * @type {Stored<{token: string, id: number, username: string}>}
+ */
 export const session = new Stored("session");
+
+export const isSignedIn = () => Boolean(session.get()?.token);

@@ -1,64 +1,62 @@
 /** @import {Cart, Line} from "../api/types.js" */
-import { call } from "../api/client.js";
+import { withSession } from "../ui/account.js";
 import { box, card, empty, h, hint, link, title } from "../ui/dom.js";
 import { button } from "../ui/form.js";
-import { money, plural } from "../ui/format.js";
-import { toast } from "../ui/messages.js";
+import { money, nameOf, plural } from "../ui/format.js";
+import { alertBox, toast } from "../ui/messages.js";
+import { picture } from "../ui/picture.js";
 import { refresh } from "../ui/router.js";
-import { itemLink, monogram, totalRow } from "./parts.js";
+import { units } from "./cart-count.js";
+import { itemLink, totalRow } from "./parts.js";
+import { changeCart, syncCart } from "./saved-cart.js";
 
-/** @type {(line: Line, delta: number) => Promise<void>} */
-async function change({ item_id }, delta) {
-  if (delta < 0) await call("DELETE", `/cart/items/${item_id}?quantity=${-delta}`);
-  else await call("POST", "/cart/items", { item_id, quantity: delta });
-  // Only a saved cart outlives the session. The change itself is done, so a failure must not invite a retry.
-  await call("PUT", "/saved-cart", {}).catch((error) => console.warn("the cart was not saved", error));
-}
+const UNSAVED = "Your cart could not be saved, so its latest changes will be lost when this session ends.";
 
-/** @type {(item: Line, quantity: number) => Promise<void>} */
-export async function addToCart(item, quantity) {
-  await change(item, quantity);
-  toast(`Added ${item.name} to your cart.`);
-}
+/** @type {(item: Line, quantity: number, next?: () => void) => Promise<void>} */
+export const addToCart = (item, quantity, next) =>
+  withSession("Sign in to add this to your cart.", async () => {
+    const { saveError } = await changeCart(item.item_id, quantity);
+    toast(saveError ? `Added ${nameOf(item)}. ${UNSAVED}` : `Added ${nameOf(item)} to your cart.`);
+    next?.();
+  });
 
 export const emptyCart = () => empty("Your cart is empty", link("#/", "Browse items", "button"));
 
 /** @type {import("../ui/router.js").View} */
 export async function cart() {
-  /** @type {Cart} */
-  const { lines, total } = await call("GET", "/cart");
-  if (!lines.length) return [title("Cart"), emptyCart()];
+  const { cart, saveError } = await syncCart();
+  const { lines, total } = cart;
+  const top = [
+    title("Cart"),
+    Boolean(saveError) && box("stack", alertBox(UNSAVED), box("row", button("Save again", refresh))),
+  ];
+  if (!lines.length) return [...top, emptyCart()];
   const summary = card(
     "Summary",
-    hint(
-      plural(
-        lines.reduce((sum, line) => sum + line.quantity, 0),
-        "unit",
-      ),
-    ),
+    hint(plural(units(cart), "unit")),
     totalRow(total),
     lines.every((line) => line.quantity <= line.available)
       ? link("#/checkout", "Check out", "button primary")
       : hint("To check out, remove what is no longer in stock."),
   );
-  return [title("Cart"), box("columns", box("card stack", ...lines.map(row)), summary)];
+  return [...top, box("columns", box("card stack", ...lines.map(row)), summary)];
 }
 
 /** @param {Cart["lines"][number]} line */
 function row(line) {
-  const { item_id, name, price, quantity, available } = line;
+  const { item_id, price, quantity, available } = line;
   /** @type {(text: string, label: string, delta: number) => HTMLElement} */
   const step = (text, label, delta) =>
-    button(text, () => change(line, delta).then(() => refresh()), {
+    button(text, () => changeCart(item_id, delta).then(refresh), {
       id: `${text}${item_id}`,
-      ariaLabel: `${label} ${name}`,
+      ariaLabel: `${label} ${nameOf(line)}`,
     });
   const shortage =
     available < quantity &&
     h("p", { className: "danger" }, available ? `Only ${available} left` : "Sold out");
   return box(
     "row line",
-    monogram(line),
+    picture(line),
     box("grow", itemLink(line), hint(`${money(price)} each`), shortage),
     box(
       "row tight",

@@ -1,20 +1,21 @@
 /** @import {Cart, Purchase} from "../api/types.js" */
-import { call } from "../api/client.js";
 import { codeOf, Problem } from "../api/problem.js";
 import { box, card, h, hint, link, title } from "../ui/dom.js";
 import { button, field, form, submit } from "../ui/form.js";
-import { money } from "../ui/format.js";
-import { alertBox } from "../ui/messages.js";
-import { go, refresh } from "../ui/router.js";
+import { money, nameOf } from "../ui/format.js";
+import { alertBox, toast } from "../ui/messages.js";
+import { go } from "../ui/router.js";
 import { expiry } from "../ui/typed.js";
+import { addressFields, readAddress } from "./address.js";
 import { emptyCart } from "./cart.js";
 import { totalRow } from "./parts.js";
-import { pay, pendingPayment, recoverPayment } from "./payment.js";
+import { abandonPayment, pay, pendingPayment, recoverPayment } from "./payment.js";
+import { syncCart } from "./saved-cart.js";
 
 const INTERRUPTED =
-  "Your last payment was interrupted. Enter the same card to finish it; you will not be charged twice.";
+  "Your last payment was interrupted. Enter the same address and card to finish it; you will not be charged twice.";
 const OTHER_CART =
-  "An interrupted payment was for another total. Enter the same card to finish it, or check your orders and start a new payment.";
+  "An interrupted payment was for another total. Enter the same address and card to finish it, or start a new payment.";
 const RECOVERED = "Your interrupted payment went through. Check your orders before you pay for this cart.";
 
 /** @param {Purchase} purchase */
@@ -23,8 +24,7 @@ const showReceipt = (purchase) => go("orders", { placed: purchase.purchase_id })
 /** @type {import("../ui/router.js").View} */
 export async function checkout() {
   const recovered = await recoverPayment();
-  /** @type {Cart} */
-  const cart = await call("GET", "/cart");
+  const { cart } = await syncCart();
   if (!cart.lines.length) {
     // The purchase may have completed between the two reads.
     const purchase = recovered ?? (await recoverPayment());
@@ -42,14 +42,24 @@ function payment(cart) {
   const notice = alertBox(isOtherCart ? OTHER_CART : pending ? INTERRUPTED : "");
   const order = box("", summary(cart));
   const payButton = submit(`Pay ${money(total)}`);
-  const discard = button(
-    "Start a new payment",
-    () => {
-      pendingPayment().clear();
-      refresh();
-    },
-    { hidden: !isOtherCart },
-  );
+  const discard = button("Start a new payment", startOver, { hidden: !isOtherCart });
+
+  async function showCurrentCart() {
+    const current = (await syncCart()).cart;
+    total = current.total;
+    order.replaceChildren(summary(current));
+    payButton.textContent = `Pay ${money(total)}`;
+  }
+
+  async function startOver() {
+    const purchase = await abandonPayment();
+    if (purchase) return showReceipt(purchase);
+    await showCurrentCart();
+    notice.remove();
+    discard.hidden = true;
+    details.querySelector(".alert")?.replaceChildren();
+    toast("The interrupted payment did not go through. You can pay now.");
+  }
 
   /** @param {unknown} error */
   async function rejected(error) {
@@ -58,21 +68,21 @@ function payment(cart) {
     if (code === "idempotency_key_reused") {
       discard.hidden = false;
       const detail =
-        "an interrupted payment used another card. Enter that card, or check your orders in a minute before you start a new payment";
+        "an interrupted payment used another card or address. Enter those exactly as before, or start a new payment";
       throw new Problem({ code, detail });
     }
     if (code !== "price_changed") throw error;
-    /** @type {Cart} */
-    const current = await call("GET", "/cart");
-    const detail = `the price changed from ${money(total)} to ${money(current.total)}. Nothing was charged. Pay again to accept the new total`;
-    total = current.total;
-    order.replaceChildren(summary(current));
-    payButton.textContent = `Pay ${money(total)}`;
+    const before = total;
+    await showCurrentCart();
+    const detail = `the price changed from ${money(before)} to ${money(total)}. Nothing was charged. Pay again to accept the new total`;
     throw new Problem({ code, detail });
   }
 
-  const cardForm = form(
-    (values) => pay(readCard(values), total).then(showReceipt, rejected),
+  const details = form(
+    (values) => pay(readCard(values), readAddress(values), total).then(showReceipt, rejected),
+    h("h2", {}, "Delivery address"),
+    ...addressFields(),
+    h("h2", { className: "section" }, "Payment"),
     field("Name on card", "card.name", { autocomplete: "cc-name" }),
     field("Card number", "card.number", { autocomplete: "cc-number", inputMode: "numeric" }),
     box(
@@ -84,7 +94,7 @@ function payment(cart) {
     discard,
     hint("The bank is simulated: use a test number such as 4111 1111 1111 1111."),
   );
-  return [notice, box("columns", card("Payment", cardForm), order)];
+  return [notice, box("columns", box("card", details), order)];
 }
 
 /** @param {Record<string, string>} values */
@@ -97,8 +107,12 @@ const readCard = (values) => ({
 
 /** @param {Cart} cart */
 function summary({ lines, total }) {
-  const rows = lines.map(({ name, price, quantity }) =>
-    box("row spread", h("span", {}, `${quantity} × ${name}`), money(price, quantity)),
+  const rows = lines.map((line) =>
+    box(
+      "row",
+      h("span", { className: "grow" }, `${line.quantity} × ${nameOf(line)}`),
+      money(line.price, line.quantity),
+    ),
   );
   return card("Your order", ...rows, totalRow(total), link("#/cart", "Edit cart"));
 }

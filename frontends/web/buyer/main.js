@@ -1,12 +1,21 @@
+import { publicCatalog } from "../api/settings.js";
+import { toast } from "../ui/messages.js";
 import { start } from "../ui/shell.js";
 import { cart } from "./cart.js";
+import { cartCount, showCount, updateCount } from "./cart-count.js";
 import { checkout } from "./checkout.js";
 import { item } from "./item.js";
 import { orders } from "./orders.js";
+import { observer } from "./saved-cart.js";
 import { search } from "./search.js";
+
+observer.changed = showCount;
+observer.shortened = () => toast("Some of what you added in another browser is no longer available.");
 
 start({
   role: "buyer",
   views: { "": search, item, cart, checkout, orders },
-  tabs: { "": "Browse", cart: "Cart", orders: "Orders" },
+  publicViews: publicCatalog ? ["", "item"] : [],
+  tabs: { "": ["Browse"], cart: ["Cart", cartCount], orders: ["Orders"] },
+  onRender: updateCount,
 });

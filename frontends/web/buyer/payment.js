@@ -1,28 +1,31 @@
 // Pays at most once. The idempotency key is stored before the request leaves, and reused until the outcome is
-// known, across reloads, tabs and logins. The card is never stored.
+// known, across reloads, tabs and logins. The card and the address are never stored.
 
-/** @import {Purchase} from "../api/types.js" */
+/** @import {Address, Purchase} from "../api/types.js" */
 import { call, list, newKey } from "../api/client.js";
-import { Problem } from "../api/problem.js";
+import { codeOf, Problem } from "../api/problem.js";
 import { Stored, session } from "../api/storage.js";
 
-/** @returns {Stored<{key: string, total: string, previousId?: string}>} */
+/** By then the page's retries have ended, and a finisher has completed or voided what they began. */
+const SETTLED_AFTER_MS = 90_000;
+
+/** @returns {Stored<{key: string, total: string, previousId?: string, sentAt?: number}>} */
 export const pendingPayment = () => new Stored(`payment:${session.get()?.id}`);
 
 /** @type {(limit: number) => Promise<Purchase[]>} */
 const latest = async (limit) => (await list("purchases", { limit: String(limit) })).entries;
 
-/** @type {(card: object, total: string) => Promise<Purchase>} */
-export async function pay(card, total) {
+/** @type {(card: object, ship_to: Address, total: string) => Promise<Purchase>} */
+export async function pay(card, ship_to, total) {
   const stored = pendingPayment();
   const before = stored.get();
   const previousId = before ? undefined : (await latest(1))[0]?.purchase_id;
   // Another tab may have begun meanwhile.
   const earlier = before ?? stored.get();
   const payment = earlier ?? { key: newKey(), total, previousId };
-  stored.set(payment);
+  stored.set({ ...payment, sentAt: Date.now() });
   try {
-    const purchase = await call("POST", "/purchases", { card, expected_total: total }, payment.key);
+    const purchase = await call("POST", "/purchases", { card, ship_to, expected_total: total }, payment.key);
     stored.clear();
     return purchase;
   } catch (error) {
@@ -32,6 +35,8 @@ export async function pay(card, total) {
       (error.status === 402 || error.status === 409 || !(earlier || error.uncertain))
     )
       stored.clear();
+    // This attempt began nothing, so it does not prolong the wait for the earlier one.
+    else if (codeOf(error) === "idempotency_key_reused") stored.set(payment);
     throw error;
   }
 }
@@ -48,5 +53,21 @@ export async function recoverPayment() {
       return purchase;
     }
   }
+  return undefined;
+}
+
+/**
+ * Gives up the key of an interrupted payment, once it can no longer go through. Resolves with its purchase if it did.
+ */
+export async function abandonPayment() {
+  const waitMs = (pendingPayment().get()?.sentAt ?? 0) + SETTLED_AFTER_MS - Date.now();
+  const purchase = await recoverPayment();
+  if (purchase) return purchase;
+  // A longer wait means that the clock was set back.
+  if (waitMs > 0 && waitMs <= SETTLED_AFTER_MS) {
+    const detail = `the interrupted payment may still go through. Try again in ${Math.ceil(waitMs / 1000)} s`;
+    throw new Problem({ code: "", detail });
+  }
+  pendingPayment().clear();
   return undefined;
 }

@@ -1,35 +1,44 @@
-/** @import {Item} from "../api/types.js" */
+/** @import {Category, Item} from "../api/types.js" */
+import { categories } from "../api/categories.js";
 import { list } from "../api/client.js";
 import { codeOf } from "../api/problem.js";
 import { box, empty, h, hint, title } from "../ui/dom.js";
 import { button, field, form, select, submit } from "../ui/form.js";
-import { capitalized, money, stock } from "../ui/format.js";
+import { capitalized, money, nameOf, stock } from "../ui/format.js";
 import { pager } from "../ui/lists.js";
 import { alertBox, explain } from "../ui/messages.js";
+import { picture } from "../ui/picture.js";
 import { go } from "../ui/router.js";
 import { count, price } from "../ui/typed.js";
 import { addToCart } from "./cart.js";
-import { itemLink, monogram } from "./parts.js";
+import { itemLink } from "./parts.js";
+
+const CONDITIONS = { "": "Any", new: "New", used: "Used" };
+const SORTS = { "": "Best match", price: "Lowest price", "-price": "Highest price" };
 
 /** @type {import("../ui/router.js").View} */
 export async function search(query) {
-  const top = [title("Browse"), filters(query)];
+  const [named, found] = await Promise.all([categories(), results(query)]);
+  return [title("Browse"), filters(query, named), ...found];
+}
+
+/** @type {import("../ui/router.js").View} */
+async function results(query) {
   try {
     const { entries, cursor } = await list("items", { ...query, limit: "24" });
     const advice = Object.keys(query).length ? "Try fewer words or filters." : "Nothing is on sale yet.";
     return [
-      ...top,
       entries.length ? box("tiles", ...entries.map(tile)) : empty("No items found", hint(advice)),
       pager(cursor),
     ];
   } catch (error) {
     if (codeOf(error) !== "invalid_field") throw error;
-    return [...top, alertBox(explain(error).replaceAll("_", " "))];
+    return [alertBox(explain(error).replaceAll("_", " "))];
   }
 }
 
-/** @param {Record<string, string>} query */
-function filters(query) {
+/** @type {(query: Record<string, string>, named: Category[]) => HTMLElement} */
+function filters(query, named) {
   /** @type {typeof field} */
   const filter = (label, name, properties) =>
     field(label, name, {
@@ -39,7 +48,7 @@ function filters(query) {
       placeholder: "Any",
       ...properties,
     });
-  return form(
+  const element = form(
     (values) =>
       go("", {
         ...values,
@@ -50,14 +59,27 @@ function filters(query) {
       }),
     box(
       "filters",
-      filter("Search", "q", { type: "search", maxLength: 128, placeholder: "Name or keyword" }),
-      filter("Category", "category", { inputMode: "numeric" }),
-      select("Condition", "condition", { "": "Any", new: "New", used: "Used" }, query.condition),
+      filter("Search", "q", { type: "search", maxLength: 128, placeholder: "Name, tag or SKU" }),
+      named.length
+        ? select("Category", "category", categoryOptions(named, query.category), query.category)
+        : filter("Category", "category", { inputMode: "numeric" }),
+      select("Sort by", "sort", Object.entries(SORTS), query.sort),
+      select("Condition", "condition", Object.entries(CONDITIONS), query.condition),
       filter("Min price", "min_price", { inputMode: "decimal" }),
       filter("Max price", "max_price", { inputMode: "decimal" }),
       submit("Search"),
     ),
   );
+  for (const choice of element.querySelectorAll("select"))
+    Object.assign(choice, { id: choice.name, onchange: () => element.requestSubmit() });
+  return element;
+}
+
+/** @type {(named: Category[], chosen?: string) => string[][]} */
+function categoryOptions(named, chosen) {
+  const options = [["", "Any"], ...named.map(({ category, name }) => [String(category), name])];
+  if (chosen && !options.some(([value]) => value === chosen)) options.push([chosen, `Category ${chosen}`]);
+  return options;
 }
 
 /** @param {Item} item */
@@ -65,13 +87,14 @@ function tile(item) {
   return h(
     "article",
     { className: "card" },
-    monogram(item),
+    picture(item),
     itemLink(item),
+    item.category_name && hint(item.category_name),
     hint(`${capitalized(item.condition)} · ${stock(item.quantity)}`),
     box(
       "row spread tight",
       h("strong", {}, money(item.price)),
-      button("Add to cart", () => addToCart(item, 1), { ariaLabel: `Add to cart: ${item.name}` }),
+      button("Add to cart", () => addToCart(item, 1), { ariaLabel: `Add to cart: ${nameOf(item)}` }),
     ),
   );
 }

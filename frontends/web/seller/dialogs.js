@@ -1,124 +1,138 @@
 // The dialogs that change a seller's items.
 
 /** @import {Item} from "../api/types.js" */
+import { categories } from "../api/categories.js";
 import { call, postOnce } from "../api/client.js";
-import { box, card, h, hint } from "../ui/dom.js";
-import { button, field, form, select, submit } from "../ui/form.js";
-import { stock } from "../ui/format.js";
-import { toast } from "../ui/messages.js";
-import { refresh } from "../ui/router.js";
-import { count, keywords, price } from "../ui/typed.js";
+import { ask } from "../ui/dialog.js";
+import { box, hint } from "../ui/dom.js";
+import { field, select, suggestions, textArea } from "../ui/form.js";
+import { nameOf, stock } from "../ui/format.js";
+import { count, keywords, price, tags } from "../ui/typed.js";
 
-/**
- * @param {string} heading
- * @param {string} verb
- * @param {HTMLElement[]} fields
- * @param {(values: Record<string, string>) => Promise<string>} action resolves with a confirmation
- */
-function open(heading, verb, fields, action) {
-  const dialog = h("dialog", { ariaLabel: heading });
-  dialog.onclose = () => dialog.remove();
-  /** @param {Record<string, string>} values */
-  const confirm = async (values) => {
-    toast(await action(values));
-    dialog.close();
-    refresh();
-  };
-  dialog.append(
-    card(
-      heading,
-      form(
-        confirm,
-        ...fields,
-        box(
-          "fields",
-          button("Cancel", () => dialog.close()),
-          submit(verb),
-        ),
-      ),
+/** @typedef {Record<string, string>} Values */
+
+const OPTIONAL = { required: false, placeholder: "Optional" };
+
+/** @type {(item?: Item) => Values} */
+const valuesOf = (item) => ({
+  name: item?.name ?? "",
+  title: item?.title ?? "",
+  description: item?.description ?? "",
+  image_url: item?.image_url ?? "",
+  sku: item?.sku ?? "",
+  keywords: item?.keywords.join(", ") ?? "",
+  tags: item?.tags?.join(", ") ?? "",
+  price: item?.price ?? "",
+  condition: item?.condition ?? "new",
+});
+
+/** @type {(values: Values, ...more: HTMLElement[]) => HTMLElement[]} */
+function itemFields(values, ...more) {
+  /** @type {typeof field} */
+  const filled = (label, name, properties) => field(label, name, { value: values[name], ...properties });
+  return [
+    box(
+      "fields",
+      filled("Name", "name", { placeholder: "Up to 32 characters" }),
+      filled("SKU", "sku", OPTIONAL),
     ),
-  );
-  document.querySelector("main")?.append(dialog);
-  dialog.showModal();
+    filled("Title", "title", { required: false, placeholder: "Optional: shown instead of the name" }),
+    box(
+      "fields",
+      filled("Price", "price", { inputMode: "decimal", placeholder: "$0.00" }),
+      select("Condition", "condition", Object.entries({ new: "New", used: "Used" }), values.condition),
+    ),
+    ...more,
+    textArea("Description", "description", { value: values.description, rows: 3, placeholder: "Optional" }),
+    filled("Picture URL", "image_url", { ...OPTIONAL, inputMode: "url", maxLength: 4_096 }),
+    box(
+      "fields",
+      filled("Tags", "tags", { required: false, maxLength: 8_192, placeholder: "red, on sale" }),
+      filled("Keywords", "keywords", { required: false, placeholder: "Five, of 8 letters" }),
+    ),
+  ];
 }
 
-/** @param {Item} [item] */
-const detailFields = (item) => [
-  field("Name", "name", { value: item?.name ?? "" }),
-  field("Keywords", "keywords", {
-    value: item?.keywords.join(", ") ?? "",
-    required: false,
-    placeholder: "Up to five, of eight letters each",
-  }),
-  box(
-    "fields",
-    field("Price", "price", { value: item?.price ?? "", inputMode: "decimal", placeholder: "$0.00" }),
-    select("Condition", "condition", { new: "New", used: "Used" }, item?.condition),
-  ),
-];
-
-/** @param {Record<string, string>} values */
-const readDetails = (values) => ({
+/** @param {Values} values */
+const readItem = (values) => ({
   name: values.name.trim(),
+  title: values.title.trim(),
+  description: values.description.trim(),
+  image_url: values.image_url.trim(),
+  sku: values.sku.trim(),
   keywords: keywords(values.keywords),
+  tags: tags(values.tags),
   price: price(values, "price"),
   condition: values.condition,
 });
 
-export function newItem() {
-  const numeric = { value: "1", inputMode: "numeric" };
-  const fields = [
-    ...detailFields(),
-    box("fields", field("Category number", "category", numeric), field("Quantity", "quantity", numeric)),
-  ];
-  open("New item", "List item", fields, async (values) => {
-    const item = {
-      ...readDetails(values),
-      category: count(values, "category"),
+export async function newItem() {
+  const names = (await categories()).map(({ name }) => name);
+  const placement = box(
+    "fields",
+    suggestions(field("Category", "category", { required: false, placeholder: "Name or number" }), names),
+    field("Quantity", "quantity", { value: "1", inputMode: "numeric" }),
+  );
+  const dialog = ask("New item", "List item", itemFields(valuesOf(), placement), async (values) => {
+    const category = values.category.trim() || "1";
+    const isNumber = /^\d+$/.test(category) && !names.includes(category);
+    const given = Object.entries(readItem(values)).filter(
+      ([name, value]) => value.length || name === "keywords",
+    );
+    const listed = await postOnce("/items", {
+      ...Object.fromEntries(given),
+      ...(isNumber ? { category: Number(category) } : { category_name: category }),
       quantity: count(values, "quantity"),
-    };
-    const listed = await postOnce("/items", item);
-    return `Listed ${item.name}: ${stock(listed.quantity)}.`;
+    });
+    return `Listed ${values.name}: ${stock(listed.quantity)}.`;
   });
+  dialog.className = "wide";
 }
 
 /** @param {Item} item */
 export function editItem(item) {
-  /** @type {Record<string, unknown>} */
-  const shown = { ...item, keywords: item.keywords.join(", ") };
-  open("Edit item", "Save", detailFields(item), async (values) => {
+  const shown = valuesOf(item);
+  // The category is part of the item's id, and its first name is final.
+  const category = item.category_name
+    ? hint(`Category: ${item.category_name}`)
+    : field(`Name of category ${item.category}`, "category_name", OPTIONAL);
+  const dialog = ask("Edit item", "Save", itemFields(shown, category), async (values) => {
     // Sending untouched fields would undo changes made elsewhere.
-    const changes = Object.entries(readDetails(values)).filter(([name]) => values[name] !== shown[name]);
+    const changes = Object.entries(readItem(values)).filter(([name]) => values[name] !== shown[name]);
+    if (values.category_name?.trim()) changes.push(["category_name", values.category_name.trim()]);
     if (changes.length) await call("PATCH", `/items/${item.item_id}`, Object.fromEntries(changes));
     return `Saved ${values.name}.`;
   });
+  dialog.className = "wide";
 }
 
 /** @param {Item} item */
-export function changeStock({ item_id, name, quantity }) {
+export function changeStock(item) {
+  const name = nameOf(item);
   const fields = [
-    hint(`${name}: ${stock(quantity)}`),
+    hint(`${name}: ${stock(item.quantity)}`),
     box(
       "fields",
       field("Units", "delta", { inputMode: "numeric" }),
-      select("Action", "action", { add: "Add", take: "Take off sale" }),
+      select("Action", "action", Object.entries({ add: "Add", take: "Take off sale" })),
     ),
   ];
-  open("Change stock", "Update stock", fields, async (values) => {
+  ask("Change stock", "Update stock", fields, async (values) => {
     const delta = count(values, "delta") * (values.action === "add" ? 1 : -1);
-    const changed = await postOnce(`/items/${item_id}/units`, { delta });
+    const changed = await postOnce(`/items/${item.item_id}/units`, { delta });
     return `${name}: ${stock(changed.quantity)}.`;
   });
 }
 
 /** @param {Item} item */
-export function removeItem({ item_id, name }) {
-  open(
+export function removeItem(item) {
+  const name = nameOf(item);
+  ask(
     `Remove ${name}?`,
     "Remove item",
     [hint("Buyers will no longer find it. Its sales and ratings stay.")],
     async () => {
-      await call("DELETE", `/items/${item_id}`);
+      await call("DELETE", `/items/${item.item_id}`);
       return `Removed ${name}.`;
     },
   );

@@ -7,14 +7,16 @@
  * @property {string[]} notes
  * @property {{row: number, column: string, detail: string}[]} problems
  * @property {number} problem_count
+ * @property {boolean} needs_default_quantity
  */
 import { call } from "../api/client.js";
 import { Problem } from "../api/problem.js";
 import { box, card, h, hint, link, title } from "../ui/dom.js";
 import { form, submit } from "../ui/form.js";
-import { capitalized, money, plural } from "../ui/format.js";
+import { capitalized, money, nameOf, plural } from "../ui/format.js";
 import { table } from "../ui/lists.js";
 import { alertBox } from "../ui/messages.js";
+import { inFormTerms, optionFields, readOptions } from "./import-options.js";
 import { upload } from "./upload.js";
 
 const FILE_MEBIBYTES = 4;
@@ -26,27 +28,28 @@ export async function importer() {
   const result = box("");
   const picker = h("input", { type: "file", required: true });
   const chooser = form(
-    async ({ truncate }) => {
+    async (values) => {
       result.replaceChildren();
+      const options = readOptions(values);
       const file = await read(picker.files?.[0]);
-      /** @returns {Promise<Plan>} */
-      const check = () => call("POST", `/import-plan?truncate=${Boolean(truncate)}`, file);
+      const check = () => planOf(file, options);
       const plan = await check();
-      result.replaceChildren(plan.problem_count ? problems(plan) : preview(plan, check));
+      result.replaceChildren(isRefused(plan, options) ? problems(plan) : preview(plan, options, check));
       result.scrollIntoView({ block: "nearest" });
     },
     h("label", {}, "CSV file", picker),
-    h(
-      "label",
-      { className: "row tight" },
-      h("input", { type: "checkbox", name: "truncate" }),
-      "Cut names to 32 characters",
-    ),
+    ...optionFields(),
     box("row", submit("Check file")),
   );
   chooser.onchange = () => result.replaceChildren();
   const help = card(
     "Format",
+    h(
+      "p",
+      {},
+      "Product exports of Shopify and WooCommerce import as they are. Each variant becomes an item.",
+    ),
+    h("p", {}, "A spreadsheet of your own can look like this:"),
     h("pre", {}, EXAMPLE),
     hint(
       "Save your spreadsheet as CSV, with commas, semicolons or tabs. Items that you already sell keep their stock, so you can repeat an interrupted import.",
@@ -72,34 +75,55 @@ async function read(file) {
   return new Blob([bytes]);
 }
 
-/** @param {Plan} plan */
-function problems({ problems, problem_count }) {
-  const rows = problems.map(({ row, column, detail }) => [
-    `Row ${row}`,
-    column,
-    detail.replace("use --truncate", "tick “Cut names”"),
-  ]);
-  return box(
-    "card stack",
-    alertBox(`The file has ${plural(problem_count, "problem")}. Nothing was imported.`),
-    table(["Where", "Column", "Problem"], rows),
-  );
+/** @type {(file: Blob, options: URLSearchParams) => Promise<Plan>} */
+async function planOf(file, options) {
+  try {
+    return await call("POST", `/import-plan?${options}`, file);
+  } catch (error) {
+    if (error instanceof Problem) error.message = inFormTerms(error.message);
+    throw error;
+  }
 }
 
-/** @type {(plan: Plan, check: () => Promise<Plan>) => HTMLElement} */
-function preview({ pending, skipped, notes: remarks }, check) {
+/** @type {(plan: Plan, options: URLSearchParams) => boolean} */
+const isRefused = (plan, options) => plan.problem_count > 0 && !options.has("skip_invalid");
+
+/** @param {Plan} plan */
+function problemList({ problems, problem_count, needs_default_quantity }) {
+  const rows = problems.map(({ row, column, detail }) => [`Row ${row}`, column, inFormTerms(detail)]);
+  return [
+    needs_default_quantity &&
+      h("p", {}, "Some rows do not track their stock. Enter a default quantity, and check the file again."),
+    problem_count > 0 && table(["Where", "Column", "Problem"], rows),
+    problem_count > rows.length && hint(`And ${problem_count - rows.length} more.`),
+  ];
+}
+
+/** @param {Plan} plan */
+const problems = (plan) =>
+  box(
+    "card stack",
+    alertBox(`The file has ${plural(plan.problem_count, "problem")}. Nothing was imported.`),
+    ...problemList(plan),
+  );
+
+/** @type {(plan: Plan, options: URLSearchParams, check: () => Promise<Plan>) => HTMLElement} */
+function preview(plan, options, check) {
+  const { pending, skipped, problem_count } = plan;
+  const leftOut =
+    problem_count > 0 && card(`Left out: ${plural(problem_count, "problem")}`, ...problemList(plan));
   const notes = [
     skipped > 0 && hint(`Already listed, and left unchanged: ${skipped}.`),
-    ...remarks.map(hint),
+    ...plan.notes.map(inFormTerms).map(hint),
   ];
-  if (!pending.length) return card("Nothing to import", ...notes);
+  if (!pending.length) return box("stack", card("Nothing to import", ...notes), leftOut);
   const rows = pending
     .slice(0, PREVIEW_ROWS)
     .map(({ item }) => [
-      item.name,
-      item.keywords.join(", "),
+      nameOf(item),
+      item.sku,
+      item.category_name ?? String(item.category),
       capitalized(item.condition),
-      String(item.category),
       money(item.price),
       String(item.quantity),
     ]);
@@ -113,7 +137,7 @@ function preview({ pending, skipped, notes: remarks }, check) {
     Object.assign(progress, { hidden: false, value: 0 });
     // Planned again, since the preview may be old.
     const plan = await check();
-    if (plan.problem_count) return element.replaceWith(problems(plan));
+    if (isRefused(plan, options)) return element.replaceWith(problems(plan));
     const edited = await upload(plan.pending, () => progress.value++);
     const kept = edited.length
       ? `Imported earlier and edited since, so left unchanged: ${edited.join(", ")}. `
@@ -123,10 +147,10 @@ function preview({ pending, skipped, notes: remarks }, check) {
   };
   const element = card(
     "Ready to import",
-    table(["Name", "Keywords", "Condition", "Category", "Price", "Quantity"], rows, 3),
+    table(["Item", "SKU", "Category", "Condition", "Price", "Quantity"], rows, 2),
     pending.length > PREVIEW_ROWS && hint(`And ${pending.length - PREVIEW_ROWS} more.`),
     ...notes,
     form(run, box("row", submit(`Import ${plural(pending.length, "item")}`), progress)),
   );
-  return element;
+  return box("stack", element, leftOut);
 }

@@ -2,8 +2,9 @@
 import { list } from "../api/client.js";
 import { box, empty, h, hint, link, title } from "../ui/dom.js";
 import { button } from "../ui/form.js";
-import { capitalized, money, rating, stock } from "../ui/format.js";
+import { capitalized, money, nameOf, rating, stock } from "../ui/format.js";
 import { pager, table } from "../ui/lists.js";
+import { picture } from "../ui/picture.js";
 import { changeStock, editItem, newItem, removeItem } from "./dialogs.js";
 
 /** @type {import("../ui/router.js").View} */
@@ -26,11 +27,16 @@ export async function items(query) {
 function row(item) {
   const actions = Object.entries({ Edit: editItem, Stock: changeStock, Remove: removeItem }).map(
     ([text, open]) =>
-      button(text, () => open(item), { id: `${text}-${item.item_id}`, ariaLabel: `${text} ${item.name}` }),
+      button(text, () => open(item), { id: `${text}-${item.item_id}`, ariaLabel: `${text} ${nameOf(item)}` }),
   );
-  const facts = [item.item_id, capitalized(item.condition), item.keywords.join(", ")].filter(Boolean);
+  const facts = [
+    item.item_id,
+    item.sku,
+    item.category_name ?? item.keywords.join(", "),
+    capitalized(item.condition),
+  ].filter(Boolean);
   return [
-    box("", h("strong", {}, item.name), hint(facts.join(" · "))),
+    box("row line", picture(item), box("grow", h("strong", {}, nameOf(item)), hint(facts.join(" · ")))),
     hint(rating(item)),
     money(item.price),
     box(item.quantity ? "" : "danger", stock(item.quantity)),

@@ -6,5 +6,5 @@ import { sales } from "./sales.js";
 start({
   role: "seller",
   views: { "": items, import: importer, sales },
-  tabs: { "": "Items", import: "Import", sales: "Sales" },
+  tabs: { "": ["Items"], import: ["Import"], sales: ["Sales"] },
 });

@@ -1,40 +1,129 @@
-/** @import {Line, Rating} from "../api/types.js" */
-import { call, list } from "../api/client.js";
+/** @import {Rating, Sale} from "../api/types.js" */
+import { call, entriesOf, list } from "../api/client.js";
+import { ask } from "../ui/dialog.js";
 import { box, empty, h, hint, title } from "../ui/dom.js";
-import { date, money } from "../ui/format.js";
-import { pager, table } from "../ui/lists.js";
+import { button, checkbox, field } from "../ui/form.js";
+import { money, nameOf, plural } from "../ui/format.js";
+import { pager } from "../ui/lists.js";
+import { changeLine, lineStatus, orderHeading, shipTo } from "../ui/order.js";
+import { picture } from "../ui/picture.js";
+import { href } from "../ui/router.js";
+
+const FILTERS = { "": "All", paid: "To ship" };
+const ITEMS_READ_MAX = 1_000;
 
 /** @type {import("../ui/router.js").View} */
-export async function sales(query) {
-  const { entries, cursor } = await list("sales", { cursor: query.cursor, limit: "50" });
-  /** @type {Rating} */
-  const rating = await call("GET", "/rating");
+export async function sales({ cursor: from, status = "" }) {
+  /** @type {[{entries: Sale[], cursor: string}, Rating]} */
+  const [{ entries, cursor }, rating] = await Promise.all([
+    list("sales", { cursor: from, status, limit: "50" }),
+    call("GET", "/rating"),
+  ]);
+  await describe(entries);
   const figures = Object.entries({
     "Units sold": rating.items_sold,
     Likes: rating.thumbs_up,
     Dislikes: rating.thumbs_down,
   });
+  const filters = Object.entries(FILTERS).map(([value, text]) =>
+    h("a", { href: href("sales", { status: value }), ariaCurrent: value === status ? "true" : null }, text),
+  );
+  const ids = [...new Set(entries.map(({ purchase_id }) => purchase_id))];
   return [
-    title("Sales"),
+    title("Sales", box("segments", ...filters)),
     box(
       "fields",
       ...figures.map(([label, value]) =>
         box("card", hint(label), box("figure", value.toLocaleString("en-US"))),
       ),
     ),
-    entries.length
-      ? box("card", table(["Item", "Buyer", "Date", "Order", "Units", "Amount"], entries.map(row), 2))
-      : empty("No sales yet"),
+    !entries.length && !cursor && empty(status ? "Nothing to ship" : "No sales yet"),
+    ...ids.map((id) => order(entries.filter(({ purchase_id }) => purchase_id === id))),
     pager(cursor),
   ];
 }
 
-/** @param {Line & {purchase_id: string, at: string, buyer_name: string}} sale */
-const row = (sale) => [
-  h("strong", {}, sale.name),
-  sale.buyer_name,
-  date(sale.at),
-  sale.purchase_id.slice(0, 8),
-  String(sale.quantity),
-  money(sale.price, sale.quantity),
-];
+/**
+ * A sale records only a name, which may not tell variants apart.
+ * @param {Sale[]} sales
+ */
+async function describe(sales) {
+  const missing = new Set(sales.map(({ item_id }) => item_id));
+  if (!missing.size) return;
+  let read = 0;
+  for await (const { item_id, name, title, sku, image_url } of entriesOf("items")) {
+    if (missing.delete(item_id))
+      for (const sale of sales)
+        if (sale.item_id === item_id && sale.name === name) Object.assign(sale, { title, sku, image_url });
+    if (!missing.size || ++read === ITEMS_READ_MAX) return;
+  }
+}
+
+/** @param {Sale[]} sales of one purchase */
+function order(sales) {
+  const [{ buyer_name, ship_to }] = sales;
+  const recipient = box(
+    "stack",
+    box("", hint("Buyer"), buyer_name),
+    ship_to ? shipTo(ship_to) : hint("No delivery address"),
+  );
+  return h(
+    "article",
+    { className: "card stack" },
+    orderHeading(sales[0]),
+    box("order", box("stack", ...sales.map(row)), recipient),
+  );
+}
+
+/** @param {Sale} sale */
+function row(sale) {
+  const { status, quantity, price, sku, item_id } = sale;
+  /** @type {(text: string, open: (sale: Sale) => void, className?: string) => HTMLElement} */
+  const action = (text, open, className = "") =>
+    button(text, () => open(sale), { className, ariaLabel: `${text} ${nameOf(sale)}` });
+  const facts = `${quantity} × ${money(price)} · ${sku ? `SKU ${sku}` : `Item ${item_id}`}`;
+  return box(
+    "row line",
+    picture(sale),
+    box("grow", h("strong", {}, nameOf(sale)), hint(facts), lineStatus(sale)),
+    box(
+      "row tight",
+      status === "paid" && action("Ship", ship, "primary"),
+      (status === "paid" || status === "shipped") && action("Refund", refund),
+    ),
+    h("strong", { className: "number" }, money(price, quantity)),
+  );
+}
+
+/** @param {Sale} sale */
+const pathOf = ({ purchase_id, item_id }) => `/sales/${purchase_id}/${item_id}`;
+
+/** @param {Sale} sale */
+function ship(sale) {
+  const fields = [
+    h("p", {}, `${sale.quantity} × ${nameOf(sale)}`),
+    sale.ship_to && shipTo(sale.ship_to),
+    field("Tracking", "tracking", { required: false, placeholder: "Optional: carrier and number" }),
+  ];
+  ask("Ship this item", "Mark as shipped", fields, ({ tracking }) =>
+    changeLine(
+      `${pathOf(sale)}/ship`,
+      { tracking: tracking.trim() || undefined },
+      `Shipped ${nameOf(sale)}.`,
+    ),
+  );
+}
+
+/** @param {Sale} sale */
+function refund(sale) {
+  const amount = money(sale.price, sale.quantity);
+  const fields = [
+    h("p", {}, `${sale.buyer_name} gets ${amount} back for ${nameOf(sale)}. This can't be undone.`),
+    checkbox(`Put ${plural(sale.quantity, "unit")} back on sale`, "restock", {
+      checked: sale.status === "paid",
+    }),
+  ];
+  ask("Refund this item?", `Refund ${amount}`, fields, ({ restock }) =>
+    changeLine(`${pathOf(sale)}/refund`, { restock: Boolean(restock) }, `Refunded ${nameOf(sale)}.`),
+  );
+}

@@ -2,10 +2,10 @@
 
 /**
  * @import {Item} from "../api/types.js"
- * @typedef {Pick<Item, "name" | "category" | "keywords" | "condition" | "price" | "quantity">} NewItem
+ * @typedef {Omit<Item, "item_id" | "seller_id" | "thumbs_up" | "thumbs_down">} NewItem
  * @typedef {{item: NewItem, idempotency_key: string}} Step
  */
-import { call, list } from "../api/client.js";
+import { call, entriesOf } from "../api/client.js";
 import { Problem } from "../api/problem.js";
 
 /** Leaves room for health probes among a browser's six connections. */
@@ -48,11 +48,6 @@ export async function upload(steps, onStep) {
 
 async function listedIds() {
   const ids = new Set();
-  let cursor = "";
-  do {
-    const page = await list("items", { cursor, limit: "100" });
-    for (const item of page.entries) ids.add(item.item_id);
-    cursor = page.cursor;
-  } while (cursor);
+  for await (const item of entriesOf("items")) ids.add(item.item_id);
   return ids;
 }

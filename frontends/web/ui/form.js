@@ -1,7 +1,7 @@
 // Forms and buttons that run one action at a time, and show why it failed.
 
 /** @import {Child} from "./dom.js" */
-import { codeOf, Problem } from "../api/problem.js";
+import { endsSession, Problem } from "../api/problem.js";
 import { h } from "./dom.js";
 import { alertBox, explain, toast } from "./messages.js";
 
@@ -9,11 +9,26 @@ import { alertBox, explain, toast } from "./messages.js";
 export const field = (label, name, properties) =>
   h("label", {}, label, h("input", { name, required: true, maxLength: 256, ...properties }));
 
-/** @type {(label: string, name: string, options: Record<string, string>, chosen?: string) => HTMLElement} */
+/** @type {(label: string, name: string, properties?: Partial<HTMLTextAreaElement>) => HTMLElement} */
+export const textArea = (label, name, properties) =>
+  h("label", {}, label, h("textarea", { name, rows: 2, ...properties }));
+
+/** @type {(label: string, name: string, properties?: Partial<HTMLInputElement>) => HTMLElement} */
+export const checkbox = (label, name, properties) =>
+  h("label", { className: "row tight" }, h("input", { type: "checkbox", name, ...properties }), label);
+
+/** @type {(field: HTMLElement, values: string[]) => HTMLElement} */
+export function suggestions(field, values) {
+  const input = field.querySelector("input");
+  const id = `${input?.name}-suggestions`;
+  input?.setAttribute("list", id);
+  field.append(h("datalist", { id }, ...values.map((value) => h("option", { value }))));
+  return field;
+}
+
+/** @type {(label: string, name: string, options: string[][], chosen?: string) => HTMLElement} */
 export function select(label, name, options, chosen) {
-  const choices = Object.entries(options).map(([value, text]) =>
-    h("option", { value, selected: value === chosen }, text),
-  );
+  const choices = options.map(([value, text]) => h("option", { value, selected: value === chosen }, text));
   return h("label", {}, label, h("select", { name }, ...choices));
 }
 
@@ -30,8 +45,8 @@ async function whileBusy(element, action) {
   try {
     await action();
   } catch (error) {
-    // The sign-in form explains that one.
-    if (codeOf(error) !== "invalid_session") throw error;
+    if (!endsSession(error)) throw error;
+    dispatchEvent(new Event("sessionneeded"));
   } finally {
     element.ariaBusy = null;
   }
@@ -53,7 +68,7 @@ export function form(action, ...children) {
   const element = h("form", { className: "stack" }, alert, ...children);
   element.onsubmit = async (event) => {
     event.preventDefault();
-    const inputs = [...element.querySelectorAll("input")];
+    const inputs = [...element.querySelectorAll("input"), ...element.querySelectorAll("textarea")];
     for (const input of inputs) input.ariaInvalid = null;
     alert.textContent = "";
     const values = [...new FormData(element)].map(([name, value]) => [name, String(value)]);

@@ -1,6 +1,6 @@
 // Values as people read them.
 
-/** @import {Votes} from "../api/types.js" */
+/** @import {Product, Votes} from "../api/types.js" */
 
 /**
  * Exact, though totals may exceed 2^53 cents.
@@ -13,6 +13,9 @@ export function money(price, quantity = 1) {
 
 /** @type {(count: number, noun: string) => string} */
 export const plural = (count, noun) => `${count.toLocaleString("en-US")} ${noun}${count === 1 ? "" : "s"}`;
+
+/** @param {Pick<Product, "name" | "title">} item */
+export const nameOf = ({ name, title }) => title || name;
 
 /** @param {string} at */
 export const date = (at) =>

@@ -16,9 +16,9 @@ export function href(name, query = {}) {
   return `#/${name}${text && "?"}${text}`;
 }
 
-/** Loads the current view again, with a warning above it. */
-export function refresh(warning = "") {
-  dispatchEvent(new CustomEvent("refresh", { detail: warning }));
+/** Loads the current view again. */
+export function refresh() {
+  dispatchEvent(new Event("refresh"));
 }
 
 /** @type {(name: string, query?: Record<string, string>) => void} */

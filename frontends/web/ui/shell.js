@@ -1,19 +1,32 @@
 // The frame around the views: navigation, the sign-in gate and the keyboard focus.
 
-/** @import {View} from "./router.js" */
+/**
+ * @import {Child} from "./dom.js"
+ * @import {View} from "./router.js"
+ */
 import { connection, isDirect } from "../api/failover.js";
-import { session } from "../api/storage.js";
-import { signIn, signOut } from "./account.js";
+import { endsSession } from "../api/problem.js";
+import { isSignedIn, session } from "../api/storage.js";
+import { askToSignIn, signInPage, signOut } from "./account.js";
 import { box, h, link, title } from "./dom.js";
 import { button } from "./form.js";
-import { alertBox, explain, MESSAGES, toasts } from "./messages.js";
+import { alertBox, explain, toast, toasts } from "./messages.js";
 import { href, refresh, route } from "./router.js";
 
-/** @typedef {{role: "buyer" | "seller", views: Record<string, View>, tabs: Record<string, string>}} App */
+/**
+ * @typedef {object} App
+ * @property {"buyer" | "seller"} role
+ * @property {Record<string, View>} views
+ * @property {Record<string, Child[]>} tabs
+ * @property {string[]} [publicViews] need no session
+ * @property {() => void} [onRender]
+ */
 
 const header = h("header");
 const main = h("main");
 let renders = 0;
+/** @type {number | undefined} The user for whom the view was loaded. */
+let viewer;
 
 /** @param {App} app */
 export function start(app) {
@@ -30,44 +43,56 @@ export function start(app) {
     toasts.replaceChildren();
     render(app).then(() => scrollTo(0, 0));
   });
-  addEventListener("refresh", (event) => render(app, /** @type {CustomEvent<string>} */ (event).detail));
-  addEventListener("sessionexpired", () => render(app, MESSAGES.invalid_session));
-  addEventListener("storage", ({ key }) => key === session.key && render(app));
+  addEventListener("refresh", () => render(app));
+  addEventListener("sessionneeded", async () => {
+    if ((await askToSignIn()) && session.get()?.id === viewer) toast("You are signed in. Try that again.");
+  });
+  // An expiry keeps the view, with its half-typed forms. A sign-out or another user does not.
+  const followSession = () =>
+    session.get()?.id === viewer ? header.replaceChildren(navigation(app)) : render(app);
+  addEventListener("sessionchange", followSession);
+  addEventListener("storage", ({ key }) => key === session.key && followSession());
   render(app);
 }
 
 /** @param {App} app */
-async function render(app, warning = "") {
+async function render(app) {
   const current = ++renders;
   const focused = document.activeElement?.id;
+  viewer = isSignedIn() ? session.get()?.id : undefined;
   header.replaceChildren(navigation(app));
   main.ariaBusy = "true";
-  const content = await load(app).catch((error) => [
-    title("This page did not load"),
-    alertBox(explain(error)),
-    box("row", button("Try again", refresh)),
-  ]);
+  const content = await load(app)
+    .catch((error) => (endsSession(error) ? load(app) : Promise.reject(error)))
+    .catch((error) => [
+      title("This page did not load"),
+      alertBox(explain(error)),
+      box("row", button("Try again", refresh)),
+    ]);
   // A slow view must not replace one that was asked for later.
   if (current !== renders) return;
-  main.replaceChildren(box("stack", alertBox(warning), ...content));
+  if (!isSignedIn()) viewer = undefined;
+  main.replaceChildren(box("stack", ...content));
   main.ariaBusy = null;
   const heading = main.querySelector("h1");
   document.title = `${heading?.textContent} · Agora`;
   ((focused && document.getElementById(focused)) || heading)?.focus({ preventScroll: true });
-  if (warning) scrollTo(0, 0);
+  app.onRender?.();
 }
 
 /** @param {App} app */
-async function load({ role, views }) {
+async function load({ views, publicViews = [] }) {
   const { name, query } = route();
-  return session.get() ? views[Object.hasOwn(views, name) ? name : ""](query) : [signIn(role)];
+  const known = Object.hasOwn(views, name) ? name : "";
+  const isOpen = isSignedIn() || (name !== "join" && publicViews.includes(known));
+  return isOpen ? views[known](query) : signInPage();
 }
 
 /** @param {App} app */
-function navigation({ role, tabs }) {
+function navigation({ role, tabs, publicViews = [] }) {
   const user = session.get();
-  const links = Object.entries(tabs).map(([name, text]) =>
-    h("a", { href: href(name), ariaCurrent: name === route().name ? "page" : null }, text),
+  const links = Object.entries(tabs).map(([name, content]) =>
+    h("a", { href: href(name), ariaCurrent: name === route().name ? "page" : null }, ...content),
   );
   return box(
     "row",
@@ -77,7 +102,9 @@ function navigation({ role, tabs }) {
       "Agora",
       role === "seller" && h("span", { className: "tag" }, "Seller"),
     ),
-    user && h("nav", {}, ...links),
-    user && box("row user", h("span", { className: "muted" }, user.username), button("Sign out", signOut)),
+    (user || publicViews.length > 0) && h("nav", {}, ...links),
+    user?.token
+      ? box("row user", h("span", { className: "muted" }, user.username), button("Sign out", signOut))
+      : box("row user guest", button("Sign in", askToSignIn)),
   );
 }

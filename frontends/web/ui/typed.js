@@ -54,3 +54,6 @@ export const keywords = (text) =>
     .split(/[,;]/.test(text) ? /[,;]/ : /\s/)
     .map((word) => word.trim())
     .filter(Boolean);
+
+/** @param {string} text phrases between commas */
+export const tags = (text) => keywords(`${text},`);

@@ -1,0 +1,82 @@
+// The import form's options, and the query of `POST /import-plan` that they make.
+
+import { box, h, hint } from "../ui/dom.js";
+import { checkbox, field, suggestions } from "../ui/form.js";
+import { count } from "../ui/typed.js";
+
+const ENCODINGS = [
+  "utf-8",
+  "windows-1250",
+  "windows-1251",
+  "windows-1252",
+  "shift_jis",
+  "gbk",
+  "big5",
+  "euc-kr",
+];
+const COLUMNS = {
+  title: "Title",
+  price: "Price",
+  quantity: "Quantity",
+  category: "Category",
+  sku: "SKU",
+  description: "Description",
+  tags: "Tags",
+  image_url: "Picture",
+  option: "Variant option",
+  item_id: "Item id",
+};
+/** @type {Record<string, string>} The importer's messages name the flags of the command line. */
+const FLAGS = {
+  "--truncate": "“Cut names”",
+  "--skip-invalid": "“Skip rows with problems”",
+  "--default-quantity": "“Default quantity”",
+  "--encoding": "“Encoding”",
+  "--map": "“Choose columns”",
+  "--update": "“agora seller import --update”",
+};
+
+export function optionFields() {
+  const detected = { required: false, placeholder: "Detected" };
+  const columns = Object.entries(COLUMNS).map(([name, label]) =>
+    field(`${label} column`, `map.${name}`, detected),
+  );
+  return [
+    box(
+      "fields",
+      field("Default quantity", "default_quantity", {
+        required: false,
+        inputMode: "numeric",
+        placeholder: "For untracked stock",
+      }),
+      suggestions(field("Encoding", "encoding", detected), ENCODINGS),
+    ),
+    checkbox("Skip rows with problems", "skip_invalid"),
+    checkbox("Cut names to 32 characters", "truncate"),
+    h(
+      "details",
+      {},
+      h("summary", {}, "Choose columns"),
+      hint("Enter the file's header for any column that is not recognized, or a hyphen to ignore a column."),
+      box("pairs", ...columns),
+    ),
+  ];
+}
+
+/** @param {Record<string, string>} values */
+export function readOptions(values) {
+  const query = new URLSearchParams();
+  for (const flag of ["truncate", "skip_invalid"]) if (values[flag]) query.set(flag, "true");
+  if (values.default_quantity.trim())
+    query.set("default_quantity", String(count(values, "default_quantity")));
+  if (values.encoding.trim()) query.set("encoding", values.encoding.trim());
+  for (const name of Object.keys(COLUMNS)) {
+    const header = values[`map.${name}`].trim();
+    if (header) query.append("map", `${name}=${header === "-" ? "" : header}`);
+  }
+  return query;
+}
+
+/** @param {string} message */
+export const inFormTerms = (message) =>
+  message.replace(/(--[a-z-]+)( \w+=(HEADER)?)?/g, (whole, flag) => FLAGS[flag] ?? whole);

@@ -1,0 +1,41 @@
+// The parts of an order that buyers and sellers both see.
+
+/** @import {Address, Order, OrderLine} from "../api/types.js" */
+import { call } from "../api/client.js";
+import { codeOf } from "../api/problem.js";
+import { box, h, hint } from "./dom.js";
+import { capitalized, date } from "./format.js";
+import { explain } from "./messages.js";
+
+/** @param {Order} order */
+export const orderHeading = ({ purchase_id, at }) =>
+  box("row spread tight", h("h2", {}, date(at)), hint(`Order ${purchase_id.slice(0, 8)}`));
+
+/** @param {OrderLine} line */
+export const lineStatus = ({ status = "paid", tracking, refund_pending }) =>
+  box(
+    "row tight status",
+    h("span", { className: `tag ${status}` }, capitalized(status)),
+    refund_pending && hint("Refund in progress"),
+    tracking && hint(`Tracking: ${tracking}`),
+  );
+
+/** @param {Address} address */
+export function shipTo({ name, street, postal_code, city, region, country, contact }) {
+  const lines = [name, street, [postal_code, city].join(" ").trim(), region, country, contact];
+  return box("", hint("Ship to"), h("address", { className: "text" }, lines.filter(Boolean).join("\n")));
+}
+
+/**
+ * Cancels, ships or refunds a line. Resolves with `confirmation`, or with why the line no longer allows it.
+ * @type {(path: string, content: object, confirmation: string) => Promise<string>}
+ */
+export async function changeLine(path, content, confirmation) {
+  try {
+    await call("POST", path, content);
+    return confirmation;
+  } catch (error) {
+    if (codeOf(error) !== "status_conflict") throw error;
+    return explain(error);
+  }
+}
