@@ -5,6 +5,10 @@ clusterDomain: cluster.local
 # Empty: the default class.
 storageClassName: ""
 minPasswordLength: 8
+# Null means true, or in an upgrade the setting that is installed.
+shop:
+  publicCatalog: null
+  feedbackNeedsPurchase: null
 
 # Each component reads ca.crt, tls.crt and tls.key from the Secret RELEASE-COMPONENT-tls, and the admin pod and
 # the backups from RELEASE-admin-tls. secrets.sh prints them all.

@@ -15,7 +15,7 @@ from network import Container, Interface, Mount, Network
 GROUPS = ("customer", "product", "financial")
 FRONTENDS = ("seller", "buyer")
 TLS = "/etc/agora/tls"
-INIT = f"agora init --host db1 --host db2 --host db3 --data /var/lib/agora --tls {TLS} > cluster.toml"
+INIT = f"agora init --host db1 --host db2 --host db3 --data /var/lib/agora --tls {TLS} --shop > cluster.toml"
 
 
 @dataclass
@@ -34,12 +34,13 @@ class Process:
 
 
 class Fleet:
-    def __init__(self, network: Network, program: Path, init_flags: str = "") -> None:
+    def __init__(self, network: Network, program: Path, flags: str = "--shop") -> None:
+        """`flags` replace the manual's `--shop`, which older programs lack."""
         self.network, self.program = network, program
         self.machines: dict[str, Machine] = {}
         self.desk = Machine(network, "desk")
         self.desk.install_program(program)
-        self.desk.shell(f"{documented(INIT)} {init_flags}")
+        self.desk.shell(documented(INIT).replace("--shop", flags))
         self.file = self.desk.path("/root/cluster.toml")
         # No payment is declined, so that any error is a failure.
         self.edit("approval_rate = 0.9", "approval_rate = 1.0")

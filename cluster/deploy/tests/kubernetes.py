@@ -119,6 +119,8 @@ def upgrade_with_two_nodes_unready(shop: Shop, load: Load) -> None:
     for group in ("customer", "financial"):
         with refused(f"upgrade first, and change components.{group}.replicas"):
             shell(f"{UPGRADE} --set image=REGISTRY/agora,components.{group}.replicas=4")
+    with refused("upgrade first, and turn the shop settings on"):
+        shell(f"{UPGRADE} --set image=REGISTRY/agora,shop.publicCatalog=true")
     with shop.safe_rollout():
         shell(f"{UPGRADE} --set image=REGISTRY/agora")
         until("the other groups are updated", lambda: shop.is_updated("customer", "financial"), 600)

@@ -263,7 +263,7 @@ def main() -> None:
         if steps := [step for name, step in STEPS.items() if name in chosen]:
             scenario(Fleet(network, network.program), steps)
         if "upgrade" in chosen:
-            fleet = Fleet(network, previous) if previous else Fleet(network, network.program, "--financial 1")
+            fleet = Fleet(network, previous or network.program, "" if previous else "--financial 1")
             scenario(fleet, [upgrade, move_a_ledger_of_one, grow_the_ledger])
 
 

@@ -3,6 +3,22 @@
 cluster = "{{ .Release.Name }}"
 data = "/var/lib/agora"
 accounts.min_password_length = {{ int .Values.minPasswordLength }}
+{{- include "agora.shop" . }}
+{{- end }}
+
+{{/* Only the settings that are on, since older images refuse these keys. */}}
+{{- define "agora.shop" -}}
+{{- $installed := include "agora.installedFile" . }}
+{{- range list "publicCatalog" "feedbackNeedsPurchase" }}
+{{- $line := printf "shop.%s = true" (snakecase .) }}
+{{- $isOn := dig . nil ($.Values.shop | default dict) }}
+{{- if kindIs "invalid" $isOn }}
+{{- $isOn = or (not $installed) (contains $line $installed) }}
+{{- end }}
+{{- if $isOn }}
+{{ $line }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- define "agora.processes" -}}

@@ -14,10 +14,15 @@ app.kubernetes.io/component: {{ last . }}
 {{- int $replicas }}
 {{- end }}
 
+{{/* Takes the root context. */}}
+{{- define "agora.installedFile" -}}
+{{- lookup "v1" "ConfigMap" .Release.Namespace .Release.Name | dig "data" "cluster.toml" "" }}
+{{- end }}
+
 {{/* The count in the installed cluster file: 0 before the installation, and under `helm template`. */}}
 {{- define "agora.installedReplicas" -}}
 {{- $release := (first .).Release }}
-{{- $file := lookup "v1" "ConfigMap" $release.Namespace $release.Name | dig "data" "cluster.toml" "" }}
+{{- $file := include "agora.installedFile" (first .) }}
 {{- regexFindAll (printf "(?m)^name = \"%s-%s-[0-9]+\"$" $release.Name (last .)) $file -1 | len }}
 {{- end }}
 

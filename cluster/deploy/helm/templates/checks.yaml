@@ -1,5 +1,8 @@
 {{/* Refuses values that are invalid, or that would break the installed release. Renders nothing. */}}
 {{- if gt (len .Release.Name) 40 }}{{ fail "the release name may have 40 characters at most" }}{{ end }}
+{{- if and (include "agora.shop" .) (include "agora.isFromFirstChart" (list . "customer")) }}
+{{- fail "upgrade first, and turn the shop settings on once all pods run the new image" }}
+{{- end }}
 {{- range $component, $values := .Values.components }}
 {{- $most := get (dict "customer" 9 "product" 9 "financial" 9 "seller" 99 "buyer" 99) $component }}
 {{- if not $most }}{{ fail (printf "there is no component %s" $component) }}{{ end }}
