@@ -11,7 +11,9 @@ use anyhow::Context;
 use clap::Args;
 use tokio_util::sync::CancellationToken;
 
+use crate::cli::init::open_shop;
 use crate::console::Source;
+use crate::demo::furnish;
 
 #[derive(Debug, Args)]
 pub struct WebArgs {
@@ -31,6 +33,7 @@ pub struct WebArgs {
 pub async fn run(args: &WebArgs, mut options: StartOptions) -> anyhow::Result<()> {
     let stop = options.shutdown.stop.clone();
     options.replicate_ledger();
+    open_shop(&mut options.file);
     let (network, views) = Network::start(&options.file).await.context("can't start the link proxies")?;
     options.views = views;
     let cluster = Cluster::start(options).await?;
@@ -51,6 +54,7 @@ async fn serve(
     let Endpoints { buyer, seller, .. } = cluster.endpoints();
     let [buy, sell] = [&buyer, &seller].map(|urls| urls.first().cloned().unwrap_or_default());
     let shop = Shop::open(seller, buyer, Profile::Demo).await.context("can't stock the shop")?;
+    furnish(&cluster.file(), &shop).await.context("can't describe the goods")?;
     let mode = Mode::Demo { launcher: Arc::new(cluster.clone()), network, shop, customers: args.customers };
     let console = Source::Launcher(cluster.clone()).serve(args.console_port.unwrap_or(0), mode).await?;
     out::line(&format!("{} processes are ready, and the shop is stocked.\n", cluster.names().len()));

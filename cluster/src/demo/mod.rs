@@ -4,14 +4,17 @@
 //! - `cast`: two sellers and three buyers;
 //! - `books`: the expected state;
 //! - `story`: the chapters;
-//! - `guarantees`: the final check against the databases and the ledger.
+//! - `guarantees`: the final check against the databases and the ledger;
+//! - `goods`: what `demo --web` sells.
 
 mod books;
 mod cast;
+mod goods;
 mod guarantees;
 mod narrator;
 mod story;
 
+pub(crate) use goods::furnish;
 pub(crate) use narrator::Narrator;
 
 use agora_launcher::Cluster;

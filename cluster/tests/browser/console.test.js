@@ -83,6 +83,25 @@ test("a taken console port is refused before anything starts", async () => {
   assert(!existsSync(unused));
 });
 
+test("the demo's shop needs no login, and its pictures no network", async (t) => {
+  const url = await eventually(() => demo.lines.join("\n").match(/^ +shop +(\S+)/m)?.[1]);
+  const page = await openPage(t, browser, url);
+  for (const [label, title] of Object.entries({
+    Electronics: "14-inch laptop",
+    "Home and living": "Oolong tea",
+  })) {
+    await page.getByLabel("Category").selectOption({ label });
+    await sees(page, ".name", title);
+    await eventually(() =>
+      page
+        .locator(".picture img")
+        .first()
+        .evaluate((image) => image.naturalWidth),
+    );
+    assert.equal(await page.locator(".picture:not(:has(img))").count(), 0);
+  }
+});
+
 test("the demo survives what its page does to it", async (t) => {
   const page = await openPage(t, browser, demo.url);
   await healthy(page);
