@@ -30,6 +30,10 @@ impl UserKey {
     pub(crate) fn buyer(id: u64) -> Self {
         UserKey { role: Role::Buyer, id }
     }
+
+    pub(crate) fn seller(id: u64) -> Self {
+        UserKey { role: Role::Seller, id }
+    }
 }
 
 /// SHA-256 of a session's token.
@@ -90,6 +94,12 @@ impl SaleKey {
     pub(crate) fn new(seller: u64, time: u64, purchase: PurchaseKey, line: u8) -> Self {
         let tiebreak = (u128::from_be_bytes(purchase.0) as u64) << 8 | u64::from(line);
         SaleKey { seller, time, tiebreak, purchase }
+    }
+
+    /// The bounds of a seller's sales before a position.
+    pub(crate) fn before(seller: u64, (time, tiebreak): (u64, u64)) -> (SaleKey, SaleKey) {
+        let first = SaleKey { seller, time: 0, tiebreak: 0, purchase: PurchaseKey::default() };
+        (first, SaleKey { time, tiebreak, ..first })
     }
 
     pub(crate) fn line(&self) -> LineKey {

@@ -4,7 +4,7 @@ use agora_proto::common::Refusal;
 use agora_proto::customer::{ListSales, Sale, SaleCursor, SalePage};
 use agora_proto::limits::PAGE_ITEMS_MAX;
 
-use crate::keys::{PurchaseKey, SaleKey, UserKey};
+use crate::keys::{SaleKey, UserKey};
 use crate::state::CustomerDb;
 use crate::tables::order_rows::Status;
 
@@ -18,9 +18,8 @@ impl CustomerDb {
         if !(1..=PAGE_ITEMS_MAX).contains(&query.limit) {
             return Err(Refusal::field("limit", format!("must be 1 to {PAGE_ITEMS_MAX}")));
         }
-        let first = SaleKey { seller: query.seller_id, time: 0, tiebreak: 0, purchase: PurchaseKey([0; 16]) };
         let SaleCursor { time, tiebreak } = query.after.unwrap_or(SaleCursor { time: u64::MAX, tiebreak: 0 });
-        let (older, limit) = ((first, SaleKey { time, tiebreak, ..first }), query.limit as usize);
+        let (older, limit) = (SaleKey::before(query.seller_id, (time, tiebreak)), query.limit as usize);
         let statuses = Status::ALL.into_iter().filter(|each| status.is_none_or(|wanted| wanted == *each));
         let mut keys: Vec<_> = statuses
             .flat_map(|status| self.orders.sales(&self.purchases, status, older, limit + 1))

@@ -37,9 +37,9 @@ impl CustomerDb {
         self.accounts.rows.update(&user, |row| row.password_hash.clear());
         self.security.sources.remove(&user);
         self.end_sessions_of(user, None);
+        self.schedule_erasure(user);
         if user.role == Role::Buyer {
             self.carts.saved.remove(&user.id);
-            self.schedule_erasure(user.id);
         } else {
             self.security.withdrawals.insert(user.id, now.0.saturating_add(WITHDRAWAL_DELAY_MS));
         }

@@ -1,8 +1,12 @@
 //! `GET /sales`: a seller's sales history.
 
+use std::collections::{BTreeSet, HashMap};
+
 use agora_proto::Cents;
+use agora_proto::common::ItemId;
 use agora_proto::customer::{self, SaleCursor};
 use agora_proto::limits::{PAGE_ITEMS_DEFAULT, PAGE_ITEMS_MAX};
+use agora_proto::product_extension::Details;
 use agora_proto::{message, orders};
 use axum::Json;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -14,6 +18,7 @@ use crate::problem::Problem;
 use crate::purchase::id_text;
 use crate::rest::address::ShipTo;
 use crate::rest::cursor::{self, Listing};
+use crate::rest::items::lookup;
 use crate::rest::lines::{self, LineStatus};
 use crate::rest::purchases::rfc3339;
 use crate::rest::query::{self, RawQuery, single};
@@ -31,6 +36,12 @@ pub struct Sale {
     buyer_id: u64,
     /// The buyer's display name.
     buyer_name: String,
+    /// The item's SKU now. Absent if it has none, was removed, or the product database is unavailable.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    sku: String,
+    /// Its title, likewise.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    title: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     ship_to: Option<ShipTo>,
@@ -50,11 +61,17 @@ pub struct SalePage {
     next_cursor: Option<String>,
 }
 
-impl From<orders::Sale> for Sale {
-    fn from(orders::Sale { sale, ship_to, state, .. }: orders::Sale) -> Self {
+impl Sale {
+    fn new(
+        orders::Sale { sale, ship_to, state, .. }: orders::Sale,
+        details: &HashMap<ItemId, Details>,
+    ) -> Self {
         let (sale, state) = (sale.unwrap_or_default(), state.unwrap_or_default());
         let line = sale.line.unwrap_or_default();
+        let details = line.item.and_then(|id| details.get(&id)).cloned().unwrap_or_default();
         Sale {
+            sku: details.sku,
+            title: details.title,
             purchase_id: id_text(&sale.purchase_id),
             at: rfc3339(sale.at_ms),
             item_id: line.item.unwrap_or_default().to_string(),
@@ -109,7 +126,23 @@ pub async fn list_sales(
         read_page(&context, customer::ListSales { seller_id: caller.user.id, limit, after }, status).await?;
     let next_cursor =
         page.next.map(|next| cursor::encode(Listing::Sales, &filter, (next.time, next.tiebreak)));
-    Ok(Json(SalePage { sales: page.sales.into_iter().map(Sale::from).collect(), next_cursor }))
+    let details = details_of(&context, &page.sales).await;
+    Ok(Json(SalePage {
+        sales: page.sales.into_iter().map(|it| Sale::new(it, &details)).collect(),
+        next_cursor,
+    }))
+}
+
+/// Best effort, so that listing sales needs only the customer database.
+async fn details_of(context: &Context, sales: &[orders::Sale]) -> HashMap<ItemId, Details> {
+    let ids: BTreeSet<_> = sales.iter().filter_map(|it| it.sale.as_ref()?.line.as_ref()?.item).collect();
+    if ids.is_empty() {
+        return HashMap::new();
+    }
+    let found =
+        lookup::by_ids(&context.databases, context.halve_deadline().deadline, ids.into_iter().collect())
+            .await;
+    found.into_iter().flatten().filter_map(|it| Some((it.item?.id?, it.details?))).collect()
 }
 
 async fn read_page(

@@ -25,6 +25,7 @@ struct Books {
     refunds: BTreeMap<String, Refund>,
     returns: BTreeMap<String, ReturnLine>,
     repayments: BTreeMap<String, Repayment>,
+    declined: BTreeMap<String, ()>,
 }
 
 impl Books {
@@ -48,6 +49,7 @@ impl Books {
             refunds: Arc::new(self.refunds),
             returns: Arc::new(self.returns),
             repayments: Arc::new(self.repayments),
+            declined: Arc::new(self.declined),
         }
     }
 }
@@ -95,6 +97,7 @@ fn books(purchase: PurchaseState, reservation: ReservationState) -> Books {
         refunds: BTreeMap::new(),
         returns: BTreeMap::new(),
         repayments: BTreeMap::new(),
+        declined: BTreeMap::new(),
     }
 }
 
@@ -250,6 +253,11 @@ fn every_state_of_a_refund_balances() {
 fn refund_mismatches_are_named() {
     let done = || cancelled(RefundStep::None, 2);
     finds(cancelled(RefundStep::Repay, 0), |_| (), &["refund: line p/3-17 was never returned"]);
+    finds(
+        cancelled(RefundStep::Repay, 1),
+        |it| it.declined.insert(LINE.into(), ()),
+        &["refund: line p/3-17 has a refund that the ledger declined: run `agora recover financial`"],
+    );
     finds(done(), |it| it.repayments.clear(), &["refund: line p/3-17 of 3.00 was not paid back"]);
     finds(
         done(),

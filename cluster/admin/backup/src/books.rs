@@ -40,6 +40,8 @@ pub struct Books {
     pub(crate) refunds: Arc<dyn Rows<Refund>>,
     pub(crate) returns: Arc<dyn Rows<ReturnLine>>,
     pub(crate) repayments: Arc<dyn Rows<Repayment>>,
+    /// The refund ids that the ledger has declined.
+    pub(crate) declined: Arc<dyn Rows<()>>,
     pub(crate) completed: OnceLock<Vec<String>>,
 }
 
@@ -99,6 +101,7 @@ impl Books {
             returns: product,
             charges: Arc::new(payments.charges),
             repayments: Arc::new(payments.repayments),
+            declined: Arc::new(payments.declined),
             completed: OnceLock::new(),
         }
     }
@@ -191,6 +194,7 @@ impl<T: Debug + Serialize + DeserializeOwned> Rows<T> for HistoryTable<String, T
 pub(crate) struct Payments {
     pub(crate) charges: HistoryTable<String, Charge>,
     pub(crate) repayments: HistoryTable<String, Repayment>,
+    declined: HistoryTable<String, ()>,
 }
 
 impl Payments {
@@ -198,6 +202,7 @@ impl Payments {
         Payments {
             charges: HistoryTable::new(TableId(1), history),
             repayments: HistoryTable::new(TableId(2), history),
+            declined: HistoryTable::new(TableId(3), history),
         }
     }
 
@@ -225,6 +230,7 @@ impl Payments {
             }) => {
                 self.repayments.load(&refund_id, Some(&Repayment { transaction_id, amount_cents }));
             }
+            Posting::Refund(declined) => self.declined.load(&declined.refund_id, Some(&())),
             _ => {}
         }
     }

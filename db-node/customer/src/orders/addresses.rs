@@ -1,11 +1,11 @@
-//! Delivery addresses. A closed account keeps one only while its purchase has a line to ship.
+//! Delivery addresses. A closed account keeps one only while its purchase has a line that a seller can still ship.
 
 use agora_machine::Timestamp;
 use agora_proto::common::Refusal;
 use agora_proto::customer::response::Body;
 use agora_proto::orders::{Address, BeginOrder};
 
-use crate::keys::{PurchaseKey, UserKey};
+use crate::keys::{PurchaseKey, Role, SaleKey, UserKey};
 use crate::state::CustomerDb;
 use crate::tables::order_rows::Status;
 use crate::validate;
@@ -26,40 +26,51 @@ impl CustomerDb {
 
     /// The address of a completed purchase. One that only waits for the sweep is already hidden.
     pub(super) fn address(&self, buyer_id: u64, id: PurchaseKey) -> Option<Address> {
-        self.orders.addresses.get(&id).filter(|_| !self.is_erasable(buyer_id, id)).map(Address::from)
+        let is_needed = || self.accounts.is_open(UserKey::buyer(buyer_id)) || !self.is_erasable(id);
+        self.orders.addresses.get(&id).filter(|_| is_needed()).map(Address::from)
     }
 
-    fn is_erasable(&self, buyer_id: u64, id: PurchaseKey) -> bool {
-        if self.accounts.is_open(UserKey::buyer(buyer_id)) {
-            return false;
-        }
-        let count = self.purchases.row(id).map_or(0, |row| row.bought().len());
-        self.orders.lines_of(id, count).all(|line| line.status != Status::Paid)
+    fn is_erasable(&self, id: PurchaseKey) -> bool {
+        let row = self.purchases.row(id).filter(|row| !self.accounts.is_open(UserKey::buyer(row.buyer_id)));
+        row.is_some_and(|row| {
+            let mut lines = row.bought().iter().zip(self.orders.lines_of(id, row.bought().len()));
+            !lines.any(|(line, state)| {
+                state.status == Status::Paid && self.accounts.is_open(UserKey::seller(line.seller_id))
+            })
+        })
     }
 
-    pub(super) fn erase_address_if_due(&mut self, buyer_id: u64, id: PurchaseKey) {
-        if self.is_erasable(buyer_id, id) {
+    pub(super) fn erase_address_if_due(&mut self, id: PurchaseKey) {
+        if self.is_erasable(id) {
             self.orders.erase_address(id);
         }
     }
 
-    /// Leaves the purchases of a closed account to the sweeps, since there may be any number.
-    pub(crate) fn schedule_erasure(&mut self, buyer_id: u64) {
+    /// Leaves the purchases or sales of a closed account to the sweeps, since there may be any number.
+    pub(crate) fn schedule_erasure(&mut self, user: UserKey) {
         if self.system.require_orders().is_ok() {
-            self.orders.erasures.insert(buyer_id, u64::MAX);
+            self.orders.erasures.insert(user, (u64::MAX, 0));
         }
     }
 
-    /// Checks up to `most` purchases of one closed account.
+    /// Checks up to `most` purchases or paid sales of one closed account.
     pub(crate) fn erase_addresses(&mut self, most: usize) {
-        let Some((&buyer_id, &below)) = self.orders.erasures.iter().next() else { return };
-        let batch: Vec<_> = self.purchases.ids_before(buyer_id, below).take(most).collect();
-        for (_, id) in &batch {
-            self.erase_address_if_due(buyer_id, *id);
-        }
-        match batch.last() {
-            Some((number, _)) if *number > 1 => drop(self.orders.erasures.insert(buyer_id, *number)),
-            _ => drop(self.orders.erasures.remove(&buyer_id)),
+        let Some((&user, &below)) = self.orders.erasures.iter().next() else { return };
+        let batch: Vec<_> = if user.role == Role::Buyer {
+            self.purchases
+                .ids_before(user.id, below.0)
+                .take(most)
+                .map(|(number, id)| ((number, 0), id))
+                .collect()
+        } else {
+            let paid =
+                self.orders.sales(&self.purchases, Status::Paid, SaleKey::before(user.id, below), most);
+            paid.into_iter().map(|sale| ((sale.time, sale.tiebreak), sale.purchase)).collect()
+        };
+        batch.iter().for_each(|(_, id)| self.erase_address_if_due(*id));
+        match batch.last().filter(|_| batch.len() == most) {
+            Some((position, _)) => drop(self.orders.erasures.insert(user, *position)),
+            None => drop(self.orders.erasures.remove(&user)),
         }
     }
 }

@@ -12,7 +12,7 @@ use agora_proto::orders::response::Body;
 use agora_proto::orders::{AdvanceRefund, ChangeLine, LineChanged, Refund, RefundStep, Refunds};
 use bytes::Bytes;
 
-use crate::keys::{LineKey, Role, SaleKey, UserKey};
+use crate::keys::{LineKey, SaleKey, UserKey};
 use crate::recovery::parse_claim;
 use crate::state::CustomerDb;
 use crate::tables::order_rows::{LineRow, Status, Step};
@@ -37,7 +37,7 @@ impl CustomerDb {
         }
         let user = self.sessions.active(&token, now)?.user;
         let Found { sale, buyer_id, quantity } = self.find_line(&command.purchase_id, command.item)?;
-        let seller = UserKey { role: Role::Seller, id: sale.seller };
+        let seller = UserKey::seller(sale.seller);
         if user != if to == Status::Cancelled { UserKey::buyer(buyer_id) } else { seller } {
             return Err(line_not_found());
         }
@@ -58,7 +58,7 @@ impl CustomerDb {
         if row.restock {
             self.accounts.subtract_items_purchased(buyer_id, quantity.into());
         }
-        self.erase_address_if_due(buyer_id, key.purchase);
+        self.erase_address_if_due(key.purchase);
         self.sessions.used(&token, now);
         Ok(Body::LineChanged(message!(LineChanged { refund: self.refund(key, &row) })))
     }

@@ -4,7 +4,7 @@ use agora_machine::{
     Changes, CorruptRecord, History, HistoryRows, HistoryTable, Order, Record, Table, TableId,
 };
 
-use crate::keys::{LineKey, PurchaseKey, SaleKey};
+use crate::keys::{LineKey, PurchaseKey, SaleKey, UserKey};
 use crate::tables::order_rows::{AddressRow, LineRow, Status, Step};
 use crate::tables::purchases::{Purchases, sales};
 use crate::tables::unfinished::{Pending, Unfinished};
@@ -23,8 +23,8 @@ pub(crate) struct Orders {
     by_status: HistoryTable<(u8, SaleKey), ()>,
     /// The lines with a pending step.
     pub(crate) refunds: Unfinished<LineKey>,
-    /// Closed buyers, each with the number below which purchases are still to be checked for addresses.
-    pub(crate) erasures: Table<u64, u64>,
+    /// Closed accounts, each with the position below which its purchases or sales may have addresses to erase.
+    pub(crate) erasures: Table<UserKey, (u64, u64)>,
 }
 
 impl Orders {

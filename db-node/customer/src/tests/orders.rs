@@ -147,9 +147,9 @@ impl Subject {
         self.db = loaded;
     }
 
-    fn close_buyer(&mut self) {
+    fn close(&mut self, session: u8) {
         let proof = Proof { attempt: Some(Attempt::default()), password_hash: PASSWORD_HASH.into() };
-        self.run(Change::CloseAccount(CloseAccount { token_hash: token(BUYER), proof: Some(proof) }))
+        self.run(Change::CloseAccount(CloseAccount { token_hash: token(session), proof: Some(proof) }))
             .unwrap();
     }
 }
@@ -162,7 +162,7 @@ fn before_version_8_an_order_leaves_the_state_of_an_unknown_command() {
     old_build.apply(Timestamp(subject.now), &[]);
     assert_eq!(subject.order_as(key(1, 1), begin_order(1, address())), Err(Code::Unavailable));
     assert!(subject.db.records().eq(old_build.records()));
-    subject.close_buyer();
+    subject.close(BUYER);
     assert!(subject.db.orders.erasures.is_empty());
 }
 
@@ -226,7 +226,7 @@ fn closing_the_account_erases_each_address_once_no_line_is_open() {
     let visible =
         |subject: &Subject| subject.sales_of(SELLER, None).iter().filter(|it| it.ship_to.is_some()).count();
     assert_eq!((visible(&subject), subject.stored_addresses()), (4, 2));
-    subject.close_buyer();
+    subject.close(BUYER);
     assert_eq!(visible(&subject), 2);
     subject.reload();
     let sweep = subject.db.maintenance(Timestamp(subject.now)).unwrap();
@@ -238,6 +238,21 @@ fn closing_the_account_erases_each_address_once_no_line_is_open() {
 }
 
 #[test]
+fn a_line_that_nobody_can_ship_keeps_no_address() {
+    for order in [[BUYER, SELLER], [SELLER, BUYER]] {
+        let mut subject = Subject::shop(8);
+        subject.buy(1);
+        subject.buy(2);
+        let left = order.map(|session| {
+            subject.close(session);
+            (0..5).for_each(|_| subject.db.erase_addresses(1));
+            (subject.stored_addresses(), subject.db.orders.erasures.len())
+        });
+        assert_eq!(left, [(2, 0), (0, 0)]);
+    }
+}
+
+#[test]
 fn erasure_takes_bounded_steps() {
     let mut subject = Subject::shop(8);
     for purchase in 1..=5 {
@@ -246,7 +261,7 @@ fn erasure_takes_bounded_steps() {
             drop(subject.order(change(SELLER, purchase, line, LineStatus::Shipped)).unwrap())
         });
     }
-    subject.close_buyer();
+    subject.close(BUYER);
     let left = [2, 2, SWEEP_MAX].map(|most| {
         subject.db.erase_addresses(most);
         (subject.stored_addresses(), subject.db.orders.erasures.len())

@@ -51,6 +51,9 @@ impl Books {
 
     fn check_repayment(&self, id: &str, refund: &Refund) -> Option<String> {
         let (transaction_id, cents) = refund_terms(id, refund);
+        if self.declined.get(id).is_some() {
+            return Some("has a refund that the ledger declined: run `agora recover financial`".into());
+        }
         let Some(repaid) = self.repayments.get(id) else {
             return (refund.pending() == RefundStep::None)
                 .then(|| format!("of {} was not paid back", Cents(cents)));
