@@ -1,4 +1,4 @@
-//! Detection of invisible text.
+//! Checks of user text: invisible characters, and image URLs.
 
 /// Whether the text is empty or entirely [invisible](is_invisible).
 pub fn is_blank(text: &str) -> bool {
@@ -36,6 +36,18 @@ pub fn is_invisible(character: char) -> bool {
                 | '\u{1d173}'..='\u{1d17a}'
                 | '\u{e0000}'..='\u{e0fff}'
         )
+}
+
+/// Whether it is an http or https URL, or a path on the shop's own origin.
+pub fn is_image_url(url: &str) -> bool {
+    // Browsers read `//host` and `/\host` as another origin.
+    if let Some(path) = url.strip_prefix('/') {
+        return !path.starts_with(['/', '\\']);
+    }
+    url.split_once("://").is_some_and(|(scheme, rest)| {
+        ["http", "https"].iter().any(|known| scheme.eq_ignore_ascii_case(known))
+            && rest.starts_with(|first| !"/\\?# ".contains(first))
+    })
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ pub fn details(Details { sku, title, description, tags, image_url }: &Details) -
     for (field, line, most) in lines.into_iter().filter(|(_, line, _)| !line.is_empty()) {
         text(field, line, most)?;
     }
-    if !image_url.is_empty() && !is_image_url(image_url) {
+    if !image_url.is_empty() && !agora_proto::text::is_image_url(image_url) {
         return Err(Refusal::field(
             "image_url",
             "must be an http or https URL, or a path that starts with one /",
@@ -48,17 +48,6 @@ pub fn details(Details { sku, title, description, tags, image_url }: &Details) -
         return Err(Refusal::field("tags", format!("at most {TAGS} tags, not {}", tags.len())));
     }
     tags.iter().try_for_each(|tag| text("tags", tag, TAG_CHARS))
-}
-
-/// Browsers read `//host` and `/\host` as another origin.
-fn is_image_url(url: &str) -> bool {
-    if let Some(path) = url.strip_prefix('/') {
-        return !path.starts_with(['/', '\\']);
-    }
-    url.split_once("://").is_some_and(|(scheme, rest)| {
-        ["http", "https"].iter().any(|known| scheme.eq_ignore_ascii_case(known))
-            && rest.starts_with(|first| !"/\\?# ".contains(first))
-    })
 }
 
 /// An item's keywords.

@@ -56,7 +56,7 @@ async fn an_edit_applies_once_and_leaves_earlier_sales_as_they_were() {
 
     let purchase = &buyer.api.get("/purchases").await.ok(200)["purchases"][0];
     let sale = json!({"purchase_id": purchase["purchase_id"], "at": purchase["at"], "item_id": item, "name": "Lamp",
-        "price": "12.50", "quantity": 2, "buyer_id": buyer.id, "buyer_name": "Somebody"});
+        "price": "12.50", "quantity": 2, "buyer_id": buyer.id, "buyer_name": "Somebody", "status": "paid"});
     assert_eq!(seller.api.get("/sales").await.ok(200), json!({"sales": [sale], "next_cursor": null}));
 }
 

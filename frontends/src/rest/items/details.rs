@@ -1,6 +1,7 @@
 //! The optional fields of an item in requests. Null reads as empty, which means not set.
 
 use agora_proto::limits::{DESCRIPTION_CHARS, IMAGE_URL_CHARS, TAG_CHARS, TAGS};
+use agora_proto::text::is_image_url;
 use axum::extract::{FromRequest, Request};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
@@ -66,16 +67,7 @@ pub fn tags<'de, D: Deserializer<'de>, T: From<Vec<String>>>(field: D) -> Result
 
 pub fn image_url<'de, D: Deserializer<'de>, T: From<String>>(field: D) -> Result<T, D::Error> {
     let url = line::<_, String, IMAGE_URL_CHARS>(field)?;
-    let is_valid = match (url.strip_prefix('/'), url.split_once("://")) {
-        // Browsers read `//host` and `/\host` as another origin.
-        (Some(path), _) => !path.starts_with(['/', '\\']),
-        (None, Some((scheme, rest))) => {
-            ["http", "https"].iter().any(|known| scheme.eq_ignore_ascii_case(known))
-                && rest.starts_with(|first| !"/\\?# ".contains(first))
-        }
-        (None, None) => url.is_empty(),
-    };
-    if is_valid {
+    if url.is_empty() || is_image_url(&url) {
         Ok(url.into())
     } else {
         Err(Error::custom("must be an http or https URL, or a path that starts with one /"))
