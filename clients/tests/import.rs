@@ -54,22 +54,24 @@ async fn options_import_the_valid_rows_of_a_foreign_list() {
 }
 
 #[tokio::test]
-async fn an_update_is_sent_again_if_an_old_key_swallowed_it() {
+async fn an_update_changes_stock_once_and_never_under_an_earlier_runs_key() {
     let file = b"sku,price,quantity\nM,6,5";
     let (units, edited) = (Step::ok(r#"{"item_id":"3-1","quantity":5}"#), mug("6.00", 2));
-    let steps = vec![
-        page(&[mug("5.00", 2)]),
-        Step::ok(&edited.to_string()),
-        units.clone(),
-        page(&[edited]),
-        units,
-        page(&[mug("6.00", 5)]),
-    ];
-    let (code, report, writes) = import(file, &["--update"], steps).await;
-    assert_eq!((code, &report["updated"]), (0, &json!(1)));
-    let bodies = Vec::from_iter(writes.iter().map(body));
-    assert_eq!(bodies, [json!({"price": "6.00"}), json!({"delta": 3}), json!({"delta": 3})]);
-    assert_ne!(writes[1].key, writes[2].key);
+    let mut keys = Vec::new();
+    for _ in 0..2 {
+        // A further listing would show the added units as sold.
+        let steps = vec![
+            page(&[mug("5.00", 2)]),
+            Step::ok(&edited.to_string()),
+            units.clone(),
+            page(&[mug("6.00", 2)]),
+        ];
+        let (code, report, writes) = import(file, &["--update"], steps).await;
+        assert_eq!((code, &report["updated"]), (0, &json!(1)));
+        assert_eq!(Vec::from_iter(writes.iter().map(body)), [json!({"price": "6.00"}), json!({"delta": 3})]);
+        keys.push(writes[1].key.clone());
+    }
+    assert_ne!(keys[0], keys[1]);
 
     let (_, report, writes) = import(file, &["--update"], vec![page(&[mug("6.00", 5)])]).await;
     assert_eq!((&report["updated"], &report["skipped"], writes.len()), (&json!(0), &json!(1), 0));

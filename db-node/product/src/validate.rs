@@ -7,7 +7,7 @@ use agora_proto::limits::{
     TITLE_CHARS, UNITS_MAX,
 };
 use agora_proto::product as proto;
-use agora_proto::text::is_blank;
+use agora_proto::text::{is_blank, is_image_url};
 
 use crate::rows::details::Details;
 use crate::rows::item::Condition;
@@ -31,7 +31,7 @@ pub fn details(Details { sku, title, description, tags, image_url }: &Details) -
     for (field, line, most) in lines.into_iter().filter(|(_, line, _)| !line.is_empty()) {
         text(field, line, most)?;
     }
-    if !image_url.is_empty() && !agora_proto::text::is_image_url(image_url) {
+    if !image_url.is_empty() && !is_image_url(image_url) {
         return Err(Refusal::field(
             "image_url",
             "must be an http or https URL, or a path that starts with one /",

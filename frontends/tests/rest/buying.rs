@@ -263,8 +263,7 @@ async fn a_purchase_takes_the_cart_and_the_stock_and_counts_for_the_seller() {
     seller.api.call("PATCH", &format!("/items/{item}")).json(json!({"price": "10"})).send().await.ok(200);
     let made = buyer.api.post("/purchases", card()).await.ok(201);
     assert_eq!(made["total"], "40.00");
-    let line =
-        json!({"item_id": item, "name": "Lamp", "seller_id": seller.id, "price": "10.00", "quantity": 4,
+    let line = json!({"item_id": item, "name": "Lamp", "seller_id": seller.id, "price": "10.00", "quantity": 4,
             "status": "paid"});
     assert_eq!(made["lines"], json!([line]));
     assert!(uuid::Uuid::parse_str(made["purchase_id"].as_str().unwrap()).is_ok());

@@ -6,7 +6,7 @@ use agora_proto::limits::{
     IMAGE_URL_CHARS, ITEM_NAME_CHARS, KEYWORD_CHARS, KEYWORDS, PRICE_MAX_CENTS, SKU_CHARS, UNITS_MAX,
 };
 use agora_proto::spreadsheet::unescape;
-use agora_proto::text::is_blank;
+use agora_proto::text::{is_blank, is_image_url};
 use unicode_segmentation::UnicodeSegmentation;
 
 use crate::item::Condition;
@@ -119,15 +119,8 @@ pub fn item_id(cell: &str) -> Result<ItemId, String> {
 pub fn image_url(cell: &str) -> Option<String> {
     let scheme = if cell.starts_with("//") { "https:" } else { "" };
     let url = [scheme, cell.trim()].concat();
-    let is_valid = match (url.strip_prefix('/'), url.split_once("://")) {
-        (Some(path), _) => !path.starts_with('\\'),
-        (None, Some((scheme, rest))) => {
-            ["http", "https"].iter().any(|known| scheme.eq_ignore_ascii_case(known))
-                && rest.starts_with(|first| !"/\\?# ".contains(first))
-        }
-        (None, None) => false,
-    };
-    (is_valid && !url.contains(char::is_control) && url.chars().count() <= IMAGE_URL_CHARS).then_some(url)
+    (is_image_url(&url) && !url.contains(char::is_control) && url.chars().count() <= IMAGE_URL_CHARS)
+        .then_some(url)
 }
 
 /// The `YYYY-MM-DD` at the start of a cell.

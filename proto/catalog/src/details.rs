@@ -50,13 +50,20 @@ impl ItemDetails {
         }
     }
 
-    /// The category's name belongs to the category, so this and the next two leave it out.
+    /// The category's name belongs to the category, so this and the next three leave it out.
     pub(crate) fn are_unset(&self) -> bool {
         self.texts().all(str::is_empty)
     }
 
     pub(crate) fn fingerprint(&self) -> Hash {
         key_hash(&Vec::from_iter(self.texts().map(str::as_bytes)))
+    }
+
+    /// Whether each detail that `other` has is the same here. The marketplace may then merge the two.
+    pub(crate) fn covers(&self, other: &ItemDetails) -> bool {
+        let mut texts = self.texts().zip(other.texts()).take(4);
+        texts.all(|(own, other)| other.is_empty() || own == other)
+            && (other.tags.is_empty() || self.tags == other.tags)
     }
 
     /// Roughly the memory that they take.

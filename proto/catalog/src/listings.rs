@@ -27,6 +27,8 @@ enum Rule {
     Classic,
     /// The same name or title, and one side has no SKU. If the row has a category, that and the condition too.
     Similar,
+    /// The same title, no SKU on either side, and a category by name: that may have been renamed since.
+    Recategorized,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -103,10 +105,13 @@ impl Listings {
         let by_id =
             |offer: &Offer| offer.id.filter(|id| free.remove(id).is_some()).map_or(Match::New, Match::Listed);
         let mut matches = Vec::from_iter(offers.iter().map(by_id));
-        for rule in [Rule::Identical, Rule::SkuAndTitle, Rule::Sku, Rule::Classic, Rule::Similar] {
+        for rule in
+            [Rule::Identical, Rule::SkuAndTitle, Rule::Sku, Rule::Classic, Rule::Similar, Rule::Recategorized]
+        {
+            let indexed_as = if rule == Rule::Recategorized { Rule::Similar } else { rule };
             let mut candidates: HashMap<Hash, Vec<ItemId>> = HashMap::new();
             for (id, keys) in &free {
-                for (_, key) in keys.iter().filter(|(its_rule, _)| *its_rule == rule) {
+                for (_, key) in keys.iter().filter(|(its_rule, _)| *its_rule == indexed_as) {
                     let ids = candidates.entry(*key).or_default();
                     ids.extend((ids.last() != Some(id)).then_some(*id));
                 }
@@ -124,6 +129,7 @@ impl Listings {
                     Rule::Identical | Rule::Classic if ids.len() > 1 => Match::Repeated(ids[0]),
                     Rule::Identical | Rule::Classic if is_free => Match::Listed(ids[0]),
                     Rule::Identical | Rule::Classic => Match::Included(ids[0]),
+                    Rule::Recategorized => Match::Ambiguous(ids[0]),
                     _ if is_free && ids.len() == 1 && claims[&ids[0]] == 1 => Match::Changed(ids[0]),
                     _ => Match::Ambiguous(ids[0]),
                 };
@@ -155,6 +161,11 @@ fn key(rule: Rule, offer: &Offer) -> Option<Hash> {
             let kind = if is_categorized { json!([offer.category(), item.condition]) } else { Value::Null };
             let similar = similarity(label, &kind);
             Some(if details.sku.is_empty() { similar } else { flagged(similar) })
+        }
+        Rule::Recategorized => {
+            let label = if details.title.is_empty() { &item.name } else { &details.title };
+            (offer.has_named_category && details.sku.is_empty())
+                .then(|| flagged(similarity(label, &Value::Null)))
         }
     }
 }

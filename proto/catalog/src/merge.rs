@@ -1,7 +1,6 @@
-//! Adds up the rows of identical items.
+//! Adds up the rows that the marketplace would merge.
 
 use std::collections::HashMap;
-use std::collections::hash_map::Entry;
 use std::hash::{DefaultHasher, Hash as _, Hasher};
 
 use agora_proto::limits::UNITS_MAX;
@@ -13,11 +12,18 @@ use crate::header::Header;
 use crate::item::Hash;
 use crate::sheet::{Row, Sheet};
 
+/// The marketplace merges a registration with the oldest item of its kind, which is among the first few to be sent.
+const ALIKE_MAX: usize = 32;
+
 pub struct Merger<'a> {
     header: &'a Header,
     ignored: Vec<usize>,
     pub offers: Vec<Offer>,
-    seen: HashMap<Hash, First>,
+    /// One for each offer.
+    firsts: Vec<First>,
+    /// Positions in `offers`, by identity and by kind.
+    identical: HashMap<Hash, usize>,
+    alike: HashMap<Hash, Vec<usize>>,
     merged: usize,
     /// Merged rows that differ from their first in an ignored column: how many, and some with that first row.
     differing_count: usize,
@@ -26,15 +32,23 @@ pub struct Merger<'a> {
 
 /// The first row of an item.
 struct First {
-    at: usize,
     full_name: Option<String>,
     ignored_cells: u64,
 }
 
 impl<'a> Merger<'a> {
     pub fn new(header: &'a Header) -> Self {
-        let (ignored, offers, seen) = (header.unknown().collect(), Vec::new(), HashMap::new());
-        Merger { header, ignored, offers, seen, merged: 0, differing_count: 0, differing: Vec::new() }
+        Merger {
+            header,
+            ignored: header.unknown().collect(),
+            offers: Vec::new(),
+            firsts: Vec::new(),
+            identical: HashMap::new(),
+            alike: HashMap::new(),
+            merged: 0,
+            differing_count: 0,
+            differing: Vec::new(),
+        }
     }
 
     /// `full_name` is the name before truncation.
@@ -43,17 +57,17 @@ impl<'a> Merger<'a> {
         let ignored = self.ignored.iter().take_while(|at| **at < row.width()).map(|at| (at, row.cell(*at)));
         ignored.filter(|(_, cell)| !cell.is_empty()).for_each(|cell| cell.hash(&mut hasher));
         let ignored_cells = hasher.finish();
-        let first = match self.seen.entry(offer.identity()) {
-            Entry::Occupied(first) => first.into_mut(),
-            Entry::Vacant(entry) => {
-                entry.insert(First { at: self.offers.len(), full_name, ignored_cells });
-                return self.offers.push(offer);
-            }
+        let identity = offer.identity();
+        let found = self.identical.get(&identity).copied().or_else(|| self.find_alike(&offer));
+        let Some(at) = found.filter(|at| self.offers[*at].id.is_none() || offer.id.is_none()) else {
+            self.identical.entry(identity).or_insert(self.offers.len());
+            let alike = self.alike.entry(offer.kind()).or_insert_with(|| Vec::with_capacity(1));
+            alike.extend((alike.len() < ALIKE_MAX).then_some(self.offers.len()));
+            self.firsts.push(First { full_name, ignored_cells });
+            return self.offers.push(offer);
         };
-        let same = &mut self.offers[first.at];
-        if same.id.is_some() && offer.id.is_some() {
-            self.offers.push(offer);
-        } else if first.full_name != full_name {
+        let (first, same) = (&self.firsts[at], &mut self.offers[at]);
+        if first.full_name != full_name {
             findings.report(row.number, Field::Name, format!("once truncated, it equals row {}", same.row));
         } else if same.item.quantity + offer.item.quantity > UNITS_MAX {
             findings.report(row.number, Field::Quantity, format!("with row {}, over {UNITS_MAX}", same.row));
@@ -63,12 +77,26 @@ impl<'a> Merger<'a> {
             if offer.gives(Field::Quantity) {
                 same.given.insert(Field::Quantity);
             }
+            if same.details.fingerprint() != offer.details.fingerprint() {
+                findings.remark(row.number, "Merged into an earlier row that differs only in empty details");
+                if offer.details.covers(&same.details) {
+                    same.details = offer.details;
+                }
+            }
             self.merged += 1;
             if first.ignored_cells != ignored_cells {
                 self.differing_count += 1;
                 self.differing.extend((self.differing.len() < ROWS_NAMED).then_some((row.number, same.row)));
             }
         }
+    }
+
+    /// An offer of the same kind that has all of this one's details, or the reverse.
+    fn find_alike(&self, offer: &Offer) -> Option<usize> {
+        self.alike.get(&offer.kind())?.iter().copied().find(|at| {
+            let other = &self.offers[*at].details;
+            other.covers(&offer.details) || offer.details.covers(other)
+        })
     }
 
     pub fn notes(&self, sheet: &Sheet) -> impl Iterator<Item = String> + use<> {

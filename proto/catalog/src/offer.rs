@@ -49,7 +49,12 @@ impl Offer {
         }
     }
 
-    /// Equal for offers that the marketplace merges.
+    /// Equal for offers that only their details, other than the SKU, can keep apart.
+    pub(crate) fn kind(&self) -> Hash {
+        key_hash(&[&identity(&self.item, &self.category()), self.details.sku.as_bytes()])
+    }
+
+    /// Equal for offers that the marketplace always merges.
     pub(crate) fn identity(&self) -> Hash {
         key_hash(&[&identity(&self.item, &self.category()), &self.details.fingerprint()])
     }

@@ -75,7 +75,14 @@ impl<'a> Products<'a> {
         };
         let mut product = match parent {
             Some(parent) if parent.row == row.number => parent.clone(),
-            Some(parent) => self.own(row, findings).or(parent),
+            Some(parent) => {
+                let mut own = self.own(row, findings);
+                // On Shopify's further rows, that column continues the product's gallery.
+                if header.layout == Layout::Shopify {
+                    own.details.image_url.clear();
+                }
+                own.or(parent)
+            }
             None => self.own(row, findings),
         };
         if header.layout == Layout::Other && !is_untitled {

@@ -1,10 +1,10 @@
 //! The calls of an import.
 //!
 //! Rerunning an import doubles no stock and needs no local state: it is planned against what the seller lists, and
-//! each call that adds stock has a key derived from its content, which covers calls that were still in flight. Such a
+//! each registration has a key derived from its content, which covers calls that were still in flight. Such a
 //! key may also be on record from an import that has been undone since, so the outcome is checked in the listing.
 
-use std::collections::HashMap;
+use std::collections::HashSet;
 
 use agora_catalog::{ItemDetails, Offer, Update};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -18,7 +18,7 @@ use crate::{Error, ItemId, SellerClient};
 const IN_FLIGHT_MAX: usize = 32;
 /// A small file goes row by row, so that its items are numbered in order.
 const ROWS_PER_CALL_IN_FLIGHT: usize = 50;
-/// How often the same change can be imported and undone again while its keys are on record.
+/// How often an item can be imported and removed again while its keys are on record.
 const ROUNDS_MAX: usize = 100;
 
 pub async fn listed(client: &SellerClient) -> Result<Vec<(ItemId, NewItem, ItemDetails)>, Error> {
@@ -46,8 +46,8 @@ pub async fn register(client: &SellerClient, offers: &[Offer]) -> Result<Vec<Ite
         }))
         .await?;
         // A replayed response may name an item that was removed since. That one is sent again under a new key.
-        let now = stock(client).await?;
-        let (listed, removed): (Vec<_>, _) = sent.into_iter().partition(|(_, id)| now.contains_key(id));
+        let now = listed_ids(client).await?;
+        let (listed, removed): (Vec<_>, _) = sent.into_iter().partition(|(_, id)| now.contains(id));
         ids.extend(listed.into_iter().map(|(_, id)| id));
         pending = removed.into_iter().map(|(offer, id)| (offer, Some(id))).collect();
     }
@@ -55,24 +55,14 @@ pub async fn register(client: &SellerClient, offers: &[Offer]) -> Result<Vec<Ite
 }
 
 pub async fn update(client: &SellerClient, updates: &[Update]) -> Result<(), CliError> {
-    // An edit sets values, so it needs no derived key.
     let edits = Vec::from_iter(updates.iter().filter(|update| update.has_edits()));
     each(edits.into_iter().map(|update| edit(client, update.clone()))).await?;
-    let mut pending = Vec::from_iter(updates.iter().filter_map(|it| Some((it.row, it.id, it.quantity?))));
-    for round in 0..ROUNDS_MAX {
-        if pending.is_empty() {
-            return Ok(());
-        }
-        each(pending.iter().map(|&(row, id, (from, to))| async move {
-            let client = client.with_key(format!("import.{id}.{from}.{to}.{round}"));
-            client.update_units(id, to.cast_signed() - from.cast_signed()).await.map_err(stopped_at(row))
-        }))
-        .await?;
-        // Stock that has not moved got the replayed response of an earlier import.
-        let now = stock(client).await?;
-        pending.retain(|(_, id, (from, _))| now.get(id) == Some(from));
-    }
-    Err(CliError::Local(format!("some stock was updated and changed back {ROUNDS_MAX} times in 24 hours")))
+    // No derived keys here: in the listing, a replayed response would look like a unit that has just been sold.
+    let restocks = Vec::from_iter(updates.iter().filter_map(|it| Some((it.row, it.id, it.quantity?))));
+    let calls = restocks.into_iter().map(|(row, id, (from, to))| async move {
+        client.update_units(id, to.cast_signed() - from.cast_signed()).await.map_err(stopped_at(row))
+    });
+    each(calls).await.map(drop)
 }
 
 async fn edit(client: &SellerClient, update: Update) -> Result<(), CliError> {
@@ -103,10 +93,10 @@ async fn each<T>(
     stream::iter(calls).buffer_unordered(in_flight).inspect(|_| progress.inc(1)).try_collect().await
 }
 
-async fn stock(client: &SellerClient) -> Result<HashMap<ItemId, u64>, CliError> {
+async fn listed_ids(client: &SellerClient) -> Result<HashSet<ItemId>, CliError> {
     let page = async |page| {
         let page = client.items(&page).await?;
-        Ok((page.items.iter().map(|item| (item.item_id, item.quantity)).collect(), page.next_cursor))
+        Ok((page.items.iter().map(|item| item.item_id).collect(), page.next_cursor))
     };
     let (items, _) = Paging::default().whole().fetch(page).await.map_err(CliError::Unfinished)?;
     Ok(items.into_iter().collect())

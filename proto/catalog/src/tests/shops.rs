@@ -10,7 +10,7 @@ Variant Inventory Tracker,Variant Inventory Qty,Variant Price,Image Src,Variant 
 coat,Waxed Cotton Field Coat with Hood,\"<p>Warm &amp; <b>dry</b>.</p>
 <ul><li>Wax</li><li>S,M,L</li></ul><style>p{}</style>\",Acme,Coats,\"Rain, Outerwear\",true,Color,Navy,S,'0041,shopify,3,\
 98.00,https://img.example/coat.jpg,,active
-coat,,,,,,,,Navy,M,'0041,shopify,-2,98.00,,,
+coat,,,,,,,,Navy,M,'0041,shopify,-2,98.00,https://img.example/hem.jpg,,
 coat,,,,,,,,Moss,M,,shopify,4,102.00,,https://img.example/moss.jpg,
 coat,,,,,,,,,,,,,,https://img.example/back.jpg,,
 soap,Soap,,Acme,,,true,Title,Default Title,,,,7,4.50,,,active

@@ -131,3 +131,25 @@ fn any_export_is_an_empty_update_and_an_empty_import() {
         assert_eq!(rerun(&csv, &listed).0, listed.len(), "{csv}");
     }
 }
+
+#[test]
+fn rows_that_the_marketplace_would_merge_are_one_offer_and_are_named() {
+    let (full, bare) = ("Mug,1,,new,5,5,Blue glaze", "Mug,1,,new,5,3,");
+    for rows in [[full, bare], [bare, full]] {
+        let file = format!("{HEADER},description\n{}\nMug,1,,new,5,1,Red glaze", rows.join("\n"));
+        let import = valid(&file, &ImportOptions::default());
+        assert_eq!(summary(&import), ["Mug||5.00|8", "Mug||5.00|1"]);
+        assert_eq!(import.offers[0].details.description, "Blue glaze");
+        assert_noted(&import, "differs only in empty details: row 3");
+    }
+}
+
+#[test]
+fn a_renamed_category_does_not_double_its_items() {
+    let file = "Title,Category,Price,Qty\nMug,Cups,5,2";
+    let mut listed = listed(file);
+    listed[0].2.category_name = "Drinkware".into();
+    for mut import in [rerun(file, &listed).1, update(file, &listed).1] {
+        assert!(import.offers.is_empty() && problems(&mut import)[0].contains("7-1"));
+    }
+}
