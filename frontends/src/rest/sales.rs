@@ -42,6 +42,9 @@ pub struct Sale {
     /// Its title, likewise.
     #[serde(skip_serializing_if = "String::is_empty")]
     title: String,
+    /// Its picture, likewise.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    image_url: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     ship_to: Option<ShipTo>,
@@ -72,6 +75,7 @@ impl Sale {
         Sale {
             sku: details.sku,
             title: details.title,
+            image_url: details.image_url,
             purchase_id: id_text(&sale.purchase_id),
             at: rfc3339(sale.at_ms),
             item_id: line.item.unwrap_or_default().to_string(),

@@ -84,7 +84,11 @@ async function pull() {
     const cart = await call("GET", "/cart");
     const { owner, version, base } = state();
     if (cart.saved_version === version || round === ROUNDS_MAX) return cart;
-    const saved = await call("GET", "/saved-cart");
+    const saved = await call("GET", "/saved-cart").catch((error) => {
+      if (codeOf(error) !== "method_not_allowed") throw error;
+    });
+    // During an upgrade, a frontend may not have the route yet.
+    if (!saved) return cart;
     // A purchase between the two reads changed both carts.
     if (saved.saved_version !== cart.saved_version) continue;
     const [ours, theirs] = [quantities(cart), quantities(saved)];

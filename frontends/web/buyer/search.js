@@ -14,6 +14,7 @@ import { addToCart } from "./cart.js";
 import { itemLink } from "./parts.js";
 
 const CONDITIONS = { "": "Any", new: "New", used: "Used" };
+const BY_NUMBER = "number";
 const SORTS = { "": "Best match", price: "Lowest price", "-price": "Highest price" };
 
 /** @type {import("../ui/router.js").View} */
@@ -48,6 +49,10 @@ function filters(query, named) {
       placeholder: "Any",
       ...properties,
     });
+  const byNumber = filter("Category", "category", { inputMode: "numeric" });
+  const category = named.length
+    ? select("Category", "category", categoryOptions(named, query.category), query.category)
+    : byNumber;
   const element = form(
     (values) =>
       go("", {
@@ -60,9 +65,7 @@ function filters(query, named) {
     box(
       "filters",
       filter("Search", "q", { type: "search", maxLength: 128, placeholder: "Name, tag or SKU" }),
-      named.length
-        ? select("Category", "category", categoryOptions(named, query.category), query.category)
-        : filter("Category", "category", { inputMode: "numeric" }),
+      category,
       select("Sort by", "sort", Object.entries(SORTS), query.sort),
       select("Condition", "condition", Object.entries(CONDITIONS), query.condition),
       filter("Min price", "min_price", { inputMode: "decimal" }),
@@ -71,7 +74,14 @@ function filters(query, named) {
     ),
   );
   for (const choice of element.querySelectorAll("select"))
-    Object.assign(choice, { id: choice.name, onchange: () => element.requestSubmit() });
+    Object.assign(choice, {
+      id: choice.name,
+      onchange: () => {
+        if (choice.value !== BY_NUMBER) return element.requestSubmit();
+        category.replaceWith(byNumber);
+        byNumber.querySelector("input")?.focus();
+      },
+    });
   return element;
 }
 
@@ -79,7 +89,8 @@ function filters(query, named) {
 function categoryOptions(named, chosen) {
   const options = [["", "Any"], ...named.map(({ category, name }) => [String(category), name])];
   if (chosen && !options.some(([value]) => value === chosen)) options.push([chosen, `Category ${chosen}`]);
-  return options;
+  // Categories without a name are not listed.
+  return [...options, [BY_NUMBER, "By number…"]];
 }
 
 /** @param {Item} item */

@@ -1,5 +1,5 @@
 /** @import {Rating, Sale} from "../api/types.js" */
-import { call, entriesOf, list } from "../api/client.js";
+import { call, list } from "../api/client.js";
 import { ask } from "../ui/dialog.js";
 import { box, empty, h, hint, title } from "../ui/dom.js";
 import { button, checkbox, field } from "../ui/form.js";
@@ -10,7 +10,6 @@ import { picture } from "../ui/picture.js";
 import { href } from "../ui/router.js";
 
 const FILTERS = { "": "All", paid: "To ship" };
-const ITEMS_READ_MAX = 1_000;
 
 /** @type {import("../ui/router.js").View} */
 export async function sales({ cursor: from, status = "" }) {
@@ -19,7 +18,6 @@ export async function sales({ cursor: from, status = "" }) {
     list("sales", { cursor: from, status, limit: "50" }),
     call("GET", "/rating"),
   ]);
-  await describe(entries);
   const figures = Object.entries({
     "Units sold": rating.items_sold,
     Likes: rating.thumbs_up,
@@ -41,22 +39,6 @@ export async function sales({ cursor: from, status = "" }) {
     ...ids.map((id) => order(entries.filter(({ purchase_id }) => purchase_id === id))),
     pager(cursor),
   ];
-}
-
-/**
- * A sale records only a name, which may not tell variants apart.
- * @param {Sale[]} sales
- */
-async function describe(sales) {
-  const missing = new Set(sales.map(({ item_id }) => item_id));
-  if (!missing.size) return;
-  let read = 0;
-  for await (const { item_id, name, title, sku, image_url } of entriesOf("items")) {
-    if (missing.delete(item_id))
-      for (const sale of sales)
-        if (sale.item_id === item_id && sale.name === name) Object.assign(sale, { title, sku, image_url });
-    if (!missing.size || ++read === ITEMS_READ_MAX) return;
-  }
 }
 
 /** @param {Sale[]} sales of one purchase */

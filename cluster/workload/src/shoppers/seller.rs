@@ -108,7 +108,8 @@ fn new_item(profile: Profile, random: &mut StdRng) -> NewItem {
         Profile::Benchmark => item,
         Profile::Demo => {
             let name = format!("Flash sale {}", random.random_range(1..10_000));
-            NewItem { name, category: DEMO_CATEGORY, keywords: Vec::new(), ..item }
+            // Out of stock at first, so that these do not push the goods with pictures off the first page.
+            NewItem { name, category: DEMO_CATEGORY, keywords: Vec::new(), quantity: 0, ..item }
         }
     }
 }

@@ -50,9 +50,9 @@ impl Profile {
         ClientOptions { start: Start::At(first), deadline: self.deadline(), ..ClientOptions::default() }
     }
 
-    /// Whether this is a normal response. A demo's bank declines some cards.
+    /// Whether this is a normal response. A demo's bank declines some cards, and a shop may take votes only from buyers.
     pub(super) fn expects(self, error: &Error) -> bool {
-        self == Profile::Demo && error.code() == Some("payment_declined")
+        error.code() == Some("purchase_required") || self == Profile::Demo && error.code() == Some("payment_declined")
     }
 
     fn category(self) -> u32 {
