@@ -90,10 +90,14 @@ async fn a_row_that_the_server_refuses_is_named() {
 #[tokio::test]
 async fn endless_files_are_refused_by_their_limits() {
     let (server, state) = (Server::playing([page(&[])]).await, tempfile::tempdir().unwrap());
-    for (args, limit) in
-        [(&["import", "/dev/zero"][..], "64 MiB"), (&["items", "--session-file", "/dev/zero"], "64 KiB")]
-    {
+    for (args, limit) in [
+        (&["import", "/dev/zero"][..], "64 MiB"),
+        (&["items", "--session-file", "/dev/zero"], "64 KiB"),
+        (&["login", "mina"], "1 MiB"),
+        (&["shell"], "1 MiB"),
+    ] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_seller"));
+        command.stdin(std::fs::File::open("/dev/zero").unwrap());
         command.args(args).args(["--server", &server.url()]).env_clear().env("XDG_STATE_HOME", state.path());
         let output = command.output().await.unwrap();
         let error = String::from_utf8(output.stderr).unwrap();

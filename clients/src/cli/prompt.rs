@@ -1,7 +1,7 @@
 //! Terminal prompts, masked for secrets.
 
 use std::borrow::Cow;
-use std::io::{BufRead, IsTerminal};
+use std::io::{BufRead, IsTerminal, Read};
 
 use rustyline::config::{Behavior, Builder, ColorMode, Config};
 use rustyline::error::ReadlineError;
@@ -11,6 +11,8 @@ use rustyline::{Completer, Editor, Helper, Hinter, Validator};
 
 use super::failure::CliError;
 use super::output::note;
+
+const LINE_MEBIBYTES_MAX: u64 = 1;
 
 /// Returns `given`, or prompts with masked input. Without a terminal, reads a line from standard input.
 pub(super) fn secret(given: Option<String>, prompt: &str) -> Result<String, CliError> {
@@ -74,15 +76,21 @@ pub(super) fn terminal_config() -> Builder {
     }
 }
 
-fn next_line(prompt: &str) -> Result<String, CliError> {
-    let mut line = String::new();
-    let read = std::io::stdin().lock().read_line(&mut line);
-    match read {
-        Ok(0) | Err(_) => Err(CliError::Local(format!(
-            "{prompt} is missing, and there is no terminal to prompt on. See --help."
-        ))),
-        Ok(_) => Ok(line.trim_end_matches(['\r', '\n']).to_owned()),
+/// A line of standard input, which could be endless. `None` at its end.
+pub(super) fn piped_line() -> Result<Option<String>, CliError> {
+    let (mut line, most) = (Vec::new(), LINE_MEBIBYTES_MAX << 20);
+    let failed = |why: String| CliError::Local(format!("can't read standard input: {why}"));
+    let read = std::io::stdin().lock().take(most + 1).read_until(b'\n', &mut line);
+    if read.map_err(|error| failed(error.to_string()))? as u64 > most {
+        return Err(failed(format!("a line exceeds the limit of {LINE_MEBIBYTES_MAX} MiB")));
     }
+    let line = String::from_utf8(line).map_err(|_| failed("it is not UTF-8".into()))?;
+    Ok((!line.is_empty()).then(|| line.trim_end_matches(['\r', '\n']).to_owned()))
+}
+
+fn next_line(prompt: &str) -> Result<String, CliError> {
+    let missing = || format!("{prompt} is missing, and there is no terminal to prompt on. See --help.");
+    piped_line()?.ok_or_else(|| CliError::Local(missing()))
 }
 
 fn ask_masked(prompt: &str) -> Result<String, CliError> {

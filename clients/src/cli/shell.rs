@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use clap::{CommandFactory, FromArgMatches};
 use rustyline::Editor;
-use rustyline::config::{CompletionType, Config};
+use rustyline::config::CompletionType;
 use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
 
@@ -18,11 +18,12 @@ use super::executor::{Executor, Invocation};
 use super::failure::{CliError, DONE};
 use super::output::note;
 use super::program::Program;
-use super::prompt::terminal_config;
+use super::prompt::{piped_line, terminal_config};
 use super::report;
 use completion::{RecentIds, ShellHelper, Words};
 
 const HISTORY_LINES: usize = 1_000;
+const HISTORY_MEBIBYTES_MAX: u64 = 16;
 /// Lines with these options are kept out of the history.
 const SECRETS: [&str; 7] = [
     "--password",
@@ -62,7 +63,6 @@ fn run_lines<P: Program>(
         words: Arc::new(Words::of(&command)),
         ids: RecentIds::default(),
         pasted: VecDeque::new(),
-        interactive,
         // History is for interactive use only, and best effort.
         history: match interactive {
             true => executor.file.beside(&format!("{}-history", P::METADATA.name)).ok(),
@@ -71,9 +71,9 @@ fn run_lines<P: Program>(
     };
     let mut first_failure = None;
     loop {
-        // Keep prompts out of a script's output.
-        let prompt = if interactive { prompt(executor) } else { String::new() };
-        let line = match lines.next(&prompt) {
+        let line =
+            if interactive { lines.next(&prompt(executor)) } else { piped_line()?.ok_or(ReadlineError::Eof) };
+        let line = match line {
             Ok(line) => line,
             Err(ReadlineError::Interrupted | ReadlineError::Signal(_)) => continue,
             Err(ReadlineError::Eof) => break,
@@ -117,7 +117,6 @@ struct Lines {
     ids: RecentIds,
     /// The remaining lines of a multi-line paste.
     pasted: VecDeque<String>,
-    interactive: bool,
     history: Option<PathBuf>,
 }
 
@@ -130,7 +129,7 @@ impl Lines {
             note(&format!("{prompt}{}", super::table::printable(&line)));
             return Ok(line);
         }
-        let config = if self.interactive { terminal_config() } else { Config::builder() }
+        let config = terminal_config()
             .max_history_size(HISTORY_LINES)?
             .history_ignore_dups(true)?
             .history_ignore_space(true)
@@ -139,6 +138,17 @@ impl Lines {
         let mut editor = Editor::<ShellHelper, FileHistory>::with_config(config)?;
         editor.set_helper(Some(ShellHelper { words: Arc::clone(&self.words), ids: self.ids.clone() }));
         if let Some(history) = &self.history {
+            if history
+                .metadata()
+                .is_ok_and(|file| !file.is_file() || file.len() > HISTORY_MEBIBYTES_MAX << 20)
+            {
+                note(&format!(
+                    "{} is ignored: it must be a file of at most {HISTORY_MEBIBYTES_MAX} MiB.",
+                    history.display()
+                ));
+                self.history = None;
+                return self.next(prompt);
+            }
             // The file does not exist on first use.
             drop(editor.load_history(history));
         }

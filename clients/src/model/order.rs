@@ -5,7 +5,7 @@ use std::fmt;
 use agora_proto::Cents;
 use serde::{Deserialize, Serialize};
 
-use super::{PurchaseLine, Sale, text};
+use super::{ItemDetails, PurchaseLine, Sale, text};
 
 /// A delivery address. `Debug` redacts every field.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -178,6 +178,9 @@ pub struct DetailedSale {
     /// What has happened since.
     #[serde(flatten)]
     pub state: LineState,
+    /// The item's current SKU, title and picture, as far as it has them and is still listed.
+    #[serde(flatten)]
+    pub details: ItemDetails,
     /// The delivery address, if the buyer gave one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ship_to: Option<Address>,

@@ -46,7 +46,11 @@ test("a Shopify export is imported, browsed without a login, bought, shipped, ca
 
   const page = await open(t, "buyer");
   await page.getByText("RT", { exact: true }).waitFor();
+  await page.getByLabel("Category").selectOption({ label: "By number…" });
+  await enter(page, { Category: "999" });
+  await see(page, "No items found");
   await page.getByLabel("Category").selectOption({ label: "Bags" });
+  await page.getByRole("link", { name: small }).waitFor();
   await page.getByRole("link", { name: "Ridge tent" }).waitFor({ state: "detached" });
   for (const [label, prices] of Object.entries({
     "Lowest price": "$59.00,$79.00",

@@ -46,9 +46,11 @@ fn order(lines: &[DetailedSale]) -> String {
     heading.extend(address.as_ref().map(ship_to));
     let columns =
         [Left("item"), Left("name"), Right("price"), Right("quantity"), Left("status"), Left("tracking")];
-    let rows = lines.iter().map(|DetailedSale { sale, state, .. }| {
-        let sold =
-            [sale.item_id.to_string(), sale.name.clone(), sale.price.to_string(), sale.quantity.to_string()];
+    let rows = lines.iter().map(|DetailedSale { sale, state, details, .. }| {
+        let name = if details.title.is_empty() { &sale.name } else { &details.title };
+        let name =
+            if details.sku.is_empty() { name.clone() } else { format!("{name} (SKU {})", details.sku) };
+        let sold = [sale.item_id.to_string(), name, sale.price.to_string(), sale.quantity.to_string()];
         sold.into_iter().chain(state_cells(state)).collect()
     });
     key_values(&heading) + &table(&columns, rows)

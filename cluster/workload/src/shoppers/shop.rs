@@ -52,7 +52,8 @@ impl Profile {
 
     /// Whether this is a normal response. A demo's bank declines some cards, and a shop may take votes only from buyers.
     pub(super) fn expects(self, error: &Error) -> bool {
-        error.code() == Some("purchase_required") || self == Profile::Demo && error.code() == Some("payment_declined")
+        error.code() == Some("purchase_required")
+            || self == Profile::Demo && error.code() == Some("payment_declined")
     }
 
     fn category(self) -> u32 {
