@@ -134,6 +134,16 @@ tests:
             exp_annotations: {summary: "Unfinished purchases pile up. Check the financial service."}
   - interval: 1m
     input_series:
+      - {series: 'agora_refunds_unfinished', values: '1x10 0x19 1x30'}
+    alert_rule_test:
+      - {alertname: AgoraRefundsStuck, eval_time: 30m}
+      - alertname: AgoraRefundsStuck
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "Refunds stay unpaid. Check the financial service, and run `agora audit`."}
+  - interval: 1m
+    input_series:
       - {series: 'agora_frontend_requests_total{status="200"}', values: '0+9x61'}
       - {series: 'agora_frontend_requests_total{status="503"}', values: '0x30 0+1x30'}
     alert_rule_test:

@@ -65,6 +65,11 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "Unfinished purchases pile up. Check the financial service."}
+      - alert: AgoraRefundsStuck
+        expr: min by (job) (agora_refunds_unfinished) > 0
+        for: 20m
+        labels: {severity: warning}
+        annotations: {summary: "Refunds stay unpaid. Check the financial service, and run `agora audit`."}
       - alert: AgoraServerErrors
         expr: sum by (job) (rate(agora_frontend_requests_total{status=~"5.."}[5m])) / sum by (job) (rate(agora_frontend_requests_total[5m])) > 0.05
         for: 5m
