@@ -30,9 +30,10 @@ pub async fn audit(args: AuditArgs) -> anyhow::Result<ExitCode> {
 
 pub(super) fn print(audit: &Audit) {
     let Audit { accounts, items, purchases, in_flight, charges, refunds, units_sold, mismatches, .. } = audit;
+    let refunds = if *refunds == 0 { String::new() } else { format!(", refunds: {refunds}") };
     out::line(&format!(
         "accounts: {accounts}, items: {items}, purchases: {purchases} (and {in_flight} in flight), \
-         charges: {charges}, units sold: {units_sold}, refunds: {refunds}"
+         charges: {charges}, units sold: {units_sold}{refunds}"
     ));
     mismatches.iter().for_each(|mismatch| out::line(&mismatch.to_string()));
     match mismatches.len() {

@@ -81,13 +81,17 @@ async fn every_cut_balances_while_lines_are_refunded_and_a_lost_ledger_gets_its_
         (kept, &rows("items", data)[0]["quantity"]),
         ((count - 1) / 2, &(STOCK - 2 * kept as u64).into())
     );
-    assert!(!done(&["export", "purchases", "--format", "csv"], data).contains("Secret"));
+    let csv = done(&["export", "purchases", "--format", "csv"], data);
+    assert!(
+        csv.contains("amount,status,tracking,restocked\n") && csv.contains("49.80,\"cancelled\",\"\",2\n")
+    );
+    assert!(!csv.contains("Secret"));
     let buyer: BuyerClient = log_in(&target.buyer, "bob").await;
     assert!(buyer.orders(&Page::default()).await.unwrap().orders[0].ship_to.is_some());
 
     done(&["kill", "financial"], data);
     fs::remove_dir_all(target.data_of("financial")).unwrap();
-    restart("financial", data);
+    done(&["restart", "financial"], data);
     assert!(text(&cluster(&["audit"], data).stdout).contains("of 49.80 was not paid back"));
     assert!(done(&["recover", "financial"], data).contains(&format!("Rebuilt {count} refunds")));
     assert_eq!((rows("refunds", data), &balanced(data)["in_flight"]), (refunds, &0.into()));

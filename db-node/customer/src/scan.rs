@@ -30,6 +30,11 @@ impl CustomerDb {
         self.orders.lines_of(id, purchase.lines.len()).map(|line| line.to_wire()).collect()
     }
 
+    /// Whether any line was shipped, cancelled or refunded.
+    pub fn has_changed_lines(&self) -> bool {
+        self.orders.lines.records().next().is_some()
+    }
+
     /// The refunds of all cancelled and refunded lines, finished or not, by purchase id.
     pub fn scan_refunds(&self) -> impl Iterator<Item = Refund> + '_ {
         self.orders.lines.range(.., Order::Ascending).filter_map(|(key, row)| self.refund(key, &row))

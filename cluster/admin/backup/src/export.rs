@@ -73,14 +73,14 @@ fn write_table(
             let rows = charges
                 .scan()
                 .map(|(id, it)| [id.into(), money(it.amount_cents), it.authorization_id.into()]);
-            write(["transaction_id", "amount", "authorization_id"], rows, format, out)?;
+            write(&["transaction_id", "amount", "authorization_id"], rows, format, out)?;
         }
         Table::Refunds => {
             let repayments = Payments::read(archive)?.repayments;
             let rows = repayments
                 .scan()
                 .map(|(id, it)| [id.into(), it.transaction_id.into(), money(it.amount_cents)]);
-            write(["refund_id", "transaction_id", "amount"], rows, format, out)?;
+            write(&["refund_id", "transaction_id", "amount"], rows, format, out)?;
         }
     }
     Ok(out.flush()?)
@@ -128,7 +128,9 @@ fn items(product: &ProductDb, format: Format, out: &mut dyn Write) -> io::Result
             detailed.category_name.into(),
         ]
     });
-    write(columns, rows, format, out)
+    let has_details =
+        || product.scan_item_details().any(|it| it.details.is_some() || !it.category_name.is_empty());
+    write(up_to_unused(&columns, "sku", format, has_details), rows, format, out)
 }
 
 fn accounts(customer: &CustomerDb, format: Format, out: &mut dyn Write) -> io::Result<()> {
@@ -142,7 +144,7 @@ fn accounts(customer: &CustomerDb, format: Format, out: &mut dyn Write) -> io::R
             it.items_purchased.into(),
         ]
     });
-    write(["role", "account_id", "username", "display_name", "items_purchased"], rows, format, out)
+    write(&["role", "account_id", "username", "display_name", "items_purchased"], rows, format, out)
 }
 
 fn purchases(customer: &CustomerDb, format: Format, out: &mut dyn Write) -> io::Result<()> {
@@ -181,15 +183,27 @@ fn purchases(customer: &CustomerDb, format: Format, out: &mut dyn Write) -> io::
             ]
         })
     });
-    write(columns, rows, format, out)
+    write(up_to_unused(&columns, "status", format, || customer.has_changed_lines()), rows, format, out)
+}
+
+/// Programs load CSV by position, so it gains the columns from `first` on only once the shop uses them.
+fn up_to_unused<'a>(
+    columns: &'a [&str],
+    first: &str,
+    format: Format,
+    is_used: impl Fn() -> bool,
+) -> &'a [&'a str] {
+    let is_wanted = matches!(format, Format::Jsonl) || is_used();
+    &columns[..columns.iter().take_while(|column| is_wanted || **column != first).count()]
 }
 
 fn money(cents: u64) -> Value {
     Cents(cents).to_string().into()
 }
 
+/// Cells beyond the columns are left out.
 fn write<const N: usize>(
-    columns: [&str; N],
+    columns: &[&str],
     mut rows: impl Iterator<Item = [Value; N]>,
     format: Format,
     out: &mut dyn Write,
@@ -247,7 +261,7 @@ mod tests {
         ] {
             let [csv, raw, json] = [Format::Csv, Format::RawCsv, Format::Jsonl].map(|format| {
                 let mut out = Vec::new();
-                write(["name", "n"], [[text.into(), 7.into()]].into_iter(), format, &mut out).unwrap();
+                write(&["name", "n"], [[text.into(), 7.into()]].into_iter(), format, &mut out).unwrap();
                 String::from_utf8(out).unwrap()
             });
             assert_eq!(csv, format!("name,n\n\"{cell}\",7\n"));
