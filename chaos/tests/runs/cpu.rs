@@ -1,6 +1,6 @@
 //! Shares the machine among the runs of this test binary.
 //!
-//! The progress check has a bound in wall time. On two cores, an unoptimized cluster with TLS or under gray
+//! The progress check has a bound in wall time. On two cores, an unoptimized cluster with TLS or under link
 //! faults can miss it merely because another cluster runs beside it.
 
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -23,9 +23,11 @@ impl Permit {
         Permit::Exclusive(CPU.write().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Exclusive for a run with `--tls` or the plan `gray`.
+    /// Exclusive for a run with `--tls` or a plan that breaks links.
     pub fn for_run(arguments: &[&str]) -> Permit {
-        let is_heavy = arguments.iter().any(|argument| matches!(*argument, "--tls" | "gray"));
+        let is_heavy = arguments
+            .iter()
+            .any(|argument| matches!(*argument, "--tls" | "gray" | "partitions" | "everything"));
         if is_heavy { Permit::exclusive() } else { Permit::shared() }
     }
 }

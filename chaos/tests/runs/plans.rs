@@ -45,7 +45,7 @@ fn holds_hitting(kind: Kind, plan: &str, seconds: u64, faults: &[&str], hits: &[
 
 /// Returns the report, or `None` if the run was too short for the opening.
 fn holds_with(plan: &str, seconds: u64, seed: u64, faults: &[&str], more: &[&str]) -> Option<Value> {
-    let _permit = Permit::for_run(more);
+    let _permit = Permit::for_run(&[&[plan], more].concat());
     let directory = tempfile::tempdir().unwrap();
     let seed = seed.to_string();
     let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
