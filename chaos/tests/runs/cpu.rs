@@ -1,6 +1,6 @@
 //! Shares the machine among the runs of this test binary.
 //!
-//! The progress check has a bound in wall time. On two cores, an unoptimized cluster with TLS or under link
+//! The progress check has a bound in wall time. On two cores, an unoptimized cluster with TLS or under link or disk
 //! faults can miss it merely because another cluster runs beside it.
 
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -23,11 +23,11 @@ impl Permit {
         Permit::Exclusive(CPU.write().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Exclusive for a run with `--tls` or a plan that breaks links.
+    /// Exclusive for a run with `--tls` or a plan that breaks links or disks.
     pub fn for_run(arguments: &[&str]) -> Permit {
         let is_heavy = arguments
             .iter()
-            .any(|argument| matches!(*argument, "--tls" | "gray" | "partitions" | "everything"));
+            .any(|argument| matches!(*argument, "--tls" | "gray" | "partitions" | "everything" | "disks"));
         if is_heavy { Permit::exclusive() } else { Permit::shared() }
     }
 }
