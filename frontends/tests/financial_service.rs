@@ -101,6 +101,16 @@ async fn a_decision_survives_a_restart_with_another_approval_rate() {
 }
 
 #[tokio::test]
+async fn a_new_ledger_refunds_its_first_payment_at_once() {
+    let data = tempfile::tempdir().unwrap();
+    let service = Service::start(data.path(), ALL).await;
+    let client = service.client();
+    authorize(&client, "first", 700).await.unwrap();
+    assert_eq!(client.refund("first", "r", Cents(700)).await, Ok(true));
+    service.stop().await;
+}
+
+#[tokio::test]
 async fn voids_balance_the_books() {
     let data = tempfile::tempdir().unwrap();
     let service = Service::start(data.path(), ALL).await;

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use agora_group::{Failure, GroupHandle, Protocol, RaftMember, catch_history_failure};
 use agora_ledger::{Total, Totals, call, snapshot};
-use agora_proto::common::Refusal;
+use agora_machine::CLUSTER_VERSION;
+use agora_proto::common::{Code, Refusal};
 use agora_proto::ledger::response::Body;
 use agora_proto::ledger::{Charge, Command, Query, Response};
 use bytes::Bytes;
@@ -81,7 +82,13 @@ impl LedgerHandle {
         refund_id: String,
         cents: u64,
     ) -> Result<bool, LedgerError> {
-        match self.execute(call::refund(transaction_id, refund_id, cents)).await? {
+        let command = call::refund(transaction_id, refund_id, cents);
+        let mut outcome = self.execute(command.clone()).await;
+        if matches!(&outcome, Err(LedgerError::Refused(refusal)) if refusal.code() == Code::Unavailable) {
+            self.wait_for_cluster_version().await;
+            outcome = self.execute(command).await;
+        }
+        match outcome? {
             Body::Refunded(refunded) => Ok(refunded),
             _ => Err(unexpected()),
         }
@@ -137,6 +144,15 @@ impl LedgerHandle {
         match self.group.status().protocol {
             Some(Protocol::Raft { members, .. }) => members,
             _ => Vec::new(),
+        }
+    }
+
+    /// A new or restored group takes calls a moment before its members' reports raise the cluster version.
+    async fn wait_for_cluster_version(&self) {
+        let is_behind = || self.group.system().is_some_and(|it| it.cluster.version < CLUSTER_VERSION);
+        let began = Instant::now();
+        while is_behind() && began.elapsed() < RETRY_FOR {
+            sleep(RETRY_DELAY).await;
         }
     }
 
