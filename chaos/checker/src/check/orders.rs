@@ -17,7 +17,7 @@ use crate::history::{
 
 struct Line;
 
-/// The status, and the tracking note while it is shipped.
+/// The status, and the tracking note. A refund keeps the note, which shows that the shipment was not lost.
 type State = (LineStatus, String);
 
 #[derive(Clone, Debug)]
@@ -28,12 +28,12 @@ enum Op {
 }
 
 /// The state after an allowed change.
-fn transition(status: LineStatus, change: &LineChange) -> Option<State> {
+fn transition((status, note): &State, change: &LineChange) -> Option<State> {
     use LineStatus::{Cancelled, Paid, Refunded, Shipped};
     match (status, change) {
         (Paid, LineChange::Ship(tracking)) => Some((Shipped, tracking.clone())),
         (Paid, LineChange::Cancel) => Some((Cancelled, String::new())),
-        (Paid | Shipped, LineChange::Refund(_)) => Some((Refunded, String::new())),
+        (Paid | Shipped, LineChange::Refund(_)) => Some((Refunded, note.clone())),
         _ => None,
     }
 }
@@ -49,12 +49,9 @@ impl Model for Line {
     fn step(&self, state: &State, op: &Op) -> Option<State> {
         let (status, tracking) = state;
         let is_possible = match op {
-            Op::Changed(change) => return transition(*status, change),
-            Op::Conflicted(change) => transition(*status, change).is_none(),
-            // A refunded line may keep its note.
-            Op::Seen(seen) => {
-                seen.status == *status && (seen.tracking == *tracking || *status == LineStatus::Refunded)
-            }
+            Op::Changed(change) => return transition(state, change),
+            Op::Conflicted(change) => transition(state, change).is_none(),
+            Op::Seen(seen) => seen.status == *status && seen.tracking == *tracking,
         };
         is_possible.then(|| state.clone())
     }
@@ -232,6 +229,19 @@ mod tests {
         };
         assert_eq!(reads(End::Ok), [false, true, false, false, false]);
         assert_eq!(reads(End::Info), [true, true, false, false, false]);
+    }
+
+    #[test]
+    fn a_refund_does_not_hide_a_lost_shipment() {
+        let count = |note| {
+            let wrong = violations(|h| {
+                h.change_line(&ship()).ok();
+                h.change_line(&Refund(Restock::No)).ok();
+                h.see_line(&line_seen(Refunded, note)).ok();
+            });
+            wrong.len()
+        };
+        assert_eq!(["T1", ""].map(count), [0, 1]);
     }
 
     #[test]

@@ -18,7 +18,7 @@ pub(super) fn check(
 ) -> Check {
     let mut check = Check::new(
         "refunds",
-        "no acknowledged status or address is lost; each cancelled or refunded line is paid back once",
+        "no acknowledged status or address is lost; refunds add up to the cancelled and refunded lines",
     );
     let mut calls: Vec<Event> = history.iter().filter(|event| LineId::of(event).is_some()).cloned().collect();
     let end_ns = history.iter().map(|event| event.end_ns.unwrap_or(event.start_ns)).max().unwrap_or(0);
