@@ -34,6 +34,8 @@ pub struct Merger<'a> {
 struct First {
     full_name: Option<String>,
     ignored_cells: u64,
+    /// Whether a later row was of its kind.
+    has_sibling: bool,
 }
 
 impl<'a> Merger<'a> {
@@ -57,13 +59,26 @@ impl<'a> Merger<'a> {
         let ignored = self.ignored.iter().take_while(|at| **at < row.width()).map(|at| (at, row.cell(*at)));
         ignored.filter(|(_, cell)| !cell.is_empty()).for_each(|cell| cell.hash(&mut hasher));
         let ignored_cells = hasher.finish();
-        let identity = offer.identity();
-        let found = self.identical.get(&identity).copied().or_else(|| self.find_alike(&offer));
+        let alike = self.alike.entry(offer.kind()).or_insert_with(|| Vec::with_capacity(1));
+        // An identity hashes all details, so it is computed only once a kind has a second row.
+        if let Some(&first) = alike.first()
+            && !std::mem::replace(&mut self.firsts[first].has_sibling, true)
+        {
+            self.identical.entry(self.offers[first].identity()).or_insert(first);
+        }
+        let identity = (!alike.is_empty()).then(|| offer.identity());
+        let covers = |at: &&usize| {
+            let other = &self.offers[**at].details;
+            other.covers(&offer.details) || offer.details.covers(other)
+        };
+        let found =
+            identity.and_then(|it| self.identical.get(&it)).or_else(|| alike.iter().find(covers)).copied();
         let Some(at) = found.filter(|at| self.offers[*at].id.is_none() || offer.id.is_none()) else {
-            self.identical.entry(identity).or_insert(self.offers.len());
-            let alike = self.alike.entry(offer.kind()).or_insert_with(|| Vec::with_capacity(1));
+            if let Some(identity) = identity {
+                self.identical.entry(identity).or_insert(self.offers.len());
+            }
             alike.extend((alike.len() < ALIKE_MAX).then_some(self.offers.len()));
-            self.firsts.push(First { full_name, ignored_cells });
+            self.firsts.push(First { full_name, ignored_cells, has_sibling: false });
             return self.offers.push(offer);
         };
         let (first, same) = (&self.firsts[at], &mut self.offers[at]);
@@ -89,14 +104,6 @@ impl<'a> Merger<'a> {
                 self.differing.extend((self.differing.len() < ROWS_NAMED).then_some((row.number, same.row)));
             }
         }
-    }
-
-    /// An offer of the same kind that has all of this one's details, or the reverse.
-    fn find_alike(&self, offer: &Offer) -> Option<usize> {
-        self.alike.get(&offer.kind())?.iter().copied().find(|at| {
-            let other = &self.offers[*at].details;
-            other.covers(&offer.details) || offer.details.covers(other)
-        })
     }
 
     pub fn notes(&self, sheet: &Sheet) -> impl Iterator<Item = String> + use<> {
