@@ -131,7 +131,7 @@ fn soak_names_a_failed_check_and_exits_with_1() {
 fn load_reports_cost_per_call_and_recovery_from_a_kill() {
     // An open loop counts every scheduled call, even if it returns after the end.
     let mut args = vec!["load", "--target", "rest", "--clients", "4", "--warmup", "0", "--seconds", "4"];
-    args.extend(["--op", "checkout", "--rate", "20", "--kill", "leader@500ms"]);
+    args.extend(["--op", "checkout", "--hot-item", "--rate", "20", "--kill", "leader@500ms"]);
     let report = bench(&args);
     assert!(report["ops"].as_u64().unwrap() > 30 && report["errors"] == 0, "{report}");
     let killed = &report["killed"];
@@ -156,6 +156,11 @@ fn load_reports_cost_per_call_and_recovery_from_a_kill() {
     }
     assert!(used("customer nodes", "syncs_per_op") > 0.0 && used("buyer frontends", "syncs_per_op") == 0.0);
     assert!(used("financial service", "syncs_per_op") > 0.0, "{report}");
+    // Each client makes 20 calls, and so six whole checkouts.
+    assert_eq!((&report["purchases"], &report["hot_item"]), (&24.into(), &true.into()), "{report}");
+    assert!(report["checkout_p50_us"].as_u64() > report["p50_us"].as_u64(), "{report}");
+    let entries = used("customer nodes", "entries_per_op");
+    assert!(entries > 0.0 && used("customer nodes", "peer_messages_per_op") > 4.0 * entries, "{report}");
 }
 
 #[test]

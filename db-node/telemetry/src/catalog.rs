@@ -5,6 +5,7 @@ const COUNTERS: &[(&str, &str)] = &[
     ("agora_epoch_changes_total", "Epoch changes seen by this node"),
     ("agora_frontend_requests_total", "Requests by method, route and status"),
     ("agora_leader_changes_total", "Leader changes seen by this node"),
+    ("agora_peer_messages_total", "Protocol messages from peers, and replies to them"),
     ("agora_purchases_total", "Purchases that this frontend ran, by resulting state"),
     ("agora_snapshots_total", "Completed snapshot transfers, by direction"),
     ("agora_term_changes_total", "Raft term changes seen by this node"),

@@ -22,10 +22,7 @@ pub async fn prepare(file: &ClusterFile, workload: &Workload) -> Result<Vec<Box<
         (Target::Customer, _) => customer::prepare(file, workload).await.map(boxed),
         (Target::Product, _) => product::prepare(file, workload).await.map(boxed),
         (Target::Rest, Op::Listing) => rest::sellers(file, workload).await.map(boxed),
-        (Target::Rest, op) => {
-            let buyers = rest::buyers(file, op, workload.clients).await;
-            buyers.map(|buyers| boxed(buyers.into_iter().map(|it| it.with_keys(workload.keys)).collect()))
-        }
+        (Target::Rest, _) => rest::buyers(file, workload).await.map(boxed),
     };
     clients.context("the clients can't be prepared")
 }

@@ -5,6 +5,7 @@ use agora_clients::{
     BuyerClient, Cents, Client as Api, ClientOptions, Error, ItemId, Role, SellerClient, Start,
 };
 use agora_process::{ClusterFile, Endpoint, Tls};
+use agora_proto::limits::UNITS_MAX;
 use agora_workload::shoppers::card;
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
@@ -40,7 +41,8 @@ pub struct Seller {
 }
 
 /// Stocks a shop, and logs in buyers with five units in their carts.
-pub async fn buyers(file: &ClusterFile, op: Op, count: usize) -> Result<Vec<Buyer>> {
+pub async fn buyers(file: &ClusterFile, workload: &Workload) -> Result<Vec<Buyer>> {
+    let Workload { op, keys, clients, has_hot_item, .. } = *workload;
     let seller: SellerClient = connect(file, &file.seller, 1)?.remove(0);
     let (seller_id, mut items) = (sign_up(&seller).await?, Vec::new());
     for n in 0..SHOP_ITEMS {
@@ -50,15 +52,18 @@ pub async fn buyers(file: &ClusterFile, op: Op, count: usize) -> Result<Vec<Buye
             keywords: [n, n + 1].map(keyword).into(),
             condition: Condition::New,
             price: Cents(100 + n as u64),
-            quantity: 1_000_000,
+            quantity: UNITS_MAX,
         };
         items.push(seller.register_item(&item).await?.item_id);
     }
-    let apis: Vec<BuyerClient> = connect(file, &file.buyer, count)?;
+    if has_hot_item {
+        items.truncate(1);
+    }
+    let apis: Vec<BuyerClient> = connect(file, &file.buyer, clients)?;
     let buyers = apis.into_iter().zip(items.into_iter().cycle()).map(|(api, item)| async move {
         sign_up(&api).await?;
         api.add_to_cart(item, 5).await?;
-        Ok(Buyer { api, item, seller_id, op, keys: Keys::Sessions, step: 0 })
+        Ok(Buyer { api, item, seller_id, op, keys, step: 0 })
     });
     concurrently(SETUP_CONCURRENCY, buyers).await
 }
@@ -113,12 +118,6 @@ fn with_chosen_key<R: Role>(api: &Api<R>, keys: Keys) -> Option<Api<R>> {
     (keys == Keys::Chosen).then(|| api.with_key(uuid::Uuid::new_v4().to_string()))
 }
 
-impl Buyer {
-    pub fn with_keys(self, keys: Keys) -> Buyer {
-        Buyer { keys, ..self }
-    }
-}
-
 #[async_trait]
 impl Client for Buyer {
     async fn call(&mut self) -> Result<(), Failure> {
@@ -134,9 +133,9 @@ impl Client for Buyer {
             (Op::Browse, _) => _ = api.cart().await?,
             (Op::Checkout, _) => {
                 match self.step % 3 {
-                    0 => _ = api.purchase(&card()).await?,
-                    1 => _ = api.add_to_cart(item, 1).await?,
-                    _ => _ = api.cart().await?,
+                    0 => _ = api.add_to_cart(item, 1).await?,
+                    1 => _ = api.cart().await?,
+                    _ => _ = api.purchase(&card()).await?,
                 }
                 self.step += 1;
             }
@@ -149,6 +148,10 @@ impl Client for Buyer {
             }
         }
         Ok(())
+    }
+
+    fn has_purchased(&self) -> bool {
+        self.op == Op::Checkout && self.step.is_multiple_of(3)
     }
 }
 

@@ -83,6 +83,8 @@ pub struct Workload {
     pub name_bytes: usize,
     /// Items shared by all product clients. Without it, each lists a few of its own.
     pub market: Option<Market>,
+    /// Whether all buyers buy the same item.
+    pub has_hot_item: bool,
 }
 
 impl Workload {
@@ -97,6 +99,7 @@ impl Workload {
             only_node,
             name_bytes: NAME_BYTES,
             market,
+            has_hot_item: false,
         }
     }
 }

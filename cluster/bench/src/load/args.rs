@@ -34,6 +34,9 @@ pub struct LoadArgs {
     /// Preload this many items, shared by all clients (product) [default: a few per client].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=5_000_000), conflicts_with = "down")]
     pub items: Option<u32>,
+    /// All clients of `--op checkout` buy the same item [default: they share 32]
+    #[arg(long)]
+    pub hot_item: bool,
     /// Kill a process this long into the measurement, as in `leader@5s` or `buyer-2@1500ms`; `leader` is the
     /// product leader or the customer sequencer. Needs a temporary cluster or --data.
     #[arg(long, value_name = "WHO@TIME", conflicts_with = "config")]
@@ -105,6 +108,7 @@ impl LoadArgs {
             bail!("--op {} is not for --target {}; it is for --target {others}", name(op), name(target));
         }
         ensure!(self.items.is_none() || target == Target::Product, "--items is for --target product");
+        ensure!(!self.hot_item || op == Op::Checkout, "--hot-item is for --op checkout");
         let lists_items = op == Op::Listing || (target == Target::Product && self.items.is_none());
         if self.value_bytes.is_some() && !lists_items {
             bail!("--value-bytes is for --op listing, and for --target product without --items");

@@ -24,7 +24,7 @@ use crate::runner::recorder::Recorder;
 use crate::runner::{Interrupted, Runner, Site, other_program, position};
 pub use args::LoadArgs;
 use kill::Killed;
-use report::{Conditions, Report};
+use report::{Conditions, Purchases, Report};
 use resources::{Snapshot, wait_until_idle};
 
 const BACKGROUND_WRITERS: usize = 64;
@@ -138,7 +138,7 @@ async fn set_up(args: &LoadArgs, runner: &Runner, site: &Site, items: Option<u32
         workload.market = Some(runner.interruptible(preload(&file, items as usize, &|| bar.inc(1))).await?);
     }
     let name_bytes = args.value_bytes.map_or(NAME_BYTES, |bytes| bytes as usize);
-    Ok(Workload { op: args.op, keys: args.keys, name_bytes, ..workload })
+    Ok(Workload { op: args.op, keys: args.keys, name_bytes, has_hot_item: args.hot_item, ..workload })
 }
 
 async fn measure(
@@ -189,12 +189,15 @@ async fn measure(
         Killed { recovered_us: recorder.recovery_us(), slowest_us: recorder.slowest_us(), ..killed }
     });
     let costs = after.since(&before, outcome.latencies.count());
+    let purchases = (args.op == Op::Checkout)
+        .then(|| Purchases::new(&outcome, after.since(&before, outcome.checkouts.count())));
     let conditions = Conditions {
         target: name(args.target),
         op: name(args.op),
         keys: (args.keys != Keys::Sessions).then(|| name(args.keys)),
         clients: workload.clients,
         items: workload.market.as_ref().map(|market| market.items.len()),
+        hot_item: args.hot_item,
         writes_beside: written.map(|written| outcome.per_second(written).round() as u64),
         log: Some(file.log.product).filter(|log| *log != LogStore::default()),
         node,
@@ -203,7 +206,7 @@ async fn measure(
         rtt_ms: args.rtt,
         rate,
     };
-    Ok(Report::new(conditions, outcome, killed, costs))
+    Ok(Report::new(conditions, outcome, killed, costs, purchases))
 }
 
 async fn show_progress(recorder: &Recorder) -> Infallible {

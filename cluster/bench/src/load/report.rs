@@ -21,6 +21,8 @@ pub struct Conditions {
     pub clients: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub items: Option<usize>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub hot_item: bool,
     /// The rate achieved, not the one requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub writes_beside: Option<u64>,
@@ -44,6 +46,7 @@ impl Conditions {
             Some(format!("{} {}", self.target, self.op)),
             self.keys.as_ref().map(|keys| format!(" with {keys} keys")),
             self.items.map(|items| format!(" of {items} items")),
+            self.hot_item.then(|| " of one hot item".into()),
             self.writes_beside.map(|writes| format!(" with {writes} background writes/s")),
             self.node.as_ref().map(|node| format!(" at {node}")),
             (self.log == Some(LogStore::Files)).then(|| ", log in files".into()),
@@ -53,6 +56,44 @@ impl Conditions {
             self.rate.map(|rate| format!(" at {rate} /s")),
         ];
         parts.into_iter().flatten().collect()
+    }
+}
+
+/// Whole checkouts, which take three calls each.
+#[derive(Clone, Serialize)]
+pub struct Purchases {
+    purchases: u64,
+    purchases_per_s: f64,
+    checkout_p50_us: u64,
+    checkout_p99_us: u64,
+    per_purchase: Costs,
+}
+
+impl Purchases {
+    pub fn new(outcome: &Outcome, per_purchase: Costs) -> Self {
+        let checkouts = &outcome.checkouts;
+        Purchases {
+            purchases: checkouts.count(),
+            purchases_per_s: round(outcome.per_second(checkouts.count()), 1),
+            checkout_p50_us: checkouts.quantile_us(0.5),
+            checkout_p99_us: checkouts.quantile_us(0.99),
+            per_purchase,
+        }
+    }
+
+    /// A line with the medians of these runs, if they have purchases.
+    fn line(runs: &[Report]) -> String {
+        let runs = Vec::from_iter(runs.iter().flat_map(|run| &run.purchases));
+        if runs.is_empty() {
+            return String::new();
+        }
+        let median = |of: fn(&Purchases) -> f64| median(runs.iter().copied().map(of).collect());
+        format!(
+            "\n  {:.0} purchases/s   whole checkout: p50 {:.2} ms   p99 {:.2} ms",
+            median(|run| run.purchases_per_s),
+            median(|run| run.checkout_p50_us as f64) / 1000.0,
+            median(|run| run.checkout_p99_us as f64) / 1000.0,
+        )
     }
 }
 
@@ -75,13 +116,21 @@ pub struct Report {
     killed: Option<Killed>,
     #[serde(flatten)]
     costs: Costs,
+    #[serde(flatten)]
+    purchases: Option<Purchases>,
     /// An id shared by all interleaved runs of two clusters.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub twin: Option<String>,
 }
 
 impl Report {
-    pub fn new(conditions: Conditions, outcome: Outcome, killed: Option<Killed>, costs: Costs) -> Self {
+    pub fn new(
+        conditions: Conditions,
+        outcome: Outcome,
+        killed: Option<Killed>,
+        costs: Costs,
+        purchases: Option<Purchases>,
+    ) -> Self {
         let latencies = &outcome.latencies;
         Report {
             conditions,
@@ -98,11 +147,12 @@ impl Report {
             max_gap_us: outcome.max_gap_us,
             killed,
             costs,
+            purchases,
             twin: None,
         }
     }
 
-    /// One line of figures, and one for each kind of error.
+    /// One line for calls, one for purchases, and one for each kind of error.
     pub fn summary(&self) -> String {
         let Report { seconds, ops_per_s, errors, .. } = self;
         let [p50, p99, p999, max, gap] =
@@ -111,7 +161,8 @@ impl Report {
         let kinds: String = self.error_kinds.iter().map(|(kind, n)| format!("\n  {n} × {kind}")).collect();
         format!(
             "{conditions}, {seconds:.1} s: {ops_per_s:.0} /s   p50 {p50}   p99 {p99}   p99.9 {p999}   \
-             max {max}   longest gap {gap}   errors {errors}{steal}{kinds}"
+             max {max}   longest gap {gap}   errors {errors}{steal}{}{kinds}",
+            Purchases::line(std::slice::from_ref(self))
         )
     }
 
@@ -123,12 +174,13 @@ impl Report {
         by_rate.sort_by(|a, b| a.ops_per_s.total_cmp(&b.ops_per_s));
         let costs = by_rate.get(runs.len() / 2).map(|run| run.costs()).unwrap_or_default();
         format!(
-            "  medians of {} runs: {:.0} /s   p50 {}   p99 {}   max {}{costs}",
+            "  medians of {} runs: {:.0} /s   p50 {}   p99 {}   max {}{}{costs}",
             runs.len(),
             median(|run| run.ops_per_s),
             ms(|run| run.p50_us as f64),
             ms(|run| run.p99_us as f64),
             ms(|run| run.max_us as f64),
+            Purchases::line(runs),
         )
     }
 
@@ -145,20 +197,36 @@ impl Report {
     }
 
     fn costs(&self) -> String {
-        let header = ["", "processes", "µs of CPU / op", "busiest process", "memory", "fsyncs / op"];
-        let rows = self.costs.resources.iter().map(|usage| {
+        let (unit, costs) = match &self.purchases {
+            Some(purchases) => ("per purchase", &purchases.per_purchase),
+            None => ("per call", &self.costs),
+        };
+        let header = [
+            unit,
+            "µs of CPU",
+            "log entries",
+            "peer messages",
+            "fsyncs",
+            "processes",
+            "busiest",
+            "total memory",
+        ];
+        let known = |count: Option<f64>| count.map(|count| format!("{count:.2}")).unwrap_or_default();
+        let rows = costs.resources.iter().map(|usage| {
             vec![
                 usage.part.to_owned(),
-                usage.processes.to_string(),
                 format!("{:.1}", usage.cpu_us_per_op),
+                known(usage.entries_per_op),
+                known(usage.peer_messages_per_op),
+                format!("{:.2}", usage.syncs_per_op),
+                usage.processes.to_string(),
                 format!("{} %", usage.busiest_percent),
                 out::bytes(usage.memory_bytes),
-                format!("{:.2}", usage.syncs_per_op),
             ]
         });
         let mut text = format!("\n{}", Table::new(&header, rows));
-        if let Some(bytes) = self.costs.disk_bytes_per_op {
-            text += &format!("\nDisk writes per call, whole machine: {}.", out::bytes(bytes as u64));
+        if let Some(bytes) = costs.disk_bytes_per_op {
+            text += &format!("\nDisk writes {unit}, whole machine: {}.", out::bytes(bytes as u64));
         }
         text
     }
@@ -194,6 +262,7 @@ mod tests {
         (0..100).for_each(|_| latencies.record(Duration::from_micros(800)));
         let outcome = Outcome {
             latencies,
+            checkouts: Latencies::new().unwrap(),
             errors: [("overloaded".to_owned(), 3)].into(),
             max_gap_us: 7000,
             measured: Duration::from_secs(2),
@@ -203,7 +272,7 @@ mod tests {
         let resources = vec![Usage { part: "customer nodes", cpu_us_per_op: 90.0, ..Usage::default() }];
         let costs = Costs { resources, disk_bytes_per_op: Some(2048.0), steal_percent: Some(12.3) };
         let conditions = Conditions { node: Some("customer-2".into()), ..plain() };
-        let report = Report::new(conditions, outcome, Some(killed), costs);
+        let report = Report::new(conditions, outcome, Some(killed), costs, None);
         let run = |ops_per_s, p50_us| Report { ops_per_s, p50_us, ..report.clone() };
         let medians = Report::medians(&[run(10.0, 700), run(30.0, 900), run(20.0, 5000)]);
         let (line, costs) = medians.split_once('\n').unwrap();

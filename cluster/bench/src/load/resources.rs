@@ -1,11 +1,12 @@
-//! CPU, memory and disk use of a cluster and of the load generator.
+//! CPU, memory, disk and network use of a cluster and of the load generator.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use agora_admin::out;
-use agora_process::Role;
+use agora_admin::{Prober, ProcessStatus, out};
+use agora_process::{ClusterFile, Role};
 use anyhow::Result;
+use futures::future::join_all;
 use serde::Serialize;
 
 use crate::host::{self, Ticks};
@@ -27,10 +28,13 @@ pub struct Snapshot {
     ticks: Option<Ticks>,
 }
 
+#[derive(Default)]
 struct Counters {
     cpu_ms: u64,
     memory_bytes: u64,
     syncs: u64,
+    entries: Option<u64>,
+    peer_messages: Option<u64>,
 }
 
 /// The cost of a run.
@@ -54,23 +58,35 @@ pub struct Usage {
     pub memory_bytes: u64,
     /// Calls of fsync and fdatasync.
     pub syncs_per_op: f64,
+    /// Raft entries or broadcast slots, counted once for the group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub entries_per_op: Option<f64>,
+    /// Heartbeats included.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub peer_messages_per_op: Option<f64>,
 }
 
 impl Snapshot {
     pub async fn take(site: &Site) -> Result<Snapshot> {
-        let mut known = vec![(GENERATOR, std::process::id(), 0)];
-        for process in site.processes().await? {
+        let mut known = vec![(GENERATOR, std::process::id(), Counters::default())];
+        let processes = site.processes().await?;
+        for (process, peer_messages) in processes.iter().zip(peer_messages(&site.file(), &processes).await?) {
             let is_stateless = matches!(process.role, Role::Seller | Role::Buyer);
             // Taking a missing fsync count for zero would charge all earlier fsyncs to this run.
             if let Some(pid) = process.pid.filter(|_| is_stateless || process.syncs.is_some()) {
-                known.push((part(process.role), pid, process.syncs.unwrap_or(0)));
+                let (syncs, entries) = (process.syncs.unwrap_or(0), process.applied);
+                known.push((
+                    part(process.role),
+                    pid,
+                    Counters { syncs, entries, peer_messages, ..Counters::default() },
+                ));
             }
         }
-        let processes = known.into_iter().filter_map(|(part, pid, syncs)| {
+        let processes = known.into_iter().filter_map(|(part, pid, counters)| {
             let cpu_ms = host::cpu_time(pid)?.as_millis() as u64;
             Some((
                 (part, pid),
-                Counters { cpu_ms, memory_bytes: host::resident_bytes(pid).unwrap_or(0), syncs },
+                Counters { cpu_ms, memory_bytes: host::resident_bytes(pid).unwrap_or(0), ..counters },
             ))
         });
         let read = || Snapshot {
@@ -96,7 +112,10 @@ impl Snapshot {
             let Some(before) = earlier.processes.get(process) else { continue };
             let (cpu_ms, syncs) =
                 (now.cpu_ms.saturating_sub(before.cpu_ms), now.syncs.saturating_sub(before.syncs));
-            parts.entry(*part).or_default().push(Counters { cpu_ms, syncs, ..*now });
+            let [entries, peer_messages] =
+                [(now.entries, before.entries), (now.peer_messages, before.peer_messages)]
+                    .map(|(now, before)| now?.checked_sub(before?));
+            parts.entry(*part).or_default().push(Counters { cpu_ms, syncs, entries, peer_messages, ..*now });
         }
         let resources = parts.into_iter().map(|(part, deltas)| {
             let cpu_ms = || deltas.iter().map(|delta| delta.cpu_ms);
@@ -107,6 +126,12 @@ impl Snapshot {
                 busiest_percent: (100 * cpu_ms().max().unwrap_or(0)).checked_div(cpu_ms().sum()).unwrap_or(0),
                 memory_bytes: deltas.iter().map(|delta| delta.memory_bytes).sum(),
                 syncs_per_op: per_op(deltas.iter().map(|delta| delta.syncs).sum()),
+                entries_per_op: deltas.iter().filter_map(|delta| delta.entries).max().map(per_op),
+                peer_messages_per_op: deltas
+                    .iter()
+                    .map(|delta| delta.peer_messages)
+                    .sum::<Option<_>>()
+                    .map(per_op),
             }
         });
         let written = self.disk_bytes.and_then(|bytes| bytes.checked_sub(earlier.disk_bytes?));
@@ -116,6 +141,18 @@ impl Snapshot {
             steal_percent: host::steal_percent(earlier.ticks, self.ticks),
         }
     }
+}
+
+/// From each node's metrics, where they are reachable and have the counter.
+async fn peer_messages(file: &ClusterFile, processes: &[ProcessStatus]) -> Result<Vec<Option<u64>>> {
+    let prober = &Prober::of(file)?;
+    let counts = processes.iter().map(|process| async move {
+        let url = process.applied.map(|_| file.metrics_url(&process.name, process.address))?;
+        let metrics = prober.frontend_metrics(url).await?;
+        let line = metrics.lines().find(|line| line.starts_with("agora_peer_messages_total"))?;
+        line.rsplit(' ').next()?.parse().ok()
+    });
+    Ok(join_all(counts).await)
 }
 
 /// Waits for deferred work such as compaction to finish. Warns if it takes longer than `timeout`.
@@ -154,7 +191,10 @@ mod tests {
     use super::*;
 
     fn snapshot(processes: &[(&'static str, u32, u64, u64)]) -> Snapshot {
-        let entry = |&(part, pid, cpu_ms, syncs)| ((part, pid), Counters { cpu_ms, memory_bytes: 10, syncs });
+        let entry = |&(part, pid, cpu_ms, syncs)| {
+            let (entries, peer_messages) = (Some(cpu_ms), Some(cpu_ms));
+            ((part, pid), Counters { cpu_ms, memory_bytes: 10, syncs, entries, peer_messages })
+        };
         Snapshot { processes: processes.iter().map(entry).collect(), ..Snapshot::default() }
     }
 
@@ -169,6 +209,8 @@ mod tests {
             busiest_percent: 80,
             memory_bytes: 20,
             syncs_per_op: 0.1,
+            entries_per_op: Some(0.4),
+            peer_messages_per_op: Some(0.5),
         };
         assert_eq!(after.since(&before, 10).resources, [expected]);
         assert_eq!(after.since(&before, 0).resources[0].cpu_us_per_op, 0.0);

@@ -23,7 +23,7 @@ use tokio_util::task::TaskTracker;
 
 use super::http::Pool;
 use super::step::Tally;
-use crate::clients::{Op, rest};
+use crate::clients::{Op, Target, Workload, rest};
 use crate::host;
 use crate::runner::driver::{Call, Client, Driver, Failure, Pace, Window, dispatch};
 
@@ -61,7 +61,8 @@ impl Generator {
         for frontend in &file.buyer {
             addresses.extend(frontend.host_port().resolve().await?.into_iter().take(1));
         }
-        let buyers = rest::buyers(file, op, SESSIONS).await.context("the clients can't be prepared")?;
+        let workload = Workload { op, ..Workload::writes(Target::Rest, SESSIONS, 1) };
+        let buyers = rest::buyers(file, &workload).await.context("the clients can't be prepared")?;
         let sessions: Vec<_> = buyers.iter().filter_map(|it| Some((it.api.token()?, it.item))).collect();
         Generator::start(&addresses, &sessions, op, cores)
     }

@@ -22,6 +22,11 @@ const BURST_MAX: usize = 32;
 #[async_trait]
 pub trait Client: Send {
     async fn call(&mut self) -> Result<(), Failure>;
+
+    /// Whether the last successful call completed a checkout.
+    fn has_purchased(&self) -> bool {
+        false
+    }
 }
 
 #[derive(Debug)]
@@ -47,6 +52,8 @@ pub struct Call {
     pub began: Instant,
     pub ended: Instant,
     pub result: Result<(), Failure>,
+    /// If it completed a checkout: for how long any of that checkout's calls was due and unanswered.
+    pub checkout: Option<Duration>,
 }
 
 pub type Observer = Arc<dyn Fn(&Call) + Send + Sync>;
@@ -149,6 +156,7 @@ async fn drive(
     observer: Observer,
 ) {
     let mut timeout = pin!(sleep_until((end + DRAIN_TIMEOUT).into()));
+    let (mut since_purchase, mut last_ended) = (Duration::ZERO, None);
     loop {
         let _in_flight = if let Pace::Gated(gate) = &pace { Some(gate.read().await) } else { None };
         let (due, permits) = match &mut open_loop {
@@ -169,7 +177,13 @@ async fn drive(
             () = &mut timeout => Err(Failure { kind: "not answered in time".into(), backoff: Duration::ZERO }),
             result = call => result,
         };
-        let call = Call { client: index, began, ended: Instant::now(), result };
+        let ended = Instant::now();
+        // In an open loop, the latencies of overdue calls overlap.
+        since_purchase += ended - last_ended.replace(ended).map_or(began, |last| began.max(last));
+        let checkout =
+            (result.is_ok() && client.has_purchased()).then(|| std::mem::take(&mut since_purchase));
+        last_ended = last_ended.filter(|_| checkout.is_none());
+        let call = Call { client: index, began, ended, result, checkout };
         observer(&call);
         match (&pace, call.result) {
             (Pace::Think(time), _) => sleep(*time).await,

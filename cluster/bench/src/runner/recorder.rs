@@ -35,6 +35,7 @@ pub fn micros(time: Duration) -> u64 {
 
 pub struct Outcome {
     pub latencies: Latencies,
+    pub checkouts: Latencies,
     pub errors: Errors,
     /// The longest time without a success.
     pub max_gap_us: u64,
@@ -53,6 +54,7 @@ pub struct Recorder {
     pub window: Window,
     pace: Pace,
     shards: Vec<Mutex<Latencies>>,
+    checkouts: Mutex<Latencies>,
     errors: Mutex<Errors>,
     successes: AtomicU64,
     last_success_us: AtomicU64,
@@ -69,6 +71,7 @@ impl Recorder {
             shards: (0..SHARDS).map(|_| Latencies::new().map(Mutex::new)).collect::<Result<_>>()?,
             window: Window::from_now(warmup, length),
             pace,
+            checkouts: Latencies::new()?.into(),
             errors: Mutex::default(),
             successes: 0.into(),
             last_success_us: 0.into(),
@@ -124,7 +127,10 @@ impl Recorder {
         }
     }
 
-    fn record_success(&self, &Call { client, began, ended, .. }: &Call) {
+    fn record_success(&self, &Call { client, began, ended, checkout, .. }: &Call) {
+        if let Some(latency) = checkout {
+            self.checkouts.lock().record(latency);
+        }
         self.shards[client % SHARDS].lock().record(ended - began);
         self.successes.fetch_add(1, Relaxed);
         // A closed loop stops calling at the end, so later silence is no gap. An open one works off its
@@ -159,6 +165,7 @@ impl Recorder {
         self.shards.iter().for_each(|shard| latencies.add(&shard.lock()));
         Ok(Outcome {
             latencies,
+            checkouts: self.checkouts.lock().clone(),
             errors: self.errors.lock().clone(),
             max_gap_us: self.max_gap_us.load(Relaxed),
             measured: Duration::from_micros(self.last_success_us.load(Relaxed)),
@@ -182,6 +189,7 @@ mod tests {
         fn succeed(&self, calls: &[(u64, u64)]) {
             for &(began, ended) in calls {
                 self.record(&Call {
+                    checkout: None,
                     client: 0,
                     began: self.at(began),
                     ended: self.at(ended),

@@ -124,6 +124,7 @@ impl PeerService {
         });
         let wants_progress = splitter.negotiate(version);
         let (mut reassembler, mut unacknowledged) = (Reassembler::default(), 0);
+        let messages = metrics::counter!("agora_peer_messages_total");
         while let Some(Packet { id, body }) = packets.try_next().await? {
             let part = match body {
                 Some(Body::Hello(hello)) if hello.from == from.to_bits() => {
@@ -144,12 +145,15 @@ impl PeerService {
             match (id, reassembler.push(id, part).map_err(Status::invalid_argument)?) {
                 (_, None) => {}
                 (0, Some(payload)) => {
+                    messages.increment(1);
                     self.handler.message(from, payload).await.map_err(Status::invalid_argument)?
                 }
                 (ECHO, Some(payload)) if payload.len() <= FRAGMENT_BYTES => {
                     let _ = replies.send(Ok(Packet { id, body: Some(Body::Payload(payload)) })).await;
                 }
                 (_, Some(payload)) => {
+                    // With its reply.
+                    messages.increment(2);
                     let permit = Arc::clone(&in_flight).acquire_owned().await;
                     let mut respond =
                         Box::pin(Arc::clone(&caller).respond(id, payload).map(|()| drop(permit)));
