@@ -395,7 +395,7 @@ pub(crate) async fn start_loaded(
     let raft = raft.map_err(|error| log_failed(error.to_string()))?;
     let (view, follow) = View::new(me, raft.clone(), links.clone(), replica.clock().clone(), removed);
     let (proposer, propose) = Proposer::new(view.clone());
-    let read_index = ReadIndex { view: view.clone(), log: log.clone(), followers: Arc::clone(&followers) };
+    let read_index = ReadIndex::new(view.clone(), log.clone(), Arc::clone(&followers));
     let terms = Arc::new(parking_lot::Mutex::new(Terms::new(
         view.me,
         log.vote().map_or(0, |vote| vote.leader_id.term),

@@ -1,9 +1,11 @@
 //! Pipelining and follower reads: their latency, and their safety.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use agora_proto::raft::raft_reply::Body as Reply;
 use futures::future::join_all;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::executor::{self, QUIET};
@@ -38,6 +40,35 @@ fn a_follower_reads_after_one_round_trip() {
         }
         times.sort();
         assert!(times[4] < LATENCY * 3, "{times:?}");
+    });
+}
+
+#[test]
+fn reads_ask_a_bare_quorum_and_replace_a_silent_voter() {
+    const READS: usize = 20;
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(5).await;
+        read_latency(&world, leader).await.unwrap();
+        sleep(SHORT_WAIT).await;
+        let asked = Arc::new(Mutex::new(Vec::new()));
+        for voter in 0..5 {
+            let asked = Arc::clone(&asked);
+            let record = move |reply: &mut Reply| {
+                if matches!(reply, Reply::ConfirmLeader(_)) {
+                    asked.lock().push(voter);
+                }
+            };
+            world.network.forge(voter, Some(Box::new(record)));
+        }
+        for _ in 0..READS {
+            read_latency(&world, leader).await.unwrap();
+        }
+        let asked = asked.lock().clone();
+        // Jitter may widen some rounds.
+        assert!((2 * READS..3 * READS).contains(&asked.len()), "{asked:?}");
+        world.network.cut(leader, asked[asked.len() - 1]);
+        // Sooner than the fallback to openraft's own round.
+        assert!(read_latency(&world, leader).await.unwrap() < Duration::from_millis(50));
     });
 }
 

@@ -14,6 +14,7 @@ use agora_proto::raft::raft_request::Body as Request;
 use futures::future::join;
 use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::{LinearizerOption, ReadPolicy};
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use crate::raft::log::store::LogStore;
@@ -25,17 +26,25 @@ use crate::raft::view::View;
 use crate::raft::wire;
 use crate::runtime;
 
+/// All voters are asked once the last quorum is this much later than a round trip.
+const WIDEN_AFTER: Duration = Duration::from_millis(5);
 /// After this time the leader is also asked to confirm: it may reach voters that the reader does not.
 const HEDGE_AFTER: Duration = Duration::from_millis(50);
 
 #[derive(Clone)]
 pub(crate) struct ReadIndex {
-    pub(crate) view: View,
-    pub(crate) log: LogStore,
-    pub(crate) followers: Arc<Followers>,
+    view: View,
+    log: LogStore,
+    followers: Arc<Followers>,
+    /// The voters that confirmed the last round. The next one asks only them at first.
+    last_quorum: Arc<Mutex<BTreeSet<NodeId>>>,
 }
 
 impl ReadIndex {
+    pub(crate) fn new(view: View, log: LogStore, followers: Arc<Followers>) -> Self {
+        ReadIndex { view, log, followers, last_quorum: Arc::default() }
+    }
+
     /// The read index, on any node. `None` if no leader is confirmed.
     pub(crate) async fn get(&self) -> Option<u64> {
         let vote = self.log.vote().filter(|vote| vote.committed)?;
@@ -75,7 +84,11 @@ impl ReadIndex {
         // The vote is this node's own, and the leader confirms by giving an index.
         let mut confirmed = BTreeSet::from([self.view.me, vote.leader_id.node_id]);
         let request = pb::ConfirmLeader { vote: Some(wire::vote_to_pb(vote)) };
+        let preferred = &self.connected_last_quorum(membership);
         let ask = |voter| async move {
+            if preferred.as_ref().is_some_and(|quorum| !quorum.contains(&voter)) {
+                sleep(WIDEN_AFTER + self.view.links.timers().rtt).await;
+            }
             (voter, self.view.links.request(voter, Request::ConfirmLeader(request)).await)
         };
         let mut replies: FuturesUnordered<_> =
@@ -91,7 +104,14 @@ impl ReadIndex {
                 }
             }
         }
+        *self.last_quorum.lock() = confirmed;
         Some(true)
+    }
+
+    fn connected_last_quorum(&self, membership: &Membership) -> Option<BTreeSet<NodeId>> {
+        let mut quorum = self.last_quorum.lock().clone();
+        quorum.retain(|voter| *voter == self.view.me || self.view.links.is_up(*voter));
+        is_majority(membership, &quorum).then_some(quorum)
     }
 
     /// The index for a reader, if this node leads. The reader's own quorum counts only for this leadership and this membership.
