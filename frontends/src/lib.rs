@@ -32,6 +32,8 @@ mod web;
 mod withdrawals;
 
 pub use financial::financial_main;
+#[cfg(fuzzing)]
+pub use {financial::fuzz::fuzz_soap_request, payment::fuzz::fuzz_soap_reply, tcp::fuzz::fuzz_tcp};
 
 /// Runs a buyer frontend until a shutdown signal.
 pub fn buyer_main(args: Vec<OsString>) -> ExitCode {

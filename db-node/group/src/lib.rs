@@ -39,3 +39,5 @@ pub use replica::{Replica, ReplicaError};
 pub use reporter::Reporter;
 pub use runtime::wall_clock_ms;
 pub use status::{GroupStatus, Members, MovedMember, Protocol, RaftMember};
+#[cfg(fuzzing)]
+pub use {broadcast::fuzz::fuzz_broadcast, peer::fuzz::fuzz_framing, raft::fuzz::fuzz_raft};

@@ -4,6 +4,8 @@
 //! payments that reach it, and records the decision in the replicated ledger.
 
 mod decision;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzz;
 mod operations;
 mod probes;
 mod service;

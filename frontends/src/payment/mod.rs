@@ -3,6 +3,8 @@
 //! [`PaymentError`] classifies failures by whether the call may have taken effect. All calls are idempotent
 //! by their ids, so they can be retried until the outcome is known.
 
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzz;
 mod members;
 
 use std::collections::BTreeMap;

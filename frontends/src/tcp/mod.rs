@@ -3,6 +3,8 @@
 //! Each frame becomes a request to the REST service, so rules, limits and metrics are the same.
 
 mod calls;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzz;
 
 use std::convert::Infallible;
 use std::io;

@@ -30,6 +30,8 @@ mod event;
 mod fatal;
 mod faults;
 mod fetcher;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzz;
 mod handshake;
 mod inbox;
 mod inline;

@@ -18,6 +18,8 @@ pub(crate) mod clock;
 mod connection;
 mod dial;
 pub(crate) mod framing;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzz;
 mod handshake;
 mod link;
 mod links;

@@ -23,6 +23,8 @@
 
 mod config;
 mod election;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzz;
 mod group_id;
 mod log;
 mod maintenance;

@@ -1,0 +1,2 @@
+<?xml version="1.0" encoding="utf-8"?>
+<s:Envelope xmlns:s="http://schemas.xmlsoap.org/soap/envelope/"><s:Body><AuthorizePayment xmlns="urn:agora:financial:v1"><transaction_id>t</transaction_id><card_name>Zoë &amp; &#x41;da</card_name><card_number>4111111111111111</card_number><expiry>07/2031</expiry><security_code>123</security_code><amount_cents>1234</amount_cents></AuthorizePayment></s:Body></s:Envelope>
