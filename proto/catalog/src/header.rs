@@ -17,6 +17,8 @@ type Mapping<'a> = (Field, &'a str);
 pub struct Header {
     pub dialect: Dialect,
     pub row: Row,
+    /// The cells of `row`. Trimming them again for each row below would take quadratic time.
+    titles: Vec<String>,
     pub layout: Layout,
     /// The field of each column, if recognized. Trailing columns without a header are left out.
     columns: Vec<Option<Field>>,
@@ -24,7 +26,7 @@ pub struct Header {
 }
 
 impl Header {
-    /// The first row that names the most columns.
+    /// The first row that names the most fields.
     pub fn find(sheet: &Sheet, options: &ImportOptions) -> Result<Self, String> {
         let map = mappings(options)?;
         let candidates = b",;\t|".iter().flat_map(|&delimiter| {
@@ -32,7 +34,7 @@ impl Header {
             sheet.rows(dialect).take(ROWS_SEARCHED).map_while(Result::ok).map(move |row| (dialect, row))
         });
         let headers = candidates.map(|(dialect, row)| Header::new(dialect, row, None, &map, options));
-        let known = |header: &Header| header.columns.iter().flatten().count();
+        let known = |header: &Header| header.positions.iter().flatten().count();
         let best = headers.filter(|header| known(header) > 0).min_by_key(|header| Reverse(known(header)));
         let header = best.ok_or_else(|| not_found(sheet))?;
         match map.iter().find(|(_, title)| !title.is_empty() && find_title(&header.row, title).is_none()) {
@@ -89,7 +91,8 @@ impl Header {
             positions[field as usize].get_or_insert(at);
         }
         let is_padded = layout != Layout::Classic && row.is_padded();
-        Header { dialect: Dialect { is_padded, ..dialect }, row, layout, columns, positions }
+        let titles = row.cells().map(String::from).collect();
+        Header { dialect: Dialect { is_padded, ..dialect }, row, titles, layout, columns, positions }
     }
 
     /// Reports missing and duplicate columns.
@@ -165,7 +168,7 @@ impl Header {
     }
 
     pub fn title(&self, at: usize) -> String {
-        match self.row.cell(at) {
+        match self.titles.get(at).map_or("", String::as_str) {
             "" => format!("column {}", at + 1),
             title => format!("{title:.255}"),
         }
@@ -177,7 +180,7 @@ impl Header {
     }
 
     pub fn precedes(&self, row: &Row) -> bool {
-        row.number > self.row.number && !row.cells().eq(self.row.cells())
+        row.number > self.row.number && !row.cells().eq(&self.titles)
     }
 
     /// The first filled cell beyond the last header.

@@ -20,6 +20,20 @@ fn floods_of_commas_are_refused_by_name() {
     assert_eq!(refusal(long, &default), "the limit is 1048576 rows, empty ones included");
 }
 
+/// Takes hours if each row rescans the header.
+#[test]
+fn a_header_with_megabytes_of_padding_is_read() {
+    let file = format!("name{},price,quantity\n{}", " ".repeat(2 << 20), "x\n".repeat(100_000));
+    assert!(read(file).problem_count() >= 100_000);
+}
+
+#[test]
+fn a_row_that_repeats_a_column_name_is_not_the_header() {
+    let name = ";qty".repeat(8);
+    let import = valid(format!("{HEADER}\n{name},1,,new,2.50,3"), &ImportOptions::default());
+    assert_eq!(summary(&import), [format!("{name}||2.50|3")]);
+}
+
 #[test]
 fn inherited_text_is_bounded() {
     let variants = String::from_iter((0..200).map(|n| format!(",,{n},1,1\n")));
