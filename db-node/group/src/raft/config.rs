@@ -25,6 +25,8 @@ pub(crate) fn openraft(cluster: &str, timers: Timers) -> Config {
     Config {
         cluster_name: cluster.into(),
         heartbeat_interval: ms(timers.heartbeat),
+        // An acknowledged append replaces a heartbeat. With a whole interval, so would the previous heartbeat.
+        heartbeat_min_interval: Some(ms(timers.heartbeat / 2)),
         // `election` decides when to campaign, and adds the jitter. These two only set the lease and the transfer timeout.
         enable_elect: false,
         election_timeout_min: lease_ms - 1,

@@ -127,6 +127,30 @@ fn a_follower_applies_what_is_committed_while_its_disk_writes_the_next_entry() {
     });
 }
 
+#[test]
+fn on_a_lan_the_writes_behind_an_entry_share_the_next_one() {
+    executor::run(QUIET, async {
+        let (world, _) = with_a_leader(3).await;
+        world.timing.set(crate::Timing { rtt: Some(Duration::ZERO), ..crate::Timing::default() });
+        for at in 0..3 {
+            world.stop(at).await;
+            world.start(at).await;
+        }
+        world.settle().await;
+        let handle = world.handle((0..3).find(|at| world.leads(*at)).unwrap()).unwrap();
+        sleep(SHORT_WAIT).await;
+        let before = handle.status().last;
+        (0..3).for_each(|at| world.stall_disk(at, SHORT_WAIT));
+        let write = async |number: u32| {
+            sleep(Duration::from_millis(5) * number).await;
+            assert!(matches!(world.call(&handle, "a", Call::Add).await, Outcome::Answered(_)));
+        };
+        join_all((0..20).map(write)).await;
+        sleep(SHORT_WAIT).await;
+        assert_eq!(handle.status().last - before, 2);
+    });
+}
+
 /// With one batch in flight, a call would wait half a round trip for it on average.
 #[test]
 #[ignore = "slow"]

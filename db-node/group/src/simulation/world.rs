@@ -41,6 +41,8 @@ pub(super) struct World {
     pub(super) scratch: tempfile::TempDir,
     /// Whether members started from now on use the production message size.
     pub(super) has_full_size_messages: Cell<bool>,
+    /// For members started from now on.
+    pub(super) timing: Cell<crate::Timing>,
     histories: RefCell<BTreeMap<&'static str, Vec<Operation>>>,
     /// By log index: the state's checksum, and the first member to report it.
     states: RefCell<BTreeMap<u64, (u32, usize)>>,
@@ -108,6 +110,7 @@ impl World {
             workload,
             scratch: tempfile::tempdir().unwrap(),
             has_full_size_messages: Cell::new(false),
+            timing: Cell::default(),
             histories: RefCell::default(),
             states: RefCell::default(),
             compared: RefCell::default(),
@@ -151,8 +154,7 @@ impl World {
         };
         let loaded = executor::spawn_on(Some(at), load).await.unwrap();
         let dial = Arc::new(Endpoint { network: self.network.clone(), at });
-        let start =
-            start_loaded("simulated".into(), (at, file), loaded, dial, crate::Timing::default(), 8192);
+        let start = start_loaded("simulated".into(), (at, file), loaded, dial, self.timing.get(), 8192);
         let (handle, service, running) = executor::spawn_on(Some(at), start).await.unwrap().unwrap();
         self.network.listen(at, service);
         self.members.borrow_mut()[at].running = Some((handle, running));

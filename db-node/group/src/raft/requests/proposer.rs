@@ -1,6 +1,6 @@
 //! Batches the leader's local and forwarded commands into log entries.
 //!
-//! Several entries are in flight, paced by a `Window`. Commands that arrive between two entries share the
+//! A `Window` bounds and paces the entries in flight. Commands that arrive between two entries share the
 //! next one.
 
 use std::collections::VecDeque;

@@ -1,7 +1,7 @@
 //! Serves linearizable reads from the local state, by ReadIndex.
 //!
-//! A batch of queries shares one ReadIndex round, which starts after the last of them arrived. Several rounds
-//! are in flight, paced by a `Window`.
+//! A batch of queries shares one ReadIndex round, which starts after the last of them arrived. A `Window`
+//! bounds and paces the rounds in flight.
 //!
 //! Queries run speculatively during the round. The results are released only if their state had reached the
 //! read index: it then held every write acknowledged before the queries arrived, and nothing uncommitted.

@@ -1,12 +1,16 @@
 //! A window of batches in flight, paced by the round-trip time.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 use crate::peer::{Links, Pacing};
+
+/// On a shorter path, a second batch would save less time than its messages and fsyncs take.
+const PIPELINED_FROM: Duration = Duration::from_millis(1);
 
 /// A batch is in flight while this lives.
 pub(crate) type Slot = OwnedSemaphorePermit;
@@ -29,7 +33,11 @@ impl Window {
 
     /// Waits until the next batch may start: at once if none is in flight.
     pub(crate) async fn slot(&self) -> Option<Slot> {
-        let (pacing, next_at) = (self.links.timers().pacing(), *self.next_at.lock());
+        let timers = self.links.timers();
+        if timers.rtt < PIPELINED_FROM {
+            return self.drain().await;
+        }
+        let (pacing, next_at) = (timers.pacing(), *self.next_at.lock());
         if next_at > Instant::now() {
             drop(timeout_at(next_at, self.drain()).await);
         }
