@@ -11,8 +11,8 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 /// Milliseconds for which a product node's mimalloc keeps freed memory (ten times as long for large blocks).
 /// It is an environment variable because no safe API sets it.
 ///
-/// Each purge splits a huge page. With the default of 10, a grown state ends up in small pages, which slows
-/// search by a fifteenth. The cost is a quarter more memory at a million items.
+/// Where the kernel always uses huge pages, each purge splits one. With the default of 10, a grown state ends up
+/// in small pages, which slows search. The cost is a quarter more memory at a million items.
 const PURGE_DELAY: (&str, &str) = ("MIMALLOC_PURGE_DELAY", "2000");
 
 /// The environment variable and value to set when spawning a process of this role, unless it is already set.

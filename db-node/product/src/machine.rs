@@ -123,7 +123,7 @@ impl StateMachine for ProductDb {
     }
 
     fn query_reads_history(&self, query: &[u8]) -> bool {
-        matches!(request::query(query), Ok(Read::Released(query::Body::ListSold(_))))
+        request::lists_sold(query)
     }
 }
 

@@ -160,6 +160,16 @@ pub fn query(bytes: &[u8]) -> Result<Read, Malformed> {
     }
 }
 
+/// Whether a query is a `ListSold`. Skips any other body, which would otherwise be decoded twice.
+pub fn lists_sold(bytes: &[u8]) -> bool {
+    #[derive(Message)]
+    struct Query {
+        #[prost(message, optional, tag = "6")]
+        list_sold: Option<()>,
+    }
+    Query::decode(bytes).is_ok_and(|query| query.list_sold.is_some())
+}
+
 /// Frontends recognize an older node by this text.
 pub fn unknown_query() -> Malformed {
     Malformed("no query that is known".into())
@@ -189,4 +199,17 @@ fn some_item(item: Option<ItemId>) -> Result<ItemKey, Malformed> {
 fn purchase_id(bytes: &[u8]) -> Result<PurchaseId, Malformed> {
     let id = <[u8; 16]>::try_from(bytes);
     id.map(PurchaseId).map_err(|_| Malformed(format!("a purchase id of {} bytes, not 16", bytes.len())))
+}
+
+#[cfg(test)]
+mod tests {
+    use agora_proto::product::{GetItems, ListSold};
+
+    use super::*;
+
+    #[test]
+    fn only_a_list_of_sales_reads_history() {
+        let bodies = [query::Body::ListSold(ListSold::default()), query::Body::GetItems(GetItems::default())];
+        assert_eq!(bodies.map(|body| lists_sold(&Query { body: Some(body) }.encode_to_vec())), [true, false]);
+    }
 }

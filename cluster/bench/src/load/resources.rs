@@ -14,8 +14,9 @@ use crate::report::stats::round;
 use crate::runner::Site;
 
 const GENERATOR: &str = "load generator";
-/// A cluster is idle once it uses at most this share of one CPU for [`IDLE_TIME`].
-const IDLE_CPU_SHARE: f64 = 0.15;
+/// A cluster is idle once it uses at most this share of one CPU for [`IDLE_TIME`]. Heartbeats alone take
+/// a quarter of a slow one.
+const IDLE_CPU_SHARE: f64 = 0.4;
 /// Longer than the interval at which a node considers compaction.
 const IDLE_TIME: Duration = Duration::from_millis(1200);
 
