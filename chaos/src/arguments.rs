@@ -41,7 +41,7 @@ pub(crate) struct RunArguments {
     /// Stop early after this many operations
     #[arg(long, value_name = "N", default_value_t = EVENTS_MAX, value_parser = operations)]
     pub operations: usize,
-    /// Let replica-kill and leaders hit customer nodes, too; other plans always do
+    /// Let replica-kill and leaders hit customer nodes, too
     #[arg(long)]
     customer_nodes: bool,
     /// Skip the whole-cluster crash between the workload and reading the final state

@@ -112,7 +112,7 @@ enum Command {
     Restore(restore::RestoreArgs),
     /// Check stock, purchases, charges and owners across the running cluster's stores; exit 1 on a mismatch.
     Audit(audit::AuditArgs),
-    /// Write the running cluster's items, accounts, purchases or charges to standard output.
+    /// Write the running cluster's items, accounts, purchases, charges or refunds to standard output.
     Export(export::ExportArgs),
     /// End an account's sessions and refuse its logins.
     DisableAccount(account::DisableArgs),

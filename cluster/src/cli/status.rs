@@ -115,6 +115,7 @@ fn render(
     }
     let mut lines = groups(status, checkup);
     lines.extend([Role::Customer, Role::Product].into_iter().filter_map(|role| database(status, role)));
+    lines.extend(ledger(status));
     lines.extend(clock_skew(status));
     lines.push(String::new());
     lines.extend(Health::of(status, checkup).lines());
@@ -300,15 +301,24 @@ fn groups(status: &ClusterStatus, checkup: &Checkup) -> Vec<String> {
 /// A database's cluster version and the fill of its deduplication table.
 fn database(status: &ClusterStatus, role: Role) -> Option<String> {
     let node = status.furthest(role)?;
-    let held = node.version_held_by.as_ref().filter(|names| !names.is_empty());
     Some(format!(
-        "{role} database: version {}{}; idempotency keys {} of {}; client sessions {}",
-        node.cluster_version?,
-        held.map(|names| format!(" (upgrade waits for {})", names.join(", "))).unwrap_or_default(),
+        "{role} database: {}; idempotency keys {} of {}; client sessions {}",
+        version(node)?,
         out::bytes(node.dedup_bytes?),
         out::bytes(node.dedup_budget_bytes?),
         node.client_sessions?,
     ))
+}
+
+/// Only a replicated ledger reports a version.
+fn ledger(status: &ClusterStatus) -> Option<String> {
+    Some(format!("ledger: {}", version(status.furthest(Role::Financial)?)?))
+}
+
+fn version(node: &ProcessStatus) -> Option<String> {
+    let held = node.version_held_by.as_ref().filter(|names| !names.is_empty());
+    let held = held.map(|names| format!(" (upgrade waits for {})", names.join(", ")));
+    Some(format!("version {}{}", node.cluster_version?, held.unwrap_or_default()))
 }
 
 /// Names the nodes whose clocks are more than a second from this machine's.
@@ -359,6 +369,19 @@ mod tests {
         assert_eq!(output["replicas"]["customer"]["verdict"], "agree");
         assert_eq!(output["replicas"]["customer"]["applied"], 9);
         assert_eq!(output["replicas"]["product"]["verdict"], "silent");
+    }
+
+    #[test]
+    fn the_members_that_hold_back_the_ledgers_version_are_named() {
+        let member = ProcessStatus {
+            ready: true,
+            applied: Some(9),
+            cluster_version: Some(7),
+            version_held_by: Some(vec!["financial-3".into()]),
+            ..ProcessStatus::new("financial-1", Role::Financial, ([127, 0, 0, 1], 1).into())
+        };
+        let status = ClusterStatus { cluster: "x".into(), data: "d".into(), processes: vec![member] };
+        assert_eq!(ledger(&status).unwrap(), "ledger: version 7 (upgrade waits for financial-3)");
     }
 
     #[test]

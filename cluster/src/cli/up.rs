@@ -46,7 +46,7 @@ pub struct UpArgs {
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Time limit for all processes to become ready, like `90s`. After it, or once the rest have exited, a
-    /// majority of each database and one process of each other kind is enough [default: 30s, and 10m for a
+    /// majority of each group and one frontend of each kind is enough [default: 30s, and 10m for a
     /// majority]
     #[arg(long, value_name = "TIME", value_parser = time)]
     ready_within: Option<Duration>,
@@ -139,7 +139,8 @@ async fn wait_for_names(file: &ClusterFile, within: Duration) {
             lookups.into_iter().filter_map(|found| Some(found.err()?.to_string())).collect();
         let is_settled =
             failures.is_empty() || file.host_ports().any(|(_, name, at)| belongs_here(file, name, &at));
-        let then = if is_settled { "taking it for another machine" } else { "retrying" };
+        let then =
+            if is_settled { "taking it for another machine unless it resolves soon" } else { "retrying" };
         for failure in failures {
             out::warning(warned.insert(failure.clone()).then(|| format!("{failure}; {then}")));
         }

@@ -1,4 +1,4 @@
-//! The financial service, which authorizes and voids payments over SOAP 1.1.
+//! The financial service, which authorizes, voids and refunds payments over SOAP 1.1.
 //!
 //! It simulates an external bank: it knows transactions and cards, but not buyers or carts. Each member decides on the
 //! payments that reach it, and records the decision in the replicated ledger.
@@ -44,7 +44,7 @@ const TIMEOUTS: Timeouts = Timeouts { idle: Duration::from_secs(120), request: D
 /// Blocking tasks must not keep a stopped service alive.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The financial service of an Agora cluster: authorizes and voids payments over SOAP 1.1.
+/// The financial service of an Agora cluster: authorizes, voids and refunds payments over SOAP 1.1.
 ///
 /// It serves its WSDL at /?wsdl, the ledger's totals at /ledger, and its health at /healthz. Decisions are
 /// replicated among its members, so a transaction id gets the same answer from each, also after a restart.
