@@ -128,7 +128,7 @@ fn a_follower_applies_what_is_committed_while_its_disk_writes_the_next_entry() {
 }
 
 #[test]
-fn on_a_lan_the_writes_behind_an_entry_share_the_next_one() {
+fn on_a_lan_an_entry_waits_for_the_previous_one_unless_that_is_stuck() {
     executor::run(QUIET, async {
         let (world, _) = with_a_leader(3).await;
         world.timing.set(crate::Timing { rtt: Some(Duration::ZERO), ..crate::Timing::default() });
@@ -139,15 +139,18 @@ fn on_a_lan_the_writes_behind_an_entry_share_the_next_one() {
         world.settle().await;
         let handle = world.handle((0..3).find(|at| world.leads(*at)).unwrap()).unwrap();
         sleep(SHORT_WAIT).await;
-        let before = handle.status().last;
-        (0..3).for_each(|at| world.stall_disk(at, SHORT_WAIT));
-        let write = async |number: u32| {
-            sleep(Duration::from_millis(5) * number).await;
+        let write = async |delay| {
+            sleep(delay).await;
             assert!(matches!(world.call(&handle, "a", Call::Add).await, Outcome::Answered(_)));
         };
-        join_all((0..20).map(write)).await;
-        sleep(SHORT_WAIT).await;
-        assert_eq!(handle.status().last - before, 2);
+        // A long stall fills the window of four.
+        for (stall, entries) in [(Duration::from_millis(20), 2), (SHORT_WAIT, 5)] {
+            let before = handle.status().last;
+            (0..3).for_each(|at| world.stall_disk(at, stall));
+            join_all((0..15).map(|number| write(stall / 20 * number))).await;
+            sleep(SHORT_WAIT).await;
+            assert_eq!(handle.status().last - before, entries, "{stall:?}");
+        }
     });
 }
 

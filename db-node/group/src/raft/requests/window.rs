@@ -11,6 +11,8 @@ use crate::peer::{Links, Pacing};
 
 /// On a shorter path, a second batch would save less time than its messages and fsyncs take.
 const PIPELINED_FROM: Duration = Duration::from_millis(1);
+/// There, a batch waits for the previous one, unless that is stuck for this long.
+const LAN_GAP: Duration = Duration::from_millis(25);
 
 /// A batch is in flight while this lives.
 pub(crate) type Slot = OwnedSemaphorePermit;
@@ -34,15 +36,13 @@ impl Window {
     /// Waits until the next batch may start: at once if none is in flight.
     pub(crate) async fn slot(&self) -> Option<Slot> {
         let timers = self.links.timers();
-        if timers.rtt < PIPELINED_FROM {
-            return self.drain().await;
-        }
         let (pacing, next_at) = (timers.pacing(), *self.next_at.lock());
         if next_at > Instant::now() {
             drop(timeout_at(next_at, self.drain()).await);
         }
         let slot = self.acquire(Pacing::WINDOW_MAX / pacing.window).await;
-        *self.next_at.lock() = Instant::now() + pacing.gap;
+        let gap = if timers.rtt < PIPELINED_FROM { LAN_GAP } else { pacing.gap };
+        *self.next_at.lock() = Instant::now() + gap;
         slot
     }
 
