@@ -143,7 +143,9 @@ pub(crate) fn write_message(name: &str, parameters: &[(&str, &str)]) -> String {
 /// Encodes a fault in an envelope.
 pub(crate) fn write_fault(fault: &Fault) -> String {
     let Fault { code, text } = fault;
-    let text = escape(text);
+    // A parser's error may quote a character that XML forbids.
+    let is_forbidden = |it| !matches!(it, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..);
+    let text = escape(&text.replace(is_forbidden, "\u{fffd}"));
     // Section 4.4: required if the body could not be processed, and forbidden for headers.
     let detail = match code {
         FaultCode::Client | FaultCode::Server => {
@@ -186,6 +188,15 @@ mod tests {
 
     fn fault(message: &str) -> Fault {
         read_body(message.as_bytes()).unwrap_err()
+    }
+
+    #[test]
+    fn forbidden_characters_are_replaced_in_a_fault_but_not_in_an_id() {
+        let fault = Fault { code: FaultCode::Client, text: "<&\0\u{1}\u{ffff}\u{10000}".into() };
+        let body = read_body(write_fault(&fault).as_bytes()).unwrap();
+        assert_eq!(as_fault(&body).unwrap().1, "<&\u{fffd}\u{fffd}\u{fffd}\u{10000}");
+        let request = write_message("VoidPayment", &[("transaction_id", "a\u{1}")]);
+        assert!(read_body(request.as_bytes()).is_err());
     }
 
     #[test]

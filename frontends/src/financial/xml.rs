@@ -103,10 +103,8 @@ fn strip_declaration<'a>(text: &'a str, encoding: &'static Encoding) -> Result<&
     matches.then_some(rest).ok_or("the encoding must be UTF-8 or UTF-16, and as declared")
 }
 
-/// Escapes text or a double-quoted attribute value, and replaces the characters that XML forbids.
+/// Escapes text or a double-quoted attribute value.
 pub(crate) fn escape(text: &str) -> String {
-    let is_forbidden = |it| !matches!(it, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..);
-    let text = text.replace(is_forbidden, "\u{fffd}");
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
@@ -122,12 +120,6 @@ mod tests {
         assert_eq!(root.text, "x&A<");
         assert_eq!(root.attributes[0], ("k".to_owned(), "v<".to_owned()));
         assert!(root.children[0].is("u", "b"));
-    }
-
-    #[test]
-    fn any_text_escapes_to_valid_xml() {
-        let document = format!("<a>{}</a>", escape("<&\"\t\0\u{1}\u{ffff}\u{10000}"));
-        assert_eq!(parse(document.as_bytes()).unwrap().text, "<&\"\t\u{fffd}\u{fffd}\u{fffd}\u{10000}");
     }
 
     #[test]
