@@ -58,9 +58,9 @@ impl Bank {
         deadline: Instant,
     ) -> Result<bool, PaymentError> {
         let client = self.client(deadline).await?;
-        client
-            .refund(transaction_id, refund_id, amount)
+        tokio::time::timeout_at(deadline.into(), client.refund(transaction_id, refund_id, amount))
             .await
+            .unwrap_or_else(|_| Err(PaymentError::Unknown("no answer by the deadline".into())))
             .inspect_err(|error| self.reconsider_witness(error))
     }
 
@@ -98,5 +98,24 @@ impl Bank {
     #[cfg(test)]
     pub fn set_witness(&self, witness: &str) {
         *self.witness.lock() = Some(witness.into());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use agora_process::standard_cluster;
+    use agora_proto::common::Role;
+
+    use super::*;
+    use crate::app::App;
+
+    #[tokio::test]
+    async fn a_refund_stops_waiting_for_a_frozen_ledger_at_its_deadline() {
+        let frozen = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let file = standard_cluster("unused".into(), || frozen.local_addr().unwrap());
+        let app = App::new(Role::Buyer, &file, None).unwrap();
+        app.payments.set_witness("paid");
+        let error = app.payments.refund("t", "r", Cents(5), Instant::now()).await.unwrap_err();
+        assert!(matches!(&error, PaymentError::Unknown(why) if why.ends_with("the deadline")), "{error}");
     }
 }

@@ -23,7 +23,7 @@ use crate::rest::body::{OptionalFields, arrived};
 use crate::rest::fields::{self, Fields};
 use crate::rest::path::LinePath;
 
-/// Both are well within a refund's lease. A call in flight to the ledger may outlast the second.
+/// Both are well within a refund's lease. The response does not wait longer for the money.
 const RETURN_TIMEOUT: Duration = Duration::from_secs(3);
 const REPAY_TIMEOUT: Duration = Duration::from_secs(2);
 
