@@ -260,13 +260,14 @@ impl Nodes {
         }
     }
 
-    /// Waits until each of these customer nodes has all of them in its roster.
+    /// Waits until each of these customer nodes is a sequencer and has all of them in its roster.
     pub async fn until_all_in_roster(&self, names: &[String]) {
         let until = deadline();
         for name in names {
             loop {
                 let group = self.group(name).await;
-                if names.iter().all(|name| group.roster.contains(name)) {
+                // A roster from before a restart lists the name of a node that may not even vote yet.
+                if group.outside_because.is_empty() && names.iter().all(|name| group.roster.contains(name)) {
                     break;
                 }
                 assert!(Instant::now() < until, "{name} has an incomplete roster: {group:?}");
