@@ -2,6 +2,8 @@
 //!
 //! The progress check has a bound in wall time. On two cores, an unoptimized cluster with TLS or under link or disk
 //! faults can miss it merely because another cluster runs beside it.
+//!
+//! Tests start in name order, so a shared run overlaps with another only if their names are adjacent.
 
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 

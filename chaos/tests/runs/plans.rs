@@ -148,7 +148,7 @@ fn assert_injected(report: &Value, faults: &[&str], output: &str) {
 
 #[test]
 #[ignore = "slow"]
-fn leaders_may_die() {
+fn raft_leaders_may_die() {
     holds("leaders", 12, &["kill", "terminate", "pause"], &["--customer-nodes"]);
 }
 

@@ -58,7 +58,7 @@ fn acknowledged_writes_survive_power_cuts() {
 #[cfg(feature = "sabotage")]
 #[test]
 #[ignore = "slow"]
-fn a_faked_fsync_survives_killing_everything_but_not_a_power_cut() {
+fn faked_fsyncs_survive_killing_everything_but_not_a_power_cut() {
     if can_mount() {
         Run::start("--plan replica-kill --seconds 10", seed(), Some("fake-fsync")).ends_with(0);
         let mut run = Run::start("--plan power --seconds 15", seed(), Some("fake-fsync"));
