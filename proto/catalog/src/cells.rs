@@ -93,6 +93,14 @@ pub fn quantity(cell: &str) -> Result<u64, String> {
     thousands(cell).map_or_else(|| typed::count(cell, UNITS_MAX), Ok)
 }
 
+/// Drops the zero fraction that a spreadsheet may give a flag or an id, as in `0.0` or `12,00`.
+pub fn integer(cell: &str) -> &str {
+    match cell.split_once(['.', ',']) {
+        Some((whole, fraction)) if fraction.bytes().all(|digit| digit == b'0') => whole,
+        _ => cell,
+    }
+}
+
 /// Parses `1,200` or `1.200`, which as a count of units cannot be a fraction.
 pub fn thousands(cell: &str) -> Option<u64> {
     let cell = typed::ascii_digits(cell);

@@ -49,7 +49,7 @@ impl<'a> Products<'a> {
             let keys = match header.layout {
                 Layout::Shopify if !cell(Field::Title).is_empty() => vec![cell(Field::Handle).to_owned()],
                 Layout::WooCommerce if cell(Field::Kind).to_lowercase().contains("variable") => {
-                    vec![format!("id:{}", cell(Field::Handle)), cell(Field::Sku).to_owned()]
+                    vec![format!("id:{}", cells::integer(cell(Field::Handle))), cell(Field::Sku).to_owned()]
                 }
                 _ => continue,
             };
@@ -131,7 +131,9 @@ impl<'a> Products<'a> {
         if is_cut {
             details = details.tidied();
         }
-        let is_any = |field, words: &[&str]| words.iter().any(|word| cell(field).eq_ignore_ascii_case(word));
+        let is_any = |field, words: &[&str]| {
+            words.iter().any(|word| cells::integer(cell(field)).eq_ignore_ascii_case(word))
+        };
         let number = if self.has_named_categories { "" } else { cell(Field::Category) };
         Product {
             row: row.number,

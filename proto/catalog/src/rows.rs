@@ -312,8 +312,8 @@ impl<'a> RowReader<'a> {
             || (header.layout == Layout::WooCommerce && cell == "parent")
             || (header.has(Field::Tracker)
                 && header.cell(row, Field::Tracker).is_empty()
-                && (cell == "0" || is_negative));
-        let is_sold_out = is_untracked && header.cell(row, Field::InStock) == "0";
+                && (cells::integer(cell) == "0" || is_negative));
+        let is_sold_out = is_untracked && cells::integer(header.cell(row, Field::InStock)) == "0";
         if is_untracked && !is_sold_out {
             return self.default_quantity(row);
         }

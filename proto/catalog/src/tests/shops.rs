@@ -85,6 +85,19 @@ fn woocommerce_variations_find_their_parent_anywhere() {
 }
 
 #[test]
+fn flags_and_ids_may_have_a_zero_fraction() {
+    let options = options(|it| it.default_quantity = Some(9));
+    let file = WOOCOMMERCE.replace("\n10,", "\n10.0,").replace(",0,", ",\"0,00\",").replace(",-1,", ",-1.0,");
+    let import = valid(&file, &options);
+    assert_eq!(summary(&import), ["Tee - Red, L||20.00|9", "Tee - Blue|tee-b|15.00|6", "Cap|cap|8.00|0"]);
+    assert_eq!(import.offers[0].details.category_name, "Clothes > Tees");
+
+    let untracked =
+        "Handle,Title,Variant Inventory Tracker,Variant Inventory Qty,Variant Price\nhat,Hat,,0.0,5\n";
+    assert_eq!(summary(&valid(untracked, &options)), ["Hat||5.00|9"]);
+}
+
+#[test]
 fn untracked_stock_is_not_invented() {
     let mut import = read(WOOCOMMERCE);
     assert!(import.needs_default_quantity() && !import.is_usable());
