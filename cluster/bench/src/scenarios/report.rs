@@ -43,6 +43,9 @@ pub struct Run {
     #[serde(rename = "run")]
     pub report: RunReport,
     pub latencies: BTreeMap<Function, Latencies>,
+    /// The command that added it to an existing report.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resumed_by: Option<String>,
 }
 
 /// Fields with a default are optional in reports from other programs.
@@ -148,7 +151,7 @@ impl Run {
             error_kinds,
             timeline,
         };
-        Ok(Run { report, latencies })
+        Ok(Run { report, latencies, resumed_by: None })
     }
 }
 
@@ -186,7 +189,10 @@ impl FunctionReport {
 }
 
 impl Report {
-    pub fn add(&mut self, Run { report, latencies }: Run) {
+    pub fn add(&mut self, Run { report, latencies, resumed_by }: Run) {
+        if let Some(command) = resumed_by.filter(|command| !self.about.command.ends_with(command)) {
+            self.about.command = format!("{}\n{command}", self.about.command);
+        }
         if report.complete && self.runs.iter().all(|run| !run.complete) {
             // The first complete run hides the incomplete ones.
             self.merged.clear();

@@ -52,6 +52,7 @@ pub struct Series {
     pub report: Report,
     folder: PathBuf,
     file: File,
+    resumed_by: Option<String>,
 }
 
 impl Series {
@@ -64,7 +65,7 @@ impl Series {
         };
         let file = begin().with_context(|| format!("can't write {}", path.display()))?;
         let report = Report { about: header.about.clone(), ..Report::default() };
-        Ok(Series { report, folder: folder.to_owned(), file })
+        Ok(Series { report, folder: folder.to_owned(), file, resumed_by: None })
     }
 
     /// `None` if nothing is stored. Fails if the missing runs would not be comparable with the stored ones.
@@ -77,7 +78,8 @@ impl Series {
         };
         let stored = read(file).with_context(|| format!("{} can't be read", path.display()))?;
         let Some((stored, file, report)) = stored else { return Ok(None) };
-        let series = Series { report, folder: folder.to_owned(), file };
+        let resumed_by = Some(header.about.command.clone());
+        let series = Series { report, folder: folder.to_owned(), file, resumed_by };
         let mut same = header.check_flags(&stored);
         // Regenerating the report works with any build on any machine.
         if !wanted.iter().all(|setting| series.has(setting)) {
@@ -100,6 +102,7 @@ impl Series {
     }
 
     pub fn add(&mut self, run: Run) -> anyhow::Result<()> {
+        let run = Run { resumed_by: self.resumed_by.clone(), ..run };
         let stored = if run.report.complete { write_line(&mut self.file, &run) } else { Ok(()) };
         self.report.add(run);
         stored.with_context(|| format!("can't write {}", self.folder.join(RUNS).display()))
@@ -183,6 +186,21 @@ mod tests {
         let mut once = Report::default();
         once.add(run(Scenario::ProductLeader));
         assert_eq!(super::super::tables::text(&series.report), super::super::tables::text(&once));
+    }
+
+    #[test]
+    fn the_report_names_each_command_that_added_runs() {
+        let folder = tempfile::tempdir().unwrap();
+        let by = |command: &str| Header {
+            about: About { command: command.into(), ..About::default() },
+            ..header()
+        };
+        Series::begin(folder.path(), &by("first")).unwrap().add(run(Scenario::NoFailure)).unwrap();
+        let mut series = Series::resume(folder.path(), &by("second"), &[]).unwrap().unwrap();
+        series.add(run(Scenario::ProductLeader)).unwrap();
+        series.add(run(Scenario::NoFailure)).unwrap();
+        let regenerated = Series::resume(folder.path(), &by("third"), &[]).unwrap().unwrap();
+        assert_eq!([series.report.about.command, regenerated.report.about.command], ["first\nsecond"; 2]);
     }
 
     #[test]
