@@ -96,7 +96,11 @@ pub fn quantity(cell: &str) -> Result<u64, String> {
 /// Drops the zero fraction that a spreadsheet may give a flag or an id, as in `0.0` or `12,00`.
 pub fn integer(cell: &str) -> &str {
     match cell.split_once(['.', ',']) {
-        Some((whole, fraction)) if fraction.bytes().all(|digit| digit == b'0') => whole,
+        Some((whole, fraction))
+            if fraction.bytes().all(|digit| digit == b'0') && thousands(cell).is_none() =>
+        {
+            whole
+        }
         _ => cell,
     }
 }

@@ -68,7 +68,15 @@ impl<'a> Products<'a> {
         let parent = match header.layout {
             Layout::Classic => None,
             Layout::Shopify => self.parents.get(header.cell(row, Field::Handle)).map(Rc::as_ref),
-            Layout::WooCommerce => self.parents.get(header.cell(row, Field::Parent)).map(Rc::as_ref),
+            Layout::WooCommerce => {
+                // A numeric SKU may have gained a zero fraction in only one of the two columns.
+                let key = header.cell(row, Field::Parent);
+                let fractional = format!("{key}.0");
+                [key, cells::integer(key), fractional.as_str()]
+                    .into_iter()
+                    .find_map(|key| self.parents.get(key))
+                    .map(Rc::as_ref)
+            }
             Layout::Other => {
                 self.previous.as_ref().filter(|_| is_untitled && header.options(row).next().is_some())
             }

@@ -91,6 +91,11 @@ fn flags_and_ids_may_have_a_zero_fraction() {
     let import = valid(&file, &options);
     assert_eq!(summary(&import), ["Tee - Red, L||20.00|9", "Tee - Blue|tee-b|15.00|6", "Cap|cap|8.00|0"]);
     assert_eq!(import.offers[0].details.category_name, "Clothes > Tees");
+    for (sku, parent) in [("7", "7.0"), ("7.0", "7")] {
+        let file =
+            WOOCOMMERCE.replace(",tee,Tee", &format!(",{sku},Tee")).replace(",tee,", &format!(",{parent},"));
+        assert_eq!(valid(&file, &options).offers[1].details.category_name, "Clothes > Tees");
+    }
 
     let untracked =
         "Handle,Title,Variant Inventory Tracker,Variant Inventory Qty,Variant Price\nhat,Hat,,0.0,5\n";
