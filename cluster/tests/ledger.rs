@@ -100,7 +100,8 @@ async fn a_lone_ledger_grows_and_then_survives_the_loss_of_each_member() {
     for name in ["financial-2", "financial-3"] {
         assert!(done(&["add-node", "financial"], &data).contains(&format!("{name}: added as a voter")));
     }
-    // The frontends' file lists only the first member.
+    // The frontend's file lists only the first member, which it polls for the others.
+    log_says("a member was added to the financial service", &data.join("logs/buyer-1.log"));
     for name in ["financial", "financial-2", "financial-3"] {
         done(&["kill", name], &data);
         load.assert_progress();

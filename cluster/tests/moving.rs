@@ -12,8 +12,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use crate::common::{
-    Launcher, PROGRAM, cluster, done, ready, refused, replace, restart, small_cluster, small_cluster_of,
-    status_of, text, until, until_replicas_agree, write,
+    Launcher, PROGRAM, cluster, done, log_says, ready, refused, replace, restart, small_cluster,
+    small_cluster_of, status_of, text, until, until_replicas_agree, write,
 };
 use agora_clients::model::{Condition, NewAccount, NewItem};
 use agora_clients::{BuyerClient, Cents, ClientOptions, ItemId, SellerClient};
@@ -23,12 +23,6 @@ use nix::sys::signal::Signal;
 /// A reserved local address.
 fn free_address() -> SocketAddr {
     small_cluster(Path::new("nowhere")).customer[0].address
-}
-
-fn log_says(what: &str, log: &Path) {
-    until(&format!("{} says {what:?}", log.display()), || {
-        std::fs::read_to_string(log).is_ok_and(|log| log.contains(what))
-    });
 }
 
 /// A customer node outside this launcher, as if on another machine.

@@ -47,7 +47,10 @@ impl Members {
         let mut urls = self.urls.lock();
         urls.retain(|url| current.contains(url));
         let added: Vec<String> = current.into_iter().filter(|url| !urls.contains(url)).collect();
-        urls.extend(added);
+        for url in added {
+            tracing::info!(url, "a member was added to the financial service");
+            urls.push(url);
+        }
     }
 
     pub(super) fn record_latency(&self, sample: Duration) {
