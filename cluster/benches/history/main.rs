@@ -59,8 +59,9 @@ fn new_cluster(data: &Path) -> Result<StartOptions> {
 
 async fn measure(cluster: &Cluster, sizes: &[u64]) -> Result<()> {
     let file = cluster.file();
-    // It would delete old reservations during the measurements.
+    // Frontends would delete old reservations during the measurements.
     cluster.kill(&file.buyer[0].name).await?;
+    cluster.kill(&file.seller[0].name).await?;
     let nodes: Vec<_> = file.customer.iter().map(|node| node.name.as_str()).collect();
     let mut shop = Shop::open(&file).await?;
     for &size in sizes {
