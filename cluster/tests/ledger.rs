@@ -101,7 +101,10 @@ async fn a_lone_ledger_grows_and_then_survives_the_loss_of_each_member() {
         assert!(done(&["add-node", "financial"], &data).contains(&format!("{name}: added as a voter")));
     }
     // The frontend's file lists only the first member, which it polls for the others.
-    log_says("a member was added to the financial service", &data.join("logs/buyer-1.log"));
+    until("the frontend knows both", || {
+        let log = std::fs::read_to_string(data.join("logs/buyer-1.log")).unwrap();
+        log.matches("a member was added").count() >= 2
+    });
     for name in ["financial", "financial-2", "financial-3"] {
         done(&["kill", name], &data);
         load.assert_progress();

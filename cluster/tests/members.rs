@@ -9,10 +9,12 @@ use std::time::{Duration, Instant};
 
 use crate::common::{
     Launcher, PROGRAM, TIMEOUT, cluster, done, processes, ready, refused, remove, replace, restart,
-    small_cluster_of, status_of, text, until, until_replicas_agree, write,
+    small_cluster_of, status_of, text, until, until_file_has, until_replicas_agree, write,
 };
+use crate::market::until_version;
 use agora_clients::model::{Condition, NewAccount, NewItem, Page};
 use agora_clients::{Cents, ClientOptions, ItemId, SellerClient};
+use agora_machine::CLUSTER_VERSION;
 use agora_process::ClusterFile;
 use agora_storage::{Directory, Identity, KeyValue};
 use nix::sys::signal::Signal;
@@ -159,12 +161,14 @@ fn the_customer_group_grows_and_shrinks_under_load_and_is_restored_from_a_backup
     let item = put_on_sale(&launcher);
     let load = Load::on(&launcher, item);
     load.assert_progress();
+    until_version(&file, CLUSTER_VERSION);
     assert!(refused(&["remove-node", "customer-2"], &data).contains("voters would be left"));
     for added in ["customer-4", "customer-5"] {
         assert!(done(&["add-node", "customer"], &data).contains(&format!("{added}: added as a voter")));
         load.assert_progress();
     }
     until_replicas_agree("customer", 5, &data);
+    until_file_has(&data.join("logs/seller-1.log"), "a node was added to the group");
     // Another machine has no launcher, and a file that lists only three.
     let elsewhere = tempfile::tempdir().unwrap();
     file.data = elsewhere.path().join("data");

@@ -12,8 +12,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use crate::common::{
-    Launcher, PROGRAM, cluster, done, log_says, ready, refused, replace, restart, small_cluster,
-    small_cluster_of, status_of, text, until, until_replicas_agree, write,
+    Launcher, PROGRAM, cluster, done, ready, refused, replace, restart, small_cluster, small_cluster_of,
+    status_of, text, until, until_file_has, until_replicas_agree, write,
 };
 use agora_clients::model::{Condition, NewAccount, NewItem};
 use agora_clients::{BuyerClient, Cents, ClientOptions, ItemId, SellerClient};
@@ -158,7 +158,7 @@ fn peers_and_frontends_follow_a_moved_customer_node() {
     let written = ClusterFile::read(&data.join("cluster.toml")).unwrap();
     assert_eq!((written.customer[1].address, written.moves_of("customer-2")), (new, 1));
     load.assert_progress();
-    log_says("a node has moved", &data.join("logs/buyer-1.log"));
+    until_file_has(&data.join("logs/buyer-1.log"), "a node has moved");
     assert_quorum_without(["customer-4", "customer-5"], &load, &data);
 
     // A peer that restarts with the original file learns the new address.
@@ -176,7 +176,7 @@ fn peers_and_frontends_follow_a_moved_customer_node() {
     std::fs::write(&old_file, old.to_toml().unwrap()).unwrap();
     let log = directory.path().join("old.log");
     let _stale = Foreign::start("customer-2", &old_file, &log);
-    log_says(&format!("customer-2 was moved to {new}"), &log);
+    until_file_has(&log, &format!("customer-2 was moved to {new}"));
     assert_quorum_without(["customer-1", "customer-5"], &load, &data);
     assert_eq!(ready("customer-2", &data)["disk"], after["disk"]);
     load.end();

@@ -145,12 +145,6 @@ pub fn until(what: &str, mut condition: impl FnMut() -> bool) {
     }
 }
 
-pub fn log_says(what: &str, log: &Path) {
-    until(&format!("{} says {what:?}", log.display()), || {
-        std::fs::read_to_string(log).is_ok_and(|log| log.contains(what))
-    });
-}
-
 /// The processes in `status --json`.
 pub fn processes(data: &Path) -> Vec<Value> {
     let output = cluster(&["status", "--json"], data);
