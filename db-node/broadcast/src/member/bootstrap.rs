@@ -16,6 +16,9 @@
 //!   empty only if a majority lost their disks at once, which the fault model excludes. Requiring a quorum
 //!   without member 0 would deadlock after one more failure, as the group may need the bound member.
 //!
+//! A member that lost its disk has lost its binding too. It needs the same evidence to join a group in its first
+//! epoch, or a late `StartEpoch` could strand it in a group that died with its initiator.
+//!
 //! A stale file may list only empty members although the group lives on in others. A member therefore neither
 //! confirms nor initiates while it hears a member of any group, and never again once it has heard one that its
 //! file does not list. A binding does not keep it out of a group with other members than its file's, since that
@@ -212,21 +215,25 @@ impl Member {
         self.enter_first_epoch();
     }
 
-    /// Whether this empty member's binding lets it join the group of `list`.
-    pub(super) fn may_join(&self, list: &MemberList) -> bool {
-        let Some(initiator) = self.bootstrap.bound.filter(|_| self.config.enforces(Rule::FoundersAreBound))
-        else {
-            return true;
+    /// Whether this empty member may join the group of `list`, which is in `epoch`.
+    pub(super) fn may_join(&self, list: &MemberList, epoch: Epoch) -> bool {
+        let first = self.initiator();
+        let needs_no_evidence = match self.bootstrap.bound {
+            Some(initiator) => initiator == list.group,
+            // A later epoch took a quorum. Member 0 can't wait for one, since bound members may wait for it.
+            None => epoch > Epoch::FOUNDING || self.me == first,
         };
+        if needs_no_evidence || !self.config.enforces(Rule::FoundersAreBound) {
+            return true;
+        }
         let is_in = |peer: &MemberId| self.peers.get(*peer).group == list.group;
         // If a later disk of member 0 is in the group, the disk that this member is bound to creates no
         // other.
-        let first = self.initiator();
         let initiator_is_in = self.disk_of(first) != Some(list.group) && is_in(&first);
         let others_in = self.peer_ids().filter(|peer| *peer != first && is_in(peer)).count();
         // Other members than the file's show that this is no rival bootstrap, but a group that was resized.
         let is_resized = list.ids() != self.founders || self.bootstrap.deferred_until == Duration::MAX;
-        initiator == list.group || initiator_is_in || others_in + 1 >= list.majority() || is_resized
+        initiator_is_in || others_in + 1 >= list.majority() || is_resized
     }
 
     /// Once this voter's addition is committed, raises its incarnation above those of all its earlier disks.

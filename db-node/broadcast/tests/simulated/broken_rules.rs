@@ -258,6 +258,32 @@ fn the_initiator_is_lost(broken: Option<Rule>) {
     }
 }
 
+/// m0 bootstraps a group, loses its disk and bootstraps another. The first group's `StartEpoch` arrives after m1 has
+/// lost its disk, and with it its binding.
+fn a_binding_is_lost(broken: Option<Rule>) {
+    let [m0, m1, m2] = [0, 1, 2].map(MemberId);
+    let mut world = World::empty(3, 1, move |config| config.broken = broken);
+    world.sync_takes_all = true;
+    world.network.are_buffers_kept = true;
+    world.members().for_each(|id| world.start(id));
+    world.run_for(Duration::from_micros(2000));
+    world.network.delay = ms(2000)..ms(2000);
+    world.run_for(Duration::from_micros(1500));
+    world.network.delay = ms(1)..ms(1);
+    world.lose_disk(m0);
+    world.run_for(ms(1000));
+    propose(&mut world, m0, "a");
+    world.run_for(ms(100));
+    assert_eq!(world.checker.last_delivered(), Slot(1));
+    cut(&mut world, m1, m0);
+    cut(&mut world, m1, m2);
+    world.lose_disk(m1);
+    world.run_for(ms(1000));
+    world.network.heal();
+    world.run_for(ms(3000));
+    assert!(world.is_voter(m1));
+}
+
 /// Clock skew leaves m0 as the only sequencer. m3 and m4 lose their disks, and m0 hears only their new ones.
 /// Then m0 and m4 are partitioned away, and m3's old disk returns.
 fn two_voters_are_replaced(broken: Option<Rule>) {
@@ -356,6 +382,11 @@ fn a_clock_jumps(broken: Option<Rule>) {
 #[test]
 fn ignoring_the_bootstrap_binding() {
     scenario_detects(Rule::FoundersAreBound, the_initiator_is_lost);
+}
+
+#[test]
+fn joining_a_group_that_died_with_its_initiator() {
+    scenario_detects(Rule::FoundersAreBound, a_binding_is_lost);
 }
 
 #[test]

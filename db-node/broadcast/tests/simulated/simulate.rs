@@ -97,6 +97,11 @@ fn a_new_voter_counts_for_durability_even_if_lost_before_delivery() {
     replay(272_294_086_665_404);
 }
 
+#[test]
+fn a_late_start_of_a_dead_group_strands_no_new_disk() {
+    replay(187_924_533_700_055);
+}
+
 /// Whether a member catches up by snapshot, under constant writes and aggressive purging.
 fn catches_up_under_load(seed: u64, hold_log_slots: u64) -> bool {
     let mut world = World::new(3, seed, move |config| {

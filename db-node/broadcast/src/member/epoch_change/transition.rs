@@ -169,7 +169,7 @@ impl Member {
                 return;
             }
         };
-        if self.is_empty() && !self.may_join(&start.first) {
+        if self.is_empty() && !self.may_join(&start.first, start.epoch) {
             return;
         }
         let whole = self.initial_base(&start);
