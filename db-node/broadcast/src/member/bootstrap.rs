@@ -7,8 +7,8 @@
 //! could answer and then join a group, while another loses its disk and then answers.
 //!
 //! Before answering, a member durably *binds* itself to the initiator's disk. Until another disk of member 0
-//! asks, it joins only that disk's group. A group created by an earlier, lost disk therefore cannot revive
-//! beside the new one.
+//! asks, it joins only that disk's group. A group created by an earlier, lost disk therefore gets no quorum
+//! beside the new one, as long as that disk does not return.
 //!
 //! A binding ends once its initiator can no longer create a group, that is, when either:
 //! - member 0 is in a group itself; or
@@ -16,8 +16,8 @@
 //!   empty only if a majority lost their disks at once, which the fault model excludes. Requiring a quorum
 //!   without member 0 would deadlock after one more failure, as the group may need the bound member.
 //!
-//! A member that lost its disk has lost its binding too. It needs the same evidence to join a group in its first
-//! epoch, or a late `StartEpoch` could strand it in a group that died with its initiator.
+//! A member that lost its disk has lost its binding too. It does not join a first epoch on the word of the
+//! initiator's disk alone, or a late `StartEpoch` could strand it in a group that died with that disk.
 //!
 //! A stale file may list only empty members although the group lives on in others. A member therefore neither
 //! confirms nor initiates while it hears a member of any group, and never again once it has heard one that its
@@ -220,7 +220,7 @@ impl Member {
         let first = self.initiator();
         let needs_no_evidence = match self.bootstrap.bound {
             Some(initiator) => initiator == list.group,
-            // A later epoch took a quorum. Member 0 can't wait for one, since bound members may wait for it.
+            // A later epoch took a quorum. Member 0 can't wait, since bound members may wait for it.
             None => epoch > Epoch::FOUNDING || self.me == first,
         };
         if needs_no_evidence || !self.config.enforces(Rule::FoundersAreBound) {
@@ -233,7 +233,9 @@ impl Member {
         let others_in = self.peer_ids().filter(|peer| *peer != first && is_in(peer)).count();
         // Other members than the file's show that this is no rival bootstrap, but a group that was resized.
         let is_resized = list.ids() != self.founders || self.bootstrap.deferred_until == Duration::MAX;
-        initiator_is_in || others_in + 1 >= list.majority() || is_resized
+        // Bound members count learners too, so a learner that waited for a quorum could deadlock with them.
+        let is_confirmed = self.bootstrap.bound.is_none() && others_in > 0;
+        initiator_is_in || others_in + 1 >= list.majority() || is_confirmed || is_resized
     }
 
     /// Once this voter's addition is committed, raises its incarnation above those of all its earlier disks.
