@@ -1,6 +1,6 @@
 //! Mutation tests: disabling any safety rule must make the simulator fail.
 //!
-//! Random schedules catch most mutations within seconds. The other eight have scripted scenarios, which must
+//! Random schedules catch most mutations within seconds. The others have scripted scenarios, which must
 //! pass with all rules enabled.
 
 use std::panic::catch_unwind;
