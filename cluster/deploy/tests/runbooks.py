@@ -215,11 +215,19 @@ def move_a_ledger_of_one(fleet: Fleet, load: Load) -> None:
 
 
 def grow_the_ledger(fleet: Fleet, load: Load) -> None:
-    for address in ("db1:8001", "db3:8002"):
+    addresses = ("db1:8001", "db3:8002")
+
+    def knows_both(frontend: Process) -> bool:
+        log = fleet.machines[frontend.host].typed("journalctl -u agora@NAME", NAME=frontend.name)
+        added = "".join(line for line in log.splitlines() if "a member was added" in line)
+        return all(address in added for address in addresses)
+
+    for address in addresses:
         add_node(fleet, "financial", address)
     fleet.wait_healthy()
     assert fleet.voters("financial") == 3
     # The frontends started with a file that lists only the member on this machine.
+    until("the frontends know both", lambda: all(map(knows_both, fleet.processes(*FRONTENDS))))
     fleet.machines["db2"].interface.drop_packets()
     load.survived("the ledger grew to three members, and did without its first")
     fleet.machines["db2"].interface.heal()
