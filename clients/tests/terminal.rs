@@ -131,6 +131,8 @@ async fn the_shell_prompts_completes_and_remembers_no_secrets() {
         ] {
             shell.shows(asked);
             shell.types(&format!("{answer}\r"));
+            // Skips the redraws of this prompt: keys typed before the next one would be echoed.
+            shell.shows("\n");
         }
         shell.shows("Bought for 39.98");
         shell.shows("buyer ada> ");
