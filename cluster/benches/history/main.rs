@@ -1,7 +1,7 @@
 //! How a customer group of three nodes scales with its purchases: memory, disk, pages of history, restart,
 //! catch-up and audit.
 //!
-//! `cargo bench -p agora --bench history`. Linux only. `AGORA_PURCHASES` lists the sizes. Loading takes about an
+//! `cargo bench -p agora --bench history`. Linux only. `AGORA_PURCHASES` lists the sizes. Loading takes over an
 //! hour, so `AGORA_DATA` may name a directory to keep, from which a later run continues.
 
 mod shop;
