@@ -65,15 +65,19 @@ impl Era {
         self.number == record.number && self.leader == record.leader
     }
 
+    /// Adds what one node knows. Customer nodes report both a killed and a frozen peer as "silent". The manual
+    /// keeps that word for a frozen one, so the page gets words that are true of both.
     fn complete(&mut self, witness: &str, record: &admin::Era) {
         self.first_slot = self.first_slot.or(Some(record.first_slot).filter(|slot| *slot > 0));
         let reason = Some(&record.reason).filter(|reason| !reason.is_empty());
         if self.reason.is_none() || (witness == self.leader && reason.is_some()) {
             let describe = |absence: &admin::Absence| match absence.reason.as_str() {
                 "" => absence.member.clone(),
+                "silent" => format!("{} (no response)", absence.member),
                 cause => format!("{} ({cause})", absence.member),
             };
-            (self.reason, self.left_out) = (reason.cloned(), record.left_out.iter().map(describe).collect());
+            self.reason = reason.map(|reason| reason.replace(" is silent", " stopped responding"));
+            self.left_out = record.left_out.iter().map(describe).collect();
         }
     }
 
@@ -108,5 +112,7 @@ mod tests {
         for (name, reason, cause) in [("a", "x", "late"), ("b", "x", ""), ("a", "", "")] {
             assert_eq!(observe(name, reason, cause), ", because x. Left out: c (late).");
         }
+        let reworded = ", because c stopped responding. Left out: c (no response).";
+        assert_eq!(observe("a", "c is silent", "silent"), reworded);
     }
 }

@@ -71,9 +71,8 @@ impl Announcer {
             return Vec::new();
         }
         let first = self.epoch.replace(ring.epoch).map_or(ring.epoch, |last| last.saturating_add(1));
-        let size = |roster: &[String], epoch| {
-            format!("The sequencer ring has {} nodes in epoch {epoch}.", roster.len())
-        };
+        let size =
+            |roster: &[String], epoch| format!("The roster has {} nodes in epoch {epoch}.", roster.len());
         let explain = |era: &Era| {
             format!("{} {} began it{}", size(&era.roster, era.number), era.leader, era.explanation())
         };

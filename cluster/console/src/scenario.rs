@@ -23,7 +23,7 @@ pub fn awaited(topology: &Topology) -> Option<String> {
         return Some("an election to end".into());
     };
     let outside = all().find(|it| it.role == Role::Customer && !ring.roster.contains(&it.name))?;
-    Some(format!("{} to rejoin the ring", outside.name))
+    Some(format!("{} to rejoin the roster", outside.name))
 }
 
 /// The processes that a scenario kills. Fails unless the cluster is healthy.

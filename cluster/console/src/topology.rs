@@ -14,8 +14,11 @@ const STALLED_AFTER: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Topology {
     pub processes: Vec<Process>,
+    /// The product group's term.
     pub term: Option<u64>,
+    /// The product group's leader.
     pub leader: Option<String>,
+    pub ledger_leader: Option<String>,
     pub ring: Option<Ring>,
     pub outages: Vec<Outage>,
 }
@@ -64,15 +67,14 @@ impl Topology {
         let serves =
             |probe: &&Probe| probe.state().is_live() && outages.iter().all(|it| it.role != probe.target.role);
         let serving = || probes.iter().filter(serves);
-        let product = || serving().filter(|probe| probe.target.role == Role::Product);
-        let term = product().filter_map(Probe::raft).map(|raft| raft.term).max();
-        let leads = |probe: &&Probe| {
-            probe.raft().is_some_and(|raft| raft.role == "leader" && Some(raft.term) == term)
-        };
+        let group = |role: Role| serving().filter(|probe| probe.target.role == role).collect::<Vec<_>>();
+        let (term, leader) = term_and_leader(&group(Role::Product));
+        let (_, ledger_leader) = term_and_leader(&group(Role::Financial));
         Topology {
             processes: probes.iter().map(|probe| process(probe, probes, file)).collect(),
             term,
-            leader: product().find(leads).map(|probe| probe.target.name.clone()),
+            leader,
+            ledger_leader,
             ring: serving().filter_map(ring).max_by_key(|ring| (ring.epoch, ring.committed)),
             outages,
         }
@@ -84,8 +86,17 @@ impl Topology {
             |of: &Topology| of.processes.iter().map(|it| (it.state, it.isolated)).collect::<Vec<_>>();
         let epoch = |of: &Topology| of.ring.as_ref().map(|ring| ring.epoch);
         (&self.leader, self.term, &self.outages) == (&other.leader, other.term, &other.outages)
+            && self.ledger_leader == other.ledger_leader
             && (states(self), epoch(self)) == (states(other), epoch(other))
     }
+}
+
+/// The highest term among these nodes of a Raft group, and the node that leads in it.
+fn term_and_leader(nodes: &[&Probe]) -> (Option<u64>, Option<String>) {
+    let term = nodes.iter().filter_map(|node| node.raft()).map(|raft| raft.term).max();
+    let leads =
+        |node: &Probe| node.raft().is_some_and(|raft| raft.role == "leader" && Some(raft.term) == term);
+    (term, nodes.iter().find(|node| leads(node)).map(|node| node.target.name.clone()))
 }
 
 fn process(probe: &Probe, all: &[Probe], file: &ClusterFile) -> Process {
@@ -225,7 +236,9 @@ mod tests {
     fn the_ledgers_leader_is_not_the_product_leader() {
         let mut probes = nodes(&[("leader", 1), ("follower", 1), ("follower", 1), ("leader", 9)]);
         probes[3].target.role = Role::Financial;
-        assert_eq!(topology(&probes).leader.as_deref(), Some("p1"));
+        probes[3].members = None;
+        let seen = topology(&probes);
+        assert_eq!((seen.leader.as_deref(), seen.ledger_leader.as_deref()), (Some("p1"), Some("p4")));
     }
 
     #[test]

@@ -4,7 +4,7 @@
  * @typedef {"up" | "slow" | "waiting" | "starting" | "unreachable" | "isolated" | "frozen" | "dead"} State
  * @typedef {{name: string, role: string, state: State, address: string, pid: ?number, local: boolean,
  *   isolated: boolean, reason: ?string, raft_role: ?string, applied: ?number, lag: ?number}} Process
- * @typedef {{processes: Process[], term: ?number, leader: ?string,
+ * @typedef {{processes: Process[], term: ?number, leader: ?string, ledger_leader: ?string,
  *   ring: ?{epoch: number, roster: string[], next_owner: string},
  *   outages: {role: string, headline: string, remedy: string}[]}} Topology
  * @typedef {{slot: number, epoch: number, owner: string}} Slot

@@ -93,6 +93,7 @@ export function renderControls(view) {
   byId("controls").hidden = !mayAct(view);
   byId("load-label").hidden = !isDemo;
   fill(byId("controls-title"), isDemo ? "Failover scenarios" : "Stock, purchases and charges");
+  byId("controls-title").setAttribute("href", isDemo ? "manual/console#scenarios" : "manual/console#audit");
   fill(byId("awaited"), isDemo && view.awaited && !view.running ? `Waiting for ${view.awaited}` : "");
   if (!isDragging) load.valueAsNumber = view.customers ?? 0;
   fill(byId("customers"), load.value);

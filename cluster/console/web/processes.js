@@ -9,7 +9,7 @@ export const STATES = {
   slow: "◔ slow",
   waiting: "◔ waiting",
   starting: "◔ starting",
-  unreachable: "? silent",
+  unreachable: "? no reply",
   isolated: "⊘ isolated",
   frozen: "‖ frozen",
   dead: "✕ down",
@@ -35,9 +35,10 @@ export function renderProcesses(topology, onSelect) {
     Object.assign(button.dataset, { name, state });
     button.onclick = () => onSelect(name);
     button.ariaHasPopup = "dialog";
-    button.classList.toggle("leader", name === topology.leader);
+    button.classList.toggle("leader", name === topology.leader || name === topology.ledger_leader);
     const parts = [html("b", "", name), html("span", "state", STATES[state])];
     if (role === "product") parts.push(...replication(process, topology));
+    if (name === topology.ledger_leader) parts[1].append(" ", html("span", "role", "★ leader"));
     if (role === "customer") {
       const [x, y] = position(name, topology);
       Object.assign(button.style, { left: `${x}%`, top: `${y}%` });

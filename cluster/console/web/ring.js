@@ -1,4 +1,4 @@
-// The sequencer ring, and the last slots by owner.
+// The roster, drawn as a ring, and the last slots by owner.
 
 /** @import { Slot, Topology } from "./api.js" */
 import { byId, count, fill, html, svg } from "./dom.js";
@@ -41,8 +41,8 @@ export function renderRing(topology, slots) {
   const { ring } = topology;
   const points = (ring?.roster ?? []).map((name) => position(name, topology)).join(" ");
   fill(byId("ring"), svg("polygon", { points }));
-  fill(byId("epoch"), ring ? `Epoch ${ring.epoch}` : "No ring");
-  fill(byId("roster"), ring ? `${ring.roster.length} of ${members(topology).length} nodes` : "");
+  fill(byId("epoch"), ring ? `Epoch ${ring.epoch}` : "No roster");
+  fill(byId("roster"), ring ? `Roster: ${ring.roster.length} of ${members(topology).length}` : "");
   const cells = slots.flatMap(({ slot, epoch, owner }, index) => {
     const [cell, before] = [badge("li", owner, topology), slots[index - 1]];
     cell.title = `Slot ${slot}: ${owner}, epoch ${epoch}`;

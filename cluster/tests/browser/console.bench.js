@@ -35,7 +35,7 @@ async function open(url) {
 async function delay(page, signal) {
   await page.waitForSelector('[data-health="healthy"]');
   await sleep(500 + 1000 * Math.random());
-  const name = await page.getAttribute(".leader", "data-name");
+  const name = await page.getAttribute("#product .leader", "data-name");
   const { processes } = JSON.parse((await agora("status", "--json")).stdout);
   const sent = Date.now();
   process.kill(processes.find((it) => it.name === name).pid, signal);

@@ -102,15 +102,49 @@ test("the demo's shop needs no login, and its pictures no network", async (t) =>
   }
 });
 
+test("each panel links to the manual, and every link from there on resolves", async (t) => {
+  const page = await openPage(t, browser, demo.url);
+  await healthy(page);
+  assert.equal(await page.locator("main h2:not(:has(a)), .card:not(:has(h2))").count(), 0);
+  const ownLinks = () =>
+    page.$$eval("a", (all) => all.filter((a) => a.origin === location.origin).map((a) => a.href));
+  // A set's iterator also visits the links that are added on the way.
+  const links = new Set(await ownLinks());
+  const anchors = new Map();
+  for (const link of links) {
+    const [url, anchor] = link.split("#");
+    if (!anchors.has(url)) {
+      assert.equal((await page.goto(url)).status(), 200, `${url} is not in console/src/assets.rs`);
+      await sees(page, "#manual h1");
+      anchors.set(url, await page.$$eval("#manual [id]", (all) => all.map(({ id }) => id)));
+      for (const next of await ownLinks()) links.add(next);
+      const prose = await page.locator("#manual > :not(pre)").allTextContents();
+      assert.doesNotMatch(prose.join("\n"), /\]\(|`|\|---/, `${url} has Markdown that manual.js can't read`);
+    }
+    assert(!anchor || anchors.get(url).includes(anchor), `no heading for ${link}`);
+  }
+  assert(anchors.has(new URL("manual/raft", demo.url).href));
+  assert.equal((await fetch(new URL("manual/rafts", demo.url))).status, 404);
+});
+
 test("the demo survives what its page does to it", async (t) => {
   const page = await openPage(t, browser, demo.url);
   await healthy(page);
 
+  await t.test("no name is cut at 1280 px", async () => {
+    await page.setViewportSize({ width: 1280, height: 720 });
+    await sees(page, "#financial .leader");
+    const cut = await page.$$eval(".tier .process, .process b", (boxes) =>
+      boxes.filter((box) => box.scrollWidth > box.clientWidth).map((box) => box.textContent),
+    );
+    assert.deepEqual(cut, []);
+  });
+
   await t.test("a killed leader is replaced", async () => {
-    const leader = await page.getAttribute(".leader", "data-name");
+    const leader = await page.getAttribute("#product .leader", "data-name");
     await act(page, leader, "Kill");
     await sees(page, tile(leader), "down");
-    const next = await page.getAttribute(`.leader:not(${tile(leader)})`, "data-name");
+    const next = await page.getAttribute(`#product .leader:not(${tile(leader)})`, "data-name");
     await sees(page, "#events", `${next} is the leader in term`);
     await sees(page, "#terms li", new RegExp(`won by product-.*because .*${leader}.*Left out: .*${leader}`));
     await sees(page, "#rate-chart .marker", leader);
@@ -136,14 +170,15 @@ test("the demo survives what its page does to it", async (t) => {
     await sees(
       page,
       "#epochs li",
-      new RegExp(`coordinated by customer-\\d, from slot .*${why} \\(silent\\)`),
+      new RegExp(`coordinated by customer-\\d, from slot .*${why} \\(no response\\)`),
     );
-    await sees(page, "#events p", new RegExp(`customer-\\d began it, ${why}`));
+    await sees(page, "#events p", new RegExp(`The roster has \\d nodes .* customer-\\d began it, ${why}`));
+    assert.doesNotMatch(await page.innerText("main"), /\b(silent|ring)\b/i);
     await sees(page, `#slots .owner + .boundary + .owner:not([title*="${victim}"])`);
     const whenEnabled = await page.waitForFunction(
       () => !document.querySelector('#checks [aria-disabled="true"]') && document.body.textContent,
     );
-    assert.match(await whenEnabled.jsonValue(), /21 of 21 up.*5 of 5 nodes/s);
+    assert.match(await whenEnabled.jsonValue(), /21 of 21 up.*Roster: 5 of 5/s);
     await sees(page, '[aria-label="Scenario 5"]', /Gap [1-9]\d* ms/);
   });
 
@@ -192,7 +227,7 @@ test("a read-only console shows faults and traffic, marks stale data and reconne
   await watcher.stop();
   assert.equal(await post(demo.url, { action: "kill", process: "buyer-4" }), 204);
   watcher = await start(...args);
-  await sees(page, tile("buyer-4"), "silent");
+  await sees(page, tile("buyer-4"), "no reply");
   await eventually(() => page.isHidden("#stale"));
 });
 
@@ -204,7 +239,13 @@ test("the console of `up` signals processes, but never wipes or adds data", asyn
   assert.equal(await post(url, { action: "wipe", process: "product-1" }), 409);
   assert.equal(await post(url, { action: "load", customers: 1 }), 409);
   const page = await openPage(t, browser, url);
-  await act(page, "financial", "Kill");
-  await act(page, "financial-2", "Kill");
-  await sees(page, "#outages", /Purchases are blocked.*restart financial, restart financial-2/);
+  await sees(page, 'h2 a[href="manual/console#audit"]');
+
+  await t.test("the ledger's leader is marked until the quorum is lost", async () => {
+    await act(page, "financial", "Kill");
+    await sees(page, `#financial .leader:not(${tile("financial")})`, "★ leader");
+    await act(page, "financial-2", "Kill");
+    await sees(page, "#outages", /Purchases are blocked.*restart financial, restart financial-2/);
+    assert.equal(await page.locator("#financial .leader").count(), 0);
+  });
 });
