@@ -55,7 +55,9 @@ mod tests {
             let (seconds, outcome) = script.next().unwrap_or((999, Err(0)));
             async move { (sleep(Duration::from_secs(seconds)).await, outcome).1 }
         });
-        (outcome.await, began.elapsed().as_secs())
+        let outcome =
+            timeout(Duration::from_secs(60), outcome).await.expect("no attempt decided the outcome");
+        (outcome, began.elapsed().as_secs())
     }
 
     #[tokio::test(start_paused = true)]

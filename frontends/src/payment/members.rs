@@ -124,7 +124,8 @@ mod tests {
             "refusing/" => Err(PaymentError::Refused(url)),
             _ => Ok(url),
         });
-        (outcome.await, began.elapsed().as_millis())
+        let outcome = tokio::time::timeout(Duration::from_secs(60), outcome).await;
+        (outcome.expect("the call waits for a frozen member instead of hedging"), began.elapsed().as_millis())
     }
 
     #[tokio::test(start_paused = true)]

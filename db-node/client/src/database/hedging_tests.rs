@@ -25,6 +25,12 @@ fn frozen(ms: u32) -> Peer {
     Peer { frozen_for: ms * MS, ..Peer::default() }
 }
 
+/// Gives a call a deadline of 3 s, and fails the test if the call ignores it.
+async fn with_deadline<F: Future>(call: impl FnOnce(std::time::Instant) -> F) -> F::Output {
+    let call = call((Instant::now() + 3000 * MS).into());
+    tokio::time::timeout(6000 * MS, call).await.expect("the call is still in flight after its deadline")
+}
+
 struct Client {
     database: Database<Product>,
     /// The node of each call, or None for a probe.
@@ -67,7 +73,8 @@ impl Client {
         self.database.group.leader.learn(Some(0));
         let began = Instant::now();
         let call = |database: Database<Product>| async move {
-            database.execute(&product::Command::default(), (began + 3000 * MS).into()).await.unwrap()
+            let command = product::Command::default();
+            with_deadline(|deadline| database.execute(&command, deadline)).await.unwrap()
         };
         (0..commands).map(|_| call(self.database.clone())).collect::<JoinSet<_>>().join_all().await;
         began.elapsed()
@@ -127,7 +134,8 @@ async fn a_hedge_that_meets_overload_does_not_fail_the_call() {
     let full = Peer { reply: Some(reply::Body::Failure(failure)), ..Peer::default() };
     let Client { database, .. } = Client::of(&[frozen(500), full.clone(), full]);
     database.group.leader.learn(Some(0));
-    database.query(&product::Query::default(), (Instant::now() + 3000 * MS).into()).await.unwrap();
+    let query = product::Query::default();
+    with_deadline(|deadline| database.query(&query, deadline)).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -139,7 +147,8 @@ async fn a_transient_refusal_is_certain_only_once_every_attempt_was_refused() {
 
     let Client { database, .. } = client(60_000);
     database.group.leader.learn(Some(0));
-    let outcome = database.execute(&product::Command::default(), (Instant::now() + 3000 * MS).into()).await;
+    let command = product::Command::default();
+    let outcome = with_deadline(|deadline| database.execute(&command, deadline)).await;
     assert!(matches!(outcome, Err(CallError::OutcomeUnknown(_))), "{outcome:?}");
 }
 

@@ -24,7 +24,10 @@ fn floods_of_commas_are_refused_by_name() {
 #[test]
 fn a_header_with_megabytes_of_padding_is_read() {
     let file = format!("name{},price,quantity\n{}", " ".repeat(2 << 20), "x\n".repeat(100_000));
-    assert!(read(file).problem_count() >= 100_000);
+    let (done, problems) = std::sync::mpsc::channel();
+    std::thread::spawn(move || done.send(read(file).problem_count()));
+    let problems = problems.recv_timeout(std::time::Duration::from_secs(60));
+    assert!(problems.expect("reading did not end: does each row rescan the header?") >= 100_000);
 }
 
 #[test]
