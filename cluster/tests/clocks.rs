@@ -10,8 +10,6 @@ use agora_process::{ClusterFile, Endpoint};
 use agora_proto::common::Role;
 use agora_proto::{customer, product};
 use bytes::Bytes;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use tokio::time::sleep;
 
 use crate::common::{Launcher, TIMEOUT, done, small_cluster_of, until, until_replicas_agree, write};
@@ -63,7 +61,8 @@ async fn date_error_ms(buyer: &BuyerClient, item: ItemId) -> i64 {
     buyer.add_to_cart(item, 1).await.unwrap();
     buyer.purchase(&card()).await.unwrap();
     let at = buyer.purchases(&Page::default()).await.unwrap().purchases.remove(0).at.unwrap();
-    OffsetDateTime::parse(&at, &Rfc3339).unwrap().unix_timestamp() * 1000 - now_ms()
+    let at = humantime::parse_rfc3339(&at).unwrap().duration_since(std::time::UNIX_EPOCH).unwrap();
+    at.as_secs() as i64 * 1000 - now_ms()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -23,13 +23,14 @@ impl Program {
         version: env!("CARGO_PKG_VERSION"),
         commit: option_env!("AGORA_COMMIT"),
         armed: agora_sabotage::ARMED,
-        release: !cfg!(debug_assertions),
+        release: agora_workload::IS_OPTIMIZED,
     };
 
     /// The command that runs an equivalent build. Test builds are not installed, so they need cargo.
     #[must_use]
     pub fn command(self) -> String {
-        if self.release && !self.armed {
+        let is_test_build = self.armed || (!self.release && cfg!(debug_assertions));
+        if !is_test_build {
             return "agora chaos".to_owned();
         }
         let release = if self.release { " --release" } else { "" };

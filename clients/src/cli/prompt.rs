@@ -3,11 +3,14 @@
 use std::borrow::Cow;
 use std::io::{BufRead, IsTerminal, Read};
 
+use rustyline::completion::Completer;
 use rustyline::config::{Behavior, Builder, ColorMode, Config};
 use rustyline::error::ReadlineError;
 use rustyline::highlight::{CmdKind, Highlighter};
+use rustyline::hint::Hinter;
 use rustyline::history::DefaultHistory;
-use rustyline::{Completer, Editor, Helper, Hinter, Validator};
+use rustyline::validate::Validator;
+use rustyline::{Editor, Helper};
 
 use super::failure::CliError;
 use super::output::note;
@@ -119,8 +122,18 @@ fn into_input(line: rustyline::Result<String>) -> Result<String, CliError> {
 }
 
 /// Shows a star for each character.
-#[derive(Completer, Helper, Hinter, Validator)]
 struct Mask;
+
+impl Helper for Mask {}
+impl Validator for Mask {}
+
+impl Completer for Mask {
+    type Candidate = String;
+}
+
+impl Hinter for Mask {
+    type Hint = String;
+}
 
 impl Highlighter for Mask {
     fn highlight<'l>(&self, line: &'l str, _cursor: usize) -> Cow<'l, str> {

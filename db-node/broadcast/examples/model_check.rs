@@ -7,6 +7,9 @@
 #[allow(dead_code, reason = "the tests use more of it")]
 #[path = "../tests/model/mod.rs"]
 mod model;
+#[cfg(test)]
+#[path = "../tests/model_check.rs"]
+mod model_check;
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};

@@ -4,6 +4,9 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+#[cfg(test)]
+#[path = "../tests/simulated/mod.rs"]
+mod simulated;
 #[allow(dead_code, reason = "the scenarios use more of it")]
 #[path = "../tests/world/mod.rs"]
 mod world;

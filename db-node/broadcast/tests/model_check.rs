@@ -2,13 +2,10 @@
 //!
 //! For larger bounds, see `cargo run --release -p agora-broadcast --example model_check -- --help`.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod model;
-
 use agora_broadcast::{ResizeRule, Rule};
-use model::{Bounds, EVERYONE, Group, Setup, Start, Targets};
 use stateright::{Checker, HasDiscoveries, Model};
+
+use crate::model::{self, Bounds, EVERYONE, Group, Setup, Start, Targets};
 
 const NONE: Bounds =
     Bounds { proposals: 0, reads: 0, crashes: 0, suspicions: 0, epochs: 0, waits: 0, retirements: 0 };

@@ -6,6 +6,7 @@ mod catalog;
 mod http;
 mod otlp;
 mod recorder;
+mod registry;
 mod span;
 
 pub use http::serve;

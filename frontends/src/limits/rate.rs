@@ -1,16 +1,12 @@
-//! Per-client rate limiting with `governor`. A client may burst one second's worth of requests.
+//! Per-client rate limiting with token buckets. A client may burst one second's worth of requests.
+//!
+//! A bucket is stored as the time at which it will be full again, so nothing has to refill it.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
-use std::num::NonZero;
-use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use governor::Quota;
-use governor::clock::{Clock, MonotonicClock};
-use governor::middleware::NoOpMiddleware;
-use governor::nanos::Nanos;
-use governor::state::StateStore;
 use parking_lot::Mutex;
 
 /// Further clients share one bucket until others go idle.
@@ -49,99 +45,93 @@ impl Client {
     const OVERFLOW: Client = Client(0);
 }
 
-pub struct RateLimiter<C: Clock = MonotonicClock> {
-    limiter: governor::RateLimiter<Client, Buckets, C, NoOpMiddleware<C::Instant>>,
-    buckets: Buckets,
+pub struct RateLimiter {
+    /// The time that it takes to earn one request.
+    cost: Duration,
+    /// The time that it takes to fill an empty bucket.
+    capacity: Duration,
+    /// The times in `full_at` count from here.
+    started: Instant,
+    full_at: Mutex<HashMap<Client, Duration>>,
 }
 
-impl<C: Clock + Default> RateLimiter<C> {
+impl RateLimiter {
     pub fn new(per_second: u32) -> Self {
-        let quota = Quota::per_second(NonZero::new(per_second).unwrap_or(NonZero::<u32>::MIN));
-        let buckets = Buckets { cost: quota.replenish_interval().into(), full_at: Arc::default() };
-        RateLimiter { limiter: governor::RateLimiter::new(quota, buckets.clone(), C::default()), buckets }
+        let per_second = per_second.max(1);
+        let cost = Duration::from_secs(1) / per_second;
+        RateLimiter { cost, capacity: cost * per_second, started: Instant::now(), full_at: Mutex::default() }
     }
 
     /// Charges a request, unless the client is over its limit.
     pub fn admit(&self, client: Client) -> bool {
-        self.limiter.check_key(&client).is_ok()
+        self.admit_at(client, || self.started.elapsed())
+    }
+
+    fn admit_at(&self, client: Client, clock: impl FnOnce() -> Duration) -> bool {
+        let mut full_at = self.full_at.lock();
+        // Read under the lock, so that time never goes back from one request to the next.
+        let now = clock();
+        let fits = |table: &HashMap<_, _>| table.len() < CLIENTS_MAX || table.contains_key(&client);
+        if !fits(&full_at) {
+            full_at.retain(|_, at| *at > now);
+        }
+        let client = if fits(&full_at) { client } else { Client::OVERFLOW };
+        let at = full_at.entry(client).or_default();
+        let charged = now.max(*at) + self.cost;
+        let is_admitted = charged <= now + self.capacity;
+        if is_admitted {
+            *at = charged;
+        }
+        is_admitted
     }
 
     /// Undoes one successful [`Self::admit`].
     pub fn refund(&self, client: Client) {
-        let Buckets { cost, full_at } = &self.buckets;
-        full_at.lock().entry(client).and_modify(|at| *at = at.saturating_sub(*cost));
-    }
-}
-
-/// Unlike governor's own stores, this one is bounded and allows refunds.
-#[derive(Clone)]
-struct Buckets {
-    /// The time that it takes to earn one request.
-    cost: Nanos,
-    full_at: Arc<Mutex<HashMap<Client, Nanos>>>,
-}
-
-impl StateStore for Buckets {
-    type Key = Client;
-
-    fn measure_and_replace<T, F, E>(&self, client: &Client, charge: F) -> Result<T, E>
-    where
-        F: Fn(Option<Nanos>) -> Result<(T, Nanos), E>,
-    {
-        let mut full_at = self.full_at.lock();
-        let fits = |table: &HashMap<_, _>| table.len() < CLIENTS_MAX || table.contains_key(client);
-        if !fits(&full_at) {
-            // A new bucket, charged once, is full again one cost from now.
-            let now = charge(None)?.1.saturating_sub(self.cost);
-            full_at.retain(|_, at| *at > now);
-        }
-        let client = if fits(&full_at) { *client } else { Client::OVERFLOW };
-        let (outcome, at) = charge(full_at.get(&client).copied())?;
-        full_at.insert(client, at);
-        Ok(outcome)
+        self.full_at.lock().entry(client).and_modify(|at| *at = at.saturating_sub(self.cost));
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
-    use governor::clock::FakeRelativeClock;
-
     use super::*;
-
-    type Rates = RateLimiter<FakeRelativeClock>;
 
     impl RateLimiter {
         pub fn exhaust_for_an_hour(&self, client: Client) {
-            self.buckets.full_at.lock().insert(client, Duration::from_secs(3600).into());
+            self.full_at.lock().insert(client, Duration::from_secs(3600));
         }
     }
 
-    /// Advances the clock, and counts the requests that then pass.
-    fn burst_after(rates: &Rates, ms: u64, client: &str) -> usize {
-        rates.limiter.clock().advance(Duration::from_millis(ms));
-        (0..1000).take_while(|_| rates.admit(Client::of(client))).count()
+    /// Counts the requests that pass at this time.
+    fn burst_at(rates: &RateLimiter, ms: u64, client: impl Hash) -> usize {
+        (0..1000).take_while(|_| rates.admit_at(Client::of(&client), || Duration::from_millis(ms))).count()
+    }
+
+    #[test]
+    fn the_burst_equals_any_rate() {
+        assert_eq!(
+            [0, 3, 7, u32::MAX].map(|rate| burst_at(&RateLimiter::new(rate), 5, "one")),
+            [1, 3, 7, 1000]
+        );
     }
 
     #[test]
     fn a_burst_of_one_second_is_followed_by_the_steady_rate() {
-        let rates = Rates::new(10);
-        assert_eq!([0, 99, 1, 99, 1, 2_000].map(|ms| burst_after(&rates, ms, "one")), [10, 0, 1, 0, 1, 10]);
+        let rates = RateLimiter::new(10);
+        assert_eq!([0, 99, 100, 199, 200, 2_200].map(|ms| burst_at(&rates, ms, "one")), [10, 0, 1, 0, 1, 10]);
     }
 
     #[test]
     fn clients_are_independent() {
-        let rates = Rates::new(1);
-        assert_eq!(["one", "other"].map(|client| burst_after(&rates, 0, client)), [1, 1]);
+        let rates = RateLimiter::new(1);
+        assert_eq!(["one", "other"].map(|client| burst_at(&rates, 0, client)), [1, 1]);
     }
 
     #[test]
     fn a_refund_can_be_spent_again() {
-        let rates = Rates::new(1);
+        let rates = RateLimiter::new(1);
         for _ in 0..2 {
             rates.refund(Client::of("one"));
-            assert_eq!(burst_after(&rates, 0, "one"), 1);
+            assert_eq!(burst_at(&rates, 0, "one"), 1);
         }
     }
 
@@ -156,12 +146,12 @@ mod tests {
 
     #[test]
     fn the_table_is_bounded_and_overflow_shares_a_bucket() {
-        let rates = Rates::new(1);
-        assert!((0..CLIENTS_MAX).all(|n| rates.admit(Client::of(n))));
-        assert_eq!(burst_after(&rates, 0, "first to overflow"), 1);
-        assert_eq!(burst_after(&rates, 999, "second to overflow"), 0);
-        assert_eq!(rates.buckets.full_at.lock().len(), CLIENTS_MAX + 1);
-        assert_eq!(burst_after(&rates, 1, "late"), 1);
-        assert_eq!(rates.buckets.full_at.lock().len(), 1);
+        let rates = RateLimiter::new(1);
+        assert!((0..CLIENTS_MAX).all(|n| burst_at(&rates, 0, n) == 1));
+        assert_eq!(burst_at(&rates, 0, "first to overflow"), 1);
+        assert_eq!(burst_at(&rates, 999, "second to overflow"), 0);
+        assert_eq!(rates.full_at.lock().len(), CLIENTS_MAX + 1);
+        assert_eq!(burst_at(&rates, 1_000, "late"), 1);
+        assert_eq!(rates.full_at.lock().len(), 1);
     }
 }

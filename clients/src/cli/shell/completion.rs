@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rustyline::completion::{Completer, Pair};
-use rustyline::{Context, Helper, Highlighter, Hinter, Validator};
+use rustyline::highlight::Highlighter;
+use rustyline::hint::Hinter;
+use rustyline::validate::Validator;
+use rustyline::{Context, Helper};
 use serde_json::Value;
 
-#[derive(Helper, Highlighter, Hinter, Validator)]
 pub(super) struct ShellHelper {
     pub words: Arc<Words>,
     pub ids: RecentIds,
@@ -171,6 +173,14 @@ impl Words {
         let candidates: Vec<&str> = candidates;
         (start, candidates.into_iter().filter(|candidate| candidate.starts_with(word)).collect())
     }
+}
+
+impl Helper for ShellHelper {}
+impl Highlighter for ShellHelper {}
+impl Validator for ShellHelper {}
+
+impl Hinter for ShellHelper {
+    type Hint = String;
 }
 
 impl Completer for ShellHelper {

@@ -10,7 +10,7 @@ use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use agora_admin::{INTERRUPTED, Ports, interrupted, listen};
+use agora_admin::{INTERRUPTED, Ports, interrupted, listen, out};
 use agora_launcher::{Cluster, StartOptions};
 use agora_process::{ClusterFile, Role, Shutdown};
 use agora_workload::network::Network;
@@ -20,6 +20,9 @@ use tempfile::TempDir;
 
 pub use rtt::Rtt;
 pub use site::{Site, position};
+
+const UNOPTIMIZED: &str = "this build is unoptimized, so its figures are several times worse than Agora's. \
+    To measure, run `cargo build --release` and use target/release/agora";
 
 #[derive(Debug, thiserror::Error)]
 #[error("interrupted")]
@@ -37,6 +40,7 @@ impl Runner {
         benchmark: impl AsyncFnOnce(&Runner) -> Result<ExitCode> + 'static,
     ) -> LocalBoxFuture<'static, Result<ExitCode>> {
         Box::pin(async {
+            out::warning((!agora_workload::IS_OPTIMIZED).then(|| UNOPTIMIZED.to_owned()));
             let runner = Runner { shutdown: listen()?, clusters: RefCell::default() };
             let result = benchmark(&runner).await;
             runner.stop_clusters().await;

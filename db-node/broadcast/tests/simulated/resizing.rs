@@ -7,8 +7,8 @@ use std::panic::catch_unwind;
 
 use agora_broadcast::{Body, Health, MemberId, Resize, ResizeRule, Slot, Standing, Status, Timing};
 
-use crate::broken_rules::{assert_nothing_impossible, cut, ms, propose};
-use crate::simulate::{number, print_seeds};
+use super::broken_rules::{assert_nothing_impossible, cut, ms, propose};
+use super::simulate::{number, print_seeds};
 use crate::world::World;
 use crate::world::network::DropFilter;
 use crate::world::plan::Plan;

@@ -1,7 +1,7 @@
 //! Runs the golden scripts in `tests/scenarios`. Each traces one behaviour, message by message.
 //!
 //! To regenerate the traces, run this command and review the diff:
-//! `UPDATE_GOLDENFILES=1 cargo test -p agora-broadcast --test simulated scenarios::`
+//! `UPDATE_GOLDENFILES=1 cargo test -p agora-broadcast --example simulate scenarios::`
 
 use std::error::Error;
 use std::fmt::Write as _;

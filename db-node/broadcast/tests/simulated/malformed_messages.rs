@@ -1,7 +1,5 @@
 //! Messages with unknown member ids or oversized sequences are dropped.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
 use std::sync::Arc;
 use std::time::Duration;
 
