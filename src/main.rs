@@ -1,5 +1,8 @@
 //! The `agora` program. It only dispatches: every command lives in one of the workspace's crates.
 
+#[cfg(not(feature = "chaos"))]
+mod without_chaos;
+
 use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
@@ -7,6 +10,8 @@ use std::process::ExitCode;
 use agora_clients::cli::{buyer_command, buyer_main, seller_command, seller_main};
 use clap::{Arg, Command, value_parser};
 use clap_complete::Shell;
+#[cfg(not(feature = "chaos"))]
+use without_chaos as agora_chaos;
 
 fn main() -> ExitCode {
     if let Some(code) = agora_cluster::dispatch() {

@@ -20,7 +20,8 @@ fn try_bench(args: &[&str]) -> (bool, Value) {
     let output = command.arg("bench").args(args).args(["--json", "-"]).stdin(Stdio::null()).output().unwrap();
     let stderr = text(&output.stderr);
     println!("{stderr}");
-    assert_eq!(stderr.contains("warning: this build is unoptimized"), cfg!(debug_assertions));
+    let measures_a_test_build = cfg!(debug_assertions) && args[0] != "compare";
+    assert_eq!(stderr.contains("warning: this build is unoptimized"), measures_a_test_build);
     let report = serde_json::from_slice(&output.stdout);
     (output.status.success(), report.unwrap_or_else(|error| panic!("{args:?}: no report: {error}\n{stderr}")))
 }

@@ -29,8 +29,7 @@ impl Program {
     /// The command that runs an equivalent build. Test builds are not installed, so they need cargo.
     #[must_use]
     pub fn command(self) -> String {
-        let is_test_build = self.armed || (!self.release && cfg!(debug_assertions));
-        if !is_test_build {
+        if self.release && !self.armed {
             return "agora chaos".to_owned();
         }
         let release = if self.release { " --release" } else { "" };

@@ -21,7 +21,7 @@ use tempfile::TempDir;
 pub use rtt::Rtt;
 pub use site::{Site, position};
 
-const UNOPTIMIZED: &str = "this build is unoptimized, so its figures are several times worse than Agora's. \
+const UNOPTIMIZED: &str = "this build is unoptimized, so its figures are far worse than those of a release build. \
     To measure, run `cargo build --release` and use target/release/agora";
 
 #[derive(Debug, thiserror::Error)]
