@@ -25,6 +25,8 @@ mod database;
 mod detector;
 mod error;
 mod extension;
+#[cfg(test)]
+mod failover_tests;
 mod followed;
 mod leader;
 mod liveness;

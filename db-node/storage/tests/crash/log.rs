@@ -1,9 +1,8 @@
 //! Repeated kill -9 during log writes: acknowledged entries survive, and none is torn.
 //!
 //! A child process writes to a log in files or in sled, and prints its position after each sync.
-//! `AGORA_KILLS` sets the number of kills: `AGORA_KILLS=200 cargo test -p agora-storage --test crash --
+//! `AGORA_KILLS` sets the number of kills: `AGORA_KILLS=200 cargo test -p agora-storage --test crash log:: --
 //! --nocapture`.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -81,6 +80,7 @@ fn kill_repeatedly(medium: Medium) {
     if let Some(path) = std::env::var_os(WRITER) {
         write_until_killed(Path::new(&path), medium);
     }
+    let _alone = crate::run_alone();
     let kills = std::env::var(KILLS).map_or(DEFAULT_KILLS, |text| text.parse().unwrap());
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("node");
@@ -118,7 +118,7 @@ fn kill_repeatedly(medium: Medium) {
 
 /// Starts and kills a writer. Returns the last position that it reported durable, and its round.
 fn run_and_kill(path: &Path, medium: Medium, kill: u32) -> (u64, u64) {
-    let test = format!("a_log_in_{medium:?}_is_intact_after_each_kill_9").to_lowercase();
+    let test = format!("log::a_log_in_{medium:?}_is_intact_after_each_kill_9").to_lowercase();
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(["--nocapture", "--exact", &test])
         .env(WRITER, path)

@@ -1,8 +1,7 @@
 //! Repeated kill -9 during installation and compaction leaves either the old or the new state.
 //!
 //! A child process installs, changes and compacts one state after another.
-//! `AGORA_KILLS=200 cargo test -p agora-storage --test install_crash -- --nocapture`
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
+//! `AGORA_KILLS=200 cargo test -p agora-storage --test crash install:: -- --nocapture`
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -78,6 +77,7 @@ fn the_state_is_whole_after_each_kill_9_in_the_middle_of_an_installation() {
     if let Some(path) = std::env::var_os(INSTALLER) {
         install_until_killed(Path::new(&path));
     }
+    let _alone = crate::run_alone();
     let kills = std::env::var(KILLS).map_or(DEFAULT_KILLS, |text| text.parse().unwrap());
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("node");
@@ -115,7 +115,7 @@ fn check(path: &Path, durable: u64, kill: &str) {
 fn run_and_kill(path: &Path, step: &str, share: f64) -> (String, u64) {
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(["--nocapture", "--exact"])
-        .arg("the_state_is_whole_after_each_kill_9_in_the_middle_of_an_installation")
+        .arg("install::the_state_is_whole_after_each_kill_9_in_the_middle_of_an_installation")
         .env(INSTALLER, path)
         .stdout(Stdio::piped())
         .spawn()

@@ -1,12 +1,10 @@
 //! Routing, retries and errors against scripted gRPC nodes that reject calls, break streams or stall.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use agora_db_client::{CallError, Customer, Database, Options, Product, Schema};
 use agora_proto::common::{Code, Refusal};
 use agora_proto::database::database_server::{self, DatabaseServer};
 use agora_proto::database::failure::Kind;
@@ -24,6 +22,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, Streaming};
+
+use crate::{CallError, Customer, Database, Options, Product, Schema};
 
 /// Detects a hung test. It is generous because a machine may stall for seconds.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
