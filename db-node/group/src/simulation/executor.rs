@@ -99,6 +99,11 @@ pub(crate) fn seed() -> Option<u64> {
 
 /// Runs a simulation. Returns its result and a hash of its schedule.
 pub(crate) fn run<T: 'static>(seed: u64, main: impl Future<Output = T> + 'static) -> (T, u64) {
+    run_boxed(seed, Box::pin(main))
+}
+
+/// Boxed, so that the runtime is compiled once for each `T` and not once for each test.
+fn run_boxed<T: 'static>(seed: u64, main: Pin<Box<dyn Future<Output = T>>>) -> (T, u64) {
     let tokio = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     tokio.unwrap().block_on(async move {
         let executor = Rc::new(Executor::new(seed));
