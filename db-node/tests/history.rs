@@ -137,6 +137,9 @@ async fn history_and_chosen_keys_survive_kills_and_reach_an_empty_node() {
         names.iter().for_each(|name| start(&mut nodes, name));
         // The earlier rounds again, as retries.
         shop(&database, 0..(round + 1) * 8).await;
+        // Nodes save in the background. Without this, a fast machine would recover every round from the WAL alone.
+        let has_history = |name: &String| !history_files(&nodes, name).is_empty();
+        until("history is flushed", async || names.iter().all(has_history)).await;
         nodes.kill_all(&Vec::from_iter(names.iter().map(String::as_str)));
     }
     assert!(names.iter().all(|name| !history_files(&nodes, name).is_empty()));
