@@ -2,6 +2,7 @@
 //!
 //! There, a host name is a placeholder in the IPv6 discard prefix `100::/64` (RFC 6666), which a process-wide
 //! table maps back. Read such a value with `HostPort::from`, and write it with [`HostPort::intern`].
+#![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -71,6 +72,13 @@ impl Address {
     /// [`HostPort::new`], then [`HostPort::intern`].
     pub fn new(host: &str, port: u16) -> Result<Self, AddressError> {
         HostPort::new(host, port)?.intern().map(Address)
+    }
+
+    /// [`HostPort::intern`] for a released signature that cannot fail. A name that the table refuses becomes an address
+    /// that fails validation, and can be neither dialed nor bound.
+    #[doc(hidden)]
+    pub fn of(address: &HostPort) -> Self {
+        Address(address.intern().unwrap_or((Ipv6Addr::from(DISCARD_PREFIX), 0).into()))
     }
 
     /// The host and port that it stands for.

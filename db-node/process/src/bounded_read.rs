@@ -30,7 +30,7 @@ pub fn read_text(source: impl Read, mebibytes: u64) -> io::Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ClusterFile;
+    use crate::config::ClusterConfig;
 
     #[test]
     fn the_limit_is_inclusive() {
@@ -40,7 +40,7 @@ mod tests {
 
     #[test]
     fn an_endless_cluster_file_is_refused_by_its_limit() {
-        let error = ClusterFile::read(Path::new("/dev/zero")).unwrap_err().to_string();
+        let error = ClusterConfig::read(Path::new("/dev/zero")).unwrap_err().to_string();
         assert!(error.contains("/dev/zero") && error.contains("limit of 1 MiB"), "{error}");
     }
 }

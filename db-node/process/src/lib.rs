@@ -4,24 +4,24 @@
 
 mod allocator;
 mod bounded_read;
-mod cluster_file;
+mod compat;
+mod config;
 mod free_ports;
 mod lifeline;
 mod logging;
 mod open_files;
 mod priority;
 mod program;
-mod restore_marker;
 mod runtime;
 mod server;
 mod shutdown;
-mod timing;
 
 pub use allocator::allocator_setting;
 pub use bounded_read::{read_text, read_text_file};
-pub use cluster_file::{
-    Accounts, Admission, ClusterFile, ClusterFileError, DATABASE_NODES_MAX, Endpoint, Financial, Http, Links,
-    Log, LogStore, Network, Role, Seats, Shop, Tls, can_be_found_at, standard_cluster,
+pub use compat::*;
+pub use config::{
+    Accounts, Admission, ClusterFileError, DATABASE_NODES_MAX, Http, Links, Log, LogStore, Network, Role,
+    Shop, Timing, Tls,
 };
 pub use free_ports::FreePorts;
 pub use lifeline::{LIFELINE_VARIABLE, ORPHANS_END_WITHIN, is_launched, watch_lifeline};
@@ -29,8 +29,13 @@ pub use logging::init_logging;
 pub use open_files::{connections_possible, raise_open_files};
 pub use priority::{Turn, let_others_go_first};
 pub use program::run_program;
-pub use restore_marker::{RESTORE_STAGING, refuse_unfinished_restore};
 pub use runtime::{colocated_runtime, crowd_runtime, runtime};
-pub use server::Server;
+pub use server::{RESTORE_STAGING, Server, refuse_unfinished_restore};
 pub use shutdown::{Shutdown, shutdown_signal};
-pub use timing::Timing;
+
+/// For Agora's own crates. This is no API: it may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::config::{ClusterConfig, Endpoint, Financial, History, MemberIds, Membership};
+    pub use crate::server::bind_server;
+}

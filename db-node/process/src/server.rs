@@ -1,14 +1,15 @@
 //! What every server sets up before it serves: telemetry, credentials and its listeners.
 
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use agora_net::{Acceptor, Credentials, HostPort};
+use agora_net::{Acceptor, Credentials};
 use agora_telemetry::Exporter;
 use anyhow::Context;
 use tokio::net::TcpListener;
 
-use crate::{ClusterFile, Role, refuse_unfinished_restore};
+use crate::config::{ClusterConfig, Role};
 
 const DISK_SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -27,41 +28,52 @@ pub struct Server {
     pub exporter: Option<Exporter>,
 }
 
-impl Server {
-    /// Waits for as long as the process's host name does not resolve to this machine.
-    ///
-    /// # Errors
-    /// There is no such process, its data is half restored, its certificate is unusable, or a port is taken.
-    pub async fn bind(file: &ClusterFile, role: Role, name: &str) -> anyhow::Result<Server> {
-        let address = HostPort::from(file.find(role, name)?.1);
-        refuse_unfinished_restore(&file.data)
-            .with_context(|| format!("can't use {}", file.data.display()))?;
-        let database = role.to_string();
-        agora_telemetry::install(role.is_group().then_some(("database", database.as_str())).as_slice())?;
-        let exporter = Exporter::from_env(format!("agora-{role}"), name.to_owned()).unwrap_or_else(|error| {
-            tracing::warn!("traces are not exported: {error:#}");
-            None
-        });
-        if let Some(warning) = file.plaintext_warning() {
-            tracing::warn!("{warning}");
-        }
-        if role.is_group() {
-            tokio::spawn(sample_free_space(file.data_of(name)));
-        }
-        let mut loaded =
-            file.certificates(name).into_iter().map(|(files, usage)| Credentials::load_for(files, usage));
-        let (credentials, public) = (loaded.next().transpose()?, loaded.next().transpose()?);
-        let acceptor = match &credentials {
-            Some(own) => acceptor(role, own.clone(), public),
-            None => Acceptor::Plain,
-        };
-        let listener = file.bind_address(name, &address).listen().await?;
-        let metrics = match file.metrics.get(name) {
-            Some(address) => Some(address.host_port().listen().await?),
-            None => None,
-        };
-        Ok(Server { listener, acceptor, credentials, metrics, exporter })
+/// Sets up a process. Waits for as long as its host name does not resolve to this machine.
+///
+/// # Errors
+/// There is no such process, its data is half restored, its certificate is unusable, or a port is taken.
+pub async fn bind_server(config: &ClusterConfig, role: Role, name: &str) -> anyhow::Result<Server> {
+    let address = &config.find(role, name)?.1.address;
+    refuse_unfinished_restore(&config.data)
+        .with_context(|| format!("can't use {}", config.data.display()))?;
+    let database = role.to_string();
+    agora_telemetry::install(role.is_group().then_some(("database", database.as_str())).as_slice())?;
+    let exporter = Exporter::from_env(format!("agora-{role}"), name.to_owned()).unwrap_or_else(|error| {
+        tracing::warn!("traces are not exported: {error:#}");
+        None
+    });
+    if let Some(warning) = config.plaintext_warning() {
+        tracing::warn!("{warning}");
     }
+    if role.is_group() {
+        tokio::spawn(sample_free_space(config.data_of(name)));
+    }
+    let mut loaded =
+        config.certificates(name).into_iter().map(|(files, usage)| Credentials::load_for(files, usage));
+    let (credentials, public) = (loaded.next().transpose()?, loaded.next().transpose()?);
+    let acceptor = match &credentials {
+        Some(own) => acceptor(role, own.clone(), public),
+        None => Acceptor::Plain,
+    };
+    let listener = config.bind_address(name, address).listen().await?;
+    let metrics = match config.metrics.get(name) {
+        Some(address) => Some(address.listen().await?),
+        None => None,
+    };
+    Ok(Server { listener, acceptor, credentials, metrics, exporter })
+}
+
+/// The subdirectory in which a restore is built, since no rename can replace a target that is a mount point.
+/// It is removed last, so it also marks a restore that was killed.
+pub const RESTORE_STAGING: &str = ".restoring";
+
+/// Keeps processes off a half-restored data directory, where a missing store would start empty.
+///
+/// # Errors
+/// A restore into it is running, or was killed.
+pub fn refuse_unfinished_restore(data: &Path) -> io::Result<()> {
+    let why = "a restore into it has not finished; if it was killed, empty the directory and restore again";
+    if data.join(RESTORE_STAGING).exists() { Err(io::Error::other(why)) } else { Ok(()) }
 }
 
 fn acceptor(role: Role, own: Credentials, public: Option<Credentials>) -> Acceptor {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::ClusterFile;
+use super::{ClusterConfig, Endpoint, Role};
 
 const ORIGINS_MAX: usize = 256;
 
@@ -22,12 +22,6 @@ impl Default for Accounts {
     }
 }
 
-impl Accounts {
-    pub(super) fn is_default(&self) -> bool {
-        *self == Accounts::default()
-    }
-}
-
 /// What buyers may do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -39,13 +33,7 @@ pub struct Shop {
     pub feedback_needs_purchase: bool,
 }
 
-impl Shop {
-    pub(super) fn is_default(&self) -> bool {
-        *self == Shop::default()
-    }
-}
-
-impl ClusterFile {
+impl ClusterConfig {
     pub(super) fn validate_frontends(&self) -> Result<(), String> {
         if !(1..=128).contains(&self.accounts.min_password_length) {
             return Err("`accounts.min_password_length` must be 1 to 128".into());
@@ -57,11 +45,16 @@ impl ClusterFile {
         {
             return Err(format!("`http.cors_origins`: {wrong:?} is neither * nor like https://shop.example"));
         }
-        let mut taken: BTreeSet<_> = self.host_ports().map(|(.., address)| address).collect();
-        for (name, address) in &self.tcp {
-            let address = address.host_port();
+        if let Some(node) =
+            Role::GROUPS.iter().flat_map(|role| self.endpoints(*role)).find(|it| it.tcp.is_some())
+        {
+            return Err(format!("\"{}\" has `tcp`, but only a frontend serves the TCP API", node.name));
+        }
+        let mut taken: BTreeSet<_> = self.processes().map(|(.., address)| address).collect();
+        for Endpoint { name, tcp, .. } in self.buyer.iter().chain(&self.seller) {
+            let Some(address) = tcp else { continue };
             // Frontends on different machines may all bind 0.0.0.0.
-            if address.port() == 0 || !(address.is_unspecified() || taken.insert(address.clone())) {
+            if address.port() == 0 || !(address.is_unspecified() || taken.insert(address)) {
                 return Err(format!("`tcp` of \"{name}\" needs a port of its own, not {address}"));
             }
         }
@@ -81,30 +74,28 @@ fn is_origin(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::standard_cluster;
+    use crate::config::tests::cluster;
 
     #[test]
     fn only_a_frontend_takes_a_tcp_address_and_only_a_free_one() {
-        let mut ports = 1..;
-        let file = standard_cluster("data".into(), || ([127, 0, 0, 1], ports.next().unwrap()).into());
+        let file = cluster();
         let with = |name: &str, port: u16| {
             let text = file.to_toml().unwrap().replace(name, &format!("{name}\"\ntcp = \"127.0.0.1:{port}"));
-            toml::from_str::<ClusterFile>(&text).ok().filter(|file| file.validate().is_ok())
+            toml::from_str::<ClusterConfig>(&text).ok().filter(|file| file.validate().is_ok())
         };
-        assert_eq!(with("buyer-2", 99).unwrap().tcp["buyer-2"].0.port(), 99);
-        assert_eq!((with("buyer-2", 1), with("product-1", 99)), (None, None));
+        assert_eq!(with("buyer-2", 99).unwrap().buyer[1].tcp.as_ref().unwrap().port(), 99);
+        assert_eq!((with("buyer-2", 7001), with("product-1", 99)), (None, None));
     }
 
     #[test]
     fn shop_settings_are_off_by_default_and_survive_a_rewrite() {
-        let mut ports = 1..;
-        let file = standard_cluster("data".into(), || ([127, 0, 0, 1], ports.next().unwrap()).into());
+        let file = cluster();
         let text = file.to_toml().unwrap();
-        assert!(file.shop().is_default() && !text.contains("[shop]"));
-        let file: ClusterFile = toml::from_str(&(text + "[shop]\npublic_catalog = true\n")).unwrap();
+        assert!(file.shop == Shop::default() && !text.contains("[shop]"));
+        let file: ClusterConfig = toml::from_str(&(text + "[shop]\npublic_catalog = true\n")).unwrap();
         file.validate().unwrap();
-        let again: ClusterFile = toml::from_str(&file.to_toml().unwrap()).unwrap();
-        assert_eq!(again.shop(), Shop { public_catalog: true, feedback_needs_purchase: false });
+        let again: ClusterConfig = toml::from_str(&file.to_toml().unwrap()).unwrap();
+        assert_eq!(again.shop, Shop { public_catalog: true, feedback_needs_purchase: false });
     }
 
     #[test]

@@ -1,34 +1,32 @@
-//! The cluster file: the configuration that all processes of a cluster share.
+//! The configuration that all processes of a cluster share, and the cluster file that holds it.
 
-mod compat;
 mod frontends;
 mod members;
 mod network;
-mod raw;
 mod settings;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use agora_net::{Address, HostPort, serde_address};
+use agora_net::HostPort;
 use serde::{Deserialize, Serialize};
 
 pub use frontends::{Accounts, Shop};
-pub use members::Seats;
+pub use members::{MemberIds, Membership};
 pub use network::{Http, Network, Tls};
-use raw::RawClusterFile;
-pub use settings::{Admission, Links, Log, LogStore};
+pub use settings::{Admission, History, Links, Log, LogStore, Timing};
 
 const FILE_MEBIBYTES: u64 = 1;
 /// The launcher's subdirectories of the data directory: for its lock and socket, and for process output.
 const RESERVED_NAMES: [&str; 2] = ["run", "logs"];
 
 /// The processes of a cluster, their addresses and their settings.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(from = "RawClusterFile", into = "RawClusterFile")]
-pub struct ClusterFile {
+///
+/// Most tables are not written while they have their defaults, so that builds without them can read the file.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ClusterConfig {
     /// The cluster's name. A node refuses peers with another one.
     pub cluster: String,
     /// The data directory, relative to the working directory. Each process has a subdirectory of its name.
@@ -41,33 +39,52 @@ pub struct ClusterFile {
     pub buyer: Vec<Endpoint>,
     /// The seller frontends.
     pub seller: Vec<Endpoint>,
-    /// The financial service and its first member. [`ClusterFile::endpoints`] lists all members.
+    /// The financial service.
     pub financial: Financial,
     /// Fault injection between customer nodes. Off by default.
+    #[serde(default)]
     pub links: Links,
     /// Admission control.
+    #[serde(default)]
     pub admission: Admission,
     /// Log retention and storage.
+    #[serde(default)]
     pub log: Log,
     /// Overrides of the database nodes' timers.
-    pub timing: crate::Timing,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub timing: Timing,
     /// By customer node name: how often its address changed; 0 if absent. Between two files, the higher count
-    /// has the newer address. `cluster replace-node --address` writes this. Keys with a `/` are private.
+    /// has the newer address. `cluster replace-node --address` writes this.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub moves: BTreeMap<String, u32>,
-    /// The product nodes' member ids, once a membership has changed. [`ClusterFile::members`] covers all groups.
-    pub seats: Seats,
+    /// The groups' member ids. [`ClusterConfig::members`] pairs them with the nodes.
+    #[serde(default, rename = "seats", skip_serializing_if = "Membership::is_initial")]
+    pub membership: Membership,
     /// Turns TLS on for every connection.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub tls: Option<Tls>,
     /// Proxies and the access log of the frontends.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub http: Http,
     /// By process name: what it binds instead of its address.
-    pub listen: BTreeMap<String, Address>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub listen: BTreeMap<String, HostPort>,
     /// By process name: a separate, plain HTTP address for its metrics and probes.
-    pub metrics: BTreeMap<String, Address>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub metrics: BTreeMap<String, HostPort>,
     /// The password policy.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub accounts: Accounts,
-    /// By frontend name: what its TCP API binds. In the file, `tcp` of that frontend.
-    pub tcp: BTreeMap<String, Address>,
+    /// What buyers may do.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub shop: Shop,
+    /// The database nodes' history store.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub history: History,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// Maximum nodes in a database group.
@@ -79,43 +96,71 @@ pub const DATABASE_NODES_MAX: usize = 9;
 pub struct Endpoint {
     /// Unique in the cluster: `customer-1`, `buyer-2`.
     pub name: String,
-    /// Its advertised address, [interned](HostPort::intern). Read it with [`Self::host_port`].
-    #[serde(with = "serde_address")]
-    pub address: SocketAddr,
+    /// Where other processes reach it.
+    pub address: HostPort,
+    /// What its TCP API binds. Only a frontend has one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub tcp: Option<HostPort>,
 }
 
 impl Endpoint {
-    /// Its address.
-    pub fn host_port(&self) -> HostPort {
-        self.address.into()
+    /// A process without a TCP API.
+    pub fn new(name: impl Into<String>, address: HostPort) -> Self {
+        Endpoint { name: name.into(), address, tcp: None }
     }
 }
 
 /// The financial service.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(from = "FinancialTable")]
 pub struct Financial {
-    /// Its name.
-    pub name: String,
-    /// Its advertised address, [interned](HostPort::intern). Read it with [`Self::host_port`].
-    #[serde(with = "serde_address")]
-    pub address: SocketAddr,
+    /// The members of the ledger's group.
+    pub members: Vec<Endpoint>,
     /// The share of payments that it approves, 0 to 1.
-    #[serde(default = "default_approval_rate")]
     pub approval_rate: f64,
     /// Seeds its decisions, together with the transaction id.
-    #[serde(default)]
     pub seed: u64,
 }
 
-impl Financial {
-    /// Its address.
-    pub fn host_port(&self) -> HostPort {
-        self.address.into()
+impl Default for Financial {
+    fn default() -> Self {
+        Financial { members: Vec::new(), approval_rate: default_approval_rate(), seed: 0 }
     }
 }
 
-fn default_approval_rate() -> f64 {
+/// `[financial]` names the first member itself, so that a service of one needs no list.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct FinancialTable {
+    name: String,
+    address: HostPort,
+    #[serde(default = "default_approval_rate")]
+    approval_rate: f64,
+    #[serde(default)]
+    seed: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    members: Vec<Endpoint>,
+}
+
+impl From<FinancialTable> for Financial {
+    fn from(FinancialTable { name, address, approval_rate, seed, mut members }: FinancialTable) -> Self {
+        members.insert(0, Endpoint::new(name, address));
+        Financial { members, approval_rate, seed }
+    }
+}
+
+impl Serialize for Financial {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Financial { members, approval_rate, seed } = self.clone();
+        let mut members = members.into_iter();
+        let Endpoint { name, address, .. } =
+            members.next().ok_or_else(|| serde::ser::Error::custom("the financial service has no member"))?;
+        FinancialTable { name, address, approval_rate, seed, members: members.collect() }
+            .serialize(serializer)
+    }
+}
+
+pub(crate) fn default_approval_rate() -> f64 {
     0.9
 }
 
@@ -134,6 +179,10 @@ pub enum Role {
     /// A member of the financial service.
     Financial,
 }
+
+/// All roles, in the order in which their processes start.
+pub(crate) const START_ORDER: [Role; 5] =
+    [Role::Customer, Role::Product, Role::Financial, Role::Seller, Role::Buyer];
 
 impl Role {
     /// The roles whose processes form a replicated group.
@@ -191,12 +240,20 @@ pub enum ClusterFileError {
     },
 }
 
-/// See [`HostPort::is_dialable`].
-pub fn can_be_found_at(address: SocketAddr) -> bool {
-    HostPort::from(address).is_dialable()
-}
+impl ClusterConfig {
+    /// The standard cluster: 5 customer nodes, 5 product nodes, 4 frontends of each kind and the financial
+    /// service. Calls `address` once per process.
+    pub fn standard(data: PathBuf, mut address: impl FnMut() -> HostPort) -> Self {
+        let mut config = ClusterConfig { cluster: "agora".into(), data, ..ClusterConfig::default() };
+        for (role, count) in [(Role::Customer, 5), (Role::Product, 5), (Role::Buyer, 4), (Role::Seller, 4)] {
+            config
+                .endpoints_mut(role)
+                .extend((1..=count).map(|n| Endpoint::new(format!("{role}-{n}"), address())));
+        }
+        config.financial.members.push(Endpoint::new("financial", address()));
+        config
+    }
 
-impl ClusterFile {
     /// Reads and validates a cluster file.
     ///
     /// # Errors
@@ -204,7 +261,7 @@ impl ClusterFile {
     pub fn read(path: &Path) -> Result<Self, ClusterFileError> {
         let text = crate::read_text_file(path, FILE_MEBIBYTES)
             .map_err(|error| ClusterFileError::Read { path: path.to_owned(), error })?;
-        let file = ClusterFile::parse_toml(&text)
+        let file = ClusterConfig::parse_toml(&text)
             .map_err(|error| ClusterFileError::Parse { path: path.to_owned(), error: Box::new(error) })?;
         file.validate()?;
         Ok(file)
@@ -235,7 +292,7 @@ impl ClusterFile {
                 ));
             }
         }
-        if self.further_ledger_members().count() >= DATABASE_NODES_MAX {
+        if !(1..=DATABASE_NODES_MAX).contains(&self.financial.members.len()) {
             return invalid(format!("the financial service has 1 to {DATABASE_NODES_MAX} members"));
         }
         if self.buyer.is_empty() || self.seller.is_empty() {
@@ -243,7 +300,7 @@ impl ClusterFile {
         }
         let mut names = BTreeMap::new();
         let mut addresses = BTreeMap::new();
-        for (role, name, address) in self.host_ports() {
+        for (role, name, address) in self.processes() {
             let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
             if name.is_empty() || name.len() > 64 || !name.chars().all(plain) {
                 return invalid(format!("{role} \"{name}\": a name is 1 to 64 letters, digits, - or _"));
@@ -259,7 +316,7 @@ impl ClusterFile {
                     "\"{name}\" has the address {address}, which peers can't connect to: give the name or IP address of one machine and a port"
                 ));
             }
-            if let Some(other) = addresses.insert(address.clone(), name) {
+            if let Some(other) = addresses.insert(address, name) {
                 return invalid(format!("\"{other}\" and \"{name}\" have the same address {address}"));
             }
         }
@@ -287,67 +344,52 @@ impl ClusterFile {
 
     /// Keeps only one process of every other role, which leaves the machine's CPU to this role.
     pub fn keep_only(&mut self, role: Role) {
-        for other in
-            Role::GROUPS.into_iter().chain([Role::Buyer, Role::Seller]).filter(|other| *other != role)
-        {
-            self.set_endpoints(other, self.endpoints(other).into_iter().take(1).collect());
+        for other in START_ORDER.into_iter().filter(|other| *other != role) {
+            self.endpoints_mut(other).truncate(1);
         }
         self.prune_members();
     }
 
     /// The processes of a role, in the order of the file.
-    pub fn endpoints(&self, role: Role) -> Vec<Endpoint> {
-        let of_role = self.processes().filter(|(other, ..)| *other == role);
-        of_role.map(|(_, name, address)| Endpoint { name: name.to_owned(), address }).collect()
+    pub fn endpoints(&self, role: Role) -> &[Endpoint] {
+        match role {
+            Role::Customer => &self.customer,
+            Role::Product => &self.product,
+            Role::Buyer => &self.buyer,
+            Role::Seller => &self.seller,
+            Role::Financial => &self.financial.members,
+        }
     }
 
-    /// Replaces the processes of a role. The financial service keeps its first member if there are none.
-    pub fn set_endpoints(&mut self, role: Role, endpoints: Vec<Endpoint>) {
+    /// The same, to change them.
+    pub fn endpoints_mut(&mut self, role: Role) -> &mut Vec<Endpoint> {
         match role {
-            Role::Customer => self.customer = endpoints,
-            Role::Product => self.product = endpoints,
-            Role::Buyer => self.buyer = endpoints,
-            Role::Seller => self.seller = endpoints,
-            Role::Financial => {
-                let mut endpoints = endpoints.into_iter();
-                if let Some(Endpoint { name, address }) = endpoints.next() {
-                    (self.financial.name, self.financial.address) = (name, address);
-                }
-                self.set_further_ledger_members(endpoints);
-            }
+            Role::Customer => &mut self.customer,
+            Role::Product => &mut self.product,
+            Role::Buyer => &mut self.buyer,
+            Role::Seller => &mut self.seller,
+            Role::Financial => &mut self.financial.members,
         }
     }
 
     /// The role, name and address of every process, in start order.
-    pub fn host_ports(&self) -> impl Iterator<Item = (Role, &str, HostPort)> {
-        self.processes().map(|(role, name, address)| (role, name, address.into()))
+    pub fn processes(&self) -> impl Iterator<Item = (Role, &str, &HostPort)> {
+        let of_role = |role| self.endpoints(role).iter().map(move |it| (role, it.name.as_str(), &it.address));
+        START_ORDER.into_iter().flat_map(of_role)
     }
 
-    /// [`ClusterFile::host_ports`] with [interned](HostPort::intern) addresses.
-    pub fn processes(&self) -> impl Iterator<Item = (Role, &str, SocketAddr)> {
-        let financial = (Role::Financial, self.financial.name.as_str(), self.financial.address);
-        named(Role::Customer, &self.customer)
-            .chain(named(Role::Product, &self.product))
-            .chain([financial])
-            .chain(self.further_ledger_members().map(|(name, address)| (Role::Financial, name, address)))
-            .chain(named(Role::Seller, &self.seller))
-            .chain(named(Role::Buyer, &self.buyer))
-    }
-
-    /// The position of a process among those of its role, and its [interned](HostPort::intern) address.
+    /// A process, and its position among those of its role.
     ///
     /// # Errors
     /// No process of that role has the name.
-    pub fn find(&self, role: Role, name: &str) -> Result<(usize, SocketAddr), ClusterFileError> {
-        let of_role = || self.processes().filter(|(r, _, _)| *r == role);
-        let found = of_role()
-            .enumerate()
-            .find(|(_, (_, n, _))| *n == name)
-            .map(|(index, (_, _, address))| (index, address));
-        found.ok_or_else(|| ClusterFileError::NoSuchProcess {
-            role,
-            name: name.to_owned(),
-            known: of_role().map(|(_, n, _)| n).collect::<Vec<_>>().join(", "),
+    pub fn find(&self, role: Role, name: &str) -> Result<(usize, &Endpoint), ClusterFileError> {
+        let all = self.endpoints(role);
+        all.iter().enumerate().find(|(_, it)| it.name == name).ok_or_else(|| {
+            ClusterFileError::NoSuchProcess {
+                role,
+                name: name.to_owned(),
+                known: all.iter().map(|it| it.name.as_str()).collect::<Vec<_>>().join(", "),
+            }
         })
     }
 
@@ -365,53 +407,15 @@ impl ClusterFile {
     }
 }
 
-fn named(role: Role, endpoints: &[Endpoint]) -> impl Iterator<Item = (Role, &str, SocketAddr)> {
-    endpoints.iter().map(move |endpoint| (role, endpoint.name.as_str(), endpoint.address))
-}
-
-/// The standard cluster: 5 customer nodes, 5 product nodes, 4 frontends of each kind and the financial
-/// service. Calls `address` once per process.
-pub fn standard_cluster(data: PathBuf, mut address: impl FnMut() -> SocketAddr) -> ClusterFile {
-    let mut endpoints = |role: Role, count: usize| -> Vec<Endpoint> {
-        (1..=count).map(|n| Endpoint { name: format!("{role}-{n}"), address: address() }).collect()
-    };
-    ClusterFile {
-        cluster: "agora".into(),
-        data,
-        customer: endpoints(Role::Customer, 5),
-        product: endpoints(Role::Product, 5),
-        buyer: endpoints(Role::Buyer, 4),
-        seller: endpoints(Role::Seller, 4),
-        financial: Financial {
-            name: "financial".into(),
-            address: address(),
-            approval_rate: default_approval_rate(),
-            seed: 0,
-        },
-        links: Links::default(),
-        timing: Default::default(),
-        admission: Admission::default(),
-        log: Log::default(),
-        moves: BTreeMap::new(),
-        seats: Seats::default(),
-        tls: None,
-        http: Http::default(),
-        listen: BTreeMap::new(),
-        metrics: BTreeMap::new(),
-        accounts: Accounts::default(),
-        tcp: BTreeMap::new(),
-    }
-}
-
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    pub(super) fn cluster() -> ClusterFile {
+    pub(crate) fn cluster() -> ClusterConfig {
         let mut port = 7000;
-        standard_cluster("data".into(), || {
+        ClusterConfig::standard("data".into(), || {
             port += 1;
-            SocketAddr::from(([127, 0, 0, 1], port))
+            HostPort::from(([127, 0, 0, 1], port))
         })
     }
 
@@ -420,21 +424,22 @@ mod tests {
         let cluster = cluster();
         cluster.validate().unwrap();
         assert_eq!(cluster.processes().count(), 19);
-        let read: ClusterFile = toml::from_str(&cluster.to_toml().unwrap()).unwrap();
+        let read: ClusterConfig = toml::from_str(&cluster.to_toml().unwrap()).unwrap();
         assert_eq!(read, cluster);
     }
 
     #[test]
     fn validation_errors_name_the_cause() {
-        let refused = |change: fn(&mut ClusterFile), reason: &str| {
+        let refused = |change: fn(&mut ClusterConfig), reason: &str| {
             let mut cluster = cluster();
             change(&mut cluster);
             let error = cluster.validate().unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");
         };
         refused(|c| c.product.clear(), "[[product]] appears 0 times");
+        refused(|c| c.financial.members.clear(), "1 to 9 members");
         refused(|c| c.buyer[1].name = "buyer-1".into(), "two processes are called \"buyer-1\"");
-        refused(|c| c.seller[0].address = c.buyer[0].address, "same address");
+        refused(|c| c.seller[0].address = c.buyer[0].address.clone(), "same address");
         refused(|c| c.seller[0].name = "../etc".into(), "a name is");
         refused(|c| c.product[0].name = "run".into(), "reserved for a launcher directory");
         refused(|c| c.links.loss = f64::NAN, "links.loss");

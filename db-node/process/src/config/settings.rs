@@ -1,4 +1,4 @@
-//! The cluster file's `[links]`, `[admission]` and `[log]`.
+//! The cluster file's `[links]`, `[admission]`, `[log]`, `[history]` and `[timing]`.
 
 use serde::{Deserialize, Serialize};
 
@@ -103,7 +103,7 @@ pub struct Log {
     /// Maximum mebibytes retained.
     pub keep_mebibytes: usize,
     /// The product nodes' log store. It may differ between nodes and change at a restart.
-    #[serde(skip_serializing_if = "LogStore::is_default")]
+    #[serde(skip_serializing_if = "super::is_default")]
     pub product: LogStore,
     /// Keeps the cluster version from rising above this, so that an upgrade can still be rolled back.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -121,13 +121,6 @@ pub enum LogStore {
     Sled,
 }
 
-impl LogStore {
-    /// The default is not written, so that builds without the setting can read the file.
-    fn is_default(&self) -> bool {
-        *self == LogStore::default()
-    }
-}
-
 impl Default for Log {
     fn default() -> Self {
         Log {
@@ -135,6 +128,63 @@ impl Default for Log {
             keep_mebibytes: 64,
             product: LogStore::default(),
             max_cluster_version: None,
+        }
+    }
+}
+
+/// The database nodes' history store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct History {
+    /// The size of each node's block cache, if not the store's default.
+    pub cache_mebibytes: Option<u32>,
+}
+
+const DEFAULT_HEARTBEAT_MS: u64 = 50;
+
+/// Overrides of the database nodes' timers, which they otherwise derive from the measured round-trip time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Timing {
+    /// The round-trip time between nodes.
+    pub rtt_ms: Option<u64>,
+    /// The interval between heartbeats.
+    pub heartbeat_ms: Option<u64>,
+    /// The silence after which a leader or sequencer is suspected.
+    pub failure_timeout_ms: Option<u64>,
+}
+
+impl Timing {
+    pub(super) fn validate(&self) -> Result<(), String> {
+        let three_heartbeats = self.heartbeat_ms.unwrap_or(DEFAULT_HEARTBEAT_MS).saturating_mul(3);
+        for (key, value, min, max) in [
+            ("rtt_ms", self.rtt_ms, 0, 500),
+            ("heartbeat_ms", self.heartbeat_ms, 10, 1000),
+            ("failure_timeout_ms", self.failure_timeout_ms, three_heartbeats, 10_000),
+        ] {
+            if let Some(value) = value.filter(|value| !(min..=max).contains(value)) {
+                return Err(format!("`{key}` under [timing] is {value}, but must be from {min} to {max}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_timeout_spans_three_heartbeats_and_all_values_are_bounded() {
+        let validate = |text| toml::from_str::<Timing>(text).unwrap().validate();
+        assert_eq!(validate("rtt_ms = 0\nfailure_timeout_ms = 150"), Ok(()));
+        for (text, why) in [
+            ("heartbeat_ms = 100\nfailure_timeout_ms = 299", "from 300 to 10000"),
+            ("heartbeat_ms = 0", "`heartbeat_ms`"),
+            ("heartbeat_ms = 9223372036854775807", "`heartbeat_ms`"),
+            ("rtt_ms = 501", "`rtt_ms`"),
+        ] {
+            assert!(validate(text).unwrap_err().contains(why), "{text}");
         }
     }
 }

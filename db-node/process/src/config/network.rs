@@ -1,14 +1,14 @@
 //! The cluster file's `[tls]`, `[http]`, `[listen]` and `[metrics]`.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use agora_net::{Address, CertRole, Credentials, HostPort, PemFiles, TlsError, Usage};
+use agora_net::{CertRole, Credentials, HostPort, PemFiles, TlsError, Usage};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterFile, Role};
+use super::{ClusterConfig, Role};
 
 const PROXIES_MAX: usize = 256;
 
@@ -78,12 +78,6 @@ pub struct Http {
     pub cors_origins: Vec<String>,
 }
 
-impl Http {
-    pub(super) fn is_default(&self) -> bool {
-        *self == Http::default()
-    }
-}
-
 /// An IP address or a CIDR range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -122,7 +116,7 @@ impl From<Role> for CertRole {
     }
 }
 
-impl ClusterFile {
+impl ClusterConfig {
     /// The credentials of a process, or of [`Tls::ADMIN`], if TLS is on.
     ///
     /// # Errors
@@ -135,37 +129,32 @@ impl ClusterFile {
     /// frontend's public one.
     pub fn certificates(&self, name: &str) -> Vec<(PemFiles, Usage)> {
         let Some(tls) = &self.tls else { return Vec::new() };
-        let Some((role, _, address)) = self.host_ports().find(|(_, other, _)| *other == name) else {
+        let Some((role, _, address)) = self.processes().find(|(_, other, _)| *other == name) else {
             return vec![(tls.files(name), Usage::Client)];
         };
-        let is_lone_ledger = role == Role::Financial && self.further_ledger_members().next().is_none();
+        let is_lone_ledger = role == Role::Financial && self.financial.members.len() == 1;
         let usage = if is_lone_ledger { Usage::Server } else { Usage::Process };
-        let own = (tls.files(name), usage(role.into(), address));
+        let own = (tls.files(name), usage(role.into(), address.clone()));
         let public = tls.public_files(name).filter(|_| matches!(role, Role::Buyer | Role::Seller));
         std::iter::once(own).chain(public.map(|files| (files, Usage::Public))).collect()
     }
 
     /// The base URL of the process at this address.
-    pub fn url(&self, address: SocketAddr) -> String {
-        format!("{}://{}", if self.tls.is_some() { "https" } else { "http" }, HostPort::from(address))
+    pub fn url(&self, address: &HostPort) -> String {
+        format!("{}://{address}", if self.tls.is_some() { "https" } else { "http" })
     }
 
     /// What the process of this name and address binds.
     pub fn bind_address(&self, name: &str, address: &HostPort) -> HostPort {
-        self.listen.get(name).map_or_else(|| address.clone(), |listen| listen.host_port())
-    }
-
-    /// [`ClusterFile::bind_address`] with [interned](HostPort::intern) addresses.
-    pub fn listen_address(&self, name: &str, address: SocketAddr) -> Address {
-        self.listen.get(name).copied().unwrap_or(Address(address))
+        self.listen.get(name).unwrap_or(address).clone()
     }
 
     /// Where the metrics of the process of this name and address are scraped.
-    pub fn metrics_url(&self, name: &str, address: SocketAddr) -> String {
-        match self.metrics.get(name).map(|metrics| metrics.host_port()) {
+    pub fn metrics_url(&self, name: &str, address: &HostPort) -> String {
+        match self.metrics.get(name) {
             None => format!("{}/metrics", self.url(address)),
             Some(any) if any.is_unspecified() => {
-                format!("http://{}/metrics", HostPort::from(address).with_port(any.port()))
+                format!("http://{}/metrics", address.with_port(any.port()))
             }
             Some(metrics) => format!("http://{metrics}/metrics"),
         }
@@ -173,8 +162,8 @@ impl ClusterFile {
 
     /// A warning, if traffic leaves loopback without TLS.
     pub fn plaintext_warning(&self) -> Option<String> {
-        let listeners = self.listen.values().chain(self.tcp.values()).map(|at| at.host_port());
-        let mut all = self.host_ports().map(|(.., at)| at).chain(listeners);
+        let tcp = self.buyer.iter().chain(&self.seller).filter_map(|frontend| frontend.tcp.as_ref());
+        let mut all = self.processes().map(|(.., at)| at).chain(self.listen.values()).chain(tcp);
         let exposed = all.find(|address| self.tls.is_none() && !address.is_loopback())?;
         Some(format!(
             "TLS is off and {exposed} is not loopback: anyone who can reach the cluster can read and change \
@@ -187,26 +176,24 @@ impl ClusterFile {
         let names: BTreeSet<String> = self.processes().map(|(_, name, _)| name.to_owned()).collect();
         self.listen.retain(|name, _| names.contains(name));
         self.metrics.retain(|name, _| names.contains(name));
-        self.tcp.retain(|name, _| names.contains(name));
     }
 
     /// What the metrics of this process would bind if it ran at `address`. `None` if it has no entry, or one that
     /// fits only its present machine.
-    pub fn metrics_if_at(&self, name: &str, address: &HostPort) -> Option<Address> {
-        let entry = *self.metrics.get(name)?;
-        let bound = entry.host_port();
+    pub fn metrics_if_at(&self, name: &str, address: &HostPort) -> Option<HostPort> {
+        let bound = self.metrics.get(name)?;
         if bound.is_unspecified() || bound.is_loopback() {
-            return Some(entry);
+            return Some(bound.clone());
         }
-        let is_own_host = self.host_ports().any(|(_, other, at)| other == name && at.host() == bound.host());
-        let moved = address.with_port(bound.port()).socket_addr().unwrap_or(([0; 4], bound.port()).into());
-        is_own_host.then_some(Address(moved))
+        let is_own_host = self.processes().any(|(_, other, at)| other == name && at.host() == bound.host());
+        let moved = Some(address.with_port(bound.port())).filter(|moved| moved.socket_addr().is_some());
+        is_own_host.then(|| moved.unwrap_or(([0; 4], bound.port()).into()))
     }
 
     /// For a node that is about to move, keeps only the entries that are valid on its new machine.
     pub(super) fn move_listeners(&mut self, name: &str, to: &HostPort) {
-        self.listen.retain(|other, at| other != name || at.host_port().is_unspecified());
-        self.listen.entry(name.to_owned()).and_modify(|at| at.0.set_port(to.port()));
+        self.listen.retain(|other, at| other != name || at.is_unspecified());
+        self.listen.entry(name.to_owned()).and_modify(|at| *at = at.with_port(to.port()));
         match self.metrics_if_at(name, to) {
             Some(metrics) => self.metrics.insert(name.to_owned(), metrics),
             None => self.metrics.remove(name),
@@ -220,7 +207,7 @@ impl ClusterFile {
                 if !is_process(name) {
                     return Err(format!("[{table}] names \"{name}\", which is not a process"));
                 }
-                if address.host_port().port() == 0 {
+                if address.port() == 0 {
                     return Err(format!("`{table}.{name}` needs a port other than 0"));
                 }
             }
@@ -244,12 +231,12 @@ impl ClusterFile {
 mod tests {
     use super::*;
 
-    fn parse(more: &str) -> Result<ClusterFile, String> {
+    fn parse(more: &str) -> Result<ClusterConfig, String> {
         let mut ports = 1..;
-        let file = crate::standard_cluster("d".into(), || {
-            Address::new("localhost", ports.next().unwrap()).unwrap().0
+        let file = ClusterConfig::standard("d".into(), || {
+            HostPort::new("localhost", ports.next().unwrap()).unwrap()
         });
-        let file: ClusterFile =
+        let file: ClusterConfig =
             toml::from_str(&(file.to_toml().unwrap() + more)).map_err(|e| e.to_string())?;
         file.validate().map(|()| file).map_err(|error| error.to_string())
     }
@@ -266,16 +253,16 @@ mod tests {
     #[test]
     fn metrics_on_a_wildcard_are_scraped_at_the_advertised_host() {
         let file = parse("[metrics]\nbuyer-1 = '0.0.0.0:90'\nbuyer-2 = 'db:91'").unwrap();
-        let urls = [0, 1, 2].map(|n| file.metrics_url(&file.buyer[n].name, file.buyer[n].address));
+        let urls = [0, 1, 2].map(|n| file.metrics_url(&file.buyer[n].name, &file.buyer[n].address));
         assert_eq!(urls, ["localhost:90", "db:91", "localhost:13"].map(|at| format!("http://{at}/metrics")));
     }
 
     #[test]
     fn listeners_follow_membership_changes() {
         let file = parse("[listen]\nproduct-5 = '0.0.0.0:1'\ncustomer-1 = '0.0.0.0:2'").unwrap();
-        let file = file.without_product_node("product-5").with_moved_node(
+        let file = file.without_member(Role::Product, "product-5").with_moved_node(
             "customer-1",
-            ([10, 0, 0, 1], 9).into(),
+            &([10, 0, 0, 1], 9).into(),
             1,
         );
         assert_eq!(file.listen, [("customer-1".into(), "0.0.0.0:9".parse().unwrap())].into());
