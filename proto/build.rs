@@ -1,38 +1,81 @@
 //! Compiles the `.proto` files with protox, a protobuf compiler in Rust, so that no `protoc` is needed.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+const CURRENT: [&str; 11] = [
+    "common",
+    "customer",
+    "product",
+    "ledger",
+    "database",
+    "broadcast",
+    "snapshot",
+    "raft",
+    "system",
+    "admin",
+    "peer",
+];
+/// Retired packages that repeat a part of a database's messages. gRPC reflection still knows them.
+const TWINS: [&str; 3] = ["customer_extension", "orders", "product_extension"];
+/// These get Rust types, but stay out of gRPC reflection.
+const RETIRED: [&str; 5] = ["broadcast", "raft", "snapshot", "calls/customer", "calls/product"];
+const ENVELOPES: [&str; 3] = ["Command", "Query", "Response"];
+
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=agora");
-    let files = [
-        "common",
-        "customer",
-        "customer_extension",
-        "orders",
-        "product",
-        "product_extension",
-        "ledger",
-        "database",
-        "broadcast",
-        "snapshot",
-        "raft",
-        "system",
-        "admin",
-        "peer",
-    ];
-    let path = |name| format!("agora/{name}.proto");
-    let served = protox::compile(files.map(path), ["."])?;
-    // Retired names get Rust types, but stay out of gRPC reflection.
-    let retired = ["retired/broadcast", "retired/raft", "retired/snapshot"];
-    let descriptors = protox::compile(files.into_iter().chain(retired).map(path), ["."])?;
+    let current = CURRENT.iter().map(|name| format!("agora/{name}.proto"));
+    let served = current.chain(TWINS.map(|name| format!("agora/retired/calls/{name}.proto")));
+    let retired = RETIRED.map(|name| format!("agora/retired/{name}.proto"));
+    let all = protox::compile(served.clone().chain(retired), ["."])?;
+    let mut served = protox::compile(served, ["."])?;
+    for file in &mut served.file {
+        // Clients ask for a twin by the path of its link.
+        file.name = Some(file.name().replace("retired/calls/", ""));
+    }
     let out = std::path::PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("descriptors.bin"), protox::prost::Message::encode_to_vec(&served))?;
-    tonic_prost_build::configure()
+    std::fs::write(out.join("all_descriptors.bin"), protox::prost::Message::encode_to_vec(&all))?;
+
+    let mut field_types = BTreeMap::new();
+    for file in &all.file {
+        let package = file.package().trim_start_matches("agora.v1.");
+        for message in &file.message_type {
+            field_types
+                .insert((package, message.name()), message.field.iter().map(|it| it.type_name()).collect());
+        }
+        field_types.extend(file.enum_type.iter().map(|it| ((package, it.name()), Vec::new())));
+    }
+    let exhaustive = exhaustive_types(&field_types);
+    let mut builder = tonic_prost_build::configure()
         .bytes(".")
-        .type_attribute(".agora.v1.customer_extension", "#[non_exhaustive]")
-        .type_attribute(".agora.v1.orders", "#[non_exhaustive]")
-        .type_attribute(".agora.v1.product_extension", "#[non_exhaustive]")
-        .skip_debug([".agora.v1.orders.Address"])
-        .type_attribute(".agora.v1.ledger", "#[non_exhaustive]")
-        .codec_path("crate::codec::Batching")
-        .compile_fds(descriptors)?;
-    Ok(())
+        .skip_debug([".agora.v1.customer.Address"])
+        .codec_path("crate::codec::Batching");
+    for &(package, name) in field_types.keys() {
+        let (path, is_twin) = (format!(".agora.v1.{package}.{name}"), TWINS.contains(&package));
+        let is_database = ["customer", "product", "ledger"].contains(&package);
+        if is_twin && !ENVELOPES.contains(&name) {
+            // `compat` re-exports the current type under this name.
+            builder = builder.extern_path(path, format!("crate::{package}::{name}"));
+        } else if is_twin || is_database && !exhaustive.contains(&(package, name)) {
+            builder = builder.type_attribute(path, "#[non_exhaustive]");
+        }
+    }
+    Ok(builder.compile_fds(all)?)
+}
+
+/// The package and the name of a message or an enum.
+type Type<'a> = (&'a str, &'a str);
+
+/// The types that the exhaustive envelopes contain. Programs build them with literals, so they can never grow.
+fn exhaustive_types<'a>(field_types: &BTreeMap<Type<'a>, Vec<&'a str>>) -> BTreeSet<Type<'a>> {
+    let mut pending: Vec<_> =
+        field_types.keys().copied().filter(|(package, _)| package.starts_with("retired_")).collect();
+    let mut found = BTreeSet::new();
+    while let Some(next) = pending.pop() {
+        if found.insert(next) {
+            let paths = field_types.get(&next).into_iter().flatten();
+            pending.extend(paths.filter_map(|path| path.strip_prefix(".agora.v1.")?.split_once('.')));
+        }
+    }
+    found
 }

@@ -4,8 +4,8 @@ use std::fmt;
 
 use crate::common::Refusal;
 use crate::limits::{ADDRESS_FIELD_CHARS, ADDRESS_STREET_CHARS};
-use crate::orders::Address;
 use crate::text::is_blank;
+use crate::v1::customer::Address;
 
 impl fmt::Debug for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

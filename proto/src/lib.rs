@@ -8,30 +8,20 @@ pub mod common {
     #![allow(missing_docs, clippy::doc_markdown)]
     tonic::include_proto!("agora.v1.common");
 }
-/// The customer database's commands, queries and responses.
-pub mod customer {
+/// All messages of the two databases.
+pub mod v1 {
     #![allow(missing_docs, clippy::doc_markdown)]
-    tonic::include_proto!("agora.v1.customer");
-}
-/// The customer database's calls from cluster version 7.
-pub mod customer_extension {
-    #![allow(missing_docs, clippy::doc_markdown)]
-    tonic::include_proto!("agora.v1.customer_extension");
-}
-/// The customer database's calls on orders, from cluster version 8.
-pub mod orders {
-    #![allow(missing_docs, clippy::doc_markdown)]
-    tonic::include_proto!("agora.v1.orders");
-}
-/// The product database's calls from cluster version 8.
-pub mod product_extension {
-    #![allow(missing_docs, clippy::doc_markdown)]
-    tonic::include_proto!("agora.v1.product_extension");
-}
-/// The product database's commands, queries and responses.
-pub mod product {
-    #![allow(missing_docs, clippy::doc_markdown)]
-    tonic::include_proto!("agora.v1.product");
+    // Generated code finds other packages through `super`.
+    use crate::common;
+
+    /// The customer database's commands, queries and responses.
+    pub mod customer {
+        tonic::include_proto!("agora.v1.customer");
+    }
+    /// The product database's commands, queries and responses.
+    pub mod product {
+        tonic::include_proto!("agora.v1.product");
+    }
 }
 /// The ledger's commands, queries and responses.
 pub mod ledger {
@@ -77,9 +67,11 @@ pub mod system {
 }
 
 mod address;
+mod calls;
 mod client_session;
 mod code;
 mod codec;
+mod compat;
 pub mod credential;
 mod idempotency;
 mod item_id;
@@ -87,15 +79,24 @@ pub mod keyword;
 pub mod limits;
 mod money;
 mod purpose;
+mod silence;
 pub mod spreadsheet;
 pub mod text;
 pub mod traceparent;
 
 pub use client_session::{SessionCall, SessionPool};
+pub use compat::{customer, customer_extension, orders, product, product_extension};
 pub use idempotency::{IDEMPOTENCY_HASH_BYTES, key_hash};
 pub use item_id::ParseItemIdError;
 pub use money::{Cents, ParseCentsError};
 pub use purpose::Purpose;
+
+/// For Agora's own crates. This is no API: it may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::calls::{CallMessage, unknown_call_response};
+    pub use crate::silence::{TICKS, smoothed_rtt, until_silent_for};
+}
 
 /// The encoded `FileDescriptorSet` of all protocols, for gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
