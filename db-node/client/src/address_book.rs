@@ -11,10 +11,9 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
 use crate::connector::Connector;
-use crate::followed::FollowedGroup;
 use crate::leader::{POLL_TIMEOUT, group_status};
 use crate::node::{Health, Node};
-use crate::nodes::Nodes;
+use crate::nodes::{FollowedGroup, Nodes};
 
 /// Poll intervals while all nodes are healthy: for the members, and for the costlier status with the moves.
 const MEMBERS_POLL: Duration = Duration::from_secs(1);

@@ -1,7 +1,6 @@
 //! The client of one database group: commands, queries and status.
 
 use std::marker::PhantomData;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,11 +21,11 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::address_book;
-use crate::attempts::{Attempts, Fallback, Kind, Late, OnOverload};
+use crate::attempts::{Attempts, CallError, Fallback, Kind, Late, OnOverload};
+use crate::compat::older_nodes::from_older_node;
 use crate::connection;
 use crate::connector::Connector;
 use crate::detector;
-use crate::error::CallError;
 use crate::leader::{self, Leader};
 use crate::node::{Health, Node};
 use crate::nodes::Nodes;
@@ -70,16 +69,6 @@ impl<S> Clone for Database<S> {
 }
 
 impl<S: Schema> Database<S> {
-    /// [`Database::connect_with`] without TLS.
-    pub fn connect(nodes: Vec<(String, SocketAddr)>, options: Options) -> Self {
-        Self::connect_with(nodes, options, Dialer::default())
-    }
-
-    /// [`Database::new`] with [interned](HostPort::intern) addresses.
-    pub fn connect_with(nodes: Vec<(String, SocketAddr)>, options: Options, dialer: Dialer) -> Self {
-        Self::new(nodes.into_iter().map(|(name, address)| (name, address.into())).collect(), options, dialer)
-    }
-
     /// Creates a client of these nodes, given by name and address. Nodes that are down are redialed in the
     /// background. Unless [`Options::only_node`] is set, it follows the group's members and their addresses. For the
     /// customer group, that takes at least one member's name.
@@ -103,7 +92,7 @@ impl<S: Schema> Database<S> {
         Database { group: Arc::new(group), on_overload: OnOverload::FailFast, schema: PhantomData }
     }
 
-    /// A handle on the same connections for other message types.
+    /// A handle on the same connections for other message types. Only `compat` modules need it.
     #[doc(hidden)]
     pub fn cast<T>(&self) -> Database<T> {
         Database { group: Arc::clone(&self.group), on_overload: self.on_overload, schema: PhantomData }
@@ -168,7 +157,7 @@ impl<S: Schema> Database<S> {
     ) -> Result<S::Response, CallError> {
         let body = [command.encode_to_vec(), header.encode_to_vec()].concat();
         let mut attempts = Attempts::new(Kind::Command, self.on_overload, deadline.into());
-        let response = self.group.call(body.into(), &mut attempts).await?;
+        let response = self.group.call(body.into(), &mut attempts).await.or_else(from_older_node::<S>)?;
         S::Response::decode(response)
             .map_err(|error| CallError::OutcomeUnknown(format!("the node's response can't be read: {error}")))
     }
@@ -195,7 +184,11 @@ impl<S: Schema> Database<S> {
         deadline: std::time::Instant,
     ) -> Result<R, CallError> {
         let mut attempts = Attempts::new(Kind::Query, self.on_overload, deadline.into());
-        let response = self.group.call(query.encode_to_vec().into(), &mut attempts).await?;
+        let response = self
+            .group
+            .call(query.encode_to_vec().into(), &mut attempts)
+            .await
+            .or_else(from_older_node::<S>)?;
         R::decode(response)
             .map_err(|error| CallError::Unavailable(format!("the node's response can't be read: {error}")))
     }
@@ -485,8 +478,8 @@ mod hedging_tests;
 
 #[cfg(test)]
 mod tests {
-    use agora_proto::customer;
     use agora_proto::database::{Call, Failure, Reply, failure, reply};
+    use agora_proto::v1::customer;
     use tokio::sync::mpsc::Receiver;
 
     use super::*;
@@ -511,8 +504,9 @@ mod tests {
     /// A client of scripted nodes. The script gets the number of earlier calls to the node. Without sockets,
     /// only virtual time passes.
     fn client_of(nodes: usize, script: fn(usize) -> Act) -> Database<Customer> {
-        let unreachable = |n| (format!("node-{n}"), SocketAddr::from(([127, 0, 0, 1], 1)));
-        let database = Database::connect((0..nodes).map(unreachable).collect(), Options::default());
+        let unreachable = |n| (format!("node-{n}"), HostPort::from(([127, 0, 0, 1], 1)));
+        let database =
+            Database::new((0..nodes).map(unreachable).collect(), Options::default(), Dialer::default());
         for node in database.group.nodes.all().iter() {
             let node = Arc::clone(node);
             let (mut pipeline, mut calls) = connect(&node);

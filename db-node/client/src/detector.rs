@@ -9,12 +9,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_proto::internal::{TICKS, smoothed_rtt, until_silent_for};
 use tokio::time::{Instant, sleep};
 
 use crate::pipeline::Pipeline;
-
-/// The probe timeout is counted in ticks, so that a pause of this process uses up only one of them.
-const TICKS: u32 = 4;
 
 /// The age at which a call is overdue, and the pause between probes.
 pub(crate) fn probe_interval(attempt_timeout: Duration) -> Duration {
@@ -45,7 +43,7 @@ pub(crate) async fn monitor(
         }
         // One late probe measures an outage; two in a row measure the path.
         if !is_late || was_late {
-            rtt = (3 * rtt + began.elapsed().min(attempt_timeout)) / 4;
+            rtt = smoothed_rtt(rtt, began.elapsed().min(attempt_timeout));
         }
         was_late = is_late;
         sleep(interval).await;
@@ -75,10 +73,5 @@ pub(crate) async fn when_stalled<T, F: Future<Output = Option<T>>>(
 }
 
 async fn no_reply_for(pipeline: &Pipeline, timeout: Duration) {
-    let mut quiet_ticks = 0;
-    while quiet_ticks < TICKS {
-        let replies = pipeline.replies();
-        sleep(timeout / TICKS).await;
-        quiet_ticks = if pipeline.replies() == replies { quiet_ticks + 1 } else { 0 };
-    }
+    until_silent_for(timeout, || pipeline.replies(), sleep).await;
 }

@@ -13,9 +13,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
 use crate::connector::Connector;
-use crate::followed::FollowedGroup;
 use crate::node::{Health, Node};
-use crate::nodes::Nodes;
+use crate::nodes::{FollowedGroup, Nodes};
 
 /// Poll intervals with and without a responsive leader.
 const SLOW_POLL: Duration = Duration::from_secs(1);

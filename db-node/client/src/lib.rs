@@ -5,40 +5,46 @@
 //! idempotency key or is idempotent by design. It does not interpret the calls.
 //!
 //! - `database`: the public API and the retry loop.
-//! - `accounts`, `extension`: typed wrappers for the operator's commands and the signing keys.
-//! - `attempts`: the retry state of one call.
+//! - `operations`: typed wrappers for the operator's commands and the signing keys.
+//! - `attempts`: the retry state of one call, and how it fails.
 //! - `routing`: node selection.
 //! - `node`, `nodes`: the health of one node, and the member list.
 //! - `connector`, `connection`: channel settings, and the task that keeps a stream open.
 //! - `pipeline`: calls in flight on one stream, matched by id.
-//! - `detector`, `liveness`: probes that tell a silent node from a slow one, and their verdict.
+//! - `detector`: probes that tell a silent node from a slow one.
 //! - `leader`: leader and member discovery in the product group.
 //! - `address_book`: member and address discovery in the customer group.
-//! - `followed`: which group's reports count, after a recovery.
 
-mod accounts;
 mod address_book;
 mod attempts;
+mod compat;
 mod connection;
 mod connector;
 mod database;
 mod detector;
-mod error;
-mod extension;
 #[cfg(test)]
 mod failover_tests;
-mod followed;
 mod leader;
-mod liveness;
 mod node;
 mod nodes;
+mod operations;
 mod options;
 mod pipeline;
 mod routing;
 mod schema;
 
 pub use agora_proto::database::{BroadcastStatus, RaftStatus, StatusReply, status_reply};
+pub use attempts::CallError;
+pub use compat::{Customer, Product};
 pub use database::Database;
-pub use error::CallError;
 pub use options::Options;
-pub use schema::{Commands, Customer, Product, Schema};
+pub use schema::{Commands, Schema};
+
+/// For Agora's own crates. This is no API: it may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::operations::{
+        any_purchase, last_backup, record_backup, rotate_signing_key, set_disabled, signing_keys,
+    };
+    pub use crate::schema::{Customer, Ledger, Product};
+}

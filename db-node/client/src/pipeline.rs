@@ -10,10 +10,8 @@ use agora_proto::database::{Call, Failure, Reply, call, failure, reply};
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
-
-use crate::liveness::Liveness;
 
 /// Capacity of the send queue. When it is full, callers wait: the connection's backpressure.
 const QUEUE: usize = 1024;
@@ -155,6 +153,42 @@ fn failed(failure: Failure) -> Failed {
         failure::Kind::Unavailable => Failed::Unavailable(failure.detail),
         // A kind from a later version is treated as the worst case.
         failure::Kind::OutcomeUnknown | failure::Kind::Unspecified => Failed::OutcomeUnknown(failure.detail),
+    }
+}
+
+/// State shared between a stream's calls and its failure detector.
+#[derive(Default)]
+pub(crate) struct Liveness {
+    /// Each overdue call holds a receiver.
+    silent: watch::Sender<bool>,
+    overdue: Notify,
+}
+
+impl Liveness {
+    pub(crate) fn is_silent(&self) -> bool {
+        *self.silent.borrow()
+    }
+
+    /// For an overdue call: requests probes, and waits until they find the node silent.
+    pub(crate) async fn until_silent(&self) {
+        let mut silent = self.silent.subscribe();
+        self.overdue.notify_one();
+        // Can't fail: `self` holds the sender.
+        let _ = silent.wait_for(|silent| *silent).await;
+    }
+
+    /// For the detector: waits until some call is overdue.
+    pub(crate) async fn until_overdue(&self) {
+        while self.silent.receiver_count() == 0 {
+            self.overdue.notified().await;
+        }
+    }
+
+    /// Marks the node silent until the probe is answered.
+    pub(crate) async fn suspect_during(&self, probe: impl Future<Output = ()>) {
+        self.silent.send_replace(true);
+        probe.await;
+        self.silent.send_replace(false);
     }
 }
 

@@ -1,7 +1,8 @@
-//! The two databases, as types: a customer command can't be sent to a product node.
+//! The databases, as types: a customer command can't be sent to a product node.
 
 use agora_proto::common::{Code, Refusal};
-use agora_proto::{customer, product};
+use agora_proto::ledger;
+use agora_proto::v1::{customer, product};
 use bytes::Bytes;
 use prost::Message;
 
@@ -20,6 +21,9 @@ pub trait Schema: Send + Sync + 'static {
     const DATABASE: &'static str;
     /// Where its commands go.
     const COMMANDS: Commands;
+    /// Whether `Response` has `unknown_call`. If not, a call that a node does not know fails as malformed.
+    #[doc(hidden)]
+    const HAS_UNKNOWN_CALL: bool = false;
     /// A write.
     type Command: Message;
     /// A read.
@@ -39,40 +43,42 @@ pub(crate) fn is_deduplicated<S: Schema>(response: &Bytes) -> bool {
     })
 }
 
-/// The customer database: accounts, sessions, carts, purchases.
-#[derive(Clone, Copy, Debug)]
-pub enum Customer {}
+/// Defines a schema over a module's messages. `$unknown` names the response to an unknown call, if it has one.
+macro_rules! schema {
+    ($(#[$doc:meta])+ $name:ident: $database:literal, $commands:ident, $messages:ident $(, $unknown:ident)?) => {
+        $(#[$doc])+
+        #[derive(Clone, Copy, Debug)]
+        pub enum $name {}
 
-/// The product database: items, search, stock, reservations, feedback.
-#[derive(Clone, Copy, Debug)]
-pub enum Product {}
+        impl Schema for $name {
+            const DATABASE: &'static str = $database;
+            const COMMANDS: Commands = Commands::$commands;
+            const HAS_UNKNOWN_CALL: bool = !stringify!($($unknown)?).is_empty();
+            type Command = $messages::Command;
+            type Query = $messages::Query;
+            type Response = $messages::Response;
 
-impl Schema for Customer {
-    const DATABASE: &'static str = "customer";
-    const COMMANDS: Commands = Commands::ToAnyNode;
-    type Command = customer::Command;
-    type Query = customer::Query;
-    type Response = customer::Response;
-
-    fn refusal(response: &customer::Response) -> Option<&Refusal> {
-        match &response.body {
-            Some(customer::response::Body::Refusal(refusal)) => Some(refusal),
-            _ => None,
+            fn refusal(response: &Self::Response) -> Option<&Refusal> {
+                use $messages::response::Body;
+                match &response.body {
+                    Some(Body::Refusal(refusal) $(| Body::$unknown(refusal))?) => Some(refusal),
+                    _ => None,
+                }
+            }
         }
-    }
+    };
 }
+pub(crate) use schema;
 
-impl Schema for Product {
-    const DATABASE: &'static str = "product";
-    const COMMANDS: Commands = Commands::ToTheLeader;
-    type Command = product::Command;
-    type Query = product::Query;
-    type Response = product::Response;
-
-    fn refusal(response: &product::Response) -> Option<&Refusal> {
-        match &response.body {
-            Some(product::response::Body::Refusal(refusal)) => Some(refusal),
-            _ => None,
-        }
-    }
+schema! {
+    /// The customer database: accounts, sessions, carts, purchases, orders.
+    Customer: "customer", ToAnyNode, customer, UnknownCall
+}
+schema! {
+    /// The product database: items, search, stock, reservations, feedback.
+    Product: "product", ToTheLeader, product, UnknownCall
+}
+schema! {
+    /// The financial service's ledger. With TLS, it takes the admin certificate.
+    Ledger: "financial", ToTheLeader, ledger, UnknownCall
 }

@@ -1,5 +1,7 @@
 //! Failure detection and hedging, in virtual time.
 
+use std::net::SocketAddr;
+
 use agora_proto::common::Refusal;
 use agora_proto::database::{Failure, Reply, failure, reply};
 use agora_proto::product;
@@ -7,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep_until;
 
 use super::*;
-use crate::schema::Product;
+use crate::Product;
 
 const MS: Duration = Duration::from_millis(1);
 

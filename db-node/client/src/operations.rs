@@ -1,0 +1,93 @@
+//! The customer database's calls for operating a shop. Each returns its result or the refusal, and fails as
+//! [`Database::execute`] does.
+
+use std::time::{Duration, Instant};
+
+use agora_proto::common::{Idempotency, Refusal};
+use agora_proto::message;
+use agora_proto::v1::customer::{
+    Account, Command, Empty, Response, RotateSigningKey, SetDisabled, SigningKey, SigningKeys,
+    command::Body as Change, query::Body as Question, response::Body,
+};
+use prost::Message;
+
+use crate::attempts::CallError;
+use crate::database::Database;
+use crate::schema::Customer;
+
+pub(crate) type Outcome<T> = Result<Result<T, Refusal>, CallError>;
+
+/// Disables an account, which ends its sessions, or enables it. Retry an unknown outcome with the same key.
+pub async fn set_disabled(
+    database: &Database<Customer>,
+    change: SetDisabled,
+    key: &[u8],
+    deadline: Instant,
+) -> Outcome<Account> {
+    let idempotency = Some(Idempotency::new("operator", key, &[&change.encode_to_vec()]));
+    let command = message!(Command { idempotency, body: Some(Change::SetDisabled(change)) });
+    match database.execute(&command, deadline).await?.body {
+        Some(Body::Account(account)) => Ok(Ok(account)),
+        Some(Body::UnknownCall(refusal)) => Err(CallError::Malformed(refusal.detail)),
+        other => refused(other),
+    }
+}
+
+/// The keys that sign and verify JWTs.
+pub async fn signing_keys(database: &Database<Customer>, deadline: Instant) -> Outcome<SigningKeys> {
+    keys(database.query(&Question::GetSigningKeys(Empty::default()).into(), deadline).await?)
+}
+
+/// Replaces the signing key, if it is still `old`. All earlier keys stop verifying within `overlap`.
+pub async fn rotate_signing_key(
+    database: &Database<Customer>,
+    old: Option<SigningKey>,
+    new: SigningKey,
+    overlap: Duration,
+    deadline: Instant,
+) -> Outcome<SigningKeys> {
+    let overlap_ms = overlap.as_millis().try_into().unwrap_or(u64::MAX);
+    let rotation = message!(RotateSigningKey { old, new: Some(new), overlap_ms });
+    keys(database.execute(&Change::RotateSigningKey(rotation).into(), deadline).await?)
+}
+
+/// When the last backup finished, since the Unix epoch. Zero if there was none.
+pub async fn last_backup(database: &Database<Customer>, deadline: Instant) -> Outcome<Duration> {
+    date(database.query(&Question::GetLastBackup(Empty::default()).into(), deadline).await?)
+}
+
+/// Sets the date of the last backup to now, and returns it.
+pub async fn record_backup(database: &Database<Customer>, deadline: Instant) -> Outcome<Duration> {
+    date(database.execute(&Change::RecordBackup(Empty::default()).into(), deadline).await?)
+}
+
+/// The id of some completed purchase, if there is one.
+pub async fn any_purchase(database: &Database<Customer>, deadline: Instant) -> Outcome<Option<[u8; 16]>> {
+    match database.query(&Question::GetAnyPurchase(Empty::default()).into(), deadline).await?.body {
+        Some(Body::PurchaseId(id)) => Ok(Ok(id[..].try_into().ok())),
+        other => refused(other),
+    }
+}
+
+fn keys(response: Response) -> Outcome<SigningKeys> {
+    match response.body {
+        Some(Body::SigningKeys(keys)) => Ok(Ok(keys)),
+        other => refused(other),
+    }
+}
+
+fn date(response: Response) -> Outcome<Duration> {
+    match response.body {
+        Some(Body::LastBackupMs(date_ms)) => Ok(Ok(Duration::from_millis(date_ms))),
+        other => refused(other),
+    }
+}
+
+fn refused<T>(body: Option<Body>) -> Outcome<T> {
+    match body {
+        Some(Body::Refusal(refusal)) => Ok(Err(refusal)),
+        // A node that lacks these calls gives the same refusal as a group that waits for it.
+        Some(Body::UnknownCall(_)) => Ok(Err(Refusal::needs_version(7))),
+        _ => Err(CallError::OutcomeUnknown("unexpected response from the customer database".into())),
+    }
+}
