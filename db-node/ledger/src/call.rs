@@ -2,9 +2,9 @@
 
 use agora_machine::Malformed;
 use agora_proto::common::ItemId;
+use agora_proto::internal::CallMessage;
 use agora_proto::ledger::{Authorize, Charge, Command, Empty, Import, Query, Refund, command, query};
 use agora_proto::message;
-use prost::Message;
 
 /// The most charges in one import.
 pub const IMPORTED_MAX: usize = 256;
@@ -13,22 +13,19 @@ const ID_BYTES_MAX: usize = 512;
 
 /// An approved payment, or a declined one if `authorization_id` is empty.
 pub fn charge(transaction_id: String, amount_cents: u64, authorization_id: String) -> Charge {
-    let mut charge = Charge::default();
-    (charge.transaction_id, charge.amount_cents) = (transaction_id, amount_cents);
-    charge.authorization_id = authorization_id;
-    charge
+    message!(Charge { transaction_id, amount_cents, authorization_id })
 }
 
 /// Records a decision, unless the transaction has one.
 pub fn authorize(charge: Charge, card_fingerprint: [u8; 4]) -> Command {
     let mut authorize = Authorize::default();
     (authorize.charge, authorize.card_fingerprint) = (Some(charge), u32::from_be_bytes(card_fingerprint));
-    command_of(command::Body::Authorize(authorize))
+    Command::from(command::Body::Authorize(authorize))
 }
 
 /// Ensures that nothing is charged for a transaction, now or later.
 pub fn void(transaction_id: String) -> Command {
-    command_of(command::Body::Void(transaction_id))
+    Command::from(command::Body::Void(transaction_id))
 }
 
 /// The shop's refund id for a line of a purchase.
@@ -38,51 +35,37 @@ pub fn refund_id(transaction_id: &str, item: ItemId) -> String {
 
 /// Pays back part of a charge, unless this refund id has a decision.
 pub fn refund(transaction_id: String, refund_id: String, amount_cents: u64) -> Command {
-    command_of(command::Body::Refund(message!(Refund { transaction_id, refund_id, amount_cents })))
+    Command::from(command::Body::Refund(message!(Refund { transaction_id, refund_id, amount_cents })))
 }
 
 /// Like [`refund`], but decides again if it was declined, as it is while the ledger lacks the charge.
 pub fn import_refund(transaction_id: String, refund_id: String, amount_cents: u64) -> Command {
     let refund = message!(Refund { transaction_id, refund_id, amount_cents, retry_declined: true });
-    command_of(command::Body::Refund(refund))
+    Command::from(command::Body::Refund(refund))
 }
 
 /// Adds the charges whose transactions the ledger lacks.
 pub fn import(charges: Vec<Charge>) -> Command {
-    let mut import = Import::default();
-    import.charges = charges;
-    command_of(command::Body::Import(import))
+    Command::from(command::Body::Import(message!(Import { charges })))
 }
 
 /// Asks for the [`Totals`](crate::Totals).
 pub fn get_totals() -> Query {
-    query_of(query::Body::GetTotals(Empty::default()))
+    Query::from(query::Body::GetTotals(Empty::default()))
 }
 
 /// Asks for the [`Total`](crate::Total) of the refunds.
 pub fn get_refund_total() -> Query {
-    query_of(query::Body::GetRefundTotal(Empty::default()))
+    Query::from(query::Body::GetRefundTotal(Empty::default()))
 }
 
 /// Asks whether this is the ledger of a shop that has this transaction on record as paid.
 pub fn verify_witness(transaction_id: String) -> Query {
-    query_of(query::Body::VerifyWitness(transaction_id))
-}
-
-fn command_of(body: command::Body) -> Command {
-    let mut command = Command::default();
-    command.body = Some(body);
-    command
-}
-
-fn query_of(body: query::Body) -> Query {
-    let mut query = Query::default();
-    query.body = Some(body);
-    query
+    Query::from(query::Body::VerifyWitness(transaction_id))
 }
 
 pub(crate) fn parse_command(bytes: &[u8]) -> Result<command::Body, Malformed> {
-    let command = Command::decode(bytes).map_err(|error| Malformed(format!("no command: {error}")))?;
+    let command = Command::decode_call(bytes).map_err(|error| Malformed(format!("no command: {error}")))?;
     let is_approved = |charge: &Charge| is_valid(charge) && !charge.authorization_id.is_empty();
     let is_within_bounds = match &command.body {
         Some(command::Body::Authorize(authorize)) => authorize.charge.as_ref().is_some_and(is_valid),

@@ -3,8 +3,6 @@
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::refunds::RefundEntry;
-
 /// The first byte of a record.
 const TRANSACTION: u8 = 2;
 const REFUND: u8 = 3;
@@ -75,6 +73,20 @@ impl Entry {
             _ => Ok(self),
         }
     }
+}
+
+/// The decision on a refund id. The order of the fields is part of the stored format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RefundEntry {
+    /// The caller's id for this refund.
+    pub refund_id: String,
+    /// The payment that it refers to.
+    pub transaction_id: String,
+    /// The amount asked for.
+    pub amount_cents: u64,
+    /// Whether it was paid back.
+    pub refunded: bool,
 }
 
 /// Anything that the ledger has decided.

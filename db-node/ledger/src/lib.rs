@@ -18,7 +18,14 @@ mod state;
 mod tests;
 mod totals;
 
-pub use entry::{Entry, Posting, State};
-pub use refunds::RefundEntry;
+pub use entry::{Entry, Posting, RefundEntry, State};
 pub use state::{Ledger, Loader};
 pub use totals::{Total, Totals};
+
+/// For Agora's own crates. This is no API: it may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    /// The financial service's route for a [snapshot](crate::snapshot). It answers 503 with `Retry-After` while too
+    /// many snapshots are in flight, or without a quorum.
+    pub const SNAPSHOT_PATH: &str = "/ledger/snapshot";
+}

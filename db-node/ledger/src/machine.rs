@@ -5,6 +5,7 @@ use agora_machine::{
     Timestamp, encode,
 };
 use agora_proto::common::{Code, Refusal};
+use agora_proto::internal::CallMessage;
 use agora_proto::ledger::response::Body;
 use agora_proto::ledger::{Empty, Query, Response, command, query};
 use bytes::Bytes;
@@ -45,7 +46,7 @@ impl StateMachine for Ledger {
     }
 
     fn query(&self, _: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
-        let query = Query::decode(query).map_err(|error| Malformed(format!("no query: {error}")))?;
+        let query = Query::decode_call(query).map_err(|error| Malformed(format!("no query: {error}")))?;
         Ok(respond(match query.body {
             Some(query::Body::GetTotals(_)) => Ok(Body::Totals(encode(&self.books().totals))),
             Some(query::Body::GetRefundTotal(_)) => Ok(Body::Totals(encode(&self.refunds.total()))),
@@ -113,12 +114,13 @@ impl StateMachine for Ledger {
     }
 
     fn query_reads_history(&self, query: &[u8]) -> bool {
-        matches!(Query::decode(query).ok().and_then(|query| query.body), Some(query::Body::VerifyWitness(_)))
+        matches!(
+            Query::decode_call(query).ok().and_then(|query| query.body),
+            Some(query::Body::VerifyWitness(_))
+        )
     }
 }
 
 fn respond(outcome: Result<Body, Refusal>) -> Bytes {
-    let mut response = Response::default();
-    response.body = Some(outcome.unwrap_or_else(Body::Refusal));
-    response.encode_to_vec().into()
+    Response::from(outcome.unwrap_or_else(Body::Refusal)).encode_to_vec().into()
 }

@@ -4,11 +4,11 @@ use agora_machine::{
     CorruptRecord, History, HistoryTable, Record, System, Table, TableId, Timestamp, report_command,
 };
 use agora_proto::common::{Code, Refusal};
-use agora_proto::ledger::{Charge, Imported};
+use agora_proto::ledger::{Charge, Imported, Refund};
 use agora_proto::system::Report;
 use serde::{Deserialize, Serialize};
 
-use crate::entry::{Entry, Posting, State};
+use crate::entry::{Entry, Posting, RefundEntry, State};
 use crate::refunds::{self, REFUNDS, Refunds};
 use crate::totals::Totals;
 
@@ -109,6 +109,50 @@ impl Ledger {
             None => self.put(Entry::voided_unseen(id), None),
         }
         true
+    }
+
+    /// Returns whether the money was paid back, now or earlier. Like a void, it goes on when the disks are nearly full.
+    pub(crate) fn refund(&mut self, refund: Refund) -> Result<bool, Refusal> {
+        self.system.require_orders()?;
+        let Refund { transaction_id, refund_id, amount_cents, retry_declined, .. } = refund;
+        if let Some((first_transaction, first_cents, refunded)) = self.refunds.decisions.get(&refund_id) {
+            if (&first_transaction, first_cents) != (&transaction_id, amount_cents) {
+                let detail = "the refund id belongs to a refund of another transaction or amount";
+                return Err(Refusal::new(Code::IdempotencyKeyReused, detail));
+            }
+            if refunded || !retry_declined {
+                return Ok(refunded);
+            }
+        }
+        let sum = self.refunded_after(&transaction_id, amount_cents);
+        if let Some(sum) = sum {
+            self.refunds.by_transaction.insert(&transaction_id, &sum);
+            self.refunds.count(amount_cents);
+        }
+        self.refunds.decisions.insert(&refund_id, &(transaction_id, amount_cents, sum.is_some()));
+        Ok(sum.is_some())
+    }
+
+    /// The sum of a transaction's refunds with one more, unless that exceeds its charge.
+    fn refunded_after(&self, transaction_id: &String, cents: u64) -> Option<u64> {
+        let charge = self.get(transaction_id).filter(|entry| entry.state == State::Approved)?;
+        let sum = self.refunds.by_transaction.get(transaction_id).unwrap_or(0).checked_add(cents)?;
+        (sum <= charge.amount_cents).then_some(sum)
+    }
+
+    /// Loads a refund after its transaction, without counting it.
+    pub(crate) fn load_refund(&mut self, entry: RefundEntry) -> Result<(), String> {
+        let RefundEntry { refund_id, transaction_id, amount_cents, refunded } = entry;
+        if self.refunds.decisions.get(&refund_id).is_some() {
+            return Err(format!("refund {refund_id:?} is decided twice"));
+        }
+        if refunded {
+            let sum = self.refunded_after(&transaction_id, amount_cents);
+            let sum = sum.ok_or_else(|| format!("refund {refund_id:?} exceeds its charge"))?;
+            self.refunds.by_transaction.load(&transaction_id, Some(&sum));
+        }
+        self.refunds.decisions.load(&refund_id, Some(&(transaction_id, amount_cents, refunded)));
+        Ok(())
     }
 
     pub(crate) fn import(&mut self, charges: &[Charge]) -> Result<Imported, Refusal> {
